@@ -15,6 +15,8 @@ pub struct State {
     pub losses: u32,
     /// Outages may overlap.
     pub outages: u32,
+    /// The result store is beside it.
+    pub is_store_away: bool,
 }
 
 impl Broker {
@@ -35,6 +37,10 @@ impl Broker {
         state.memory = MemoryTransport::new();
         state.memory.halt();
         state.losses += 1;
+    }
+
+    pub fn set_store_away(&self, is_away: bool) {
+        self.0.lock().unwrap().is_store_away = is_away;
     }
 
     pub fn start(&self) {

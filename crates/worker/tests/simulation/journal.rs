@@ -51,6 +51,10 @@ pub enum Event {
         process: usize,
     },
     BrokerForgot,
+    /// The broker has taken the revoke of this call.
+    Revoked {
+        call: usize,
+    },
     /// Messages wait in the queue, which is looked at once a second.
     Backlog,
 }
@@ -59,9 +63,11 @@ pub enum Event {
 pub enum Stored {
     Success,
     OwnFailure,
-    UnsentRetry,
+    /// The broker has not taken its retry or its next step.
+    Unsent,
     WorkerLost,
     OtherFailure,
+    Revoked,
 }
 
 static EVENTS: Mutex<Vec<(Time, Event)>> = Mutex::new(Vec::new());

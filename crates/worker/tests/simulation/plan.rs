@@ -28,6 +28,8 @@ pub struct Call {
     /// Whether its task has a `concurrency_limit` of 1.
     pub is_limited: bool,
     pub outcome: Outcome,
+    /// The step of its chain that sends it.
+    pub after: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -45,6 +47,9 @@ pub enum Fault {
     /// It restarts without its data.
     BrokerForgets,
     LimitsAreAway,
+    StoreIsAway(Time),
+    /// Remote control revokes this call.
+    Revoke(usize),
 }
 
 impl Fault {
@@ -52,9 +57,10 @@ impl Fault {
         match self {
             Fault::Worker(_, Hit::Stall(length))
             | Fault::BrokerStalls(length)
-            | Fault::BrokerRestarts(length) => length,
+            | Fault::BrokerRestarts(length)
+            | Fault::StoreIsAway(length) => length,
             Fault::LimitsAreAway => 3 * SECOND,
-            Fault::Worker(..) | Fault::BrokerForgets => 0,
+            Fault::Worker(..) | Fault::BrokerForgets | Fault::Revoke(_) => 0,
         }
     }
 }
@@ -106,10 +112,30 @@ impl Plan {
             let (length, outcome) = (LOST_AFTER + 8 * SECOND, Outcome::Succeeds);
             plan.calls.extend([Call { length, outcome, is_late: false, ..plan.calls[0] }; 2]);
         }
+        if seed.is_multiple_of(3) {
+            plan.add_chains(&mut dice);
+        }
         for _ in 0..dice.pick(&[0, 1, 1, 1, 1, 2, 2, 3]) {
             plan.add_fault(&mut dice);
         }
+        let call = dice.below(plan.calls.len() as u64) as usize;
+        let at = plan.calls[call].sent + dice.below(plan.calls[call].countdown + SECOND);
+        match seed % 5 {
+            1 => plan.faults.push((at, Fault::Revoke(call))),
+            2 => plan.faults.push((at, Fault::StoreIsAway(dice.pick(&[SECOND, 8 * SECOND])))),
+            _ => {}
+        }
         plan
+    }
+
+    pub fn has_revokes(&self) -> bool {
+        self.faults.iter().any(|(_, fault)| matches!(fault, Fault::Revoke(_)))
+    }
+
+    /// The steps that follow a call.
+    pub fn rest_of_chain(&self, first: usize) -> impl Iterator<Item = usize> {
+        let next = |call: &usize| self.calls.iter().position(|other| other.after == Some(*call));
+        std::iter::successors(next(&first), next)
     }
 
     pub fn has_limits(&self) -> bool {
@@ -131,7 +157,27 @@ impl Plan {
                 length / 2 + dice.below(length)
             };
             let outcome = dice.pick(&[Succeeds, Succeeds, Succeeds, Succeeds, Fails, RetriesOnce]);
-            self.calls.push(Call { sent, countdown, length, is_late, is_limited, outcome });
+            self.calls.push(Call { sent, countdown, length, is_late, is_limited, outcome, after: None });
+        }
+    }
+
+    fn add_chains(&mut self, dice: &mut Dice) {
+        for _ in 0..=dice.below(2) {
+            let (sent, is_late) = (500 + dice.below(2 * SECOND), dice.one_in(2));
+            for step in 0..3 {
+                let (length, after) =
+                    (dice.pick(&[2, 200, 2 * SECOND]), (step > 0).then(|| self.calls.len() - 1));
+                let outcome = Outcome::Succeeds;
+                self.calls.push(Call {
+                    sent,
+                    countdown: 0,
+                    length,
+                    is_late,
+                    is_limited: false,
+                    outcome,
+                    after,
+                });
+            }
         }
     }
 

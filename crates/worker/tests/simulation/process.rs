@@ -36,7 +36,7 @@ pub fn worker(plan: &Plan, slots: usize, link: &Link, results: Arc<MemoryStore>)
         gossip: false,
         mingle: false,
         heartbeat: false,
-        enable_remote_control: false,
+        enable_remote_control: plan.has_revokes(),
         ..Settings::default()
     };
     let limits = format!("sqlite:{LIMITS}/limits.db");
@@ -159,6 +159,13 @@ struct Results {
     link: Link,
 }
 
+impl Results {
+    fn reach(&self) -> Result<(), Error> {
+        let away = Error::Unavailable { store: "simulated".to_owned(), reason: "it is away".to_owned() };
+        if self.link.broker.state().is_store_away { Err(away) } else { Ok(()) }
+    }
+}
+
 #[async_trait]
 impl ResultStore for Results {
     fn name(&self) -> &'static str {
@@ -170,14 +177,16 @@ impl ResultStore for Results {
         if self.link.is_dead() {
             return Ok(());
         }
+        self.reach()?;
         let result = match meta.state {
             State::Success => Some(Stored::Success),
             State::Failure => Some(match &*meta.exception().unwrap().kind {
                 "Planned" => Stored::OwnFailure,
-                "SendError" => Stored::UnsentRetry,
+                "SendError" => Stored::Unsent,
                 "WorkerLostError" => Stored::WorkerLost,
                 _ => Stored::OtherFailure,
             }),
+            State::Revoked => Some(Stored::Revoked),
             _ => None,
         };
         if let Some((call, result)) = call_of(&meta.id).zip(result) {
@@ -186,7 +195,16 @@ impl ResultStore for Results {
         self.inner.store(meta, reply_to).await
     }
 
+    /// Like a real store whose memory for held states is full.
+    async fn hold(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
+        while self.store(meta, reply_to).await.is_err() {
+            sleep(Duration::from_millis(500)).await;
+        }
+        Ok(())
+    }
+
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
+        self.reach()?;
         self.inner.fetch(id).await
     }
 

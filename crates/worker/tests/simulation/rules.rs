@@ -29,6 +29,8 @@ pub fn broken(plan: &Plan, events: &[(Time, Event)]) -> Vec<String> {
                 "has no slot",
             ),
             (beside().any(|other| other.shares_limit(run)), "exceeds its limit"),
+            (play.is_before_its_turn(run), "starts before the step that sends it has ended"),
+            (play.ignores_revoke(run), "starts on a worker that knows its revoke"),
             (play.has_lost_its_message(run), "starts after the broker has taken it back"),
             // The run whose acknowledgement is lost may be the later one to start.
             (
@@ -52,7 +54,11 @@ pub fn broken(plan: &Plan, events: &[(Time, Event)]) -> Vec<String> {
 /// Whether nothing runs, and all calls have ended that have to.
 pub fn is_over(plan: &Plan, events: &[(Time, Event)]) -> bool {
     let play = Play::new(plan, events);
-    play.runs.iter().all(|run| run.end < Time::MAX) && !(0..plan.calls.len()).any(|call| play.is_lost(call))
+    // A step may still be sending the next one.
+    let is_sending =
+        |run: &Run| plan.rest_of_chain(run.call).next().is_some() && play.results(run.call).next().is_none();
+    play.runs.iter().all(|run| run.end < Time::MAX && !is_sending(run))
+        && !(0..plan.calls.len()).any(|call| play.is_lost(call))
 }
 
 struct Play<'a> {
@@ -107,7 +113,42 @@ impl<'a> Play<'a> {
     }
 
     fn is_lost(&self, call: usize) -> bool {
-        self.results(call).next().is_none() && !self.is_forgotten(call) && !self.has_died_unnoticed(call)
+        self.results(call).next().is_none()
+            && self.is_due(call)
+            && !self.is_forgotten(call)
+            && !self.has_died_unnoticed(call)
+    }
+
+    /// A step is sent before the success of the one before it is stored.
+    fn is_due(&self, call: usize) -> bool {
+        let has_succeeded = |step| self.results(step).any(|(_, result)| result == Stored::Success);
+        self.plan.calls[call].after.is_none_or(has_succeeded)
+    }
+
+    fn is_before_its_turn(&self, run: &Run) -> bool {
+        run.planned.after.is_some_and(|step| !self.runs_of(step).any(|earlier| earlier.end <= run.start))
+    }
+
+    /// Without mingle, only a worker that is connected at the time hears of a revoke.
+    fn ignores_revoke(&self, run: &Run) -> bool {
+        self.times(Event::Revoked { call: run.call }).any(|revoked| {
+            let is_up = self.events.iter().any(|&(at, event)| {
+                at + SECOND < revoked
+                    && matches!(event, Event::Spawned { process, .. } if process == run.process)
+            });
+            let around = revoked.saturating_sub(RECONNECT + self.longest_fault())..=revoked + self.in_flight;
+            // One that has started during an outage is not connected yet.
+            let has_waited = self.is_broker_down(revoked.saturating_sub(SECOND))
+                || self.is_broker_down(revoked.saturating_sub(RECONNECT));
+            revoked + self.in_flight < run.start
+                && is_up
+                && !has_waited
+                && !self.is_disturbed(run.process, &around)
+        })
+    }
+
+    fn longest_fault(&self) -> Time {
+        self.plan.faults.iter().map(|(_, fault)| fault.length()).max().unwrap_or(0)
     }
 
     /// A broker loses the calls that have not started, except the countdowns that a worker has.
@@ -122,7 +163,11 @@ impl<'a> Play<'a> {
         let has_started =
             self.runs_of(call).any(|run| run.retries > 0 || planned.outcome != Outcome::RetriesOnce);
         let is_safe = self.plan.faults.len() == 1 && (is_held || has_started);
-        !is_safe && self.times(Event::Sent { call }).any(|sent| sent <= loss)
+        let is_sent = |&(at, event): &(Time, Event)| {
+            at <= loss
+                && matches!(event, Event::Sent { call: other } | Event::Published { call: other, .. } if other == call)
+        };
+        !is_safe && self.events.iter().any(is_sent)
     }
 
     /// An early task ends with its process. It fails only if the log has its record, and the broker has not restarted.
@@ -131,7 +176,13 @@ impl<'a> Play<'a> {
             return false;
         }
         let is_log_whole = self.has_only(|fault| {
-            matches!(fault, Fault::Worker(_, Hit::Kill | Hit::Shutdown) | Fault::LimitsAreAway)
+            !matches!(
+                fault,
+                Fault::Worker(_, Hit::Cut | Hit::Stall(_))
+                    | Fault::BrokerStalls(_)
+                    | Fault::BrokerRestarts(_)
+                    | Fault::BrokerForgets
+            )
         });
         self.hits().filter(|(.., hit)| *hit == Hit::Kill).any(|(killed, process, _)| {
             let last = self.runs_of(call).filter(|run| run.process == process).last();
@@ -150,14 +201,28 @@ impl<'a> Play<'a> {
     fn fails_wrongly(&self, call: usize) -> bool {
         self.results(call).any(|(at, result)| match result {
             Stored::Success | Stored::OwnFailure => false,
+            Stored::Revoked => {
+                !self.is_or_follows(call, |step| self.times(Event::Revoked { call: step }).next().is_some())
+            }
+            // The steps after a failure never run, and get its state.
+            _ if self.runs_of(call).next().is_none() && self.follows_failure(call) => false,
             Stored::WorkerLost => {
                 self.plan.calls[call].is_late
                     || !self.runs_of(call).any(|run| self.counts_as_dead(run.process, at))
             }
-            // As in Celery, a task fails if the broker does not take its retry.
-            Stored::UnsentRetry => !self.is_broker_down(at),
+            // As in Celery, a task fails if the broker does not take what it sends.
+            Stored::Unsent => !self.is_broker_down(at),
             Stored::OtherFailure => true,
         })
+    }
+
+    fn is_or_follows(&self, call: usize, is_meant: impl Fn(usize) -> bool) -> bool {
+        std::iter::successors(Some(call), |step| self.plan.calls[*step].after).any(is_meant)
+    }
+
+    fn follows_failure(&self, call: usize) -> bool {
+        let has_failed = |step| self.results(step).any(|(_, result)| result != Stored::Success);
+        self.plan.calls[call].after.is_some_and(|before| self.is_or_follows(before, has_failed))
     }
 
     fn is_broker_down(&self, now: Time) -> bool {
@@ -190,22 +255,38 @@ impl<'a> Play<'a> {
 
     /// Whether a fault may have kept the acknowledgement of this run from the broker, or doubled its message.
     fn may_come_again(&self, run: &Run) -> bool {
-        let acknowledged = if run.planned.is_late { run.end } else { run.start };
+        let acknowledged = if run.planned.is_late { self.stored(run) } else { run.start };
         let unsettled =
             run.start.saturating_sub(self.in_flight)..=acknowledged.saturating_add(self.in_flight);
         self.is_disturbed(run.process, &unsettled) || self.is_sent_twice(run)
     }
 
-    /// Each run of the first attempt sends a retry, and sends it again if a fault takes the confirmation.
-    fn is_sent_twice(&self, retry: &Run) -> bool {
-        let senders = || self.runs_of(retry.call).filter(|run| run.retries < retry.retries);
+    /// When its result can be stored.
+    fn stored(&self, run: &Run) -> Time {
+        let outages = self.plan.faults.iter().filter_map(|&(start, fault)| match fault {
+            Fault::StoreIsAway(length) if start <= run.end.saturating_add(self.in_flight) => {
+                Some(start + length + RECONNECT)
+            }
+            _ => None,
+        });
+        outages.fold(run.end, Time::max)
+    }
+
+    /// Each run sends its retry or its next step, and sends that again if a fault takes the confirmation.
+    fn is_sent_twice(&self, sent: &Run) -> bool {
+        let is_sender = |run: &&Run| {
+            run.call == sent.call && run.retries < sent.retries || Some(run.call) == sent.planned.after
+        };
+        let senders = || self.runs.iter().filter(is_sender);
         senders().count() > 1
-            || senders().any(|run| self.is_disturbed(run.process, &(run.end..=retry.start + self.in_flight)))
+            || senders().any(|run| self.is_disturbed(run.process, &(run.end..=sent.start + self.in_flight)))
     }
 
     /// A worker knows its own successes. It learns of another's long late task from the judge, if that can be reached.
     fn is_needless(&self, first: &Run, second: &Run) -> bool {
-        if first.planned.outcome != Outcome::Succeeds {
+        let is_doubtful =
+            self.is_sent_twice(first) || self.results(first.call).any(|(_, result)| result == Stored::Unsent);
+        if first.planned.outcome != Outcome::Succeeds || is_doubtful {
             return false;
         }
         let is_known = match self.plan.faults[..] {

@@ -263,7 +263,15 @@ pub fn part(costs: &Costs, cost: Cost, kind: &str) -> f64 {
 }
 
 fn call(length: Time) -> Call {
-    Call { sent: 0, countdown: 0, length, is_late: false, is_limited: false, outcome: Outcome::Succeeds }
+    Call {
+        sent: 0,
+        countdown: 0,
+        length,
+        is_late: false,
+        is_limited: false,
+        outcome: Outcome::Succeeds,
+        after: None,
+    }
 }
 
 fn count(is_wanted: impl Fn(Event) -> bool) -> usize {

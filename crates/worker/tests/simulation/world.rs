@@ -5,9 +5,11 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::Transport;
+use celeriac_broker::{Address, Transport};
+use celeriac_protocol::control::Request;
+use celeriac_protocol::{Map, Signature, Value};
 use celeriac_results::MemoryStore;
-use celeriac_worker::{Call, Shutdown, ShutdownHandle};
+use celeriac_worker::{Call, ControlSettings, Shutdown, ShutdownHandle};
 use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -112,15 +114,42 @@ impl World<'_> {
     /// The client sends each call exactly once.
     async fn send(&self, number: usize) {
         let planned = self.plan.calls[number];
-        sleep(planned.sent).await;
-        while self.broker.state().outages > 0 {
-            sleep(SECOND).await;
+        if planned.after.is_some() {
+            return;
         }
+        sleep(planned.sent).await;
+        self.await_broker().await;
         let mut call = Call::new(process::task_name(planned.is_late, planned.is_limited), Vec::new());
         call.options.countdown = (planned.countdown > 0).then(|| Duration::from_millis(planned.countdown));
+        for step in self.plan.rest_of_chain(number) {
+            let mut signature = Signature::new(process::task_name(planned.is_late, false), Vec::new());
+            signature.options.insert("task_id", id_of(step));
+            call.embed.chain.insert(0, signature);
+        }
         let client = process::producer(self.broker.state().memory);
         tokio::task::unconstrained(client.send(id_of(number), call)).await.unwrap();
         note(Event::Sent { call: number });
+    }
+
+    async fn await_broker(&self) {
+        while self.broker.state().outages > 0 {
+            sleep(SECOND).await;
+        }
+    }
+
+    async fn revoke(&self, call: usize) {
+        self.await_broker().await;
+        let (control, arguments) =
+            (ControlSettings::default(), Map::from_iter([("task_id", Value::from(id_of(call)))]));
+        let request = Request { method: "revoke".to_owned(), arguments, ..Request::default() };
+        let (message, topology) = (control.request(request, SHUTDOWN).unwrap(), control.requests());
+        let sending = async {
+            let connection = self.broker.state().memory.connect().await.unwrap();
+            connection.declare(&topology).await.unwrap();
+            connection.publish(&Address::exchange(&topology.exchanges[0].name, ""), message).await.unwrap();
+        };
+        tokio::task::unconstrained(sending).await;
+        note(Event::Revoked { call });
     }
 
     async fn cause(&self, at: Time, fault: Fault) {
@@ -145,6 +174,12 @@ impl World<'_> {
                 self.broker.stop();
                 self.broker.forget();
                 self.broker.start();
+            }
+            Fault::Revoke(call) => self.revoke(call).await,
+            Fault::StoreIsAway(length) => {
+                self.broker.set_store_away(true);
+                sleep(length).await;
+                self.broker.set_store_away(false);
             }
             Fault::LimitsAreAway => {
                 if fs::rename(process::LIMITS, "away").is_ok() {
