@@ -24,12 +24,14 @@ use std::{env, panic, thread};
 
 use anyhow::{Result, anyhow};
 
+use self::judge::Totals;
 use self::options::Options;
 use self::plan::{Deployment, Program};
 use self::play::{Programs, shared_rabbitmq};
 use self::trial::{Trial, try_out};
 use crate::cloud::Cloud;
 use crate::released::command_of;
+use crate::setup::python::with_newest_celery;
 use crate::setup::setup;
 use crate::test::{build, build_with_clouds};
 
@@ -53,8 +55,10 @@ pub fn chaos(args: &[&str]) -> Result<ExitCode> {
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn programs(Options { deployments, program, released, .. }: &Options) -> Result<Programs> {
-    let python = setup()?;
+fn programs(Options { deployments, program, released, has_seeds, .. }: &Options) -> Result<Programs> {
+    let pinned = setup()?;
+    // Scenarios run beside releases that know only older versions.
+    let python = if *has_seeds { with_newest_celery()? } else { pinned };
     let tested = match program {
         Some("celery") => python.with_file_name("celery"),
         Some(path) if Path::new(path).is_file() => Path::new(path).canonicalize()?,
@@ -116,6 +120,7 @@ fn summarize(trials: &[(&Deployment, Result<Trial>)]) -> bool {
             failed += 1;
         }
     }
-    println!("{} passed, {failed} failed", trials.len() - failed);
-    failed == 0
+    let totals: Totals = played().flat_map(|trial| trial.pairs.iter().copied()).collect();
+    println!("{totals}{} passed, {failed} failed", trials.len() - failed);
+    failed == 0 && totals.have_passed()
 }

@@ -1,7 +1,7 @@
 //! Installs what the tests need and is not there yet.
 
 mod packages;
-mod python;
+pub mod python;
 mod rabbitmq;
 mod subcommands;
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from celery import Celery
+from celery.exceptions import Ignore, Reject
 from kombu import Exchange, Queue
 from kombu.utils import functional
 
@@ -58,8 +59,9 @@ def note(*words: Any) -> None:
 
 
 def work(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
-    with noted_run(task, number, retries) as run:
-        while is_held(task):
+    with own_lock(task, number), noted_run(task, number, retries) as run:
+        is_stuck = sticks(number)
+        while is_held(task, is_stuck):
             time.sleep(0.03)
         if items and each:
             for item in each_of(items):
@@ -72,8 +74,9 @@ def work(task: Any, number: int, seconds: float, retries: int, key: int | None, 
 
 
 async def async_work(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
-    with noted_run(task, number, retries) as run:
-        while is_held(task):
+    with own_lock(task, number), noted_run(task, number, retries) as run:
+        is_stuck = sticks(number)
+        while is_held(task, is_stuck):
             await asyncio.sleep(0.03)
         if items and each:
             async for item in each_of(items):
@@ -108,8 +111,37 @@ def noted_run(task: Any, number: int, retries: int) -> Iterator[tuple[Any, ...]]
         task.retry(countdown=PLAN["retry_after"], queue=task.name.split(".")[0].removeprefix("on_"))
 
 
-def is_held(task: Any) -> bool:
-    return (".holds" in task.name or not HAS_HOLDERS) and os.path.exists("gate")
+@contextmanager
+def own_lock(task: Any, number: int) -> Iterator[None]:
+    """As in Celery's cookbook, it expires before the visibility timeout."""
+    if number not in PLAN["locking"]:
+        yield
+        return
+    lock, seconds = Path(f"lock-{number}"), (PLAN["visibility_timeout"] or 3600) * 0.8
+    if lock.exists() and time.time() < lock.stat().st_mtime + seconds:
+        note("locked", number)
+        raise Ignore
+    lock.touch()
+    try:
+        yield
+        task.app.send_task("nothing", queue="unread", ignore_result=True)
+    finally:
+        lock.unlink(missing_ok=True)
+
+
+def sticks(number: int) -> bool:
+    """Whether this is the first run of a call that hangs once."""
+    mark = Path(f"stuck-{number}")
+    if number not in PLAN["sticking"] or mark.exists():
+        return False
+    mark.touch()
+    return True
+
+
+def is_held(task: Any, is_stuck: bool) -> bool:
+    if is_stuck and os.path.exists("over"):
+        raise Reject(requeue=True)
+    return is_stuck or ((".holds" in task.name or not HAS_HOLDERS) and os.path.exists("gate"))
 
 
 def each_of(items: int) -> Any:
@@ -150,6 +182,8 @@ def make_app(store: int, queues: list[str]) -> Celery:
         "gcpubsub": {"ack_deadline_seconds": 10},
         "sqs": {"visibility_timeout": 10, "wait_time_seconds": 1},
     }.get(BROKER.split(":")[0], {})
+    if PLAN["visibility_timeout"]:
+        app.conf.broker_transport_options = {"visibility_timeout": PLAN["visibility_timeout"]}
     if PLAN["confirms"]:
         confirm_sends(app)
     if PLAN["has_exclusive_queues"] and BROKER.startswith("amqp"):

@@ -28,6 +28,8 @@ pub struct History {
     /// The states in the result store at the end, and the calls that were still with the broker.
     pub states: BTreeMap<usize, String>,
     pub left: BTreeSet<usize>,
+    /// The calls of which a run has met their own lock.
+    pub locked: BTreeSet<usize>,
     /// The calls that have seen that flag.
     pub redelivered: BTreeSet<usize>,
     /// The length of the queues and the answers to `inspect`, while all slots were held.
@@ -116,6 +118,7 @@ impl History {
             ["sent", step, at] => drop(self.sent.insert(step.parse()?, at.parse()?)),
             ["sending", number, at] => drop(self.sending.insert(number.parse()?, at.parse()?)),
             ["state", number, state, _] => drop(self.states.insert(number.parse()?, state.to_owned())),
+            ["locked", number, _] => drop(self.locked.insert(number.parse()?)),
             ["left", number, _] => drop(self.left.insert(number.parse()?)),
             ["redelivered", number, _] => drop(self.redelivered.insert(number.parse()?)),
             ["census", counts, _] => counts.clone_into(&mut self.census),
@@ -177,8 +180,9 @@ impl History {
         events.sort_by(|one, other| one.0.total_cmp(&other.0));
         let first = events.first().map_or(0.0, |(at, _)| *at);
         let outcome = call.map_or(format!("census: {}", self.census), |call| {
-            let [redelivered, left] = [&self.redelivered, &self.left].map(|calls| calls.contains(&call));
-            format!("state: {:?}, redelivered: {redelivered}, with the broker: {left}", self.state(call))
+            let [redelivered, left, locked] = [&self.redelivered, &self.left, &self.locked].map(|calls| calls.contains(&call));
+            let state = self.state(call);
+            format!("state: {state:?}, redelivered: {redelivered}, with the broker: {left}, met its lock: {locked}")
         });
         events.iter().map(|(at, what)| format!("{:8.3}  {what}", at - first)).chain([outcome]).collect()
     }

@@ -4,14 +4,17 @@ mod harms;
 mod items;
 mod limits;
 mod outcomes;
+mod prices;
 mod strict;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod verdict;
 mod waits;
 
 use std::collections::BTreeMap;
 
+pub use self::totals::{Pair, Totals};
 pub use self::verdict::{Comparison, compare};
 use super::history::{History, NEVER, Run, Span};
 use super::plan::{Deployment, Fault, Kind, Program, TIME_LIMIT, Target};
@@ -43,6 +46,13 @@ pub enum Harm {
     OtherCensus,
     OverLimit,
     WrongItems,
+}
+
+impl Harm {
+    /// Whether it counts differences from Celery's plays, so that a single one of those has none.
+    fn is_deviation(self) -> bool {
+        (Harm::OtherState..=Harm::OtherCensus).contains(&self)
+    }
 }
 
 /// How much there is of a harm, and a call that shows it.

@@ -13,6 +13,7 @@ usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT] [--broker NAME]   dep
        cargo xtask chaos --scenario all|NAME[,NAME...] [--broker NAME] [--tasks N] [--times N] [--idle SECONDS]
 options: --at-once N                so many deployments run at once
          --limits                   the seeds draw deployments with limited tasks
+         --delivery celery          plays the seeds with that preset, and allows no price of a cure
          --replays N                how often both workers play a difference again; by default 3
          --program PATH|COMMIT      the worker to judge, instead of a debug build; `celery` plays Celery against itself
          --faults with|without      only that half of each seed
@@ -26,6 +27,7 @@ pub struct Options<'a> {
     pub program: Option<&'a str>,
     pub released: &'a str,
     pub only_lists: bool,
+    pub has_seeds: bool,
 }
 
 impl<'a> Options<'a> {
@@ -45,9 +47,10 @@ impl<'a> Options<'a> {
             program: None,
             released: LATEST,
             only_lists: false,
+            has_seeds: false,
         };
         let (mut seeds, mut count, mut names, mut size) = (None, None, None, Size::default());
-        let (mut has_limits, mut half) = (false, None);
+        let (mut has_limits, mut half, mut has_preset) = (false, None, false);
         while let [name, rest @ ..] = args {
             if *name == "--list" {
                 (options.only_lists, args) = (true, rest);
@@ -67,6 +70,7 @@ impl<'a> Options<'a> {
                     size.broker = Some(all.find(|one| *one == value).context("there is no such broker")?);
                 }
                 "--faults" if ["with", "without"].contains(value) => half = Some(*value),
+                "--delivery" if ["standard", "celery"].contains(value) => has_preset = *value == "celery",
                 "--tasks" => size.tasks = Some(value.parse()?),
                 "--times" => size.times = Some(value.parse()?),
                 "--idle" => size.idle = Some(value.parse()?),
@@ -78,6 +82,8 @@ impl<'a> Options<'a> {
             }
             args = rest;
         }
+        options.has_seeds = names.is_none();
+        ensure!(!has_preset || options.has_seeds && !has_limits, "only seeds without limits take --delivery");
         if let Some(names) = names {
             for name in names.split(',') {
                 let mut chosen = SCENARIOS.iter().filter(|one| ["all", one.0].contains(&name)).peekable();
@@ -99,6 +105,7 @@ impl<'a> Options<'a> {
                     continue;
                 }
                 let deployment = generate(seed, size.broker, None);
+                let deployment = if has_preset { deployment.with_preset() } else { deployment };
                 let calm = (half != Some("with")).then(|| deployment.without_faults());
                 options
                     .deployments

@@ -37,6 +37,8 @@ pub struct Deployment {
     /// Whether the app waits for the broker's confirmations, and retries its sends without end.
     pub confirms: bool,
     pub store: Store,
+    /// One that passes within the play.
+    pub visibility_timeout: Option<f64>,
     /// Whether faults of the network hit only the way to the broker.
     pub spares_store: bool,
     /// What is wrong with the name of the broker and the store, from the first faults on.
@@ -143,6 +145,10 @@ pub struct Call {
     pub retries: usize,
     /// Whether it runs until its time limit.
     pub hangs: bool,
+    /// Whether its first run never ends, as on a socket without a timeout.
+    pub sticks: bool,
+    /// Whether it takes a lock as in Celery's cookbook, and sends a message at its end. A run that meets the lock does nothing.
+    pub locks: bool,
     /// If it is resumable, the number of items that it works through.
     pub items: usize,
     /// Only one call with this key may run.
@@ -295,10 +301,23 @@ impl Deployment {
         let mut calm = Deployment { name: format!("{} without faults", self.name), ..self.clone() };
         calm.broker = self.broker.trim_end_matches("-cluster");
         calm.steps.iter_mut().for_each(|step| step.faults.clear());
-        calm.names = None;
+        (calm.names, calm.visibility_timeout) = (None, None);
+        calm.calls.iter_mut().for_each(|call| call.sticks = false);
         // A holder is long only to outlast a fault.
         calm.calls.iter_mut().filter(|call| call.holds).for_each(|call| call.seconds = call.seconds.min(1.0));
         calm
+    }
+
+    /// The same with `celeriac_delivery = "celery"`, and no setting that turns a cure on again.
+    pub fn with_preset(mut self) -> Self {
+        self.name += " as celery";
+        self.settings["celeriac_delivery"] = "celery".into();
+        self.settings.as_object_mut().map(|settings| settings.remove("celeriac_lost_after"));
+        self
+    }
+
+    pub fn has_preset(&self) -> bool {
+        self.settings["celeriac_delivery"] == "celery"
     }
 
     pub fn slots(&self) -> usize {
@@ -312,7 +331,8 @@ impl Deployment {
 
     /// The seconds of silence after which a worker counts as dead.
     pub fn lost_after(&self) -> f64 {
-        self.settings["celeriac_lost_after"].as_f64().unwrap_or(300.0)
+        let setting = self.settings["celeriac_lost_after"].as_f64().unwrap_or(300.0);
+        setting.min(self.visibility_timeout.unwrap_or(setting))
     }
 
     /// Whether Celery's workers answer remote control, and check a waiting task again, while their slots are held.

@@ -75,6 +75,11 @@ fn run(site: &Site) -> Result<()> {
             let grace = if site.runs_celery(worker.program) { 0.0 } else { GRACE };
             scope.spawn(move || site.stop(number, grace, false));
         }
+        if deployment.calls.iter().any(|call| call.sticks) {
+            // By then no worker consumes any more.
+            sleep(LINGER);
+            site.files.write("over", "");
+        }
     });
     finish(&site.client(&["collect"]))
 }

@@ -8,7 +8,7 @@ use anyhow::Result;
 use celeriac_testkit::workspace_root;
 
 use super::history::{History, now};
-use super::judge::{Comparison, Harm, compare};
+use super::judge::{Comparison, Count, Harm, Pair, compare};
 use super::plan::Deployment;
 use super::play::{Programs, play};
 
@@ -17,11 +17,12 @@ pub struct Trial {
     pub starts: usize,
     pub is_replayed: bool,
     pub failures: Vec<Harm>,
+    pub pairs: Vec<Pair>,
     /// The counts, and for each failure the timeline of a call on both workers.
     pub report: String,
 }
 
-/// Keeps the logs of a deployment that fails in `target/chaos`, with its `report`.
+/// Keeps the logs of a deployment in `target/chaos`, with its `report`, if any of our plays has done worse than Celery's.
 ///
 /// # Errors
 /// When the deployment cannot be played.
@@ -51,19 +52,25 @@ pub fn try_out(deployment: &Deployment, programs: &Programs, replays: usize) -> 
         }
     }
     let failed: Vec<_> = comparisons.iter().filter(|one| one.stands(replays)).collect();
-    if failed.is_empty() {
+    let pairs: Vec<_> = comparisons.iter().flat_map(Comparison::pairs).collect();
+    let differing =
+        comparisons.iter().filter(|one| one.stands(replays) || one.pairs().any(|pair| pair.is_worse()));
+    let details: String =
+        differing.map(|one| describe(deployment, one, &ours, &celery)).collect::<Result<_>>()?;
+    if details.is_empty() {
         fs::remove_dir_all(&logs)?;
     } else {
-        write!(report, "\n  FAILED, see {}\n  {deployment}", logs.display())?;
-        for failure in &failed {
-            report += &describe(deployment, failure, &ours, &celery)?;
+        fs::write(logs.join("report"), format!("{report}\n  {deployment}{details}"))?;
+        match failed.is_empty() {
+            true => write!(report, "\n  differs, see {}", logs.display())?,
+            false => write!(report, "\n  FAILED, see {}\n  {deployment}{details}", logs.display())?,
         }
-        fs::write(logs.join("report"), &report)?;
     }
     Ok(Trial {
         starts,
         is_replayed: ours.len() > 1,
         failures: failed.iter().map(|one| one.harm).collect(),
+        pairs,
         report,
     })
 }
@@ -90,9 +97,11 @@ fn describe(
     ours: &[History],
     celery: &[History],
 ) -> Result<String> {
-    let play = failure.ours.iter().position(|count| count.amount > failure.allowed).unwrap_or(0);
-    let call = failure.ours[play].example;
-    let mut text = format!("\n  {:?} exceeds {} in play {play}", failure.harm, failure.allowed);
+    let beyond = failure.ours.iter().position(|count| count.amount > failure.allowed);
+    let play = beyond.or_else(|| failure.pairs().position(|pair| pair.is_worse())).unwrap_or(0);
+    let Count { amount, example: call } = failure.ours[play];
+    let mut text =
+        format!("\n  {:?} is {amount} of at most {} in play {play}", failure.harm, failure.allowed);
     call.iter().try_for_each(|call| write!(text, ", as for {call}: {:?}", deployment.calls[*call]))?;
     for (side, history) in [("ours  ", ours.get(play)), ("Celery", celery.get(play))] {
         for line in history.iter().flat_map(|history| history.timeline(call)) {

@@ -21,6 +21,7 @@ wheel=$(echo debian/usr/share/python-wheels/pip-*.whl)
 bin/python "$wheel/pip" install --quiet --no-index "$wheel"
 "#;
 
+pub const NEWEST_CELERY: &str = "5.7.0";
 /// What the demo and the quick tests install of `testkit/requirements.txt`. All of it would take minutes.
 const CELERY: [&str; 2] = ["celery[", "backports.zstd"];
 
@@ -29,7 +30,7 @@ const CELERY: [&str; 2] = ["celery[", "backports.zstd"];
 /// # Errors
 /// When there is no Python, or its packages do not install.
 pub fn celery() -> Result<PathBuf> {
-    if ["CELERIAC_TEST_PYTHON", "CELERIAC_TEST_CELERY"].iter().any(|name| env::var_os(name).is_some()) {
+    if is_chosen() {
         return for_tests();
     }
     let pinned = pinned()?;
@@ -47,11 +48,25 @@ pub fn celery() -> Result<PathBuf> {
 pub fn for_tests() -> Result<PathBuf> {
     match (env::var_os("CELERIAC_TEST_PYTHON"), env::var("CELERIAC_TEST_CELERY")) {
         (Some(given), _) => Ok(given.into()),
-        (None, Ok(version)) => {
-            venv(&format!("target/venv-{version}"), &with_celery(&pinned()?, &version), "")
-        }
+        (None, Ok(version)) => with_version(&version),
         (None, Err(_)) => venv(".venv", &pinned()?, ""),
     }
+}
+
+/// The same with the newest Celery, unless a variable chooses another.
+///
+/// # Errors
+/// As [`celery`].
+pub fn with_newest_celery() -> Result<PathBuf> {
+    if is_chosen() { for_tests() } else { with_version(NEWEST_CELERY) }
+}
+
+fn is_chosen() -> bool {
+    ["CELERIAC_TEST_PYTHON", "CELERIAC_TEST_CELERY"].iter().any(|name| env::var_os(name).is_some())
+}
+
+fn with_version(version: &str) -> Result<PathBuf> {
+    venv(&format!("target/venv-{version}"), &with_celery(&pinned()?, version), "")
 }
 
 /// The interpreter of a venv of its own, `target/venv-NAME`, with these requirements: a file of the workspace.

@@ -48,8 +48,8 @@ pub const SAMPLES: &[Step] = &[
     ),
     Step::new(
         "sample-seeds",
-        "20 new seeds, and 5 with limits",
-        &["chaos --seeds 20", "chaos --limits --seeds 5"],
+        "20 new seeds in each of the two modes, and 5 with limits",
+        &["chaos --seeds 20", "chaos --seeds 20 --delivery celery --faults with", "chaos --limits --seeds 5"],
     ),
     Step::new("sample-rabbitmq-4", "8 new seeds on RabbitMQ 4", &["chaos --seeds 8 --broker rabbitmq"])
         .with(&[("CELERIAC_TEST_RABBITMQ", "4")]),
@@ -69,7 +69,7 @@ pub const LONG: &[Step] = &[
              versions_and_apps_silence a_class_with_a_file",
         ],
     )
-    .with(&[("CELERIAC_TEST_CELERY", "5.7.0"), ("CELERIAC_TEST_RABBITMQ", "4")]),
+    .with(&[("CELERIAC_TEST_CELERY", crate::setup::python::NEWEST_CELERY), ("CELERIAC_TEST_RABBITMQ", "4")]),
     Step::new(
         "tutorial",
         "the Rust tutorial in a new project that depends on the last commit",

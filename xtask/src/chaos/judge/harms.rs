@@ -18,7 +18,11 @@ impl Judge<'_> {
                 || call.is_cancelled() && self.history.state(*number) == Some("REVOKED")
                 || self.is_duplicate(*number);
             let is_sent = call.after.clone().all(|before| self.success(before).is_some());
-            is_sent && !has_ended && !call.is_distant() && !self.is_waived(*number)
+            is_sent
+                && !has_ended
+                && !call.is_distant()
+                && !self.is_waived(*number)
+                && !self.pays_for_a_cure(*number)
         });
         open.filter(move |call| {
             let is_waived =
@@ -39,10 +43,7 @@ impl Judge<'_> {
             let call = &deployment.calls[*number];
             call.is_late && call.retries == 0 && !is_successor(number)
         };
-        // The default's one price: a worker that is silent for so long counts as dead.
-        let heard = all.clone().filter(|call| {
-            !history.runs_of(*call).iter().any(|run| self.was_silent(run, deployment.lost_after()))
-        });
+        let heard = all.clone().filter(|call| !self.has_met_verdict(*call));
         Tally::from([
             (Harm::Lost, self.open_calls().filter(is_lost).collect()),
             (Harm::LostLate, self.open_calls().filter(is_lost).filter(is_safe).collect()),

@@ -47,17 +47,22 @@ impl Judge<'_> {
             meets_outage(run, Span(run.end, run.end + AFTERMATH))
                 || call.is_late && call.after.len() > 1 && self.is_cut_short(run)
         });
+        let meets_restart = |time: f64| {
+            self.deployment.broker == "redis"
+                && self.outages_of(first.life).any(|(fault, outage)| {
+                    matches!(fault.kind, Kind::Restart | Kind::Kill) && (outage.0 - time).abs() < AFTERMATH
+                })
+        };
         // A worker cannot tell whether the new Redis has what the task has sent to the old one.
-        let is_provisional = self.deployment.broker == "redis"
-            && self.outages_of(first.life).any(|(fault, outage)| {
-                matches!(fault.kind, Kind::Restart | Kind::Kill) && (outage.0 - span.1).abs() < AFTERMATH
-            });
+        let is_provisional = meets_restart(span.1);
         let is_disturbed = !demands.once && meets_outage(first, Span(span.0, span.1 + FORGOTTEN));
         let has_cause = match second.start < span.1 {
             true => call.key.is_some() && [first, second].iter().any(|run| self.was_silent(run, PERMIT)),
             false => self.is_cut_short(first) || is_provisional || is_disturbed,
         };
-        demands.is_strict && (is_sent_twice || call.is_late && has_cause)
+        // A Redis that goes down may take the acknowledgement of an early task with it.
+        let is_unacknowledged = !call.is_late && meets_restart(first.start);
+        demands.is_strict && (is_sent_twice || is_unacknowledged || call.is_late && has_cause)
     }
 
     pub(super) fn lacks_verdict(&self, call: usize) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::outcomes::deviations;
-use super::{Count, Harm, Judge, Tally};
+use super::{Count, Harm, Judge, Pair, Tally};
 use crate::chaos::history::History;
 use crate::chaos::plan::{Deployment, Kind, Target};
 
@@ -20,6 +20,13 @@ impl Comparison {
     /// Whether one play beyond the bound fails, without a replay.
     pub fn is_absolute(&self) -> bool {
         self.celery.is_empty()
+    }
+
+    /// The plays that ran side by side.
+    pub fn pairs(&self) -> impl Iterator<Item = Pair> {
+        let pair =
+            |(ours, celery): (&Count, &usize)| Pair { harm: self.harm, ours: ours.amount, celery: *celery };
+        self.ours.iter().zip(&self.celery).map(pair)
     }
 
     /// Whether the first play is beyond the bound, and the median of so many replays is too, or may still be.

@@ -2,6 +2,7 @@
 
 mod calls;
 mod faults;
+mod timing;
 mod troubles;
 
 use serde_json::json;
@@ -31,6 +32,8 @@ pub fn generate(seed: u64, broker: Option<&'static str>, limits: Option<LimitSto
     calls::add(dice, &mut deployment, faults);
     if has_witness {
         add_witness(&mut deployment);
+    } else if trouble.is_none() && limits.is_none() {
+        timing::add(dice, &mut deployment);
     }
     Deployment { coroutines: coroutines(seed, &deployment), ..deployment }
 }

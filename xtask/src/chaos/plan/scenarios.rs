@@ -166,13 +166,7 @@ fn long_workflows(size: Size, demands: Demands, faults: impl Fn(usize) -> Vec<Fa
     let workers =
         [[(Program::Tested, 8); 3].as_slice(), &[(Program::Celery, 2), (Program::Released, 2)]].concat();
     // Kills come every few seconds, so the default back-off would only prolong the run.
-    // The bound on idle slots needs workers that give tasks back.
-    let settings = json!({
-        "task_track_started": true,
-        "celeriac_recovery_backoff": 2,
-        "celeriac_delivery": "adaptive",
-        "celeriac_lost_after": 60,
-    });
+    let settings = json!({"task_track_started": true, "celeriac_recovery_backoff": 2});
     let mut deployment = Deployment { store: Store::Redis, settings, ..base(&workers, demands) };
     let (mut dice, times) = (Dice(0), size.times.unwrap_or(50));
     let share = size.tasks.unwrap_or(2000) / times.max(1);
@@ -201,8 +195,7 @@ fn limits(size: Size) -> Deployment {
     const SHORT: f64 = 3.0;
     let (tasks, times) = (size.tasks.unwrap_or(10_000), size.times.unwrap_or(3));
     // A task that two kills happen to hit would wait for a minute. Generated deployments have the default.
-    let settings =
-        json!({"celeriac_recovery_backoff": 0, "celeriac_delivery": "adaptive", "celeriac_lost_after": 60});
+    let settings = json!({"celeriac_recovery_backoff": 0});
     let mut deployment = Deployment {
         pool: "threads",
         settings,

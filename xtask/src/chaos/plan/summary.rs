@@ -18,6 +18,9 @@ impl fmt::Display for Deployment {
         self.coroutines.iter().try_for_each(|place| write!(f, ", coroutines {place:?}"))?;
         self.limits.iter().try_for_each(|limits| write!(f, ", limits in {limits:?}"))?;
         self.names.iter().try_for_each(|names| write!(f, ", names {names:?}"))?;
+        self.visibility_timeout
+            .iter()
+            .try_for_each(|seconds| write!(f, ", visibility timeout {seconds} s"))?;
         let flags = [
             (self.broker == "rabbitmq-cluster", "three nodes"),
             (self.has_quorum_queues, "quorum queues"),
@@ -61,6 +64,8 @@ fn traits(call: &Call) -> impl Iterator<Item = &'static str> {
         (call.items > 0, "resumable"),
         (call.result == Kept::Forgotten, "forgotten"),
         (call.hangs, "hang"),
+        (call.sticks, "hang once"),
+        (call.locks, "locks"),
     ];
     all.into_iter().filter_map(|(applies, name)| applies.then_some(name))
 }

@@ -12,6 +12,9 @@ pub fn write(deployment: &Deployment) -> TempDir {
     let calls: Vec<_> = deployment.calls.iter().map(|call| describe(deployment, call)).collect();
     let expires = deployment.calls.iter().any(|call| call.expires)
         || deployment.policy.iter().any(|policy| policy.get("message-ttl").is_some());
+    let numbers = |has: fn(&Call) -> bool| {
+        Vec::from_iter((0..calls.len()).filter(|call| has(&deployment.calls[*call])))
+    };
     let plan = json!({
         "tasks": calls.iter().map(|call| call["task"].as_str()).collect::<BTreeSet<_>>(),
         "queues": (0..deployment.queues).map(queue_name).collect::<Value>(),
@@ -25,6 +28,9 @@ pub fn write(deployment: &Deployment) -> TempDir {
         "expiry": if expires { EXPIRES } else { 0.0 },
         "settings": deployment.settings,
         "retry_after": RETRY_AFTER,
+        "visibility_timeout": deployment.visibility_timeout,
+        "locking": numbers(|call| call.locks),
+        "sticking": numbers(|call| call.sticks),
         "package": workspace_root().join("python"),
     });
     files.write("app.py", include_str!("../app.py"));
