@@ -20,6 +20,7 @@ use tokio::time::Instant;
 pub(super) use self::survival::is_deleted;
 use self::survival::{Marker, is_gone};
 use crate::acks::AckHandle;
+use crate::base::lock::lock;
 use crate::dispatch::{State, Task};
 use crate::request::{Request, RequestInfo};
 use crate::shared::Consumer;
@@ -101,7 +102,15 @@ impl Rescue {
     }
 
     /// Forgets those whose queues may have survived. Call it before the queues are declared again.
-    pub(super) async fn examine(&mut self, connection: &dyn Connection) -> Result<(), Error> {
+    pub(super) async fn examine(
+        &mut self,
+        connection: &dyn Connection,
+        consumer: &Consumer,
+    ) -> Result<(), Error> {
+        let missing = std::mem::take(&mut *lock(&consumer.missing_queues));
+        for (queue, _) in missing.iter().filter(|(_, error)| is_deleted(error)) {
+            self.by_queue.remove(queue.as_str()).into_iter().flatten().for_each(|request| self.keep(request));
+        }
         if self.marker.has_vanished(connection).await? {
             std::mem::take(&mut self.by_queue).into_values().flatten().for_each(|request| self.keep(request));
         }

@@ -2,7 +2,7 @@
 //!
 //! [`Consumer`] has no behaviour of its own: each component owns its state and the methods that change it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use celeriac_broker::{Connection, Error};
 use celeriac_protocol::LamportClock;
@@ -13,6 +13,7 @@ use super::lifecycle::Lifecycle;
 use super::limiter::Limiter;
 use super::queues::{Change, ConsumedQueues};
 use super::recovery_log::RecoveryLog;
+use crate::base::lock::lock;
 use crate::base::shutdown::ShutdownHandle;
 use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::Codec;
@@ -47,6 +48,8 @@ pub struct Consumer {
     /// `broker_connection_retry`.
     pub(crate) reconnects: bool,
     pub(crate) keeps_rejected: bool,
+    /// The queues that [`declare_task_queues`](Self::declare_task_queues) has not found, with the broker's answers.
+    pub(crate) missing_queues: Mutex<Vec<(String, Error)>>,
     pub(crate) producer: Arc<Producer>,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) cluster: Cluster,
@@ -179,6 +182,12 @@ impl Consumer {
     pub async fn declare_task_queues(&self) -> Result<(), Error> {
         let connection = self.connection()?;
         for queue in self.queues.all() {
+            // Afterwards nothing would show that the messages of its countdowns are lost.
+            if self.holds_tasks()
+                && let Err(error @ Error::NotFound(_)) = connection.queue_len(queue.name()).await
+            {
+                lock(&self.missing_queues).push((queue.name().to_owned(), error));
+            }
             if let Err(lost @ Error::Lost(_)) = connection.declare(&queue.topology()).await {
                 return Err(lost);
             }

@@ -136,6 +136,7 @@ impl Assembly {
             handovers,
             reconnects: self.reconnects,
             keeps_rejected: self.keeps_rejected,
+            missing_queues: std::sync::Mutex::default(),
             revoked_results: RevokedResults::default(),
             producer: self.producer,
             store: self.store,

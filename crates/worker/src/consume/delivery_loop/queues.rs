@@ -20,7 +20,7 @@ impl DeliveryLoop {
     /// Subscribes to all queues.
     pub(in crate::consume) async fn subscribe(&mut self, measures: bool) -> Result<(), Error> {
         let (connection, queues) = (&*self.subscriber.connection, self.consumer.queues.all());
-        self.dispatcher.rescue.examine(connection).await?;
+        self.dispatcher.rescue.examine(connection, &self.consumer).await?;
         for queue in &queues {
             self.types.examine(connection, queue).await?;
         }
