@@ -132,6 +132,19 @@ impl Mailbox {
         self.settle_all().await
     }
 
+    /// The same, but together only with the messages that have arrived already.
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    pub(crate) async fn done_with_waiting(&mut self, tag: u64) -> Result<(), Error> {
+        self.done_soon(tag).await?;
+        if self.deliveries.is_empty() && !self.unsettled.is_empty() {
+            self.settle_all().await
+        } else {
+            Ok(())
+        }
+    }
+
     async fn settle_all(&mut self) -> Result<(), Error> {
         self.since = None;
         self.session.settle(&std::mem::take(&mut self.unsettled)).await

@@ -136,7 +136,7 @@ async fn gather(consumer: &Consumer, mailbox: &mut Mailbox, ticket: &str, silenc
             deadline = Instant::now() + silence;
         }
         // A reply that waits out a short `consumer_timeout` ends the connection, and the next one asks again.
-        if mailbox.done(delivery.tag).await.is_err() {
+        if mailbox.done_with_waiting(delivery.tag).await.is_err() {
             break;
         }
         if Instant::now() >= end {
