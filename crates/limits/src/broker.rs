@@ -35,7 +35,7 @@ impl Broker {
     /// It knows only the names that follow from the address.
     pub fn new(transport: &dyn Transport) -> Self {
         let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        Self::at(&transport.display_url(), transport.name(), &transport.queue_prefix(), machine.trim_end())
+        Self::at(&transport.display_url(), transport.name(), transport.queue_prefix(), machine.trim_end())
     }
 
     fn at(address: &str, kind: &str, prefix: &str, machine: &str) -> Self {
