@@ -6,9 +6,10 @@ use std::time::Duration;
 use celeriac_broker::Transport;
 use tokio::time::Instant;
 
-/// The first and the longest time between two checks whether a broker is reachable.
+/// The first and the longest time between two checks whether a broker is reachable. With the spread, a worker is back
+/// within two seconds.
 const CHECK: Duration = Duration::from_millis(250);
-const LONGEST_CHECK: Duration = Duration::from_secs(2);
+const LONGEST_CHECK: Duration = Duration::from_millis(1400);
 /// Workers that lost the same broker reconnect at random moments within this time.
 const SPREAD: Duration = Duration::from_millis(500);
 
