@@ -81,20 +81,22 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();
     let is_one = scheme.contains("sentinel") || scheme.contains("cluster");
     match split(url).as_slice() {
-        [first, others @ ..] if !others.is_empty() && !is_one => {
-            Ok(failover(in_list(first)?, others.iter().map(|url| in_list(url)).collect::<Result<_, _>>()?))
-        }
+        [first, others @ ..] if !others.is_empty() && !is_one => list(first, others),
         _ => address(url),
     }
 }
 
-/// In a list, a replica of Redis stands for a server that is not the master now.
-fn in_list(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
+fn list(first: &str, others: &[String]) -> Result<Arc<dyn Transport>, ConfigError> {
     #[cfg(feature = "redis")]
-    if celeriac_redis::RedisTransport::serves(url) {
-        return Ok(Arc::new(url.parse::<celeriac_redis::RedisTransport>()?.refuse_replicas()));
-    }
-    address(url)
+    let redis = celeriac_redis::AddressList::default();
+    let open = |url: &str| -> Result<Arc<dyn Transport>, ConfigError> {
+        #[cfg(feature = "redis")]
+        if celeriac_redis::RedisTransport::serves(url) {
+            return Ok(Arc::new(redis.add(url.parse()?)));
+        }
+        address(url)
+    };
+    Ok(failover(open(first)?, others.iter().map(|url| open(url)).collect::<Result<_, _>>()?))
 }
 
 fn address(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {

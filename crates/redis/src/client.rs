@@ -31,7 +31,7 @@ pub(crate) struct RedisClient {
     target: Target,
     pub keys: Arc<Keys>,
     pub scripts: Arc<Scripts>,
-    display_url: String,
+    pub display_url: String,
     /// Whether Redis may send over this socket what was not asked for (RESP3).
     pub has_pushes: bool,
     tracking_refusal: OnceCell<Option<String>>,

@@ -59,6 +59,7 @@ pub(crate) struct LostSession {
     /// The server's mark when the session connected.
     pub mark: Option<String>,
     pub epoch: Option<String>,
+    pub display_url: String,
     /// Whether its connection has ended only because Redis was silent. Celery's would have waited, and then have settled.
     pub was_silent: bool,
     pub question: Arc<Mutex<Option<LeaseQuestion>>>,

@@ -46,4 +46,6 @@ pub use celeriac_redis_client::Credentials;
 pub use description::DESCRIPTION;
 pub use io::serve_here;
 pub use options::{Options, Order};
+#[doc(hidden)]
+pub use transport::AddressList;
 pub use transport::RedisTransport;

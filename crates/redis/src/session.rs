@@ -136,6 +136,7 @@ impl Session for RedisSession {
             unsettled,
             mark: self.connection.mark.clone(),
             epoch: self.connection.epoch.clone(),
+            display_url: self.connection.client.display_url.clone(),
             was_silent: self.connection.was_silent.load(Ordering::Relaxed),
             question: Arc::new(Mutex::new(question)),
             carrier: None,

@@ -1,5 +1,5 @@
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -7,10 +7,11 @@ use celeriac_broker::description::Description;
 use celeriac_broker::url::UrlError;
 use celeriac_broker::{BrokerUrl, Connection, Error, LeaseTerms, Transport};
 use celeriac_redis_client::{Credentials, Dialect, Target, Urls};
+use tokio::sync::watch;
 
 use crate::connection::RedisConnection;
 use crate::description::{DESCRIPTION, SENTINEL, TAKEN};
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, LostOwner, LostSession};
 use crate::io::IO;
 use crate::keys::Keys;
 use crate::options::Options;
@@ -43,7 +44,7 @@ impl RedisTransport {
         target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL].concat());
         target.prefix().clone_into(&mut options.global_keyprefix);
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
-        let (logged, lost_owners) = (Arc::default(), tokio::sync::watch::Sender::default());
+        let (logged, lost_owners) = (Arc::default(), watch::Sender::default());
         let (lost_sessions, terms) = (Arc::default(), None);
         let polling_interval = polling_interval(&urls.first);
         let endpoint = Endpoint { target, keys, logged, lost_owners, lost_sessions, terms, polling_interval };
@@ -85,6 +86,23 @@ impl RedisTransport {
     /// Whether the scheme of a URL, or of the first of several, is one of this transport.
     pub fn serves(url: &str) -> bool {
         celeriac_redis_client::serves(url)
+    }
+}
+
+/// The addresses of one broker, which a worker tries in turn.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct AddressList {
+    lost_owners: watch::Sender<Vec<LostOwner>>,
+    lost_sessions: Arc<Mutex<Vec<LostSession>>>,
+}
+
+impl AddressList {
+    /// A replica stands for a server that is not the master now. A connection to any address settles what a lost one has held.
+    pub fn add(&self, mut transport: RedisTransport) -> RedisTransport {
+        transport.endpoint.lost_owners = self.lost_owners.clone();
+        transport.endpoint.lost_sessions = self.lost_sessions.clone();
+        transport.refuse_replicas()
     }
 }
 

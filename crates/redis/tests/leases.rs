@@ -315,6 +315,26 @@ async fn the_next_connection_requeues_what_a_lost_one_held() {
 }
 
 #[tokio::test]
+async fn a_connection_to_the_next_address_requeues_what_a_lost_one_held() {
+    let server = celeriac_testkit::redis();
+    let url = server.fresh_url();
+    let victim = format!("fails-over-{}", database(&url));
+    let list = celeriac_redis::AddressList::default();
+    let [first, second] = [named(&url, &victim), url].map(|url| list.add(transport(&url)));
+    let connection = first.connect_for_tasks(Duration::from_secs(3600).into()).await.unwrap();
+    declare(&connection, "q").await;
+    send(&connection, "q", "m").await;
+    let (_session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
+    next(&mut inbox).await;
+    cut_off(server, &victim);
+    connection.closed().await;
+    let connection = second.connect_for_tasks(Duration::from_secs(3600).into()).await.unwrap();
+    let (_session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
+    let delivery = next(&mut inbox).await;
+    assert_eq!((body(&delivery).as_str(), delivery.redelivered), ("m", true));
+}
+
+#[tokio::test]
 async fn an_open_connection_requeues_what_another_one_of_its_transport_held() {
     let server = celeriac_testkit::redis();
     let url = server.fresh_url();

@@ -23,8 +23,8 @@ pub struct Quirks {
     pub marks_given_back: bool,
     /// Every queue has the priorities 0 to 9 without declaring them, and 0 comes first.
     pub has_priority_steps: bool,
-    /// Other workers get the messages of one that is silent for `celeriac_lost_after`.
-    pub takes_from_silent_workers: bool,
+    /// Only its own count of deliveries moves a message to a dead-letter queue, and a rejection does not.
+    pub only_counts_to_dead_letters: bool,
     /// Adaptive delivery never holds fewer messages than Celery.
     pub prefetch_only_grows: bool,
     /// With `worker_disable_prefetch`, celeriac leaves waiting tasks to other workers, whatever their queue.
@@ -37,6 +37,12 @@ pub struct Quirks {
     pub celery_confirms_sends: bool,
     /// Celery follows `worker_disable_prefetch` (`celery/worker/consumer/tasks.py`).
     pub celery_can_disable_prefetch: bool,
+    /// A send of kombu returns before the broker has the message.
+    pub kombu_sends_in_background: bool,
+    /// kombu leaves a rejected message with the broker, which delivers it again.
+    pub kombu_keeps_rejected: bool,
+    /// It does that only before 5.7.
+    pub old_kombu_keeps_rejected: bool,
 }
 
 impl Quirks {
@@ -54,7 +60,6 @@ impl Quirks {
             },
             "redis" => Quirks {
                 has_priority_steps: true,
-                takes_from_silent_workers: true,
                 suits_disabled_prefetch: true,
                 needs_more_rights: true,
                 celery_has_event_loop: true,
@@ -64,12 +69,18 @@ impl Quirks {
             },
             "sqlite" => Quirks { is_file: true, suits_disabled_prefetch: true, ..Quirks::default() },
             "sqs" => Quirks {
-                takes_from_silent_workers: true,
                 prefetch_only_grows: true,
+                old_kombu_keeps_rejected: true,
                 celery_has_event_loop: true,
                 ..Quirks::default()
             },
-            "gcpubsub" => Quirks { prefetch_only_grows: true, ..Quirks::default() },
+            "gcpubsub" => Quirks {
+                only_counts_to_dead_letters: true,
+                prefetch_only_grows: true,
+                kombu_sends_in_background: true,
+                kombu_keeps_rejected: true,
+                ..Quirks::default()
+            },
             _ => Quirks::default(),
         }
     }

@@ -6,7 +6,7 @@ use celeriac::connect;
 use celeriac_amqp::AmqpTransport;
 use celeriac_broker::{BrokerUrl, Transport};
 use celeriac_python::report::Broker;
-use celeriac_redis::RedisTransport;
+use celeriac_redis::{AddressList, RedisTransport};
 
 use super::credentials;
 pub use super::credentials::AskApp;
@@ -16,12 +16,17 @@ pub use super::credentials::AskApp;
 /// # Errors
 /// When a URL is invalid, or its broker is not supported.
 pub fn transport(broker: &Broker, ask: &AskApp) -> Result<Arc<dyn Transport>, celeriac::ConfigError> {
-    let address = |url: &String| address(url, !broker.alternatives.is_empty(), ask);
+    let list = (!broker.alternatives.is_empty()).then(AddressList::default);
+    let address = |url: &String| address(url, list.as_ref(), ask);
     let first = address(&broker.url)?;
     Ok(connect::failover(first, broker.alternatives.iter().map(address).collect::<Result<_, _>>()?))
 }
 
-fn address(url: &str, is_in_list: bool, ask: &AskApp) -> Result<Arc<dyn Transport>, celeriac::ConfigError> {
+fn address(
+    url: &str,
+    list: Option<&AddressList>,
+    ask: &AskApp,
+) -> Result<Arc<dyn Transport>, celeriac::ConfigError> {
     if !RedisTransport::serves(url) {
         let Some(name) = Broker::credential_provider(url) else { return connect::transport(url) };
         let url = BrokerUrl::parse(url)?;
@@ -34,8 +39,8 @@ fn address(url: &str, is_in_list: bool, ask: &AskApp) -> Result<Arc<dyn Transpor
         )));
     }
     let mut redis: RedisTransport = url.parse()?;
-    if is_in_list {
-        redis = redis.refuse_replicas();
+    if let Some(list) = list {
+        redis = list.add(redis);
     }
     if let Some(name) = Broker::credential_provider(url) {
         redis = credentials::provide(redis, name, ask.clone());

@@ -180,14 +180,15 @@ impl Report {
             quirks if quirks.speaks_amqp => {
                 options.and_then(|options| options.get("confirm_publish")).is_some_and(Value::is_true)
             }
-            _ => broker.name() != "gcpubsub",
+            quirks => !quirks.kombu_sends_in_background,
         }
     }
 
     /// Whether the app's kombu leaves a rejected message with this broker, which then delivers it again.
     #[doc(hidden)]
     pub fn keeps_rejected(&self, broker: &dyn Transport) -> bool {
-        broker.name() == "gcpubsub" || broker.name() == "sqs" && !self.is_5_7("kombu")
+        let quirks = broker.quirks();
+        quirks.kombu_keeps_rejected || quirks.old_kombu_keeps_rejected && !self.is_5_7("kombu")
     }
 
     fn is_5_7(&self, package: &str) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! A lease is also gone when somebody has requeued its message, or when Redis is back at a time before the fetch. So the
 //! *epoch*, a random value that the first worker leaves, must be gone too. That key can also expire or be evicted, so the
-//! owner's registration must be gone as well, and whoever reaps an owner leaves a note.
+//! owner's registration must be gone as well, and whoever reaps an owner leaves a note. Another address may be another
+//! server, so it proves nothing.
 
 use celeriac_broker::Error;
 use futures_util::future::try_join_all;
@@ -53,6 +54,7 @@ pub(super) async fn report(connection: &ConnectionState, session: &LostSession) 
     // In this order, because the note is written before the registration is removed.
     let owner = prefix.split('.').next().unwrap_or_default();
     if session.epoch.is_none()
+        || session.display_url != client.display_url
         || session.epoch == text(client.query(cmd("GET").arg(client.keys.own("epoch"))).await?)
         || client.query(cmd("ZSCORE").arg(client.keys.own("owners")).arg(owner)).await? != Value::Nil
         || client.query(cmd("GET").arg(note(client, owner))).await? != Value::Nil

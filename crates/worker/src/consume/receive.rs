@@ -102,8 +102,10 @@ impl Receiver {
         drop((body, kept));
         if let Some(reason) = dead_letter_reason(&message.headers) {
             tracing::error!("Task {} is rejected permanently: {reason}", label(&message.headers));
-            // It would be held, and only a subscription's own count moves it to a dead-letter topic.
-            if self.consumer.keeps_rejected && self.consumer.broker.transport.name() == "gcpubsub" {
+            // It would be held, and come back forever.
+            if self.consumer.keeps_rejected
+                && self.consumer.broker.transport.quirks().only_counts_to_dead_letters
+            {
                 ack.ack();
             } else {
                 ack.refuse(false);
