@@ -23,6 +23,7 @@ mod executor;
 mod finisher;
 mod load;
 mod native;
+mod native_backend;
 mod outcome;
 mod overdue;
 mod overruns;

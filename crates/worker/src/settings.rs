@@ -13,7 +13,7 @@
 //!    [`Producer::control_broker`](crate::Producer::control_broker) takes `celeriac_control_url`. A Rust program's parts
 //!    are built in `crates/celeriac/src/app/builder.rs`, a Python app's in
 //!    `crates/cli/src/python/messenger/worker.rs`.
-//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in `python/celeriac/own_settings.py`,
+//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in `python/celeriac/compat/own_settings.py`,
 //!    its reader to `python/celeriac/report/settings.py`, and its name to `crates/celeriac/src/exported/parts.rs`.
 //!
 //! The compiler or a test reports a mistake: a wrong type or default, a page that is out of date.

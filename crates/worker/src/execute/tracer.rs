@@ -2,17 +2,11 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::result::{Exception, Extended};
-use celeriac_protocol::{
-    Body, EncodedBody, Map, Signature, State, TaskHeaders, TaskMessage, TaskMeta, Value, repr, time,
-};
+use celeriac_protocol::{Body, EncodedBody, Map, Signature, State, TaskHeaders, TaskMeta, Value, time};
 use celeriac_results::{Error, Report, ResultStore};
-use chrono::Utc;
 
-use super::backend::{Backend, Dismissal, Loss};
-use super::unreadable;
 use super::writer::Writer;
 use crate::base::offload;
 use crate::failed::Failed;
@@ -20,8 +14,8 @@ use crate::metrics::counters::Counters;
 use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::publish::canvas::{Chords, Ended, Received, after_failure, describe_failure, stamped_headers};
-use crate::request::revokes::{Revocation, Revokes};
-use crate::request::{Handovers, Origin, Outcome, Request, RequestInfo, log_unregistered, reply_to};
+use crate::request::revokes::Revokes;
+use crate::request::{Handovers, Origin, RequestInfo};
 use crate::task::Environment;
 
 /// The services that native tasks need around their code (`celery/app/trace.py`, `build_tracer`).
@@ -67,7 +61,7 @@ impl Tracer {
     }
 
     /// Passes the end of a task that has no outcome of its own to its chord and to the rest of its chain.
-    async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
+    pub(super) async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
         if let Ok(body) = self.decode(body).await {
             self.writer.end_part(ended, body.embed.chord, meta).await;
             // An earlier delivery that has succeeded has sent the next step.
@@ -95,7 +89,7 @@ impl Tracer {
         }
     }
 
-    async fn call_errbacks_of(&self, info: &RequestInfo, failure: &TaskMeta) {
+    pub(super) async fn call_errbacks_of(&self, info: &RequestInfo, failure: &TaskMeta) {
         let errbacks = self.decode(&info.body).await.map(|body| body.embed.errbacks).unwrap_or_default();
         self.call_errbacks(&info.headers, &info.origin, &info.body, failure, errbacks).await;
     }
@@ -129,7 +123,7 @@ impl Tracer {
     }
 
     /// Stores a state that a request has not reached by its own code.
-    async fn store_for(&self, info: &RequestInfo, meta: TaskMeta) {
+    pub(super) async fn store_for(&self, info: &RequestInfo, meta: TaskMeta) {
         let extended = self.extended_by_body(&info.headers, &info.origin, &info.body).await;
         self.store(TaskMeta { extended, ..meta }, Report::new(&info.headers, &info.reply_to(), true)).await;
     }
@@ -167,11 +161,11 @@ impl Tracer {
         })
     }
 
-    async fn decode(&self, body: &EncodedBody) -> Result<Body, celeriac_protocol::TaskError> {
+    pub(super) async fn decode(&self, body: &EncodedBody) -> Result<Body, celeriac_protocol::TaskError> {
         offload::decode(body, &self.accept, EncodedBody::decode).await
     }
 
-    async fn extended_by_body(
+    pub(super) async fn extended_by_body(
         &self,
         headers: &TaskHeaders,
         origin: &Origin,
@@ -180,109 +174,6 @@ impl Tracer {
         let body =
             self.result_extended.then(|| offload::decode(body, &self.accept, EncodedBody::decode_lazily))?;
         self.extended(headers, origin, &body.await.unwrap_or_default())
-    }
-}
-
-#[async_trait]
-impl Backend for Tracer {
-    async fn discard(&self, mut request: Box<Request>, revocation: Revocation) {
-        let info = request.info.clone();
-        revocation.tell(&info, &self.counters);
-        self.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
-        if info.headers.other.get(celeriac_limits::CANCELLED).is_some() {
-            self.call_errbacks_of(&info, &TaskMeta::revoked(&info.headers.id, revocation.state())).await;
-        }
-        request.end(Outcome::Revoked, &self.events);
-    }
-
-    async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
-        if !matches!(why, Dismissal::Duplicate(_))
-            && let Err(error) =
-                offload::decode(&request.info.body, &self.accept, EncodedBody::decode_lazily).await
-        {
-            return unreadable::settle(self, request, &error.to_string()).await;
-        }
-        let (info, text) = (request.info.clone(), why.tell(&request.info, &self.counters));
-        let RequestInfo { headers, body, .. } = &*info;
-        if let Dismissal::Duplicate(_) = why {
-            self.announce_revoked(&info, &text, None, false).await;
-            self.call_errbacks_of(&info, &TaskMeta::revoked(&headers.id, &text)).await;
-            return request.end(Outcome::Revoked, &self.events);
-        }
-        let exception = Exception::new("TypeError", "builtins", text);
-        let (shown, meta) = (exception.repr(), TaskMeta::failure(&headers.id, exception, None));
-        if info.policy.store_errors {
-            self.store_for(&info, meta.clone()).await;
-        }
-        self.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
-        self.call_errbacks_of(&info, &meta).await;
-        self.events.task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
-        self.keep(&info, &shown, "").await;
-        request.end(Outcome::Unreadable, &self.events);
-    }
-
-    /// `celery/worker/consumer/consumer.py`, `on_unknown_task`.
-    async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {
-        log_unregistered(message);
-        let headers = &message.headers;
-        let name = repr::value(&headers.task.as_str().into());
-        let fields =
-            [("uuid", headers.id.as_str().into()), ("exception", format!("NotRegistered({name})").into())];
-        self.events.send("task-failed", Map::from_iter(fields));
-        let exception = Exception::new("NotRegistered", "celery.exceptions", name);
-        let meta = TaskMeta::failure(&headers.id, exception, None);
-        let stores_errors = !headers.ignore_result;
-        if stores_errors {
-            self.store(meta.clone(), Report::new(headers, &reply_to(headers, &message.properties), true))
-                .await;
-        }
-        let reply_to = message.properties.reply_to.as_deref();
-        let ended = Ended { headers, reply_to, again: origin.redelivered, settled: true, stores_errors };
-        self.end_workflow(ended, &message.body, &meta).await;
-    }
-
-    async fn has_ended(&self, _task: &str, id: &str) -> Option<bool> {
-        Some(self.stored(id).await.ok()?.is_some_and(|meta| meta.state.is_ready()))
-    }
-
-    async fn mark_revoked(&self, id: &str) -> Result<(), String> {
-        mark_revoked(&self.store, id).await.map_err(|error| error.to_string())
-    }
-
-    async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
-        let Loss { origin, worker, reason } = loss;
-        let TaskMessage { headers, properties, body } = message;
-        let (stores_errors, reply) = (!headers.ignore_result, properties.reply_to.as_deref());
-        let ended = Ended { headers, reply_to: reply, again: true, settled: false, stores_errors };
-        let exception = Exception::new("WorkerLostError", "billiard.exceptions", reason);
-        let stored = match self.stored(&headers.id).await {
-            // Only a final state has a value that may be unreadable here.
-            Err(Error::Invalid { .. }) => return Ok(false),
-            stored => stored.map_err(|error| error.to_string())?,
-        };
-        // Whoever has stored that state may also have sent the errbacks, or the body of the chord.
-        if stored.is_some_and(|meta| meta.state.is_ready()) {
-            return Ok(false);
-        }
-        let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
-        let meta = TaskMeta::failure(&headers.id, exception, None);
-        let extended = self.extended_by_body(headers, origin, body).await;
-        let extended = extended.map(|extended| Extended { worker: Some(worker.to_owned()), ..extended });
-        let stored = TaskMeta { extended, ..meta.clone() };
-        let reply_to = reply_to(headers, properties);
-        let report = Report::new(headers, &reply_to, false);
-        if stores_errors && self.store(stored, report).await.is_some_and(|error| error.is_recoverable()) {
-            return Err("the result store is unavailable".to_owned());
-        }
-        self.end_workflow(ended, body, &meta).await;
-        let errbacks = self.decode(body).await.map(|body| body.embed.errbacks).unwrap_or_default();
-        self.call_errbacks(headers, origin, body, &meta, errbacks).await;
-        self.events.send_for(worker, "task-failed", Map::from_iter(fields));
-        Ok(true)
-    }
-
-    fn has_outage(&self) -> bool {
-        self.writer.has_outage()
     }
 }
 
@@ -296,18 +187,3 @@ pub(super) fn ended(info: &RequestInfo) -> Ended<'_> {
         stores_errors: info.policy.store_errors,
     }
 }
-
-/// Stores a task as revoked, unless it has ended or runs: its own worker reports that (Celery 5.7; 5.6
-/// overwrites the result).
-async fn mark_revoked(store: &Arc<dyn ResultStore>, id: &str) -> Result<(), Error> {
-    let state = store.fetch(id).await?.state;
-    if !matches!(state, State::Pending | State::Received | State::Retry | State::Rejected) {
-        return Ok(());
-    }
-    let mut meta = TaskMeta::revoked(id, "revoked");
-    meta.date_done = Some(time::iso(Utc::now()));
-    store.store(&meta, None).await
-}
-
-#[cfg(test)]
-mod tests;

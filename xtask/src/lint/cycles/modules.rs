@@ -155,6 +155,17 @@ impl Modules {
 
     /// Follows a path from a module. `None` for one that leads to another crate.
     fn resolve(&self, from: usize, path: &[String], re_exports: usize) -> Option<Target> {
+        self.resolve_rest(from, path, true, re_exports)
+    }
+
+    /// The same for a part of a path. Only the name at the start of a path can be that of another crate.
+    fn resolve_rest(
+        &self,
+        from: usize,
+        path: &[String],
+        is_start: bool,
+        re_exports: usize,
+    ) -> Option<Target> {
         let mut module = from;
         for (position, segment) in path.iter().enumerate() {
             let current = &self.0[module];
@@ -166,7 +177,7 @@ impl Modules {
                     Some(child) => *child,
                     None => {
                         let rest = &path[position + 1..];
-                        return self.resolve_name(module, name, rest, position == 0, re_exports);
+                        return self.resolve_name(module, name, rest, is_start && position == 0, re_exports);
                     }
                 },
             };
@@ -193,7 +204,9 @@ impl Modules {
                 return None;
             }
             return match self.resolve(module, &known.path, re_exports + 1)? {
-                Target::Module(target) if !rest.is_empty() => self.resolve(target, rest, re_exports + 1),
+                Target::Module(target) if !rest.is_empty() => {
+                    self.resolve_rest(target, rest, false, re_exports + 1)
+                }
                 target => Some(target),
             };
         }

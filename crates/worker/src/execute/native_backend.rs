@@ -1,0 +1,135 @@
+//! Ends the native tasks that do not run here: revoked, unfit and unknown ones, and those of dead workers.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use celeriac_protocol::result::{Exception, Extended};
+use celeriac_protocol::{EncodedBody, Map, State, TaskMessage, TaskMeta, repr, time};
+use celeriac_results::{Error, Report, ResultStore};
+use chrono::Utc;
+
+use super::backend::{Backend, Dismissal, Loss};
+use super::tracer::{Tracer, ended};
+use super::unreadable;
+use crate::base::offload;
+use crate::publish::canvas::Ended;
+use crate::request::revokes::Revocation;
+use crate::request::{Origin, Outcome, Request, RequestInfo, log_unregistered, reply_to};
+
+#[async_trait]
+impl Backend for Tracer {
+    async fn discard(&self, mut request: Box<Request>, revocation: Revocation) {
+        let info = request.info.clone();
+        revocation.tell(&info, &self.counters);
+        self.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
+        if info.headers.other.get(celeriac_limits::CANCELLED).is_some() {
+            self.call_errbacks_of(&info, &TaskMeta::revoked(&info.headers.id, revocation.state())).await;
+        }
+        request.end(Outcome::Revoked, &self.events);
+    }
+
+    async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
+        if !matches!(why, Dismissal::Duplicate(_))
+            && let Err(error) =
+                offload::decode(&request.info.body, &self.accept, EncodedBody::decode_lazily).await
+        {
+            return unreadable::settle(self, request, &error.to_string()).await;
+        }
+        let (info, text) = (request.info.clone(), why.tell(&request.info, &self.counters));
+        let RequestInfo { headers, body, .. } = &*info;
+        if let Dismissal::Duplicate(_) = why {
+            self.announce_revoked(&info, &text, None, false).await;
+            self.call_errbacks_of(&info, &TaskMeta::revoked(&headers.id, &text)).await;
+            return request.end(Outcome::Revoked, &self.events);
+        }
+        let exception = Exception::new("TypeError", "builtins", text);
+        let (shown, meta) = (exception.repr(), TaskMeta::failure(&headers.id, exception, None));
+        if info.policy.store_errors {
+            self.store_for(&info, meta.clone()).await;
+        }
+        self.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
+        self.call_errbacks_of(&info, &meta).await;
+        self.events.task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
+        self.keep(&info, &shown, "").await;
+        request.end(Outcome::Unreadable, &self.events);
+    }
+
+    /// `celery/worker/consumer/consumer.py`, `on_unknown_task`.
+    async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {
+        log_unregistered(message);
+        let headers = &message.headers;
+        let name = repr::value(&headers.task.as_str().into());
+        let fields =
+            [("uuid", headers.id.as_str().into()), ("exception", format!("NotRegistered({name})").into())];
+        self.events.send("task-failed", Map::from_iter(fields));
+        let exception = Exception::new("NotRegistered", "celery.exceptions", name);
+        let meta = TaskMeta::failure(&headers.id, exception, None);
+        let stores_errors = !headers.ignore_result;
+        if stores_errors {
+            self.store(meta.clone(), Report::new(headers, &reply_to(headers, &message.properties), true))
+                .await;
+        }
+        let reply_to = message.properties.reply_to.as_deref();
+        let ended = Ended { headers, reply_to, again: origin.redelivered, settled: true, stores_errors };
+        self.end_workflow(ended, &message.body, &meta).await;
+    }
+
+    async fn has_ended(&self, _task: &str, id: &str) -> Option<bool> {
+        Some(self.stored(id).await.ok()?.is_some_and(|meta| meta.state.is_ready()))
+    }
+
+    async fn mark_revoked(&self, id: &str) -> Result<(), String> {
+        mark_revoked(&self.store, id).await.map_err(|error| error.to_string())
+    }
+
+    async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
+        let Loss { origin, worker, reason } = loss;
+        let TaskMessage { headers, properties, body } = message;
+        let (stores_errors, reply) = (!headers.ignore_result, properties.reply_to.as_deref());
+        let ended = Ended { headers, reply_to: reply, again: true, settled: false, stores_errors };
+        let exception = Exception::new("WorkerLostError", "billiard.exceptions", reason);
+        let stored = match self.stored(&headers.id).await {
+            // Only a final state has a value that may be unreadable here.
+            Err(Error::Invalid { .. }) => return Ok(false),
+            stored => stored.map_err(|error| error.to_string())?,
+        };
+        // Whoever has stored that state may also have sent the errbacks, or the body of the chord.
+        if stored.is_some_and(|meta| meta.state.is_ready()) {
+            return Ok(false);
+        }
+        let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
+        let meta = TaskMeta::failure(&headers.id, exception, None);
+        let extended = self.extended_by_body(headers, origin, body).await;
+        let extended = extended.map(|extended| Extended { worker: Some(worker.to_owned()), ..extended });
+        let stored = TaskMeta { extended, ..meta.clone() };
+        let reply_to = reply_to(headers, properties);
+        let report = Report::new(headers, &reply_to, false);
+        if stores_errors && self.store(stored, report).await.is_some_and(|error| error.is_recoverable()) {
+            return Err("the result store is unavailable".to_owned());
+        }
+        self.end_workflow(ended, body, &meta).await;
+        let errbacks = self.decode(body).await.map(|body| body.embed.errbacks).unwrap_or_default();
+        self.call_errbacks(headers, origin, body, &meta, errbacks).await;
+        self.events.send_for(worker, "task-failed", Map::from_iter(fields));
+        Ok(true)
+    }
+
+    fn has_outage(&self) -> bool {
+        self.writer.has_outage()
+    }
+}
+
+/// Stores a task as revoked, unless it has ended or runs: its own worker reports that (Celery 5.7; 5.6
+/// overwrites the result).
+async fn mark_revoked(store: &Arc<dyn ResultStore>, id: &str) -> Result<(), Error> {
+    let state = store.fetch(id).await?.state;
+    if !matches!(state, State::Pending | State::Received | State::Retry | State::Rejected) {
+        return Ok(());
+    }
+    let mut meta = TaskMeta::revoked(id, "revoked");
+    meta.date_done = Some(time::iso(Utc::now()));
+    store.store(&meta, None).await
+}
+
+#[cfg(test)]
+mod tests;
