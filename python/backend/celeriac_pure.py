@@ -19,7 +19,9 @@ def copy_package(folder: Path) -> None:
     shutil.copytree(ROOT / "python/handover", folder)
     for name in ("aio", "coroutines", "resumable"):
         shutil.copytree(ROOT / "python/celeriac" / name, folder / name)
-    shutil.copy(ROOT / "python/celeriac/own_settings.py", folder)
+    (folder / "compat").mkdir()
+    for name in ("__init__.py", "own_settings.py"):
+        shutil.copy(ROOT / "python/celeriac/compat" / name, folder / "compat")
 
 
 def build(folder: str) -> str:

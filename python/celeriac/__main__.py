@@ -4,7 +4,7 @@ import os
 import sys
 
 from .messenger.program import find_program
-from .start.marks import mark_as_module
+from .system.marks import mark_as_module
 
 if __name__ == "__main__":
     mark_as_module(sys.executable)

@@ -8,7 +8,8 @@ from celery.exceptions import Ignore, Reject, Retry
 from celery.utils.serialization import get_pickled_exception
 from kombu.utils.encoding import safe_repr, safe_str
 
-from . import sends, versions, wire
+from . import versions, wire
+from .messenger import sends
 
 #: Longer texts are cut, so that every answer fits into a packet; what the tracer has stored is whole.
 TEXT = 28 * 1024

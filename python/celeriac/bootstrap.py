@@ -13,7 +13,7 @@ if not os.path.isdir(package):
     exec(zipimport.zipimporter(package).get_data("celeriac/start/importer.py"), importer)
     importer["install"](package)
 if __spec__:
-    importlib.import_module("celeriac.start.identity").assume()
+    importlib.import_module("celeriac.system.identity").assume()
 module = "start.launch" if arguments[0].isdigit() else arguments.pop(0)
 try:
     main = importlib.import_module(f"celeriac.{module}").prepare(*arguments)

@@ -19,9 +19,9 @@ from celery.concurrency import prefork
 
 from . import answers, fast, guards, limits, process, wire
 from .fast import tracers
-from .growth import Growth
-from .live_stacks import REPORTER
-from .own_settings import has_cure
+from .messenger.growth import Growth
+from .messenger.live_stacks import REPORTER
+from .compat.own_settings import has_cure
 from .request import complete
 
 ACK, TASK, READY = billiard_pool.ACK, billiard_pool.TASK, billiard_pool.READY

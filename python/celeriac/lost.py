@@ -21,8 +21,8 @@ from kombu.message import Message
 from kombu.serialization import prepare_accept_content
 
 from . import guards, versions
-from .carried import pack_each
-from .own_settings import has_cure
+from .messenger.carried import pack_each
+from .compat.own_settings import has_cure
 from .plain import plain
 from .request import complete, headers_of
 

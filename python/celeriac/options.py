@@ -16,7 +16,7 @@ worker             the other options of Celery's command `worker`, as text or as
 import os
 import sys
 
-from . import module_path
+from .system import module_path
 
 #: Global options: their environment variables, and the one by which Celery hands them to the app.
 GLOBAL = {

@@ -9,7 +9,8 @@ import traceback
 from _thread import get_ident
 from contextlib import suppress
 
-from . import stacks, wire
+from . import wire
+from .system import stacks
 from .messenger import link
 
 #: The threads that are in `forked`.

@@ -2,7 +2,7 @@
 
 from celery import current_app
 
-from . import amqp_fields, carried
+from .messenger import amqp_fields, carried
 
 #: The key of a request that has packed values (`crates/python/src/task_call/request.rs`).
 PACKED = "celeriac_packed"

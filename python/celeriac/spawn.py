@@ -9,10 +9,11 @@ from typing import Any
 
 from celery.app import trace
 
-from . import application, child, coroutines, preloaded, process, wire
-from .live_stacks import REPORTER
+from . import application, child, coroutines, process, wire
+from .compat import preloaded
+from .messenger.live_stacks import REPORTER
 from .plain import plain
-from .start.identity import set_main
+from .system.identity import set_main
 
 MFD_CLOEXEC = 1
 

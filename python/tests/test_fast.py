@@ -17,8 +17,9 @@ from unittest import mock
 
 import amqp
 import redis
+from celeriac.compat.patch import Unavailable
 from celeriac.fast import amqp_properties, log_line, lookups, plugins, publishing, reprs, settings
-from celeriac.fast.path import FastPath, Unavailable
+from celeriac.fast.path import FastPath
 from celeriac.fast.redis_script import Script
 from celery import Celery
 from celery.app import backends, trace

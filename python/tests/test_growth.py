@@ -4,7 +4,7 @@ import mmap
 import unittest
 from types import SimpleNamespace
 
-from celeriac.growth import Growth
+from celeriac.messenger.growth import Growth
 
 
 def reported(sizes):

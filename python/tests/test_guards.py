@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from unittest import mock
 from uuid import uuid4
 
-from celeriac.guards import chords, held, outage, reachability, repeats
+from celeriac.guards import backend, chords, held, outage, reachability, repeats
 from celery import Celery
 from celery.exceptions import BackendStoreError, WorkerLostError
 
@@ -27,6 +27,7 @@ class Outage(unittest.TestCase):
         self.addCleanup(context.close)
         context.enter_context(mock.patch.multiple(held, PAUSE=0, EXIT_TIMEOUT=100, get_logger=lambda _: self.logger))
         context.enter_context(mock.patch.multiple(outage, OUTAGE=self.outage, MAX_WAIT=100, get_logger=mock.Mock()))
+        context.enter_context(mock.patch.object(backend, "OUTAGE", self.outage))
         context.enter_context(held.as_current(task, task.request))
         self.addCleanup(self.recover)
 
@@ -36,11 +37,11 @@ class Outage(unittest.TestCase):
         return {"status": self.stored.get(task_id, "PENDING")}
 
     def store(self, task_id, state):
-        def write(backend, task_id, result, state):
+        def write(_, task_id, result, state):
             self.read(task_id)
             self.stored[task_id] = state
 
-        outage.store_result(self.backend, partial(write, self.backend, task_id, None, state))
+        backend.store_result(self.backend, partial(write, self.backend, task_id, None, state))
 
     def recover(self):
         self.is_up.set()
@@ -51,15 +52,15 @@ class Outage(unittest.TestCase):
         wrapped = BackendStoreError("no retries are left")
         wrapped.__cause__ = ConnectionError()
         call = mock.Mock(side_effect=[wrapped, *[ConnectionError] * 50, "stored"])
-        self.assertEqual(self.outage.insist(self.backend, call), "stored")
+        self.assertEqual(self.outage.ask(self.backend, call), "stored")
 
     def test_tasks_wait_only_at_the_start_of_an_outage(self):
         self.outage.lets_tasks_wait = True
         call = mock.Mock(side_effect=ConnectionError)
         with mock.patch.object(outage, "time", mock.Mock(monotonic=lambda: 50 * call.call_count)):
-            self.assertRaises(ConnectionError, self.outage.insist, self.backend, call)
+            self.assertRaises(ConnectionError, self.outage.ask, self.backend, call)
             self.assertEqual(call.call_count, 3)
-            self.assertRaises(ConnectionError, self.outage.insist, self.backend, call)
+            self.assertRaises(ConnectionError, self.outage.ask, self.backend, call)
             self.assertEqual(call.call_count, 4)
 
     def test_a_task_gets_the_error_of_its_own_update_state(self):
@@ -104,7 +105,7 @@ class Outage(unittest.TestCase):
         for error, connection in [*cases, (ConnectionError(), mock.Mock(in_atomic_block=True))]:
             with mock.patch.object(reachability, "django_connection", return_value=connection):
                 call = mock.Mock(side_effect=[error, error, "stored"])
-                self.assertRaises(type(error), self.outage.insist, self.backend, call)
+                self.assertRaises(type(error), self.outage.ask, self.backend, call)
                 self.assertRaises(type(error), self.outage.write, self.backend, call, None)
 
 

@@ -5,7 +5,7 @@ import unittest
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from celeriac.own_settings import ALL, own_setting
+from celeriac.compat.own_settings import ALL, own_setting
 from celeriac.report.misspelled import OPTIONS, misspelled
 from celery import Celery
 from celery.app.defaults import SETTING_KEYS

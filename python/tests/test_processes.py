@@ -5,7 +5,7 @@ import sys
 import unittest
 from unittest import mock
 
-from celeriac.pools.processes import Processes, exit_code
+from celeriac.system.processes import Processes, exit_code
 
 
 class WithoutPidfds(unittest.TestCase):

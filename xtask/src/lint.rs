@@ -14,7 +14,7 @@ use celeriac_testkit::workspace_root;
 
 use graph::Graph;
 
-/// Checks the dependencies between crates and between the worker's folders, import cycles between files, the purity of
+/// Checks the dependencies between crates and between folders, import cycles between files, the purity of
 /// the cores, the length of files, and that every test has a tier.
 ///
 /// # Errors

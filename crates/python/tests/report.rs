@@ -250,7 +250,7 @@ fn settings_that_are_read_are_honoured() {
 /// The Python side reports the settings that only celeriac has, too.
 #[test]
 fn an_app_reports_celeriac_s_own_settings() {
-    let script = "import sys\nsys.path.insert(0, sys.argv[1])\nfrom celeriac import own_settings\nprint(*own_settings.OWN, sep='\\n')";
+    let script = "import sys\nsys.path.insert(0, sys.argv[1])\nfrom celeriac.compat import own_settings\nprint(*own_settings.OWN, sep='\\n')";
     let package = workspace_root().join("python");
     let reported = Python::find().run(script, &[package.to_str().unwrap()], &[]);
     let own = Config::DECLARED

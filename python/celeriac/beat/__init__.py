@@ -2,7 +2,7 @@
 
 | module | purpose |
 |---|---|
-| `command`, `embedded` | start the service for `celeriac beat` and for `worker -B` |
+| `embedded` | starts the service for `worker -B`; `start/beat.py` does that for `celeriac beat` |
 | `service` | chooses one of the next two, or leaves Celery's scheduler as it is |
 | `shared` | in place of Celery's own scheduler classes: the messenger decides what is due |
 | `leased` | runs any other class while the messenger holds the lease |

@@ -13,8 +13,8 @@ from billiard.context import ForkProcess
 from .. import process
 from ..messenger import link
 from ..messenger.program import name_program
-from ..pools.green import libraries
-from ..pools.processes import Processes
+from ..system import green
+from ..system.processes import Processes
 
 #: How long the process may take to hand over and to write its schedule, in seconds.
 STOP_TIMEOUT = 3
@@ -54,7 +54,7 @@ class Beat:
     def run(self) -> None:
         """Runs in the new process."""
         process.die_with(self.parent)
-        libraries.leave_greenlets(self.worker.runner.name)
+        green.leave_greenlets(self.worker.runner.name)
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
         time.sleep(self.pause)
         from .service import Service

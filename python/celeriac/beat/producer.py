@@ -12,7 +12,7 @@ from typing import Any
 from kombu import Queue
 from kombu.utils import json
 
-from .. import amqp_fields
+from ..messenger import amqp_fields
 from ..plain import plain
 from ..report.queues import described
 from ..report.values import simple

@@ -12,6 +12,7 @@ from kombu.utils.objects import cached_property
 
 from ..client.link import Link
 from ..client.shield import shield
+from ..compat import installed, private_names
 from . import start
 from .leased import Lease
 from .shared import SharedScheduler
@@ -27,6 +28,7 @@ class Service(beat.Service):
 
     @cached_property
     def scheduler(self) -> Any:
+        installed.require(private_names.SCHEDULER)
         aliases = dict(load_extension_class_names("celery.beat_schedulers"))
         cls = symbol_by_name(self.scheduler_cls, aliases=aliases)
         has_own_lock = any(base.__module__.startswith("redbeat.") for base in getattr(cls, "__mro__", ()))

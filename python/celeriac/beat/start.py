@@ -11,7 +11,7 @@ from celery.utils.serialization import strtobool
 import celeriac
 
 from ..client.link import Link
-from ..own_settings import own_setting
+from ..compat.own_settings import own_setting
 from ..plain import plain
 from ..report.connection import connection_facts
 

@@ -18,14 +18,14 @@ from celery.app import backends
 from celery.bin.worker import worker as worker_command
 
 from .. import application, fast
+from ..compat import installed, private_names
+from ..compat.receivers import has_receivers_of_app
 from ..coroutines import is_coroutine_task
 from ..messenger import link
 from ..plain import plain
 from ..pools.runner import needs_celery_pool
-from ..receivers import has_receivers_of_app
 from ..report import report
 from ..report.credentials import ask_provider
-from ..start import command
 from .prerequisites import problems
 from .redis_rights import broker_rights
 from .store import examine_store
@@ -42,7 +42,6 @@ def main(run_command: Callable[[], None]) -> None:
     signals.worker_init.send = lambda *_, **__: []
     backends.by_url = partial(find_backend, backends.by_url)
     application.of = partial(load, application.of)
-    command.parse = partial(parse, command.parse)
     worker_command.invoke = partial(set_up, worker_command.invoke)
     celery.apps.worker.Worker.start = serve
     run_command()
@@ -98,6 +97,7 @@ def set_up(invoke: Callable[[Any], Any], context: Any) -> None:
 
 def serve(worker: Any) -> NoReturn:
     """Takes the place of `Worker.start`. The pool and the bootsteps do not start."""
+    installed.require(private_names.CHECK)
     FILES["statedb"] = worker.statedb
     # The files of a running worker stay as they are.
     worker.pidfile = worker.statedb = None
@@ -148,8 +148,8 @@ def describe(error: BaseException) -> str:
     """An exception in one line, with the app's last line that led to it. The source may have passwords."""
     if isinstance(error, SystemExit) and isinstance(error.code, str):
         return error.code.removeprefix("Error: ")
-    installed = (sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
-    libraries = ("<", os.path.dirname(__file__), *installed)
+    folders = (sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
+    libraries = ("<", os.path.dirname(__file__), *folders)
     own = [frame for frame in traceback.extract_tb(error.__traceback__) if not frame.filename.startswith(libraries)]
     place = f" ({own[-1].filename}:{own[-1].lineno})" if own else ""
     return f"{type(error).__name__}: {' '.join(str(error).split())}{place}"

@@ -13,7 +13,7 @@ from celery.utils.saferepr import saferepr
 from kombu import Queue
 from kombu.utils import json
 
-from ..serializer import as_json, encoded, load
+from ..messenger.bodies import as_json, encoded, load
 from .link import Link
 
 #: The most characters of a repr, as in events.

@@ -6,23 +6,21 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-import celery
-
 from .. import wire
-from ..own_settings import has_cure
+from ..compat import installed
+from ..compat.own_settings import has_cure
+from ..compat.patch import Unavailable
+from ..compat.private_names import FAST_PATHS, Feature
 from . import heap, log_line, lookups, plugins, publishing, reprs, settings
-from .path import FastPath, Unavailable
+from .path import FastPath
 
 if TYPE_CHECKING:
     from .deferred import Deferred
-
-#: The newest Celery whose source the paths were compared with.
-NEWEST = (5, 7)
 
 
 def before_fork(worker: Any) -> None:
@@ -30,14 +28,14 @@ def before_fork(worker: Any) -> None:
     from . import tracers  # its imports create loggers, which must not precede the app (`logs.py`)
 
     app = worker.app
-    if str(app.conf.result_backend).startswith(("redis://", "rediss://")):
+    if stores_in_redis(app):
         with suppress(ImportError):  # the first task reports it
             for name in (f"{__name__}.deferred", "encodings.idna", "secrets"):
                 import_module(name)
     if not worker.is_embedded:  # the changes would outlast it
         prepare(app)
         with suppress(Exception):  # each child builds its tracers
-            require_allowed(app)
+            require_allowed(app, "tracers")
             tracers.share(worker)
         if found := find_heap(app):
             found.fill_gaps()
@@ -46,7 +44,7 @@ def before_fork(worker: Any) -> None:
 def prepare(app: Any) -> None:
     """Installs what shortens the start of a child too. These have no state in `inspect stats`."""
     with suppress(Exception):  # as in `install`
-        require_allowed(app)
+        require_allowed(app, "settings")
         plugins.install()
         settings.install()
 
@@ -63,7 +61,7 @@ def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
     for name, install_one in INSTALLERS.items():
         paths[name] = path = FastPath(on_change)
         try:
-            require_allowed(app)
+            require_allowed(app, name)
             install_one(app, path)
         except Unavailable as reason:
             path.state = f"off: {reason}"
@@ -90,17 +88,38 @@ def find_heap(app: Any) -> heap.Heap | None:
     return None
 
 
-def require_allowed(app: Any) -> None:
+def require_allowed(app: Any, name: str | None = None) -> None:
     if not has_cure(app, "celeriac_fast_paths"):
         raise Unavailable("celeriac_fast_paths is false")
-    if celery.VERSION[:2] > NEWEST:
-        raise Unavailable(f"Celery {celery.__version__} is newer than this celeriac")
+    if name and (reason := incompatibility(FAST_PATHS[name])):
+        raise Unavailable(reason)
+
+
+def incompatibility(feature: Feature) -> str | None:
+    return installed.is_too_new(feature) or installed.lacks(feature)
+
+
+def incompatible(app: Any) -> Iterator[tuple[Feature, str]]:
+    """The paths that the app would have with other versions of its packages, each with the reason."""
+    if not has_cure(app, "celeriac_fast_paths"):
+        return
+    if stores_in_redis(app):
+        with suppress(ImportError):  # the first task reports it
+            import_module("redis")
+    for name, feature in FAST_PATHS.items():
+        if (name != "redis_results" or stores_in_redis(app)) and (reason := incompatibility(feature)):
+            yield feature, reason
+
+
+def stores_in_redis(app: Any) -> bool:
+    return str(app.conf.result_backend).startswith(("redis://", "rediss://"))
 
 
 def install_results(app: Any, path: FastPath) -> None:
     backend = app.backend
     if "celery.backends.redis" not in sys.modules:
         raise Unavailable(f"the result backend is {type(backend).__name__}")
+    require_allowed(app, "redis_results")  # the backend may have imported redis-py only now
     from . import redis_results  # other apps need not have redis-py
 
     redis_results.install(backend, path)

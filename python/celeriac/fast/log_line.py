@@ -12,9 +12,10 @@ from typing import Any, cast
 from celery.app import trace
 from celery.utils.log import ColorFormatter
 
+from ..compat.patch import Unavailable, require_stock
 from ..logs import is_celerys
 from . import sentry
-from .path import FastPath, Unavailable, require_stock
+from .path import FastPath
 
 #: The fields of a record that a format may have. Apart from the first two, they are the same for all lines.
 FIELDS = frozenset(("asctime", "message", "levelname", "levelno", "name", "process", "processName"))

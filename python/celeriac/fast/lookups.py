@@ -9,10 +9,12 @@ from typing import Any
 from celery.app import base, defaults
 from celery.app.task import Context
 from celery.app.utils import Settings
-from celery.utils.threads import Local, _LocalStack
+from celery.utils import threads
+from celery.utils.threads import Local
 from kombu.utils.objects import cached_property
 
-from .path import FastPath, Unavailable, replace, require_stock
+from ..compat.patch import Unavailable, replace, require_stock
+from .path import FastPath
 
 #: Celery's headers that are no attribute of a request.
 HEADERS = frozenset(("lang", "task", "argsrepr", "kwargsrepr", "compression"))
@@ -24,7 +26,7 @@ def install(app: Any, path: FastPath) -> None:
     require_stock(Settings, "find_option", "find_value_for_key", "get_by_parts")
     require_stock(cached_property, "__get__")
     require_stock(Local, "__getattr__")
-    require_stock(_LocalStack.top, "fget")
+    require_stock(threads._LocalStack.top, "fget")
     if base.datetime is not datetime or datetime.__module__ != "datetime":
         raise Unavailable("the clock is patched")
     path.bypasses(base, "datetime", "to_utc")
@@ -68,8 +70,8 @@ def install(app: Any, path: FastPath) -> None:
     original_headers, original_now = replace(Context, _get_custom_headers), replace(base.Celery, now)
     original_find, original_get = replace(Settings, find_value_for_key), cached_property.__get__
     cached_property.__get__ = __get__
-    original_getattr, original_top = Local.__getattr__, _LocalStack.top.fget
-    _LocalStack.top = property(top)
+    original_getattr, original_top = Local.__getattr__, threads._LocalStack.top.fget
+    threads._LocalStack.top = property(top)
 
 
 @lru_cache(maxsize=64)

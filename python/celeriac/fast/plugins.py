@@ -12,7 +12,7 @@ from typing import Any
 
 from celery.app import backends
 
-from .path import package_of
+from ..compat.patch import package_of
 
 
 @cache

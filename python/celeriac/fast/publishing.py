@@ -10,8 +10,9 @@ import amqp
 from amqp import serialization
 from kombu import Exchange, Producer, Queue, abstract, common, messaging
 
+from ..compat.patch import Unavailable, replace, require_stock
 from .amqp_properties import NotPlain, serialize
-from .path import FastPath, Unavailable, replace, require_stock
+from .path import FastPath
 
 
 def install(app: Any, path: FastPath) -> None:

@@ -29,7 +29,7 @@ class Pipeline(Generic[T]):
         os.register_at_fork(after_in_child=self.forget)
 
         def get_connection(*args: Any, **kwargs: Any) -> Any:
-            self.read(len(self.unanswered))
+            self.read_all()
             return type(pool).get_connection(pool, *args, **kwargs)
 
         pool.get_connection = get_connection
@@ -56,8 +56,11 @@ class Pipeline(Generic[T]):
                 return False
             # The kernel drops what it has not sent if this process dies with unread replies.
             if has_unsent_bytes(self.connection._sock):
-                self.read(len(self.unanswered))
+                self.read_all()
             return True
+
+    def read_all(self) -> None:
+        self.read(len(self.unanswered))
 
     def read(self, at_least: int = 0) -> None:
         """Waits for so many replies, and reads those that have arrived."""

@@ -20,11 +20,12 @@ from kombu.exceptions import EncodeError
 from kombu.utils.encoding import bytes_to_str, str_to_bytes
 
 from .. import versions
+from ..compat.patch import Unavailable, replace, require_stock
 from ..guards import repeats
 from ..guards.outage import OUTAGE
 from . import sentry
 from .local_lock import try_lock
-from .path import FastPath, Unavailable, replace, require_stock
+from .path import FastPath
 from .redis_script import Script, Unanswered
 
 #: A value of more bytes stays out of Lua. Redis would copy it beyond `maxmemory`, and serve nobody else meanwhile.
@@ -57,6 +58,8 @@ STORE = Script(f"""
     if ARGV[2] ~= '0' then for index = 2, 4 do redis.call('EXPIRE', KEYS[index], ARGV[2]) end end
     return KEYS[1] .. 'c'
 """)
+#: Its third argument.
+REPLACES_NOTHING, REPLACES_ANY, REPLACES_NO_SUCCESS = b"0", b"1", b"2"
 #: The first byte of its reply.
 OLDER, OLDER_IS_LARGE, STORED, COUNTED = b"o", b"l", b"s", b"c"
 #: The id under which this process has stored a state last.
@@ -274,9 +277,9 @@ def store(
     pool, keys = backend.client.connection_pool, [backend.get_key_for_task(task_id), *chord_keys]
     lifetime = b"%d" % (backend.expires or 0)
     try:
-        reply = STORE.run(pool, keys, [value, lifetime, b"0", *part])
+        reply = STORE.run(pool, keys, [value, lifetime, REPLACES_NOTHING, *part])
         if reply and reply[:1] == OLDER and backend.decode_result(reply[1:])["status"] != states.SUCCESS:
-            reply = STORE.run(pool, keys, [value, lifetime, b"1", *part])
+            reply = STORE.run(pool, keys, [value, lifetime, REPLACES_ANY, *part])
     except Unanswered:
         return Outcome.UNKNOWN
     except redis.ResponseError as error:

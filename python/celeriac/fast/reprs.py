@@ -7,7 +7,8 @@ from typing import Any
 from celery.app import amqp, trace
 from celery.utils import saferepr as celerys
 
-from .path import FastPath, require_stock
+from ..compat.patch import require_stock
+from .path import FastPath
 
 NUMBERS = frozenset((int, float, bool, type(None)))
 BRACKETS: dict[type, tuple[str, str]] = {dict: ("{", "}"), list: ("[", "]"), tuple: ("(", ")")}

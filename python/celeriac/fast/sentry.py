@@ -5,12 +5,12 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-PACKAGE = "sentry_sdk"
+from ..compat.patch import SENTRY
 
 
 def is_sending() -> bool:
     """Without a DSN, Sentry wraps the same functions and drops what it records."""
-    sdk: Any = sys.modules[PACKAGE]
+    sdk: Any = sys.modules[SENTRY]
     try:
         client = sdk.get_client()
         return client.transport is not None or getattr(client, "spotlight", None) is not None
@@ -20,7 +20,7 @@ def is_sending() -> bool:
 
 def is_sampled() -> bool:
     """Whether the task's spans may be sent."""
-    sdk: Any = sys.modules[PACKAGE]
+    sdk: Any = sys.modules[SENTRY]
     try:
         span = sdk.get_current_span()
         return span is not None and bool(span.sampled)

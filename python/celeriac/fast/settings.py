@@ -8,18 +8,20 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from typing import Any
 
-from celery.app.utils import Settings, _new_key_to_old, _old_key_to_new
+from celery.app import utils
+from celery.app.utils import Settings
 from celery.utils.collections import ChainMap, ConfigurationView, DictAttribute
 
-from .path import FastPath, replace, require_stock
+from ..compat.patch import replace, require_stock
+from .path import FastPath
 
 MISSING = object()
-CONVERTERS = (_old_key_to_new, _new_key_to_old)
 
 
 @cache
 def install() -> None:
     require_stock(Settings, "__getitem__")
+    converters = (utils._old_key_to_new, utils._new_key_to_old)
     path = FastPath(lambda: None)
     path.bypasses(Settings, "_to_keys", "_key", "__missing__")
     path.bypasses(ChainMap, "__getitem__")
@@ -31,13 +33,13 @@ def install() -> None:
         asked: list[tuple[int, str]] = []
         first, *others = (EmptySource(index, asked) for index in range(sources))
         try:
-            original(ConfigurationView(first, others, CONVERTERS, prefix), key)
+            original(ConfigurationView(first, others, converters, prefix), key)
         except KeyError as error:
             arguments = error.args
         return list(dict.fromkeys(asked)), arguments
 
     def __getitem__(self: Any, key: Any) -> Any:
-        is_usual = type(self) is Settings and type(key) is str and self.key_t is None and self._keys == CONVERTERS
+        is_usual = type(self) is Settings and type(key) is str and self.key_t is None and self._keys == converters
         if not (is_usual and path.runs()):
             return original(self, key)
         sources = self.maps

@@ -23,7 +23,7 @@ from celery.app import trace
 from celery.app.registry import TaskRegistry
 from celery.concurrency import prefork
 
-from .path import STOCK, package_of
+from ..compat.patch import STOCK, package_of
 
 #: The packages that change no task around a fork.
 HARMLESS = STOCK | {"asyncio", "billiard", "builtins", "concurrent", "multiprocessing", "random", "threading"}

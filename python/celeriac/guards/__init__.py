@@ -7,10 +7,11 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from celery.app import trace
+from celery.utils.log import worker_logger
 
 from .. import wire
-from ..own_settings import has_cure
-from . import chords, errbacks, memory, outage, publishing, reachability, repeats
+from ..compat.own_settings import has_cure
+from . import backend, chords, errbacks, memory, outage, publishing, reachability, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
@@ -18,10 +19,16 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     publishing.install(messenger)
     repeats.is_on = has_cure(app, "celeriac_skip_repeats")
     follow_sentinel(app)
-    with suppress(Exception):  # the backend cannot be created, which the first task reports
-        chords.install(app.backend)
-        if outage.install(app.backend):
+    try:
+        store = app.backend
+    except Exception:  # the first task reports it
+        return
+    try:
+        chords.install(store)
+        if backend.install(store):
             outage.OUTAGE.reset(messenger, page)
+    except Exception as error:  # a backend that is none of Celery's classes
+        worker_logger.warning("Results are neither held during an outage nor counted only once: %r", error)
 
 
 def follow_sentinel(app: Any) -> None:
@@ -39,7 +46,7 @@ def storing(task: Any, request: Any, holds: bool = True) -> Iterator[None]:
     """Guards the main process while it stores the outcome of a task."""
     reachability.drop_closed_connections()
     chords.install(task.backend)
-    token = outage.SETTLED.set((task, request) if holds and outage.install(task.backend) else None)
+    token = outage.SETTLED.set((task, request) if holds and backend.install(task.backend) else None)
     try:
         yield
     finally:

@@ -19,13 +19,17 @@ from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
-from ..own_settings import has_cure
-from .patch import replace
+from ..compat import installed
+from ..compat.own_settings import has_cure
+from ..compat.patch import replace_once
+from ..compat.private_names import CHORD_GUARD
 from .repeats import is_random
 
 
 def install(backend: Any) -> None:
     if not (has_cure(backend.app, "celeriac_skip_repeats") or has_cure(backend.app, "celeriac_recovery")):
+        return
+    if installed.lacks(CHORD_GUARD):
         return
     redis = sys.modules.get("celery.backends.redis")
     if redis and isinstance(backend, redis.RedisBackend):
@@ -49,7 +53,7 @@ def guard_counter(cls: type, name: str, position: int) -> None:
         return original(backend, *args, **kwargs)
 
     method.__name__ = name
-    original = replace(cls, method)
+    original = replace_once(cls, method)
 
 
 def is_lost(backend: Any, task_id: str) -> bool:
@@ -74,7 +78,7 @@ def guard_django(cls: type, model: Any) -> None:
                     return counter.save(update_fields=["count"])
         return original(self, request, *args, **kwargs)
 
-    original = replace(cls, on_chord_part_return)
+    original = replace_once(cls, on_chord_part_return)
 
 
 def guard_redis(cls: type) -> None:
@@ -108,8 +112,8 @@ def guard_redis(cls: type) -> None:
         """Celery fails a body that it has sent if it cannot delete the parts afterwards."""
         return None if getattr(callback, "is_sent", False) else original_error(self, callback, *args, **kwargs)
 
-    original_error = replace(cls, chord_error_from_stack)
-    original = replace(cls, on_chord_part_return)
+    original_error = replace_once(cls, chord_error_from_stack)
+    original = replace_once(cls, on_chord_part_return)
 
 
 def index_of(request: Any) -> float:

@@ -7,8 +7,9 @@ from typing import Any
 
 from kombu import Producer
 
-from .. import sends, wire
-from .patch import replace
+from .. import wire
+from ..compat.patch import replace_once
+from ..messenger import sends
 
 #: Where this process reports. A later worker of the same process replaces it.
 messenger: wire.Packets | None = None
@@ -37,4 +38,4 @@ def install(packets: wire.Packets) -> None:
         finally:
             sends.note(is_confirmed)
 
-    original = replace(Producer, publish)
+    original = replace_once(Producer, publish)

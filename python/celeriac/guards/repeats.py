@@ -15,8 +15,8 @@ from celery.app import trace
 from celery.canvas import maybe_signature
 from celery.utils.saferepr import saferepr
 
-from .. import sends
 from ..answers import StoredAsRevoked
+from ..messenger import sends
 from .outage import OUTAGE
 from .reachability import can_be_asked
 
@@ -51,7 +51,7 @@ def stored(task: Any, task_id: Any) -> dict[str, Any]:
         if not can_be_asked(task.backend) or (task.ignore_result and OUTAGE.held.is_store_down):
             return {}
         read = partial(task.backend.get_task_meta, task_id, cache=False)
-        meta: dict[str, Any] = read() if task.ignore_result else OUTAGE.insist(task.backend, read)
+        meta: dict[str, Any] = read() if task.ignore_result else OUTAGE.ask(task.backend, read)
     except Exception:
         return {}
     return meta

@@ -20,6 +20,9 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis.sentinel import Sentinel, SentinelManagedConnection
 
+from ..compat import installed
+from ..compat.private_names import SENTINEL
+
 #: After so many seconds of silence, a connection asks for the master, and a question goes to the next sentinel.
 PATIENCE = 1.0
 #: A socket that is writable takes so many bytes at once.
@@ -28,6 +31,8 @@ PIECE = 8192
 
 @cache
 def install() -> None:
+    if installed.lacks(SENTINEL):
+        return
     cls: Any = SentinelManagedConnection
     manager: Any = Sentinel
     read, discover = cls.read_response, manager.discover_master

@@ -13,17 +13,18 @@ from kombu import Exchange, Queue, binding
 from kombu.utils.limits import TokenBucket
 
 from .. import messenger
+from ..compat import installed, private_names
 from ..pools.runner import has_own_strategy, needs_celery_pool
 from ..report.tasks import task_facts
-from . import proxies
-from .blueprint import Blueprint, Missing, Unsupported
+from ..steps import proxies
+from ..steps.blueprint import Blueprint, Missing, Unsupported
 
 
 class ConsumerBlueprint(Blueprint):
     """An app with consumer steps also finds `Mingle` and `Gossip` among the steps, and may extend them."""
 
     def step_class(self, cls: Any) -> Any:
-        from . import gossip, mingle
+        from ..steps import gossip, mingle
 
         for ours in (gossip.Gossip, mingle.Mingle):
             if cls is ours.__base__:
@@ -36,6 +37,7 @@ class ConsumerBlueprint(Blueprint):
         steps = super().claim_steps()
         if not steps:
             return steps
+        installed.require(private_names.CONSUMER_STEPS)
         from celery.worker.consumer import Gossip, Mingle
 
         return {Mingle.name: Mingle, Gossip.name: Gossip, **steps}
@@ -51,7 +53,7 @@ class Consumer:
         Missing(handles_messages=True) for _ in range(5)
     )
 
-    #: The connection of the consumer steps, see `connection.py`.
+    #: The connection of the consumer steps, see `steps/connection.py`.
     connection: Any = None
     connection_errors: tuple[type[Exception], ...] = ()
     channel_errors: tuple[type[Exception], ...] = ()
@@ -90,7 +92,7 @@ class Consumer:
     def gossip(self) -> Any:
         """It is created when the app first uses it. Until then the messenger sends no changes of the cluster."""
         if self._gossip is None:
-            from .gossip import Gossip
+            from ..steps.gossip import Gossip
 
             Gossip(self, **self.controller.options)
         return self._gossip

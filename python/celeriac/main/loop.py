@@ -12,10 +12,11 @@ from celery import signals
 from celery.utils.log import worker_logger
 from celery.utils.serialization import strtobool
 
-from .. import coroutines, guards, preloaded, process
-from ..live_stacks import REPORTER
+from .. import coroutines, guards, process
+from ..compat import preloaded
+from ..compat.own_settings import own_setting
 from ..messenger import link
-from ..own_settings import own_setting
+from ..messenger.live_stacks import REPORTER
 from ..report import report
 from . import process_signals, state
 from .requests import Exit, Requests

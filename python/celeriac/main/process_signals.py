@@ -14,8 +14,9 @@ from celery import platforms, signals
 from celery.utils.log import in_sighandler
 from celery.worker import state
 
-from .. import messenger, process, stacks
+from .. import messenger, process
 from ..messenger import calls
+from ..system import stacks
 
 #: The handlers that the program had before.
 _previous: dict[str, Any] = {}

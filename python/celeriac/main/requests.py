@@ -13,19 +13,19 @@ from celery.utils.collections import AttributeDict
 from celery.utils.log import worker_logger
 from celery.worker.control import Panel
 
-from .. import logs, lost, messenger, serializer, statedb, verdict
+from .. import logs, lost, messenger, statedb
 from ..beat.embedded import Beat
-from ..carried import pack, unpack
+from ..compat.own_settings import own_setting
 from ..messenger import calls
+from ..messenger.carried import pack, unpack
 from ..messenger.link import Link
 from ..messenger.program import name_program
-from ..own_settings import own_setting
 from ..plain import plain
-from ..pools.processes import Processes
 from ..report.credentials import ask_provider
 from ..report.worker import listened
 from ..steps.phases import Phases
-from . import process_signals, revokes, state
+from ..system.processes import Processes
+from . import process_signals, revokes, serializer, state, verdict
 
 #: These have no number and get no answer.
 NOTIFICATIONS = ("log", "signal", "quiet", "task")

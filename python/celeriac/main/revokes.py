@@ -14,7 +14,7 @@ from celery.utils.log import get_logger
 from celery.worker import state
 
 from .. import versions
-from ..fast.path import require_stock
+from ..compat.patch import require_stock
 from ..guards import held, reachability
 
 #: The seconds after which the messenger's other requests get their turn.

@@ -18,14 +18,15 @@ from uuid import UUID
 from billiard.context import ForkProcess
 from celery.utils.saferepr import saferepr
 from kombu import compression
-from kombu.serialization import dumps, loads, prepare_accept_content, registry
+from kombu.serialization import registry
 from kombu.utils import json
 
-from . import carried, process, wire
-from .plain import plain
-from .pools.green import libraries
-from .pools.processes import Processes
-from .report.controls import own_commands
+from .. import process, wire
+from ..messenger import carried
+from ..messenger.bodies import Encoded, as_json, bounded, encoded, load
+from ..report.controls import own_commands
+from ..system import green
+from ..system.processes import Processes
 
 #: How many seconds a serializer may take for one message: further ones wait.
 LIMIT = 5.0
@@ -33,8 +34,6 @@ LIMIT = 5.0
 BULK_LIMIT = 120.0
 #: That process gets bodies above this size (`crates/python/src/host/main_process/recode.rs`).
 BULK = 1 << 20
-#: The largest body that the messenger takes (`crates/python/src/host/stream.rs`).
-MAX_SIZE = 1 << 30
 
 #: The argument that tells the main process that the reply to a command comes through this process, too.
 FOREIGN = "celeriac_foreign"
@@ -42,9 +41,6 @@ FOREIGN = "celeriac_foreign"
 #: Marks an argument that Rust cannot read (`crates/limits/src/keys/text.rs`).
 OBJECT = "__celeriac_object__"
 SCALARS = (type(None), bool, int, float, str, bytes, date, datetime, time, Decimal, UUID)
-
-#: Content type, content encoding, body.
-Encoded = tuple[str, str, bytes]
 
 
 def start(worker: Any, processes: Processes, fd: int) -> None:
@@ -65,14 +61,6 @@ def expire(*_: Any) -> NoReturn:
     raise TooSlow
 
 
-def as_json(value: Any) -> Encoded:
-    try:
-        text = json.dumps(value)
-    except (TypeError, ValueError):  # a set, for example
-        text = json.dumps(plain(value))
-    return "application/json", "utf-8", text.encode()
-
-
 def comparable(value: Any) -> Any:
     """An argument as JSON can carry it. Any other object gets its type and a hash, so no two become the same."""
     plains: list[Any] = []
@@ -91,24 +79,6 @@ def comparable(value: Any) -> Any:
     return {OBJECT: [type(value).__name__, hashlib.sha256(content).hexdigest(), *plains]}
 
 
-def bounded(data: bytes) -> bytes:
-    if len(data) > MAX_SIZE:
-        raise ValueError(f"the content is larger than {MAX_SIZE} bytes")
-    return data
-
-
-def encoded(value: Any, serializer: str) -> Encoded:
-    content_type, content_encoding, data = dumps(value, serializer=serializer)
-    data = data.encode(content_encoding) if isinstance(data, str) else bytes(data)
-    return content_type, content_encoding, bounded(data)
-
-
-def load(conf: Any, body: bytes, content_type: str, content_encoding: str) -> Any:
-    """The messenger has checked which of the two settings applies to this message."""
-    accept = prepare_accept_content([*conf.accept_content, conf.event_serializer or "json"])
-    return loads(body, content_type, content_encoding, accept=accept)
-
-
 class Serializer:
     def __init__(self, worker: Any, fd: int, parent: int) -> None:
         self.conf = worker.app.conf
@@ -119,7 +89,7 @@ class Serializer:
 
     def __call__(self) -> None:
         process.die_with(self.parent)
-        libraries.leave_greenlets(self.pool)
+        green.leave_greenlets(self.pool)
         signal.signal(signal.SIGALRM, expire)
         stream = wire.Stream(self.fd)
         while message := stream.receive():

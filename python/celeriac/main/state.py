@@ -22,8 +22,8 @@ from celery.worker.request import Request
 from kombu.clocks import LamportClock
 from kombu.message import Message
 
-from ..carried import pack_each
 from ..messenger import call, is_connected
+from ..messenger.carried import pack_each
 
 #: Celery's own table. It has the requests that run in one of Celery's pools.
 _own_requests = state.requests

@@ -16,8 +16,8 @@ from celery.exceptions import WorkerLostError
 from celery.utils.log import get_logger
 from kombu.exceptions import KombuError, OperationalError
 
-from . import lost
-from .guards import chords, held, reachability
+from .. import lost
+from ..guards import chords, held, reachability
 
 #: The action that says that the task has failed now.
 FAILED = ("ack",)
@@ -70,7 +70,7 @@ def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool
 
     Returns `None` if only the result is missing, which its caller may have forgotten.
     """
-    from .fast import redis_results  # other apps need not have redis-py
+    from ..fast import redis_results  # other apps need not have redis-py
 
     task = worker.app.tasks[name]
     backend, (context, _) = task.backend, context_of(worker.app, call)

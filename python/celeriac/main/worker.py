@@ -12,12 +12,13 @@ from typing import Any
 from celery import signals
 from kombu.asynchronous import Hub, get_event_loop, set_event_loop
 
-from .. import messenger, preloaded
+from .. import messenger
+from ..compat import preloaded
 from ..pools import choice
 from ..report.options import normalise_options
 from ..steps import blueprint, proxies
-from ..steps.consumer import Consumer
 from . import loop, state
+from .consumer import Consumer
 
 
 class WorkerBlueprint(blueprint.Blueprint):

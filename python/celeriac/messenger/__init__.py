@@ -1,4 +1,4 @@
-"""The messenger is the Rust process that talks to the broker. This package has the main process's end of its sockets.
+"""The messenger is the Rust process that talks to the broker. This package has Python's end of its sockets.
 
 | module | job |
 |---|---|
@@ -6,6 +6,8 @@
 | `calls` | asks the messenger, from any thread |
 | `sockets` | finds those of the worker that a thread belongs to |
 | `program` | finds the command `celeriac` |
+| `carried`, `amqp_fields`, `bodies` | encode the app's values and messages for it |
+| `live_stacks`, `growth`, `sends` | tell it where tasks are, how they change the memory, and what they have sent |
 """
 
 from .calls import call, is_connected

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from typing import Any
 
 from .. import wire
-from ..carried import loads_leniently, unpack
 from ..plain import plain
 from . import sockets
+from .carried import loads_leniently, unpack
 
 #: Calls take turns. A call never yields to another greenlet, and this lock is not patched.
 _lock: Any = _thread.RLock()

@@ -18,7 +18,7 @@ from typing import Any
 
 from kombu.utils import json
 
-from .plain import Packed, plain
+from ..plain import Packed, plain
 
 #: The serializers that the messenger has.
 NATIVE = (None, "", "json", "msgpack", "yaml")

@@ -9,7 +9,7 @@ import mmap
 import os
 from contextlib import suppress
 
-from . import wire
+from .. import wire
 
 #: A process that warms up grows in a few large steps and many tiny ones. Summed over many processes, that would look
 #: like a leak. So a task must add this many bytes to one process, apart from its largest steps.

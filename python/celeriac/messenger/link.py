@@ -13,7 +13,7 @@ from typing import Any
 import celeriac
 
 from .. import wire
-from ..start.marks import remove_marks
+from ..system.marks import remove_marks
 from . import calls, sockets
 from .program import find_program, start_messenger
 

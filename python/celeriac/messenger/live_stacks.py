@@ -6,24 +6,22 @@ until then. While C code holds the GIL, there is no answer: to read frames witho
 
 from __future__ import annotations
 
-import gc
 import json
 import linecache
 import os
 import signal
-import sys
 from _socket import AF_UNIX, SHUT_RDWR, SOCK_STREAM, socket
 from collections.abc import Iterator
 from contextlib import suppress
 from inspect import CO_COROUTINE
 from itertools import dropwhile
-from operator import methodcaller
 from types import BuiltinFunctionType, FrameType
 from typing import Any
 
 from celery._state import _task_stack
 
-from . import wire
+from .. import wire
+from ..system.stacks import frames_of_threads
 
 Frames = list[FrameType]
 
@@ -98,12 +96,6 @@ def innermost_frames() -> Iterator[FrameType]:
     for owner in list(getattr(getattr(_task_stack, "_local", None), "__storage__", ())):
         if frame := getattr(owner, "gr_frame", None):
             yield frame
-
-
-def frames_of_threads() -> list[FrameType]:
-    """In Python 3.11, a collection during this call can deadlock. No task runs between the three calls of `map`."""
-    calls = (gc.disable, sys._current_frames, gc.enable if gc.isenabled() else gc.disable)
-    return list(list(map(methodcaller("__call__"), calls))[1].values())
 
 
 def outermost_first(frame: FrameType | None) -> Frames:

@@ -22,8 +22,8 @@ from kombu.exceptions import ContentDisallowed, DecodeError
 from kombu.utils.encoding import safe_repr
 
 from .. import answers, lost, messenger
-from ..live_stacks import REPORTER
-from .processes import Processes
+from ..messenger.live_stacks import REPORTER
+from ..system.processes import Processes
 from .runner import Runner, has_own_strategy
 
 logger = get_logger("celery.worker.consumer.consumer")
@@ -44,7 +44,7 @@ class CeleryPool(Runner):
     def __init__(self, worker: Any, name: str) -> None:
         super().__init__(worker, name)
         if worker.pool_cls.is_green:
-            from .green.libraries import share_event_loop
+            from ..system.green import share_event_loop
 
             share_event_loop(worker.hub, "eventlet" if "eventlet" in str(worker.pool_cls.__mro__) else "gevent")
         self.pool = components.Pool(worker, autoscale=worker.autoscale).create(worker)

@@ -7,6 +7,7 @@ import warnings
 from importlib import import_module
 from typing import Any
 
+from ..compat import installed, private_names
 from .runner import Runner, needs_celery_pool
 
 #: The pools that have a runner of their own, by their class: name, module and class of the runner.
@@ -20,6 +21,12 @@ RUNNERS = {
     "celeriac.pools.classes:Spawn": ("spawn", "prefork", "Spawn"),
 }
 CUSTOM = "custom", "celery_pool", "CeleryPool"
+FEATURES = {
+    "CeleryPool": private_names.OWN_CLASSES,
+    "Coroutines": private_names.ASYNCIO_POOL,
+    "Greenlets": private_names.GREEN_POOLS,
+    "Spawn": private_names.SPAWN_POOL,
+}
 
 
 def create_runner(worker: Any) -> Runner:
@@ -35,5 +42,7 @@ def create_runner(worker: Any) -> Runner:
         _, module, runner = CUSTOM
     elif name == "prefork" and getattr(worker, "pool_start_method", conf.get("worker_pool_start_method")) == "spawn":
         name, runner = "spawn", "Spawn"
+    if feature := FEATURES.get(runner):
+        installed.require(feature)
     created: Runner = getattr(import_module(f"{__package__}.{module}"), runner)(worker, name)
     return created

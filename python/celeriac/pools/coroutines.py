@@ -18,13 +18,13 @@ from celery.utils.log import worker_logger
 from celery.utils.threads import get_ident  # the current greenlet, if that package is installed
 
 from .. import limits, wire
+from ..compat.own_settings import own_setting
 from ..coroutines import is_coroutine_task, loops
 from ..coroutines.call import Call
 from ..guards import repeats
-from ..own_settings import own_setting
+from ..system.processes import Processes
 from .green.backends import share_redis_connections
 from .loop_watch import LoopWatch
-from .processes import Processes
 from .sharing import Sharing
 from .threads import Job, Threads
 

@@ -15,7 +15,8 @@ from typing import Any
 
 from .. import wire
 from ..coroutines.call import CURRENT, call_of
-from ..live_stacks import MAX_LENGTH, Frames, describe, frames_of_threads, is_wrapper, outermost_first
+from ..messenger.live_stacks import MAX_LENGTH, Frames, describe, is_wrapper, outermost_first
+from ..system.stacks import frames_of_threads
 
 INTERVAL = 1.0
 #: The innermost frames that are shown. They have to fit into a packet.

@@ -14,7 +14,7 @@ from celery import platforms, signals
 
 from .. import child, fast, process, spawn, wire
 from ..messenger import link
-from .processes import Processes
+from ..system.processes import Processes
 from .runner import Runner
 
 

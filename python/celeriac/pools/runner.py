@@ -13,9 +13,9 @@ from celery.utils.imports import symbol_by_name
 from celery.worker.request import Request
 
 from .. import coroutines, fast, guards, versions, wire
-from ..live_stacks import REPORTER
+from ..messenger.live_stacks import REPORTER
 from ..steps import proxies
-from .processes import Processes
+from ..system.processes import Processes
 
 #: Only a name, because importing the module creates its logger (`logs.py`).
 DEFAULT_STRATEGY = "celery.worker.strategy:default"

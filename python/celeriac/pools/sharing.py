@@ -15,8 +15,8 @@ from celery.app import trace
 from celery.utils.log import worker_logger
 from celery.utils.threads import get_ident
 
+from ..compat.patch import package_of
 from ..coroutines import MAX_LAYERS, is_coroutine_task
-from ..fast.path import package_of
 
 #: Their hooks do not block, and keep their state in the request or in context variables.
 HARMLESS = frozenset(("celeriac", "celery", "ddtrace", "django_structlog", "opentelemetry", "sentry_sdk"))

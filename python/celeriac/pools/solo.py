@@ -13,7 +13,7 @@ from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
 
 from .. import child, guards, limits, wire
 from ..messenger import calls
-from .processes import Processes
+from ..system.processes import Processes
 from .runner import InMainProcess
 
 

@@ -17,12 +17,14 @@ from .queues import queue_facts
 from .settings import setting_facts
 from .tasks import task_facts
 from .values import Notes
+from .versions import check_features
 from .worker import banner, listened, main_facts, step_features, unsupported, worker_facts
 
 
 def report(worker: Any, notes: Notes) -> Any:
     """The settings, tasks and queues of a worker that is set up, as plain data. `notes` has the warnings so far."""
     app = worker.app
+    notes += check_features(worker)
     return plain({
         **setting_facts(app, notes),
         "worker": worker_facts(worker),

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from types import FrameType
 from typing import Any
 
-from . import logs
+from .. import logs
 
 #: Any other code may treat each line differently, or send it somewhere.
 KNOWN = (

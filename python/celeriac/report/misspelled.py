@@ -9,7 +9,7 @@ from typing import Any
 
 from celery.utils.text import match_case
 
-from ..own_settings import ALL
+from ..compat.own_settings import ALL
 
 #: The variables of celeriac's options.
 OPTIONS = ("celeriac_http", "celeriac_ignore_unsupported", "celeriac_liveness_file", "celeriac_liveness_timeout")

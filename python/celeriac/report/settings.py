@@ -8,7 +8,7 @@ from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
 from celery.utils.serialization import strtobool
 
-from ..own_settings import REPORTED, own_setting
+from ..compat.own_settings import REPORTED, own_setting
 from .misspelled import misspelled
 from .values import (
     LARGEST,

@@ -11,9 +11,10 @@ from celery.utils.imports import symbol_by_name
 from kombu.serialization import prepare_accept_content, registry
 from kombu.utils import json
 
-from .. import log_probe, logs, process, statedb
+from .. import logs, process, statedb
 from ..pools.runner import has_own_strategy
 from ..steps.blueprint import CANNOT_LEAVE_OUT, overrides
+from . import log_probe
 
 #: The settings for classes whose work the messenger does, with Celery's own classes.
 PARTS = {

@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Protocol
 from celery.exceptions import Ignore, Reject
 from celery.utils.log import get_logger
 
-from ..own_settings import own_setting
+from ..compat.own_settings import own_setting
 
 logger = get_logger("celery.app.trace")
 

@@ -18,10 +18,12 @@ from celery.bin.base import CeleryOption, CLIContext
 from celery.bin.beat import beat
 from celery.utils.imports import load_extension_class_names
 
-from .. import application, preloaded, versions  # noqa: F401  `versions` exits if Celery is too old
+from .. import application, versions  # noqa: F401  `versions` exits if Celery is too old
+from ..compat import preloaded
+from ..compat.own_settings import own_setting
 from ..messenger.program import set_program
-from ..own_settings import own_setting
-from ..start import hook, titles
+from ..system import titles
+from . import hook
 
 #: The options of health checks, with their values and descriptions.
 HEALTH = {
@@ -97,8 +99,8 @@ def to_environment(_: Any, option: Any, value: str | None) -> None:
 
 def run_schedule(app: Any, words: list[str]) -> None:
     """The messenger prints the answer, and says with which code to exit."""
+    from ..beat import start
     from ..client.deployment import deployment_facts
-    from . import start
 
     facts = {**start.facts(app, "command"), "words": words}
     if words[1:2] != ["list"]:

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from .. import module_path
-from ..own_settings import own_setting
+from ..compat.own_settings import own_setting
+from ..system import module_path
 
 #: The commands that use remote control or events.
 BROADCASTING = {"inspect", "control", "status", "events", "flower"}

@@ -28,9 +28,11 @@ def prepare(descriptor: str) -> Callable[[], None]:
 
 
 def main(run_command: Callable[[], None]) -> None:
-    from ..check.main import main as check
+    from ..check import main as check
+    from . import command
 
-    check(run_command)
+    command.parse = partial(check.parse, command.parse)
+    check.main(run_command)
 
 
 def run_with(app: Any, words: list[str]) -> NoReturn:

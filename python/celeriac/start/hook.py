@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from functools import partial, wraps
+from importlib import import_module
 from types import ModuleType
 from typing import Any
 
@@ -23,9 +24,18 @@ def install(changes: dict[str, Callable[[Any], None]]) -> None:
         added[name](sys.modules[name])
 
 
+def check_celery() -> None:
+    """Exits with a clear message if the worker's modules could not be imported, or would fail tasks."""
+    from .. import versions  # noqa: F401  it exits if Celery is too old
+    from ..compat import installed, private_names
+
+    for package in ("atexit", "billiard", "kombu", "threading"):  # the check leaves out what is not imported
+        import_module(package)
+    installed.require(private_names.WORKER)
+
+
 def change_worker(module: Any) -> None:
-    # `versions` comes first. It exits with a clear message if Celery is too old for the other modules.
-    from .. import versions  # noqa: F401
+    check_celery()
     from ..main import worker
 
     sys.modules["celery.concurrency"].ALIASES.update(ALIASES)
@@ -41,7 +51,7 @@ def change_command(module: Any) -> None:
 def detach(original: Callable[..., Any], path: str, argv: list[str], **options: Any) -> Any:
     """`--detach` starts `python -m celery` in the background, which would be Celery's worker."""
     from ..messenger.program import find_program
-    from .marks import mark_as_module
+    from ..system.marks import mark_as_module
 
     mark_as_module(options.pop("executable", None) or path)
     return original(find_program(), argv[2:], **options)
@@ -68,7 +78,7 @@ def change_service(module: Any) -> None:
 
 
 def change_loader(module: Any) -> None:
-    from ..own_settings import with_type
+    from ..compat.own_settings import with_type
 
     parse = module.BaseLoader.cmdline_config_parser
 

@@ -8,10 +8,11 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from .. import preloaded
+from ..compat import preloaded
 from ..messenger import link
-from ..pools.green.libraries import LIBRARIES
-from . import hook, titles
+from ..system import titles
+from ..system.green import LIBRARIES
+from . import hook
 
 
 def prepare(*descriptors: str) -> Callable[[], None]:
@@ -19,6 +20,7 @@ def prepare(*descriptors: str) -> Callable[[], None]:
     fd, *known = map(int, descriptors)
     if known:
         titles.setproctitle("[celeryd]")
+        hook.check_celery()
         from .. import spawn
 
         titles.install()
@@ -28,7 +30,7 @@ def prepare(*descriptors: str) -> Callable[[], None]:
     hook.install(hook.CHANGES)
     # Before the current folder is in the module path, where an app's `celery.py` would hide Celery.
     # `celery.apps.worker` follows after the app, because of its logger (`logs.py`).
-    from .. import versions  # noqa: F401
+    hook.check_celery()
     from ..main import state, worker  # noqa: F401
 
     state.install()

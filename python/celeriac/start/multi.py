@@ -11,6 +11,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from ..compat import installed, private_names
+
 try:
     from celery.apps import multi as nodes
     from celery.bin import multi
@@ -107,6 +109,7 @@ class Tool(multi.MultiTool):
 
 def prepare(celeriac: str, *words: str) -> Callable[[], None]:
     """The arguments are the path of celeriac and the words after `multi`."""
+    installed.require(private_names.MULTI)
     Node.executable = shlex.quote(celeriac)
     return partial(main, words)
 

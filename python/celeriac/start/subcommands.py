@@ -24,7 +24,7 @@ class Check(click.Command):
 @click.pass_context
 @handle_preload_options
 def run_client(context: Any, /, **_: Any) -> None:
-    from ..beat.command import run_client
+    from .beat import run_client
 
     run_client(context.obj.app, [context.command.name, *context.args])
 

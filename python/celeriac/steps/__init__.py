@@ -1,1 +1,1 @@
-"""The app's bootsteps, and the objects that they get in place of Celery's consumer and its parts."""
+"""The app's bootsteps, and the objects that they get in place of the parts of Celery's worker."""

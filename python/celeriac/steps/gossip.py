@@ -13,8 +13,8 @@ from kombu.exceptions import ContentDisallowed, DecodeError
 from kombu.serialization import prepare_accept_content
 
 from .. import messenger
-from ..carried import pack, unpack
-from ..own_settings import own_setting
+from ..compat.own_settings import own_setting
+from ..messenger.carried import pack, unpack
 from .blueprint import Unsupported
 from .members import Members
 

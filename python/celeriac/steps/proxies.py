@@ -8,7 +8,7 @@ from typing import Any
 from celery import current_app
 
 from .. import messenger
-from ..carried import pack_each
+from ..messenger.carried import pack_each
 from .blueprint import Missing
 
 

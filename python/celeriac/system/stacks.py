@@ -7,21 +7,28 @@ only the thread that the signal has stopped, and a Python handler prints the oth
 from __future__ import annotations
 
 import faulthandler
+import gc
 import os
 import sys
 import traceback
 from contextlib import suppress
+from operator import methodcaller
+from types import FrameType
 from typing import Any
-
-from .live_stacks import frames_of_threads
 
 #: A `stack_t` with `SS_DISABLE`, in the layout of 64-bit Linux.
 NO_STACK = bytes(8) + (2).to_bytes(4, sys.byteorder) + bytes(12)
 
 
+def frames_of_threads() -> list[FrameType]:
+    """In Python 3.11, a collection during this call can deadlock. No task runs between the three calls of `map`."""
+    calls = (gc.disable, sys._current_frames, gc.enable if gc.isenabled() else gc.disable)
+    return list(list(map(methodcaller("__call__"), calls))[1].values())
+
+
 def print_other_threads(*_: Any) -> None:
     for frame in frames_of_threads():
-        if frame.f_globals.get("__name__") != "celeriac.live_stacks":
+        if frame.f_globals.get("__name__") != "celeriac.messenger.live_stacks":
             places = ((one.f_code.co_filename, line, one.f_code.co_name) for one, line in traceback.walk_stack(frame))
             lines = "".join(f'  File "{file}", line {line} in {name}\n' for file, line, name in places)
             with suppress(OSError):

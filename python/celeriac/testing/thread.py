@@ -21,6 +21,7 @@ from celery.utils.nodenames import anon_nodename
 from kombu.asynchronous import hub
 from kombu.serialization import prepare_accept_content
 
+from ..compat import installed, private_names
 from ..guards.outage import OUTAGE
 from ..messenger import sockets
 from ..pools import ALIASES
@@ -33,6 +34,7 @@ WORKERS: list[Any] = []
 
 def in_place_of_celerys() -> Any:
     """A context manager. Tests import `start_worker` by name, so it replaces what that calls."""
+    installed.require(private_names.TESTING)
     return patch.object(celerys, "_start_worker_thread", running)
 
 

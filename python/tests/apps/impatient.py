@@ -6,4 +6,4 @@ from signed import app
 
 __all__ = ["app"]
 
-sys.modules["celeriac.serializer"].LIMIT = 0.5  # type: ignore[attr-defined]
+sys.modules["celeriac.main.serializer"].LIMIT = 0.5  # type: ignore[attr-defined]

@@ -9,7 +9,7 @@ from typing import Any
 from celery import Celery
 from kombu.serialization import register
 
-sys.modules["celeriac.serializer"].LIMIT = 60.0  # type: ignore[attr-defined]
+sys.modules["celeriac.main.serializer"].LIMIT = 60.0  # type: ignore[attr-defined]
 
 
 def sign(data: bytes) -> bytes:

@@ -1,4 +1,4 @@
-//! Ruff and mypy. `pyproject.toml` has their settings, and the files that are exempt.
+//! Ruff, mypy and the list of private names. `pyproject.toml` has their settings, and the files that are exempt.
 
 use anyhow::Result;
 
@@ -11,6 +11,7 @@ use crate::cargo::{output, run};
 /// When a tool does not install, or finds something.
 pub fn python() -> Result<()> {
     run(tool("ruff")?.args(["check", "--quiet"]))?;
+    run(tool("python")?.args(["-m", "xtask.private_names"]))?;
     let files = output(tool("ruff")?.args(["check", "--show-files"]))?;
     let is_source = |file: &&str| file.ends_with(".py") && !file.contains("/tests/");
     let sources: Vec<&str> = files.lines().filter(is_source).collect();

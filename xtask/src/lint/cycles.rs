@@ -37,7 +37,8 @@ pub fn check(root: &Path) -> io::Result<Vec<String>> {
     Ok(wrong)
 }
 
-fn python_imports(package: &Path) -> io::Result<Imports> {
+/// The files that each file of a Python package imports.
+pub fn python_imports(package: &Path) -> io::Result<Imports> {
     let output =
         Command::new("python3").args(["-c", include_str!("cycles/python.py")]).arg(package).output()?;
     if !output.status.success() {
@@ -47,7 +48,7 @@ fn python_imports(package: &Path) -> io::Result<Imports> {
     for (file, other) in
         String::from_utf8_lossy(&output.stdout).lines().filter_map(|line| line.split_once(' '))
     {
-        imports.entry(file.to_owned()).or_default().insert(other.to_owned());
+        imports.entry(file.to_owned()).or_default().extend((file != other).then(|| other.to_owned()));
     }
     Ok(imports)
 }
@@ -155,6 +156,16 @@ mod tests {
                 "{code}"
             );
         }
+    }
+
+    #[test]
+    fn a_path_through_an_imported_module_counts() {
+        let files = [
+            ("lib.rs", "mod a; mod b;"),
+            ("a.rs", "use crate::b; pub struct A; fn a() { b::b(A) }"),
+            ("b.rs", "pub fn b(_: crate::a::A) {}"),
+        ];
+        assert_eq!(cycles(&files), ["2 files import each other, for example a.rs → b.rs → a.rs"]);
     }
 
     #[test]

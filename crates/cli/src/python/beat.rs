@@ -40,7 +40,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let options = codec::encode(&options.into(), Serializer::Json, None).context("the options")?;
     let options = String::from_utf8_lossy(&options.data);
     let own = env::current_exe().context("cannot find this program")?;
-    let mut entry = vec![OsStr::new("beat.command"), own.as_os_str(), OsStr::new(&*options)];
+    let mut entry = vec![OsStr::new("start.beat"), own.as_os_str(), OsStr::new(&*options)];
     entry.extend(words[at..].iter().map(OsStr::new));
     let error = python_as_celery(&python, &entry, words).context("cannot prepare the interpreter")?.exec();
     Err(anyhow!("cannot run {}: {error}", python.display()).into())

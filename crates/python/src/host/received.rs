@@ -39,7 +39,7 @@ pub(crate) enum Stage {
     ResultStored,
 }
 
-/// The messages that a job has sent (`python/celeriac/sends.py`).
+/// The messages that a job has sent (`python/celeriac/messenger/sends.py`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sends {
     Nothing,

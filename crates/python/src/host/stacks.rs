@@ -1,4 +1,4 @@
-//! Asks the processes that run tasks where these are (`python/celeriac/live_stacks.py`).
+//! Asks the processes that run tasks where these are (`python/celeriac/messenger/live_stacks.py`).
 //!
 //! Each process connects, and says its id. A question and its answer are a line of JSON each, with the same number.
 

@@ -13,7 +13,7 @@ use tokio::net::UnixStream;
 use super::error::HostError;
 use super::marshal::loads;
 
-/// The largest valid message: the body of a task, which has up to 1 GiB (`python/celeriac/serializer.py`), and its headers.
+/// The largest valid message: the body of a task, which has up to 1 GiB (`python/celeriac/messenger/bodies.py`), and its headers.
 const MAX_SIZE: usize = (1 << 30) + (64 << 20);
 /// The most bytes that a sender copies, and that an inbox keeps allocated.
 const BUFFER: usize = 1 << 20;

@@ -13,9 +13,10 @@ from celery.worker import state
 from ... import child, limits, wire
 from ...fast import plugins
 from ...messenger import calls
-from ..processes import Processes
+from ...system import green
+from ...system.processes import Processes
 from ..threads import Threads
-from . import backends, libraries
+from . import backends
 from .job import GreenJob, Phase, track_body
 
 #: The messenger limits the concurrency. A full pool would keep this process from reading the next interrupt.
@@ -27,8 +28,8 @@ class Greenlets(Threads):
 
     def __init__(self, worker: Any, name: str) -> None:
         super().__init__(worker, name)
-        self.library = libraries.LIBRARIES[name]()
-        libraries.share_event_loop(worker.hub, name)
+        self.library = green.LIBRARIES[name]()
+        green.share_event_loop(worker.hub, name)
         self.waiting: set[int] = set()
         self.running: dict[int, GreenJob] = {}
         self.by_greenlet: dict[Any, GreenJob] = {}

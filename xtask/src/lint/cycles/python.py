@@ -1,4 +1,7 @@
-"""Prints the imports between the files of a package, a pair of paths in each line. Those within functions count too."""
+"""Prints the imports between the files of a package, a pair of paths in each line. Those within functions count too.
+
+Each file also has a line with itself, so that none is missing.
+"""
 
 from __future__ import annotations
 
@@ -22,5 +25,5 @@ def imported_by(file: Path) -> Iterator[Path | None]:
 if __name__ == "__main__":
     package = Path(sys.argv[1])
     for source in package.rglob("*.py"):
-        for target in filter(None, imported_by(source)):
+        for target in filter(None, (source, *imported_by(source))):
             print(source.relative_to(package), target.relative_to(package))

@@ -18,7 +18,7 @@ pub struct Reported {
     /// Whether one of its tasks or results waits for the result store (`python/celeriac/guards/outage.py`).
     pub has_outage: bool,
     pub event_loop: EventLoop,
-    /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/growth.py`).
+    /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/messenger/growth.py`).
     pub is_measuring: bool,
     grown: VecDeque<(u64, i64)>,
 }

@@ -1,4 +1,4 @@
-//! The process that runs the app's own serializers (`python/celeriac/serializer.py`).
+//! The process that runs the app's own serializers (`python/celeriac/main/serializer.py`).
 //!
 //! The main process forks it when it is first needed, and again after its end. Heartbeats, gossip and remote control
 //! of an app that signs them would otherwise wait whenever a task or a receiver blocks the main process.

@@ -40,7 +40,7 @@ RULES = [
 ]
 
 if sys.version_info < (3, 11):  # there the fast paths cannot remove their frames
-    RULES.append((r'  File "[^"]*celeriac/fast/\w+\.py", line \d+, in \w+\n(    .*\n)?', ""))
+    RULES.append((r'  File "[^"]*celeriac/(?:compat|fast)/\w+\.py", line \d+, in \w+\n(    .*\n)?', ""))
 
 #: Words that are each worker's own, on purpose.
 OWN = [

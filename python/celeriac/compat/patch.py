@@ -1,0 +1,88 @@
+"""Replaces methods of Celery and its libraries, and tells whether the app has replaced one."""
+
+from __future__ import annotations
+
+from functools import wraps
+from types import BuiltinFunctionType, FunctionType, ModuleType
+from typing import Any
+
+#: The packages whose functions are no patch. `contextlib` wraps some of the others'.
+STOCK = frozenset(("amqp", "celeriac", "celery", "contextlib", "kombu", "logging", "redis"))
+#: Its wrappers call what they have replaced.
+SENTRY = "sentry_sdk"
+#: The packages whose frames a traceback does not show.
+HIDDEN = ("celeriac.compat", "celeriac.fast", "celeriac.guards")
+
+_originals: dict[Any, Any] = {}
+
+
+class Unavailable(Exception):
+    """A fast path or a guard does not apply to this app. The text says why."""
+
+
+def replace(cls: type, function: Any) -> Any:
+    """Replaces the method of that name where it is defined, so that a later patch of any class in between is called.
+
+    Returns the original.
+    """
+    owner = owner_of(cls, function.__name__)
+    original = getattr(owner, function.__name__)
+
+    @wraps(original)
+    def method(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return function(*args, **kwargs)
+        except Exception as error:
+            # A stored traceback has Celery's frames only. Before Python 3.11, `raise` restores the others.
+            while error.__traceback__ and error.__traceback__.tb_frame.f_globals.get("__package__") in HIDDEN:
+                error.__traceback__ = error.__traceback__.tb_next
+            raise
+
+    setattr(owner, function.__name__, method)
+    return original
+
+
+def replace_once(cls: type, function: Any) -> Any:
+    """The same for a method that is replaced again by a child, or by the next worker of a test."""
+    if (key := (owner_of(cls, function.__name__), function.__name__, function.__code__)) not in _originals:
+        _originals[key] = replace(cls, function)
+    return _originals[key]
+
+
+def owner_of(cls: type, name: str) -> type:
+    for base in cls.__mro__:
+        if name in vars(base):
+            return base
+    raise Unavailable(f"{cls.__name__} has no method {name}")
+
+
+def require_stock(owner: Any, *names: str) -> None:
+    """Refuses a module, class or instance whose functions the app has replaced: the named ones, or all of its own."""
+    members = {name: getattr(owner, name) for name in names} or vars(owner)
+    for name, member in members.items():
+        if is_patch(member):
+            raise Unavailable(patched(owner, name))
+
+
+def is_patch(member: Any) -> bool:
+    kind = type(member)
+    if not callable(member) or kind is BuiltinFunctionType or issubclass(kind, type):
+        return False
+    if kind is FunctionType and member.__globals__ is globals():  # `replace` has put it around another function
+        return is_patch(member.__wrapped__)
+    if kind is FunctionType and package_of(member) == SENTRY:
+        return any(
+            is_patch(cell.cell_contents) for cell in member.__closure__ or () if cell.cell_contents is not member
+        )
+    return package_of(member) not in STOCK
+
+
+def package_of(member: Any) -> str:
+    # Unlike `__module__`, `functools.wraps` does not copy the globals.
+    module: str = member.__globals__.get("__name__", "") if type(member) is FunctionType else type(member).__module__
+    return module.partition(".")[0]
+
+
+def patched(owner: Any, name: str) -> str:
+    title = owner.__name__ if isinstance(owner, (type, ModuleType)) else type(owner).__name__
+    return f"{title}.{name} is patched"

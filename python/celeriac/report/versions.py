@@ -1,0 +1,48 @@
+"""What the installed packages cannot run of this app. A feature that it needs stops it, and any other gets a note."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from .. import fast
+from ..compat import installed
+from ..compat import private_names as features
+from ..compat.own_settings import has_cure
+
+#: The features that an app needs, by the module that it has imported for each.
+IMPORTED = {
+    "celeriac.aio": features.AIO,
+    "celeriac.coroutines.callers": features.COROUTINES,
+    "celeriac.resumable.task": features.RESUMABLE_TASKS,
+}
+#: Those that belong to a cure, with its switch.
+CURES = (
+    (features.HELD_RESULTS, "celeriac_hold_results"),
+    (features.CHORD_GUARD, "celeriac_skip_repeats"),
+    (features.CHORD_GUARD, "celeriac_recovery"),
+    (features.REPEATED_STEPS, "celeriac_skip_repeats"),
+)
+
+
+def check_features(worker: Any) -> Iterator[str]:
+    """Exits, or yields a note for each reason why features are off."""
+    for module, feature in IMPORTED.items():
+        if module in sys.modules:
+            installed.require(feature)
+    off = [(feature, installed.lacks(feature)) for feature in optional_features(worker.app)]
+    titles: dict[str, dict[str, None]] = {}
+    for feature, reason in (*off, *([] if worker.runner.uses_celery_pool else fast.incompatible(worker.app))):
+        if reason:
+            titles.setdefault(reason, {})[feature.title] = None
+    yield from (f"{reason}, so the worker runs without {', '.join(lost)}" for reason, lost in titles.items())
+
+
+def optional_features(app: Any) -> Iterator[features.Feature]:
+    yield from (features.LIVE_STACKS, features.TITLES)
+    yield from (feature for feature, switch in CURES if has_cure(app, switch))
+    if "celeriac.guards.sentinel" in sys.modules:
+        yield features.SENTINEL
+    if "celeriac.resumable.task" in sys.modules:
+        yield from (features.QUERYSET_LOOPS, features.SELECT_LOOPS)
