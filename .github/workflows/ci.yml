@@ -43,6 +43,13 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
           apt-get install --yes --no-install-recommends python3-venv
+      # For the oldest and the newest set. The last one runs all other tests.
+      - uses: actions/setup-python@v7
+        with:
+          python-version: |
+            3.9
+            3.15
+            3.11
       - run: .ci/run
 
   advisories:

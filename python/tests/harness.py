@@ -17,6 +17,8 @@ import time
 import zipfile
 from pathlib import Path
 
+from celeriac.spawn import nameless_file
+
 ROOT = Path(__file__).resolve().parents[1]
 APPS = ROOT / "tests" / "apps"
 #: No step of a test takes longer, however busy the machine is.
@@ -29,7 +31,7 @@ def package():
     with zipfile.ZipFile(data, "w") as archive:
         for path in sorted((ROOT / "celeriac").rglob("*.py")):
             archive.write(path, path.relative_to(ROOT))
-    fd = os.memfd_create("celeriac")
+    fd = nameless_file()
     os.write(fd, data.getvalue())
     return fd
 
@@ -85,7 +87,7 @@ class Child:
         self.pid = None
         self.sock, self.theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self.sock.settimeout(PATIENCE)
-        self.page_fd = os.memfd_create("page")
+        self.page_fd = nameless_file()
         os.ftruncate(self.page_fd, 4096)
         self.page = memoryview(mmap.mmap(self.page_fd, 4096)).cast("Q")
 
@@ -95,7 +97,9 @@ class Child:
     def receive(self):
         while data := self.sock.recv(65536):
             message = marshal.loads(data)
-            if message[0] not in ("paths", "loop"):
+            if message[0] == "paths":
+                self.paths = message[1]
+            elif message[0] != "loop":
                 return message
         return None
 

@@ -12,7 +12,7 @@ from billiard.einfo import ExceptionInfo
 from celery.exceptions import Reject
 from celeriac import answers
 from celeriac.child import ACK_TIMEOUT
-from tests.harness import Host, alive, dumps, eventually, job, rights
+from tests.harness import Host, alive, dumps, eventually, job, nameless_file, rights
 
 
 class Answers(unittest.TestCase):
@@ -119,7 +119,7 @@ class Answers(unittest.TestCase):
             whole = job(self.token, "basic.length", "x" * size)
             body = whole[4]
             if size > 5:
-                fds.append(os.memfd_create("body"))
+                fds.append(nameless_file())
                 os.write(fds[-1], body)
                 body = len(body)
             jobs.append((*whole[:4], body, *whole[5:]))

@@ -16,7 +16,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from celeriac import coroutines, lifespan
 from celeriac.coroutines import lifespans, loops
-from celery import Celery, Task
+from celery import VERSION, Celery, Task
 from celery.exceptions import SoftTimeLimitExceeded
 
 EVENTS = []
@@ -156,7 +156,7 @@ class Callers(Case):
     def test_a_synchronous_task_is_not_changed(self):
         self.assertNotIn("run", vars(self.task(finish)))
 
-    @unittest.skipUnless(find_spec("pydantic"), "needs pydantic")
+    @unittest.skipUnless(find_spec("pydantic") and VERSION >= (5, 5), "needs pydantic and Celery 5.5")
     def test_pydantic_dumps_the_outcome(self):
         from pydantic import BaseModel
 

@@ -24,7 +24,7 @@ from celeriac.fast.redis_script import Script
 from celery import Celery
 from celery.app import backends, trace
 from celery.app.task import Context
-from celery.app.utils import Settings
+from celery.app.utils import Settings, _new_key_to_old, _old_key_to_new
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.utils.collections import ConfigurationView, DictAttribute
 from celery.utils.log import ColorFormatter
@@ -32,6 +32,8 @@ from celery.utils.saferepr import saferepr
 from celery.utils.threads import Local, _LocalStack
 from kombu import Exchange, Producer, Queue, abstract
 from kombu.utils.objects import cached_property
+
+CONVERTERS = (_old_key_to_new, _new_key_to_old)
 
 TEXTS = ["", "a b", "it's", 'a "b"', "\\", "\n", "é😀", "\ud800", "%s{}", "x" * 30, "word " * 60]
 SCALARS = [*TEXTS, None, True, False, 0, -1, 2**31 - 1, 2**31, -(2**31), 1.5, float("nan"), b"b", Decimal(1)]
@@ -136,7 +138,7 @@ class Configuration(unittest.TestCase):
         dice = random.Random(3)
         names = ["task_acks_late", "CELERY_ACKS_LATE", "CELERY_TASK_ACKS_LATE", "my_task_acks_late", "a", "CELERY_A"]
         for _ in range(300):
-            conf = Settings({}, [], settings.CONVERTERS, dice.choice([None, "CELERY", "my_"]))
+            conf = Settings({}, [], CONVERTERS, dice.choice([None, "CELERY", "my_"]))
             for step in range(8):
                 if dice.random() < 0.4:
                     conf.add_defaults(dice.choice([dict, UserDict, SimpleNamespace])())
@@ -148,7 +150,7 @@ class Configuration(unittest.TestCase):
         app = Celery(set_as_current=False)
         app.config_from_object(SimpleNamespace(), namespace="CELERY")
         self.assertFalse(app.conf.task_acks_late)
-        self.assertEqual((type(app.conf), app.conf._keys), (Settings, settings.CONVERTERS))
+        self.assertEqual((type(app.conf), app.conf._keys), (Settings, CONVERTERS))
         with mock.patch.object(DictAttribute, "__getitem__", lambda *_: "patched"):
             self.assertEqual(app.conf.task_acks_late, "patched")
 

@@ -1,7 +1,6 @@
 """Children share their tracers and return free memory, and the app notices neither."""
 
 import mmap
-import os
 import platform
 import sys
 import unittest
@@ -10,7 +9,7 @@ from unittest import mock
 
 from celeriac.fast import heap
 
-from tests.harness import Host, eventually, job
+from tests.harness import Host, eventually, job, nameless_file
 
 
 def result(host, child, name, *args):
@@ -55,7 +54,7 @@ class Heap(unittest.TestCase):
             self.assertIn("word", result(host, child, "text"))
 
             large = job(2, "traced.text", "x" * (40 << 20))
-            with open(os.memfd_create("body"), "wb", buffering=0) as body:
+            with open(nameless_file(), "wb", buffering=0) as body:
                 child.send(("run", ((*large[:4], body.write(large[4]), *large[5:]),)), [body.fileno()])
             self.assertEqual(child.answers(1)[2][1], "ok")
             eventually(lambda: mebibytes() < before + 30)

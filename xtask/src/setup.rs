@@ -1,5 +1,6 @@
 //! Installs what the tests need and is not there yet.
 
+mod conda;
 mod packages;
 pub mod python;
 mod rabbitmq;

@@ -3,6 +3,7 @@
 mod build;
 mod quick;
 mod suites;
+mod versions;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -21,6 +22,7 @@ usage: cargo xtask test            the tier quick, which needs no server
        cargo xtask test --long     the tier long, without the cloud brokers and the doc tests
        cargo xtask test --clouds   the tests of SQS and Pub/Sub
        cargo xtask test --doc      the doc tests
+       cargo xtask test --versions the Python package and one app, with the oldest and the newest Python and Celery
        cargo xtask test --all      all of these
        cargo xtask test --python   the tests of the Python package, of each tier
        cargo xtask test [--ci | --long | --clouds] [NAME...] [-E 'package(celeriac-redis)'] [OPTION...]
@@ -53,8 +55,9 @@ fn passes(args: &[&str], variables: &[(&str, PathBuf)]) -> Result<bool> {
         ["--doc"] => {
             Ok(cargo(["test", "--doc", "--no-fail-fast", "--quiet"]).args(WITH_CLOUDS).status()?.success())
         }
+        ["--versions"] => versions::passes(),
         ["--all"] => {
-            let parts = [&[][..], &["--ci"], &["--long"], &["--clouds"], &["--doc"]];
+            let parts = [&[][..], &["--ci"], &["--versions"], &["--long"], &["--clouds"], &["--doc"]];
             parts.iter().try_fold(true, |so_far, part| Ok(so_far & passes(part, variables)?))
         }
         ["--python"] => {

@@ -7,6 +7,7 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use celeriac_testkit::workspace_root;
 
+use super::conda;
 use super::packages::on_path;
 use crate::cargo::{output, run, succeeds};
 
@@ -77,26 +78,47 @@ pub fn tools(name: &str, requirements: &str) -> Result<PathBuf> {
     venv(&format!("target/venv-{name}"), &fs::read_to_string(workspace_root().join(requirements))?, "")
 }
 
+/// The interpreter of a venv with `testkit/requirements-NAME.txt`, on this version of Python.
+///
+/// # Errors
+/// When that Python is neither in `PATH` nor to be had from conda-forge, or its packages do not install.
+pub fn pinned_set(name: &str, version: &str) -> Result<PathBuf> {
+    let (program, folder) =
+        (format!("python{version}"), workspace_root().join(format!("target/python-{version}")));
+    let python = on_path(&program).filter(|python| has_ensurepip(python));
+    let python = python.unwrap_or_else(|| folder.join("bin").join(&program));
+    ensure!(
+        python.exists() || conda::installs(&format!("python={version}"), &folder),
+        "the {name} set needs {program} in PATH, or micromamba, mamba or conda"
+    );
+    let requirements = fs::read_to_string(workspace_root().join(format!("testkit/requirements-{name}.txt")))?;
+    venv_of(&python, &format!("target/venv-{name}"), &requirements, "")
+}
+
 fn pinned() -> Result<String> {
     Ok(fs::read_to_string(workspace_root().join("testkit/requirements.txt"))?)
 }
 
-/// The interpreter of a venv, which is made anew when its packages or its Python have changed.
 fn venv(folder: &str, requirements: &str, constraints: &str) -> Result<PathBuf> {
-    let (python, dir) = (interpreter()?, workspace_root().join(folder));
+    venv_of(&interpreter()?, folder, requirements, constraints)
+}
+
+/// The interpreter of a venv, which is made anew when its packages or its Python have changed.
+fn venv_of(python: &Path, folder: &str, requirements: &str, constraints: &str) -> Result<PathBuf> {
+    let dir = workspace_root().join(folder);
     // The demo and the tests share a venv, and may start at once.
     let locks = workspace_root().join("target/locks");
     fs::create_dir_all(&locks)?;
     let lock = fs::File::create(locks.join(dir.file_name().unwrap_or_default()))?;
     lock.lock()?;
     let own = dir.join("bin/python");
-    let version = output(Command::new(&python).args(["-c", "import sys; print(sys.version)"]))?;
+    let version = output(Command::new(python).args(["-c", "import sys; print(sys.version)"]))?;
     let stamp = dir.join("stamp");
     let wanted = format!("{version}{requirements}{constraints}");
     if fs::read_to_string(&stamp).is_ok_and(|made| made == wanted) && own.exists() {
         return Ok(own);
     }
-    create(&python, &dir)?;
+    create(python, &dir)?;
     let mut pip = Command::new(&own);
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-input"]);
     for (option, name, list) in

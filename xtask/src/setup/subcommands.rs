@@ -5,8 +5,9 @@ use std::process::Command;
 use anyhow::Result;
 use celeriac_testkit::workspace_root;
 
+use super::conda;
 use super::packages::on_path;
-use crate::cargo::{cargo, run, succeeds};
+use crate::cargo::{cargo, run};
 
 /// `cargo nextest`.
 ///
@@ -30,14 +31,9 @@ fn subcommand(name: &str, version: &str) -> Result<Command> {
     // nextest writes its reports to `target/nextest`, and conda refuses a folder that exists.
     let folder = workspace_root().join(format!("target/tools-{name}"));
     let program = on_path(&package).unwrap_or_else(|| folder.join("bin").join(&package));
-    if !program.exists() {
-        let pinned = format!("{package}={version}");
-        let create = ["create", "--yes", "--override-channels", "--channel=conda-forge", &pinned, "--prefix"];
-        let mut condas = ["micromamba", "mamba", "conda"].into_iter().filter_map(on_path);
-        if !condas.any(|conda| succeeds(Command::new(conda).args(create).arg(&folder))) {
-            let install = ["install", &package, "--locked", "--debug", "--version", version, "--root"];
-            run(cargo(install).arg(&folder).env("CARGO_PROFILE_DEV_DEBUG", "none"))?;
-        }
+    if !program.exists() && !conda::installs(&format!("{package}={version}"), &folder) {
+        let install = ["install", &package, "--locked", "--debug", "--version", version, "--root"];
+        run(cargo(install).arg(&folder).env("CARGO_PROFILE_DEV_DEBUG", "none"))?;
     }
     let mut command = celeriac_testkit::as_cargo(Command::new(program));
     command.arg(name);

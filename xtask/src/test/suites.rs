@@ -53,7 +53,8 @@ pub fn python_package(python: &Path, folder: &str) -> Command {
     command
 }
 
-fn rust(verb: &str, profile: &str) -> Result<Command> {
+/// nextest, with a profile of `.config/nextest.toml`.
+pub(super) fn rust(verb: &str, profile: &str) -> Result<Command> {
     let mut command = nextest()?;
     command.args([verb, "--profile", profile, "--tests", "--cargo-quiet"]);
     command.args(if profile == "clouds" { WITH_CLOUDS } else { WITHOUT_CLOUDS });
@@ -70,13 +71,13 @@ fn check_names(profile: &str, args: &[&str]) -> Result<()> {
 }
 
 /// The output goes to a file, because a process that a test leaves behind would keep a pipe open.
-fn passes_with_log(mut suite: Command, log: &Path) -> Result<bool> {
+pub(super) fn passes_with_log(mut suite: Command, log: &Path) -> Result<bool> {
     let file = fs::File::create(log)?;
     Ok(suite.stdout(file.try_clone()?).stderr(file).status()?.success())
 }
 
 /// Reads and removes a file, which may be missing.
-fn take(file: &Path) -> String {
+pub(super) fn take(file: &Path) -> String {
     let content = fs::read(file).unwrap_or_default();
     let _ = fs::remove_file(file);
     String::from_utf8_lossy(&content).into_owned()

@@ -1,0 +1,51 @@
+//! The Python package's tests and one app, with the oldest and the newest of all that it supports.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::Result;
+use celeriac_testkit::{BUILT, SharedServers, workspace_root};
+
+use super::build::build;
+use super::suites::{passes_with_log, python_package, rust, take};
+use crate::cargo::beside;
+use crate::setup::python::pinned_set;
+use crate::setup::setup;
+
+/// It compares the outcomes, events and log lines of both workers.
+const APP: &str = "hosted::features::outcomes_events_and_lines_are_celery_s";
+
+/// Returns whether both sets have passed.
+///
+/// # Errors
+/// When a set cannot be installed.
+pub fn passes() -> Result<bool> {
+    let (built, installed) = beside(build, setup);
+    built.and(installed)?;
+    let servers = SharedServers::start();
+    let variables = Vec::from_iter(servers.variables());
+    let with_servers = || {
+        let mut app = rust("run", "default")?;
+        app.arg(APP).envs(variables.iter().cloned()).env(BUILT, "1");
+        anyhow::Ok(app)
+    };
+    let (first, second) = (with_servers()?, with_servers()?);
+    let (oldest, newest) =
+        beside(|| set_passes("oldest", "3.9", first), || set_passes("newest", "3.15", second));
+    Ok(oldest? & newest?)
+}
+
+fn set_passes(name: &str, version: &str, mut app: Command) -> Result<bool> {
+    let python = pinned_set(name, version)?;
+    let logs = workspace_root().join("target/test-logs");
+    fs::create_dir_all(&logs)?;
+    app.env("CELERIAC_TEST_PYTHON", &python);
+    let run = |part: &str, suite: Command| {
+        let log = logs.join(format!("{name}-{part}-{}", std::process::id()));
+        let has_passed = passes_with_log(suite, &log);
+        print!("The {part} with the {name} set, on Python {version}:\n{}", take(&log));
+        has_passed
+    };
+    let (package, app) = beside(|| run("package", python_package(&python, "tests")), || run("app", app));
+    Ok(package? & app?)
+}
