@@ -16,6 +16,11 @@ try:
 except ImportError:
     MSG_CMSG_CLOEXEC = 0
 
+if not hasattr(select, "poll"):  # a program has applied the patches of eventlet before it starts the worker
+    from eventlet.patcher import original
+
+    select = original("select")
+
 close, fork, getppid, pread, waitpid = os.close, os.fork, os.getppid, os.pread, os.waitpid
 poll, POLLIN = select.poll, select.POLLIN
 allocate_lock, sleep, start_new_thread = _thread.allocate_lock, time.sleep, _thread.start_new_thread
