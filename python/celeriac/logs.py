@@ -69,7 +69,7 @@ def record(logger, level, text, data, created, pid):
         message, arguments, extra = trace.LOG_RECEIVED, (context,), {"data": context}
     path = logger.name.replace(".", "/") + ".py"  # Celery's loggers have the names of its modules
     record = logger.makeRecord(logger.name, level, path, 0, message, arguments, None, extra=extra)
+    record.relativeCreated += (created - record.created) * 1000
     record.created, record.msecs = created, created % 1 * 1000
-    record.relativeCreated = (created - logging._startTime) * 1000
     record.processName, record.process = "MainProcess", pid
     return record
