@@ -1,8 +1,8 @@
 //! The pools gevent and eventlet, and what they share with the other pools of one process.
 
-use celeriac_testkit::{Process, Signal};
+use celeriac_testkit::{Process, Redis, Signal, eventually};
 
-use crate::project::{DEADLINE, Program, Project};
+use crate::project::{DEADLINE, Program, Project, stop};
 
 const APP: &str = include_str!("apps/green.py");
 const EXITING: &str = include_str!("apps/exiting.py");
@@ -24,6 +24,30 @@ fn a_thousand_tasks_run_at_once_and_soft_limits_and_a_cold_shutdown_interrupt_th
         assert!(worker.wait(DEADLINE).success(), "{}", worker.log());
         assert!(project.dir.path().join("last.unwound").exists(), "{}", worker.log());
         assert!(!worker.log().contains("AssertionError"), "{}", worker.log());
+    }
+}
+
+#[test]
+fn tasks_that_send_tasks_leave_no_connections_to_the_store() {
+    for pool in ["gevent", "eventlet", "threads", "asyncio"] {
+        let redis = Redis::start_without_fsync();
+        let project = Project::at(include_str!("apps/senders.py"), redis.url(0), redis.url(1));
+        let count = if pool == "threads" { "10" } else { "100" };
+        let worker = project.worker(Program::Celeriac, &["-P", pool, "-c", count, "--without-mingle"]);
+        let are_few = || (redis.cli(&["CLIENT", "LIST"]).matches(" db=1 ").count() <= 33).then_some(());
+        project.in_app("send('sends', 100)");
+        project.wait_for_notes("sends", count.parse().unwrap());
+        project.release("go");
+        project.wait_for_notes("sends", 100);
+        eventually(DEADLINE, pool, are_few);
+        if POOLS.contains(&pool) {
+            for name in ["waits", "leaves_a_callback", "sends_a_chord"] {
+                project.in_app(&format!("send('{name}', 50)"));
+                project.wait_for_notes(name, 50);
+                eventually(DEADLINE, name, are_few);
+            }
+        }
+        stop(&worker);
     }
 }
 

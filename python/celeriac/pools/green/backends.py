@@ -10,10 +10,15 @@ from typing import Any
 CONNECTIONS = 32
 
 
-def share_redis_connections(app: Any, is_in_task: Callable[[], bool], connections: int = CONNECTIONS) -> None:
+def share_redis_connections(
+    app: Any,
+    is_in_task: Callable[[], bool],
+    connections: int = CONNECTIONS,
+    on_created: Callable[[Any], None] = lambda _: None,
+) -> None:
     """Has tasks store results through a few lasting backends: connecting costs several times as much as storing.
 
-    A task keeps its own backend for all else, because waiting for results is not safe to share.
+    A task keeps its own backend for all else, because waiting for results is not safe to share. `on_created` gets it.
     """
     create = app._get_backend
     idle: LifoQueue[Any] = LifoQueue()
@@ -33,6 +38,7 @@ def share_redis_connections(app: Any, is_in_task: Callable[[], bool], connection
         # A subclass of the app's may keep state in its instances.
         if type(backend).__module__ == "celery.backends.redis" and not backend.thread_safe and is_in_task():
             backend.store_result = store_result
+            on_created(backend)
         return backend
 
     app._get_backend = create_sharing

@@ -10,6 +10,8 @@ from typing import Any
 from celery.app.trace import task_has_custom
 from greenlet import GreenletExit, getcurrent
 
+from .connections import OwnConnections
+
 
 class Phase(Enum):
     BEFORE_BODY = auto()
@@ -27,6 +29,12 @@ class GreenJob:
         self.phase = Phase.BEFORE_BODY
         self.early_limit: BaseException | None = None
         self.is_unwinding = self.has_raised = False
+        self.connections: list[OwnConnections] = []
+
+    def end(self) -> None:
+        self.phase = Phase.ENDED
+        for connections in self.connections:
+            connections.on_task_end()
 
     def revoke(self, error: BaseException) -> None:
         if self.phase is not Phase.ENDED:

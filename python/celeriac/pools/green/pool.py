@@ -17,7 +17,8 @@ from ...system import green
 from ...system.processes import Processes
 from ..threads import Threads
 from . import backends
-from .job import GreenJob, Phase, track_body
+from .connections import OwnConnections
+from .job import GreenJob, track_body
 
 #: The messenger limits the concurrency. A full pool would keep this process from reading the next interrupt.
 UNLIMITED = 2**30
@@ -37,9 +38,15 @@ class Greenlets(Threads):
 
     def start(self, processes: Processes) -> None:
         plugins.install()
-        backends.share_redis_connections(self.app, lambda: greenlet.getcurrent() in self.by_greenlet)
+        backends.share_redis_connections(self.app, self.is_in_task, on_created=self.follow_backend)
         self.greenlets = self.worker.pool_cls(UNLIMITED, app=self.app)
         self.greenlets.start()
+
+    def is_in_task(self) -> bool:
+        return greenlet.getcurrent() in self.by_greenlet
+
+    def follow_backend(self, backend: Any) -> None:
+        self.by_greenlet[greenlet.getcurrent()].connections.append(OwnConnections(backend, self.library.spawn))
 
     def update_tasks(self) -> None:
         for name, task in self.app.tasks.items():
@@ -92,7 +99,7 @@ class Greenlets(Threads):
         current = greenlet.getcurrent()
         self.running[token] = self.by_greenlet[current] = GreenJob(task_name, current)
         packets = self.trace(job)
-        self.running.pop(token).phase = Phase.ENDED
+        self.running.pop(token).end()
         del self.by_greenlet[current]
         self.send(packets)
 
