@@ -24,6 +24,8 @@ except ModuleNotFoundError as error:
         f"Error: {sys.executable} has no Celery ({error}).\n"
         "Activate the app's virtual environment, or name its interpreter: --python PATH."
     )
+if module == "start.launch":
+    importlib.import_module("celeriac.system.frames").register_script(sys._getframe())
 sys.path.remove(package)
 sys.path_importer_cache.pop(package, None)
 main()

@@ -27,7 +27,7 @@ def become(uid, gid, umask):
     # Started again, this is that user already, who may not do it once more.
     if (uid or os.getuid(), gid or os.getgid()) != (os.getuid(), os.getgid()):
         # What Celery's command has imported by now: the new user may not be allowed to read the interpreter's library.
-        importlib.import_module("celery.bin.celery")
+        hasattr(importlib.import_module("celery.bin.celery"), "celery")  # it may be lazy
         platforms.maybe_drop_privileges(uid=uid, gid=gid)
 
 

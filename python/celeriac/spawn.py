@@ -37,6 +37,7 @@ def known(worker, given, index, number):
     facts = {
         "script": (sys.argv[:1], script.get("__file__"), getattr(script.get("__spec__"), "name", None)),
         "given": given,
+        "has_commands": "celery.bin.celery" in sys.modules,
         "path": list(map(str, sys.path)),
         "changes": plain(settings_set(worker.app)),
         "hostname": worker.hostname,
@@ -92,6 +93,8 @@ def main(sock, fd, *fds):
     process.leave_to_main_process()
     process.show_stacks_when_asked()
     facts = marshal.loads(wire.body_of(fd, os.fstat(fd).st_size))
+    if facts["has_commands"]:
+        preloaded.add_on_demand()
     sys.path[:] = facts["given"].get("path", sys.path)
     argv, file, module = facts["script"]
     sys.argv[: len(argv)] = argv

@@ -62,7 +62,7 @@ def load(find_app: Callable[[Any], Any], given: dict[str, Any]) -> Any:
         cause = error.__cause__ if isinstance(error, application.Unusable) else None
         fail(FAILED, f"cannot import the app: {describe(cause or error)}")
     # Celery's command finds what an import adds only if it loads the app while it reads its options.
-    group = getattr(sys.modules.get("celery.bin.celery"), "celery", None)
+    group = getattr(sys.modules.get("celery.bin.celery"), "__dict__", {}).get("celery")  # a lazy module stays so
     loads_early = group is not None and any(option.type.name == "application" for option in group.params)
     added = group and loads_early and group.commands.get("check")
     if added and not type(added).__module__.startswith("celeriac.") and given["check_may_be_hidden"]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 from importlib import import_module
-from types import ModuleType
 
 COMMANDS = (
     "beat", "call", "control", "events", "graph", "list", "logtool", "migrate", "multi", "purge", "result", "shell",
@@ -20,7 +19,15 @@ ON_DEMAND = ("amqp", "celery")
 def before_app() -> None:
     load("celery.__main__", *(f"celery.bin.{name}" for name in COMMANDS))
     load("xml.dom.minidom", "xml.parsers.expat")  # they come with that shell
-    vars(import_module("celery.bin"))["__getattr__"] = load_command
+    add_on_demand()
+
+
+def add_on_demand() -> None:
+    """Settings look for `celery.bin.celery` in `sys.modules` to see whether they are in a worker."""
+    from . import lazy  # it imports `threading`, which must wait for the patches of a green pool
+
+    for name in ON_DEMAND:
+        lazy.add(f"celery.bin.{name}")
 
 
 def for_pool_option(pool: str | None) -> None:
@@ -44,9 +51,3 @@ def load(*names: str) -> None:
     for name in names:
         with suppress(ImportError, OSError):  # the worker itself needs none of them
             import_module(name)
-
-
-def load_command(name: str) -> ModuleType:
-    if name not in ON_DEMAND:
-        raise AttributeError(f"module 'celery.bin' has no attribute {name!r}")
-    return import_module(f"celery.bin.{name}")

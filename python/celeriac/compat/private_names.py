@@ -42,6 +42,7 @@ SPAWN_POOL = Feature("the pool spawn", ("process.py",), {"billiard.util": "_args
 GREEN_POOLS = Feature("gevent and eventlet", ("pools/green/", "system/green.py"), {
     "celery.app.autoretry": "_orig_run",
     "celery.app.base": "_get_backend",
+    "celery.backends.redis": "_pubsub",
     "kombu.utils.eventio": "_select _selectf",
 })  # fmt: skip
 ASYNCIO_POOL = Feature("the pool asyncio", ("pools/green/backends.py", "pools/loop_watch.py", "pools/sharing.py"), {
@@ -177,6 +178,8 @@ OPTIONAL = Feature("", ("",), {
     "celery.worker.components": "_persistence",
     "django_celery_beat.schedulers": "_finalize",
     "importlib._bootstrap": "_find_and_load",
+    "kombu.transport.redis": "_connparams",
+    "importlib._bootstrap_external": "_fix_co_filename",
     "sqlalchemy.engine.base": "_is_autocommit_isolation",
     "sqlalchemy.orm.strategy_options": "_to_bind",
     "sqlalchemy.sql.selectable": "_pre_columns_clause",

@@ -17,6 +17,7 @@ from ..compat import preloaded
 from ..compat.own_settings import own_setting
 from ..messenger import link
 from ..messenger.live_stacks import REPORTER
+from ..messenger.program import find_program
 from ..report import report
 from . import process_signals, state
 from .requests import Exit, Requests
@@ -120,4 +121,10 @@ class Loop:
             os.chdir(restart["folder"])
             os.execve(restart["command"][0], restart["command"], self.link.environment)
         # `sys.argv` lacks the interpreter's options and `-m`; Python 3.9 has nothing better.
-        os.execv(sys.executable, [sys.executable, *getattr(sys, "orig_argv", ["", *sys.argv])[1:]])
+        command = [sys.executable, *getattr(sys, "orig_argv", ["", *sys.argv])[1:]]
+        package, entries = link.package_path(), os.environ.get("PYTHONPATH", "").split(":")
+        if package in entries and not os.path.exists(package):
+            # A cleaner of temporary files has removed the package of `celeriac run`, so Celery's worker would start.
+            os.environ["PYTHONPATH"] = ":".join(one for one in entries if one not in (package, f"{package}/fallback"))
+            command = [find_program(), "run", *command]
+        os.execvp(command[0], command)

@@ -8,6 +8,7 @@ from importlib import import_module
 from typing import Any
 
 from ..compat import installed, private_names
+from ..system import frames
 from .runner import Runner, needs_celery_pool
 
 #: The pools that have a runner of their own, by their class: name, module and class of the runner.
@@ -44,5 +45,6 @@ def create_runner(worker: Any) -> Runner:
         name, runner = "spawn", "Spawn"
     if feature := FEATURES.get(runner):
         installed.require(feature)
+    frames.register_package()
     created: Runner = getattr(import_module(f"{__package__}.{module}"), runner)(worker, name)
     return created

@@ -14,9 +14,23 @@ from importlib.machinery import ModuleSpec
 from typing import Any
 from zipimport import ZipImportError, zipimporter
 
+#: A descriptor of each zip of `celeriac run`, and what it referred to: a program may close it, and reuse its number.
+_kept: dict[str, tuple[int, os.stat_result]] = {}
+
 
 class Importer(zipimporter):
     """An importer for a zip that holds source files only."""
+
+    def get_data(self, pathname: str) -> bytes:
+        restore(self.archive)
+        return super().get_data(pathname)
+
+    def get_source(self, fullname: str) -> str | None:
+        restore(self.archive)
+        return super().get_source(fullname)
+
+    def invalidate_caches(self) -> None:
+        """The zip never changes, and it would count as empty if it were missing now."""
 
     def find_spec(self, fullname: str, target: Any = None) -> ModuleSpec | None:
         try:
@@ -83,11 +97,39 @@ def open_cache() -> int | None:
     return None
 
 
+def restore(archive: str) -> None:
+    """Writes the zip again if a cleaner of temporary files has removed it (`crates/python/src/host/package.rs`)."""
+    if archive not in _kept or os.path.exists(archive):
+        return
+    (kept, original), folder = _kept[archive], os.path.dirname(archive)
+    try:
+        # The owner's next `celeriac run` would refuse a folder of another user.
+        if not os.path.samestat(os.fstat(kept), original) or original.st_uid != os.geteuid():
+            return
+        os.makedirs(folder, 0o755, exist_ok=True)
+        found = os.lstat(folder)
+        if found.st_uid != original.st_uid or found.st_mode & 0o022:
+            return
+        os.chmod(folder, 0o755)
+        with open(draft := f"{archive}.{os.urandom(8).hex()}", "xb") as file:
+            os.fchmod(file.fileno(), 0o644)
+            file.write(os.pread(kept, original.st_size, 0))
+        os.rename(draft, archive)
+    except OSError:
+        pass  # the caller reports the missing file
+
+
 def install(archive: str) -> None:
+    if archive.endswith(".zip"):
+        kept = os.open(archive, os.O_RDONLY)
+        _kept[archive] = kept, os.fstat(kept)
+
     def importer_of(folder: str) -> Importer:
         if not f"{folder}/".startswith(f"{archive}/"):
             raise ImportError(folder)
+        restore(archive)
         return Importer(folder)
 
     sys.path_hooks.insert(0, importer_of)
-    sys.path_importer_cache.pop(archive, None)
+    for folder in (archive, f"{archive}/fallback"):
+        sys.path_importer_cache.pop(folder, None)

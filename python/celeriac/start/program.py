@@ -10,7 +10,7 @@ def install() -> None:
 
 
 def change_group(module: Any) -> None:
-    from . import subcommands
+    if "celery" in vars(module):  # not yet, if the module is lazy or the import of a plugin calls `install`
+        from . import subcommands
 
-    if hasattr(module, "celery"):  # not yet, if the import of a plugin calls `install`
         subcommands.add_to(module.celery)

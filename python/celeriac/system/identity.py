@@ -18,7 +18,7 @@ from .marks import AS_MODULE, DETACHED
 
 
 def assume() -> None:
-    sys._xoptions.pop("title", None)
+    typed = str(sys._xoptions.pop("title", "")).strip()
     celery = find_spec("celery")
     if celery is None or celery.origin is None:  # the command reports it
         return
@@ -39,7 +39,8 @@ def assume() -> None:
     command = getattr(sys, "orig_argv", [sys.executable])
     own = next((at - 1 for at, word in enumerate(command) if word.startswith("title= ")), 1)
     command[own:] = words
-    titles.show_command(command)
+    # Scripts also search for the command that was typed.
+    titles.show_command([*command, f"[{typed}]"] if typed else command)
     with suppress(OSError):  # in a sandbox
         Path("/proc/self/comm").write_bytes(os.fsencode(os.path.basename(sys.executable) if is_module else "celery"))
 

@@ -15,7 +15,7 @@ const DIFFERENCES: &[(&str, &[&str])] = &[
     ("`sitecustomize`", &["start: ±script's folder", "start: ±command", "start: ±name", "start: +inherited"]),
     ("title", &["+title"]),
     ("`sys.path`", &["+path: FOLDER"]),
-    ("modules", &["+module", "-module: celery.bin.amqp", "-module: celery.bin.celery"]),
+    ("modules", &["+module"]),
     ("stack", &["±outer frame"]),
     ("threads", &["task: ±native threads", "task: +thread: Jobs"]),
     ("signal handlers", &["±handler: SIGTRAP", "task: ±handler: SIGURG", "task: ±handler: SIGUSR2"]),
@@ -165,6 +165,7 @@ fn scripts_find_the_worker_and_stop_it() {
     for (words, count) in [
         (["-x", "celery"], 2),
         (["-f", "bin/celery -A proj worker"], 2),
+        (["-f", "/celeriac -A proj worker -l info"], 2),
         (["-f", "celeryd.*MainProcess"], 1),
         (["-x", "celeriac"], 1),
         (["-f", "celeriac messenger.*proj worker"], 1),
@@ -173,6 +174,40 @@ fn scripts_find_the_worker_and_stop_it() {
     }
     find(&["-x", "celery"]).into_iter().for_each(|process| process.signal(Signal::TERM));
     assert!(worker.wait(DEADLINE).success() && worker.log().contains("Warm shutdown"), "{}", worker.log());
+}
+
+#[test]
+fn scripts_find_the_scheduler() {
+    let project = Project::on_redis("import celery\napp = celery.Celery()");
+    let beat = start(&project.line(Program::Celeriac, "beat -l info"), "beat: Leading");
+    for pattern in ["bin/celery -A proj beat", "/celeriac -A proj beat"] {
+        let ids = output(Command::new("pgrep").args(["-f", pattern]));
+        assert!(ids.lines().any(|id| id == beat.id().to_string()), "{pattern}");
+    }
+    stop(&beat);
+}
+
+#[test]
+fn each_frame_below_a_task_has_a_module_and_source() {
+    let installed = format!("PYTHONPATH={}/python", workspace_root().display());
+    for pool in ["prefork", "spawn", "solo", "threads", "asyncio", "gevent", "eventlet"] {
+        for launcher in ["$0", "$0 run celery", &format!("env {installed} python start.py")] {
+            walk_the_stack(&format!("{launcher} -A proj worker -P {pool}"));
+        }
+    }
+}
+
+fn walk_the_stack(line: &str) {
+    let project = Project::on_redis(include_str!("apps/frames.py"));
+    let project = project.with("CELERIAC_PROGRAM", cargo_bin("celeriac").display().to_string());
+    project
+        .dir
+        .write("start.py", "import celeriac, celery.__main__\nceleriac.install()\ncelery.__main__.main()");
+    let mut command = project.any_command("sh");
+    command.args(["-c", &format!("exec {line} -l info -c 1 --without-mingle")]).arg(cargo_bin("celeriac"));
+    let worker = start(&command, " ready.");
+    assert_eq!(project.in_app("print(unknown_frames.delay().get(60))"), "[]", "{line}");
+    stop(&worker);
 }
 
 #[test]
@@ -186,6 +221,11 @@ fn a_signal_during_the_fork_hooks_does_not_end_the_child() {
 
 mod ci {
     use super::*;
+
+    #[test]
+    fn the_frames_of_the_script_have_a_module_and_source() {
+        walk_the_stack("$0 -A proj worker");
+    }
 
     #[test]
     fn in_prefork() {

@@ -4,7 +4,8 @@
 //! The script is a folder of the package's zip. Celery's own may be missing, and could only be taken over through
 //! `PYTHONPATH`, which `python -I` ignores and other programs inherit.
 
-use std::ffi::OsStr;
+use std::env;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::path::Path;
@@ -38,11 +39,26 @@ pub fn python_as_celery(python: &Path, entry: &[&OsStr], words: &[impl AsRef<OsS
         ("bin/celery/entry", entry.join(OsStr::new("\0")).as_encoded_bytes()),
     ])?;
     let length: usize = words.iter().map(|word| word.as_ref().len() + 1).sum();
-    let room = " ".repeat(LONGEST_TITLE.min(ROOM + length));
+    let mut title = OsString::from("title= ");
+    title.push(typed_command(words));
+    title.push(" ".repeat(LONGEST_TITLE.min(ROOM + length)));
     let mut command = Command::new(python);
     let package = hand_over(&mut command, package);
-    command.args(["-X", &format!("title={room}"), &format!("{package}/bin/celery")]).args(words);
+    command.arg("-X").arg(title).arg(format!("{package}/bin/celery")).args(words);
     Ok(command)
+}
+
+/// What `pgrep -f` may search for. It stays in the command line (`python/celeriac/system/identity.py`).
+fn typed_command(words: &[impl AsRef<OsStr>]) -> OsString {
+    let program = env::args_os().next().filter(|program| Path::new(program).ends_with("celeriac"));
+    let mut typed = program.unwrap_or_else(|| "celeriac".into());
+    for word in words.iter().map(AsRef::as_ref) {
+        if typed.len() + word.len() > LONGEST_TITLE {
+            break;
+        }
+        typed.extend([OsStr::new(" "), word]);
+    }
+    typed
 }
 
 /// Python would name the script's code by a path that ends with the process, and the report of coverage.py would fail

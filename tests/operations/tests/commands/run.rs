@@ -1,12 +1,13 @@
 //! `celeriac run`.
 
+use std::fs;
 use std::net::{TcpListener, UdpSocket};
 
 use celeriac_testkit::{Signal, eventually};
 
 use super::{celeriac, expect};
 use crate::instrumentation::DDTRACE;
-use crate::project::{DEADLINE, Project, start};
+use crate::project::{DEADLINE, Project, start, stop};
 
 const APP: &str = include_str!("../apps/own_command.py");
 const OPENTELEMETRY: &str =
@@ -60,6 +61,36 @@ fn it_takes_over_behind_launchers() {
             "celeriac's worker",
         );
     }
+}
+
+#[test]
+fn the_worker_outlasts_a_cleaner_of_temporary_files() {
+    let app = "import celery, importlib, sys
+app = celery.Celery()
+@app.task(name='is_ours')
+def is_ours():
+    importlib.invalidate_caches()
+    import celeriac.resumable.queries
+    return 'celeriac.child' in sys.modules
+@celery.signals.worker_ready.connect
+def note(**_):
+    with open('ready.notes', 'a') as notes: print('.', file=notes)";
+    let project = Project::on_redis(app);
+    let folder = project.dir.path().join("tmp");
+    let clean = || {
+        let _ = fs::remove_dir_all(&folder);
+        fs::create_dir(&folder).unwrap();
+    };
+    clean();
+    let mut command = celeriac(&project, "run celery -A proj worker -l info -c 1 --without-mingle");
+    let worker = start(command.env("TMPDIR", &folder), " ready.");
+    clean();
+    assert_eq!(project.in_app("print(is_ours.delay().get(60))"), "True");
+    clean();
+    worker.signal(Signal::HUP);
+    project.wait_for_notes("ready", 2);
+    assert_eq!(project.in_app("print(is_ours.delay().get(60))"), "True");
+    stop(&worker);
 }
 
 #[test]
