@@ -20,6 +20,15 @@ pub fn is_refused(error: &RedisError) -> bool {
         || error.kind() == ErrorKind::AuthenticationFailed
 }
 
+/// How our own error begins when the server refuses what a credential provider has given.
+pub(crate) const TOKEN_REFUSED: &str = "the provider's credentials were refused";
+
+/// Whether the server has refused a login by a credential provider. That counts as an error of I/O, to be tried again.
+#[doc(hidden)]
+pub fn is_token_refused(error: &RedisError) -> bool {
+    error.is_io_error() && error.to_string().contains(TOKEN_REFUSED)
+}
+
 /// Whether this server cannot serve the keys, or not yet: a replica, a server that loads its data, a cluster node
 /// whose keys have moved. A new connection may find the right one.
 pub fn is_misplaced(error: &RedisError) -> bool {

@@ -34,6 +34,8 @@ pub use backoff::Backoff;
 pub use connection::Connection;
 pub use credentials::Credentials;
 pub use dialect::Dialect;
+#[doc(hidden)]
+pub use failure::is_token_refused;
 pub use failure::{code, is_lost, is_misplaced, is_refused};
 #[doc(hidden)]
 pub use health::HealthCheck;

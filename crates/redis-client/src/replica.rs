@@ -9,8 +9,8 @@ use crate::failure::{code, is_lost};
 
 /// Fails on a read-only replica. `sorted_set` is a key that the user may change; it stays as it is.
 ///
-/// `ROLE` and `INFO` are often forbidden, but `HELLO` never is. The role alone does not decide, since a replica may
-/// be writable and a server before Redis 6 has no `HELLO`.
+/// `ROLE` and `INFO` are often forbidden, but `HELLO` rarely is. The role alone does not decide, since a replica may
+/// be writable, and a proxy or a server before Redis 6 may lack `HELLO`.
 pub(crate) async fn refuse(connection: &mut MultiplexedConnection, sorted_set: &str) -> RedisResult<()> {
     let hello = redis::cmd("HELLO").query_async::<HashMap<String, Value>>(connection).await;
     let role = match hello {

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use crate::access::Access;
 use crate::connection::Connection;
 use crate::credentials::Credentials;
-use crate::failure::is_refused;
+use crate::failure::{TOKEN_REFUSED, is_refused};
 use crate::replaced::{Question, Watched};
 use crate::replica;
 use crate::stream::Stream;
@@ -153,7 +153,7 @@ impl Server {
         let reason = error.to_string();
         if self.access.provider.is_some() && is_refused(&error) {
             // The provider's next token may be valid.
-            io::Error::other(format!("the provider's credentials were refused: {reason}")).into()
+            io::Error::other(format!("{TOKEN_REFUSED}: {reason}")).into()
         } else if error.is_io_error() && reason.contains(" alert ") {
             // In TLS 1.3 a server refuses the client's certificate after the handshake.
             io::Error::new(io::ErrorKind::InvalidData, reason).into()

@@ -2,7 +2,7 @@
 
 use celeriac_broker::Error;
 use celeriac_redis_client::{code, is_lost, is_misplaced, is_refused};
-use redis::RedisError;
+use redis::{ErrorKind, RedisError};
 
 /// An error of an open connection.
 pub(crate) fn error(broker: &str, error: &RedisError) -> Error {
@@ -40,6 +40,12 @@ pub(crate) fn connect_error(broker: &str, error: &RedisError) -> Error {
         reason.push_str(
             " (the server closed the connection at once: it may have reached `maxclients`, or require a \
              trusted client certificate)",
+        );
+    }
+    if matches!(code(error), Some("NOAUTH" | "WRONGPASS")) || error.kind() == ErrorKind::AuthenticationFailed
+    {
+        reason.push_str(
+            " (the login comes from the URL or from a credential_provider, and from no other code)",
         );
     }
     // `SELECT` of a database that the server does not have.

@@ -27,6 +27,7 @@ async fn access_is_refused() {
         assert!(matches!(error, Error::AccessRefused { .. }) && error.is_recoverable(), "{error}");
         assert!(transport(&url).is_reachable().await);
         assert!(!error.to_string().contains("wr0ng"), "{error}");
+        assert!(error.to_string().contains("credential_provider"), "{error}");
     }
     // This user may connect, and nothing else.
     let connection = connect(&format!("redis://reader:word@127.0.0.1:{port}/0")).await;
@@ -147,6 +148,49 @@ async fn an_old_server_serves() {
     let _server = Process::start(command.arg("--dir").arg(dir.path()));
     eventually(DEADLINE, "Redis is there", || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
     ping_pong(&format!("redis://127.0.0.1:{port}/0")).await;
+}
+
+/// A gateway in front of a server without `HELLO`, which refuses it by `answer`.
+async fn rewording(server: &Redis, answer: &'static str) -> u16 {
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (port, behind) = (listener.local_addr().unwrap().port(), server.port());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let (mut requests, mut to_client) = client.into_split();
+            let server = tokio::net::TcpStream::connect(("127.0.0.1", behind)).await.unwrap();
+            let (answers, mut to_server) = server.into_split();
+            tokio::spawn(async move { tokio::io::copy(&mut requests, &mut to_server).await });
+            tokio::spawn(async move {
+                let (mut answers, mut line) = (BufReader::new(answers), Vec::new());
+                while answers.read_until(b'\n', &mut line).await.is_ok_and(|count| count > 0) {
+                    if line.starts_with(b"-ERR unknown command") {
+                        line = format!("-{answer}\r\n").into_bytes();
+                    }
+                    let _ = to_client.write_all(&std::mem::take(&mut line)).await;
+                }
+            });
+        }
+    });
+    port
+}
+
+#[tokio::test]
+async fn hello_may_be_refused_in_any_words() {
+    let server = Redis::start_with(&["--rename-command", "HELLO", ""]);
+    server.cli(&["ACL", "SETUSER", "me", "on", ">word", "~*", "&*", "+@all"]);
+    let answers =
+        ["ERR unknown command", "NOAUTH Authentication required.", "NOPERM not 'hello'", "SORRY no"];
+    for (database, answer) in answers.into_iter().enumerate() {
+        let port = rewording(&server, answer).await;
+        ping_pong(&format!("redis://me:word@127.0.0.1:{port}/{database}")).await;
+        let provided = transport(&format!("redis://127.0.0.1:{port}/0")).credential_provider(|| async {
+            Ok(celeriac_redis::Credentials::new(Some("me".to_owned()), "word".to_owned()))
+        });
+        provided.connect().await.unwrap();
+        let error = refusal(&format!("redis://me:wr0ng@127.0.0.1:{port}/0")).await;
+        assert!(matches!(error, Error::AccessRefused { .. }) && error.is_recoverable(), "{error}");
+    }
 }
 
 /// Sends messages from one connection to another, over a list and a fan-out exchange.

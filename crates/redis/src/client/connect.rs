@@ -1,10 +1,10 @@
 //! Opens the socket of a connection and agrees on a protocol.
 //!
-//! With RESP3 one socket is enough. A server without it (before Redis 6) sends messages of fan-out exchanges over a
-//! second socket, and does not notify of changed lists, so these are polled.
+//! With RESP3 one socket is enough. A server without it (before Redis 6, or behind a proxy) sends messages of fan-out
+//! exchanges over a second socket, and does not notify of changed lists, so these are polled.
 
-use celeriac_redis_client::{Connection, HealthCheck, Server};
-use redis::{AsyncConnectionConfig, ErrorKind, ProtocolVersion, PushInfo, RedisError, RedisResult};
+use celeriac_redis_client::{Connection, HealthCheck, Server, is_misplaced, is_token_refused};
+use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, RedisError, RedisResult};
 use tokio::sync::mpsc;
 
 use crate::endpoint::Endpoint;
@@ -28,20 +28,31 @@ pub(super) async fn connect(
     let checked = |server: &Server| HealthCheck::new(target, server.clone(), timeout).when_idle(doze);
     let config = || AsyncConnectionConfig::new().set_response_timeout(target.sockets().timeout);
     let server = target.server(timeout).await?.speaking(ProtocolVersion::RESP3);
-    match checked(&server).connect(config().set_push_sender(pushes)).await {
-        Err(error) if lacks_resp3(&error) => {
-            let server = server.speaking(ProtocolVersion::RESP2);
-            let connection = checked(&server).connect(config()).await?;
-            Ok(Socket { server, connection, has_pushes: false })
+    let with_pushes = || {
+        let (server, connecting) =
+            (server.clone(), checked(&server).connect(config().set_push_sender(pushes.clone())));
+        async move { connecting.await.map(|connection| Socket { server, connection, has_pushes: true }) }
+    };
+    // Hosted servers and their proxies refuse `HELLO` in many words, so only an attempt without it tells.
+    let refusal = match with_pushes().await {
+        Err(error) if is_answer(&error) => error,
+        socket => return socket,
+    };
+    let plain = server.clone().speaking(ProtocolVersion::RESP2);
+    match checked(&plain).connect(config()).await {
+        // The refusal may have had a cause that is over, such as an old token.
+        Ok(connection) => {
+            Ok(with_pushes().await.unwrap_or(Socket { server: plain, connection, has_pushes: false }))
         }
-        connection => Ok(Socket { server, connection: connection?, has_pushes: true }),
+        // Without `HELLO`, the redis crate hides why a login has failed.
+        Err(error) if is_answer(&error) && matches!(refusal.code(), Some("NOAUTH" | "WRONGPASS")) => {
+            Err(refusal)
+        }
+        Err(error) => Err(error),
     }
 }
 
-/// Whether this error is how a server without RESP3 answers `HELLO`.
-fn lacks_resp3(error: &RedisError) -> bool {
-    error.kind() == ErrorKind::RESP3NotSupported
-        || error.code() == Some("NOPROTO")
-        || error.to_string().contains("unknown command 'HELLO'")
-        || error.to_string().contains("unknown command `HELLO`")
+/// Whether the right server was reached, and has refused the handshake.
+fn is_answer(error: &RedisError) -> bool {
+    is_token_refused(error) || !(error.is_io_error() || error.is_timeout() || is_misplaced(error))
 }
