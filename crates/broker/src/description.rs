@@ -1,5 +1,6 @@
 //! All that the rest of celeriac knows about one of its brokers. This module is not part of the public API.
 
+pub mod kombu;
 mod parameters;
 mod quirks;
 

@@ -2,6 +2,7 @@
 //! which writes the file.
 
 mod check;
+mod old_kombu;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -90,14 +91,16 @@ fn export(start: &Value) -> Result<()> {
     } = from_value(start.remove("export").unwrap_or(Value::Null))?;
     let Options { output, check } = Options::try_parse_from(&app.words)?;
     start.insert("connection", any_connection);
-    let any_broker_url = MonitorStart::read(&start.into())?.broker.url;
+    let unneeded = old_kombu::unneeded(&app.producer.queues.known);
+    let any_broker_url = old_kombu::without(&MonitorStart::read(&start.into())?.broker.url, &unneeded);
 
     // A broadcast queue has a random name, and belongs to one worker.
     let queues = app.producer.queues.known.into_iter().filter(|queue| !queue.name().starts_with("bcast."));
     let (mut exported, mut secrets) = (Exported::new(queues), Secrets::default());
     exported.tasks = tasks;
     exported.not_exported = [not_exported, app.broker.unsupported.clone()].concat();
-    conf.insert("broker_url", app.broker.urls().collect::<Vec<_>>().join(";"));
+    let urls = app.broker.urls().collect::<Vec<_>>().join(";");
+    conf.insert("broker_url", old_kombu::without(&urls, &unneeded));
     exported.settings = settings::changed(&conf, &mut secrets, &mut exported.not_exported);
     exported.set_url_options(settings::url_options([&any_broker_url, &any_result_url], &mut secrets));
     exported.set_newer_settings_aside();

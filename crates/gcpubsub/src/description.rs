@@ -5,7 +5,7 @@ use celeriac_broker::StandardFeature::{
     SelectivePurge, TopicExchanges,
 };
 use celeriac_broker::description::Extra::{Durable, KeptPlaces};
-use celeriac_broker::description::{AppSettings, Description, InvalidSetting, Parameters};
+use celeriac_broker::description::{AppSettings, Description, InvalidSetting, Parameters, kombu};
 
 /// Of the standard features, it has only broadcasts and stored bindings.
 pub static DESCRIPTION: Description = Description::new("Pub/Sub", &["gcpubsub"])
@@ -40,6 +40,7 @@ const TAKEN: &[&str] = &[
     "queue_name_prefix",
     "retry_timeout_seconds",
     "wait_time_seconds",
+    kombu::UPDATE_SUBSCRIPTIONS,
 ];
 
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {

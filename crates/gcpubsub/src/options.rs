@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use celeriac_broker::BrokerUrl;
+use celeriac_broker::description::kombu::UPDATE_SUBSCRIPTIONS;
 use http::Uri;
 
 use crate::proxy::Proxy;
@@ -109,6 +110,11 @@ impl Options {
             "enable_exactly_once_delivery" => {
                 self.exactly_once =
                     value.to_ascii_lowercase().parse().map_err(|_| "must be true or false")?;
+            }
+            UPDATE_SUBSCRIPTIONS => {
+                if !value.to_ascii_lowercase().parse::<bool>().map_err(|_| "must be true or false")? {
+                    self.given.clear();
+                }
             }
             "queue_name_prefix" => value.clone_into(&mut self.queue_name_prefix),
             "api_endpoint" => self.endpoint = endpoint("https", value)?,

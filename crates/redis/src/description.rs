@@ -1,6 +1,7 @@
 //! What the rest of celeriac knows about Redis as a broker.
 
 use celeriac_broker::description::Extra::{Durable, KeptPlaces, Ledgers};
+use celeriac_broker::description::kombu::{QUEUE_EXPIRY, WIDE_WILDCARDS};
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters};
 use celeriac_broker::dial::TcpOptions;
 use celeriac_protocol::Value;
@@ -20,7 +21,9 @@ pub static DESCRIPTION: Description = Description::new("Redis", SCHEMES)
     .check(Check::RedisAcl);
 
 /// `broker_transport_options` that the transport takes as they are ([`Options`](crate::Options)).
-pub(crate) const TAKEN: [&str; 18] = [
+pub(crate) const TAKEN: [&str; 20] = [
+    QUEUE_EXPIRY,
+    WIDE_WILDCARDS,
     "client_name",
     "fanout_patterns",
     "fanout_prefix",

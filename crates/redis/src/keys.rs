@@ -20,12 +20,23 @@ pub(crate) struct Keys {
     pub namespace: Namespace,
     /// Whether the user may use the keys by which bindings expire since kombu 5.7.
     pub has_deadlines: bool,
+    /// Whether `expires` applies to all queues, and not only to temporary ones and celeriac's own.
+    pub has_queue_expiry: bool,
+    /// Whether `*` in a new binding matches several words too.
+    pub has_wide_wildcards: bool,
 }
 
 impl Keys {
     pub fn new(options: Options, database: i64, is_sentinel: bool) -> Self {
         let channels = Channels::new(&options, database, is_sentinel);
-        Keys { options, channels, namespace: NAMESPACES[0], has_deadlines: true }
+        Keys {
+            options,
+            channels,
+            namespace: NAMESPACES[0],
+            has_deadlines: true,
+            has_queue_expiry: true,
+            has_wide_wildcards: false,
+        }
     }
 
     /// The priority step of a message: each step has a list of its own.
@@ -100,11 +111,12 @@ impl Keys {
 
     /// The pattern of a binding in kombu's table: for topic exchanges the regular expression by which Python matches,
     /// otherwise empty.
-    pub fn binding_pattern(kind: ExchangeKind, binding_key: &str) -> String {
+    pub fn binding_pattern(&self, kind: ExchangeKind, binding_key: &str) -> String {
         if kind != ExchangeKind::Topic {
             return String::new();
         }
         let words = binding_key.split('.').map(|word| match word {
+            "*" if self.has_wide_wildcards => r".*?[^\.]".to_owned(),
             "*" => r"[^\.]+".to_owned(),
             "#" => ".*?".to_owned(),
             word => escape_regex(word),
@@ -184,9 +196,11 @@ mod tests {
         for (key, pattern) in
             [("worker.*", r"^worker\.[^\.]+$"), ("#", "^.*?$"), ("a_b.#.ü", r"^a\_b\..*?\.ü$"), ("", "^$")]
         {
-            assert_eq!(Keys::binding_pattern(ExchangeKind::Topic, key), pattern);
+            assert_eq!(keys(|_| {}).binding_pattern(ExchangeKind::Topic, key), pattern);
         }
-        assert_eq!(Keys::binding_pattern(ExchangeKind::Direct, "a.*"), "");
+        assert_eq!(keys(|_| {}).binding_pattern(ExchangeKind::Direct, "a.*"), "");
+        let wide = Keys { has_wide_wildcards: true, ..keys(|_| {}) };
+        assert_eq!(wide.binding_pattern(ExchangeKind::Topic, "a.*"), r"^a\..*?[^\.]$");
     }
 
     #[test]

@@ -146,6 +146,12 @@ impl Options {
     }
 }
 
+/// A switch that [`Options`] cannot get a field for, because programs construct it.
+pub(crate) fn switch(url: &BrokerUrl, name: &str) -> Result<Option<bool>, String> {
+    let read = |value| flag(value).ok_or_else(|| format!("{name} must be true or false, not {value:?}"));
+    url.parameter(name).filter(|value| !value.is_empty()).map(read).transpose()
+}
+
 fn flag(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "true" | "1" | "yes" => Some(true),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
+use celeriac_broker::description::kombu::{QUEUE_EXPIRY, WIDE_WILDCARDS};
 use celeriac_broker::url::UrlError;
 use celeriac_broker::{BrokerUrl, Connection, Error, LeaseTerms, Transport};
 use celeriac_redis_client::{Credentials, Dialect, Target, Urls};
@@ -41,9 +42,15 @@ impl RedisTransport {
     fn new(urls: &Urls) -> Result<Self, UrlError> {
         let mut options = Options::read(&urls.first).map_err(|reason| urls.error(reason))?;
         let target = Target::read(urls, Dialect::Kombu, Some(&options.global_keyprefix))?;
-        target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL].concat());
+        // The messenger of a Python app reads the last one.
+        target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL, &["python_credentials"]].concat());
         target.prefix().clone_into(&mut options.global_keyprefix);
-        let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
+        let switch = |name| crate::options::switch(&urls.first, name).map_err(|reason| urls.error(reason));
+        let keys = Arc::new(Keys {
+            has_queue_expiry: switch(QUEUE_EXPIRY)?.unwrap_or(true),
+            has_wide_wildcards: switch(WIDE_WILDCARDS)?.unwrap_or(false),
+            ..Keys::new(options, target.database(), target.is_sentinel())
+        });
         let (logged, lost_owners) = (Arc::default(), watch::Sender::default());
         let (lost_sessions, terms) = (Arc::default(), None);
         let polling_interval = polling_interval(&urls.first);

@@ -12,6 +12,7 @@ mod line;
 mod login;
 mod long;
 mod marks;
+mod old_kombu;
 mod python;
 mod queues;
 mod refusals;

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from kombu import Connection
@@ -77,13 +78,18 @@ def broker_rights(app: Any, role: str, url: str, host: str, port: int | None, us
     # Unlike `connection.channel()`, this tries once.
     channel = connection.transport.create_channel(connection.transport)
     redis = Rehearsal(channel.pool)
+    # A provider names its user only when it is asked.
+    login = channel.pool.connection_kwargs
+    user = login.get("username") or ("USER" if login.get("credential_provider") else "default")
+    topics = partial(channel_names, channel, "sentinel_fanout_compat=true" in url)
     if redis.denies("EVAL", "return 0", 0):
-        return {"basics": ["+eval"], "has_tracking": True, "may_block": True, "uses": []}
+        return {"user": user, "basics": ["+eval"], "has_tracking": True, "may_block": True, "uses": []}
     return {
+        "user": user,
         "basics": list(denied_basics(redis, channel)),
         "has_tracking": not redis.denies("CLIENT", "TRACKING", "OFF"),
         "may_block": not redis.denies("BRPOPLPUSH", *[channel.global_keyprefix + channel.unacked_key] * 2, 1),
-        "uses": [list(dict.fromkeys(denied_steps(redis, channel, steps))) for steps in uses],
+        "uses": [list(dict.fromkeys(denied_steps(redis, channel, topics, steps))) for steps in uses],
     }
 
 
@@ -111,7 +117,9 @@ def denied_basics(redis: Rehearsal, channel: Any) -> Iterator[str]:
     yield from (f"+{words[0].lower()}" for words in (["TIME"], ["EVALSHA", "0" * 40, "0"]) if redis.denies(*words))
 
 
-def denied_steps(redis: Rehearsal, channel: Any, steps: Iterable[list[str]]) -> Iterator[str]:
+def denied_steps(
+    redis: Rehearsal, channel: Any, topics: Callable[..., list[str]], steps: Iterable[list[str]]
+) -> Iterator[str]:
     prefix = channel.global_keyprefix
     for action, name, key in steps:
         if action == "lists":
@@ -120,10 +128,19 @@ def denied_steps(redis: Rehearsal, channel: Any, steps: Iterable[list[str]]) -> 
         elif action == "table":
             yield from denied_keys(redis, prefix, [channel.keyprefix_queue % name])
         else:
-            topic = prefix + channel._get_publish_topic(name, key).replace("#", "*")
-            command = "PUBLISH" if action == "publish" else "PSUBSCRIBE" if "*" in topic else "SUBSCRIBE"
-            if redis.denies(command, topic, *[""] * (action == "publish")):
-                yield f"+{command.lower()} &{topic}"
+            for topic in topics(name, key):
+                command = "PUBLISH" if action == "publish" else "PSUBSCRIBE" if "*" in topic else "SUBSCRIBE"
+                if redis.denies(command, topic, *[""] * (action == "publish")):
+                    yield f"+{command.lower()} &{topic}"
+
+
+def channel_names(channel: Any, has_old_names: bool, exchange: str, key: str) -> list[str]:
+    """Behind sentinels, the worker may also use the name without the database, whichever of them this kombu has."""
+    rest = channel._get_publish_topic(exchange, key).removeprefix(channel.keyprefix_fanout).replace("#", "*")
+    given = channel.fanout_prefix
+    old = given if isinstance(given, str) else type(channel).keyprefix_fanout if given else ""
+    new = old.replace("{db}", str(channel.pool.connection_kwargs.get("db", 0)))
+    return [channel.global_keyprefix + prefix + rest for prefix in ([new, old] if has_old_names else [new])]
 
 
 def denied_keys(redis: Rehearsal, prefix: str, names: Iterable[str]) -> Iterator[str]:

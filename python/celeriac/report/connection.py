@@ -6,10 +6,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Callable
 
+import kombu
 from kombu import Connection
-from kombu.transport import TRANSPORT_ALIASES
 
 from .credentials import provider_name
+from .own_transport import resolve_transport
 from .settings import HEARTBEAT
 from .tls import Parameters, amqp_parameters, redis_parameters, weakness
 from .transport_options import transport_options
@@ -54,12 +55,15 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
     """The URL, and what is no part of a URL."""
     if conn.transport.driver_type == "amqp":
         apply_overrides(conn)
+    refusal = resolve_transport(conn)
     url = url_of(conn)
     scheme = url.partition(":")[0].lower()
     if scheme.endswith("+cluster") and conn.uri_prefix and type(conn.transport).__module__ == "kombu.transport.redis":
         notes.append(NO_CLUSTER)
     return {
         "transport": conn.transport_cls,
+        "refusal": refusal,
+        "kombu": kombu.__version__,
         "url": url,
         "ssl": tls_facts(conn, scheme, notes),
         "credential_provider": provider_name(conn),
@@ -102,12 +106,7 @@ def tls_facts(conn: Connection, scheme: str, notes: Notes) -> Parameters | bool:
 
 def url_of(conn: Connection) -> str:
     """The URL with every part escaped."""
-    transport = type(conn.transport)
-    if conn.transport_cls not in TRANSPORT_ALIASES:
-        # `broker_transport` may be a class, or its path.
-        path = f"{transport.__module__}:{transport.__name__}"
-        conn.transport_cls = next((name for name, to in TRANSPORT_ALIASES.items() if to == path), conn.transport_cls)
-    if transport.driver_type == "redis":
+    if conn.transport.driver_type == "redis":
         with suppress(ValueError):  # the messenger reports it
             conn.virtual_host = str(int(str(conn.virtual_host).lstrip("/")))
     url: str = conn.as_uri(include_password=True)

@@ -10,6 +10,8 @@ from urllib.parse import parse_qsl
 from kombu import Connection
 from kombu.utils.imports import symbol_by_name
 
+from .own_transport import added_provider
+
 #: kombu's `reauth_check_interval`, in seconds.
 REAUTH_INTERVAL = 10
 
@@ -33,7 +35,8 @@ def provider_name(conn: Connection) -> str | None:
     provider = (
         of_socket.get("credential_provider")
         or of_tls.get("credential_provider")
-        or getattr(conn, "credential_provider", None)  # since kombu 5.6
+        or getattr(conn, "credential_provider", None)  # since kombu 5.6.1
+        or added_provider(conn)
     )
     if not provider:
         return None

@@ -39,10 +39,8 @@ pub struct Quirks {
     pub celery_can_disable_prefetch: bool,
     /// A send of kombu returns before the broker has the message.
     pub kombu_sends_in_background: bool,
-    /// kombu leaves a rejected message with the broker, which delivers it again.
+    /// Every version of kombu leaves a rejected message with the broker, which delivers it again.
     pub kombu_keeps_rejected: bool,
-    /// It does that only before 5.7.
-    pub old_kombu_keeps_rejected: bool,
 }
 
 impl Quirks {
@@ -68,12 +66,7 @@ impl Quirks {
                 ..Quirks::default()
             },
             "sqlite" => Quirks { is_file: true, suits_disabled_prefetch: true, ..Quirks::default() },
-            "sqs" => Quirks {
-                prefetch_only_grows: true,
-                old_kombu_keeps_rejected: true,
-                celery_has_event_loop: true,
-                ..Quirks::default()
-            },
+            "sqs" => Quirks { prefetch_only_grows: true, celery_has_event_loop: true, ..Quirks::default() },
             "gcpubsub" => Quirks {
                 only_counts_to_dead_letters: true,
                 prefetch_only_grows: true,

@@ -8,11 +8,12 @@ use super::findings::About;
 use super::limits;
 use super::process::AppProcess;
 use super::rabbitmq::Probe;
-use super::uses::{GRANT, RANDOM, Use};
+use super::uses::{RANDOM, Use};
 
 /// What `python/celeriac/check/redis_rights.py` has found missing.
 #[derive(Deserialize)]
 struct Denied {
+    user: String,
     /// What every worker needs.
     basics: Vec<String>,
     has_tracking: bool,
@@ -65,9 +66,9 @@ pub async fn on_redis(role: &str, url: &str, uses: &[Use], process: &AppProcess,
         Err(reason) => return about.not_checked("rights", reason),
     };
     if !denied.basics.is_empty() {
-        about
-            .error("rights", format!("the user lacks these rights: {}", denied.basics.join(", ")))
-            .advise(GRANT);
+        about.error("rights", format!("the user lacks these rights: {}", denied.basics.join(", "))).advise(
+            format!("Grant them on the server: ACL SETUSER {} {}", denied.user, denied.basics.join(" ")),
+        );
     }
     if !denied.has_tracking {
         about

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use celeriac_broker::Transport;
+use celeriac_broker::description::kombu;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::{Registry, TaskOptions, TaskQueue};
 
@@ -168,7 +169,8 @@ impl Report {
 
     /// Whether the app's Celery is 5.7 or newer.
     pub fn is_celery_5_7(&self) -> bool {
-        self.is_5_7("celery")
+        let mut numbers = self.version("celery").split('.').map_while(|number| number.parse::<u32>().ok());
+        (numbers.next(), numbers.next()) >= (Some(5), Some(7))
     }
 
     /// Whether a send by a task returns only when this broker has the message, and the worker learns so (`sends.py`).
@@ -187,14 +189,12 @@ impl Report {
     /// Whether the app's kombu leaves a rejected message with this broker, which then delivers it again.
     #[doc(hidden)]
     pub fn keeps_rejected(&self, broker: &dyn Transport) -> bool {
-        let quirks = broker.quirks();
-        quirks.kombu_keeps_rejected || quirks.old_kombu_keeps_rejected && !self.is_5_7("kombu")
+        let kombu = kombu::Version::read(self.version("kombu"));
+        broker.quirks().kombu_keeps_rejected || kombu.keeps_rejected(broker.name())
     }
 
-    fn is_5_7(&self, package: &str) -> bool {
-        let version = self.versions.get(package).map(String::as_str).unwrap_or_default();
-        let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-        (numbers.next(), numbers.next()) >= (Some(5), Some(7))
+    fn version(&self, package: &str) -> &str {
+        self.versions.get(package).map(String::as_str).unwrap_or_default()
     }
 
     /// A setting that is a duration.

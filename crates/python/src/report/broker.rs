@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use celeriac::connect::description;
 use celeriac_broker::BrokerUrl;
-use celeriac_broker::description::{AppSettings, Extra, InvalidSetting, Parameters};
+use celeriac_broker::description::{AppSettings, Extra, InvalidSetting, Parameters, kombu};
 use celeriac_protocol::Value;
 
 use super::error::ReportError;
@@ -73,11 +73,16 @@ fn complete_url(
     conf: &Fields<'_>,
     unsupported: &mut Vec<String>,
 ) -> Result<String, ReportError> {
+    if let Some(reason) = connection.text("refusal") {
+        return Err(ReportError { name: "broker_transport".to_owned(), reason });
+    }
     let url = connection.text("url").ok_or_else(|| conf.wrong("broker_url", "it is missing"))?;
     // Opening any other URL fails, and says why.
     let Some(broker) = description(&url) else { return Ok(url) };
     let mut parameters = Parameters::new(broker.title, &url);
-    (broker.read_settings)(&Address { connection, conf }, &mut parameters)
+    let kombu = kombu::Version::read(&connection.text("kombu").unwrap_or_default());
+    let options = kombu.options(broker, &url, connection.value("options"), unsupported);
+    (broker.read_settings)(&Address { connection, conf, options }, &mut parameters)
         .map_err(|InvalidSetting { name, reason, .. }| ReportError { name, reason })?;
     if let Some(name) = connection.text("credential_provider") {
         parameters.add(PROVIDER, name);
@@ -89,11 +94,12 @@ fn complete_url(
 struct Address<'a> {
     connection: &'a Fields<'a>,
     conf: &'a Fields<'a>,
+    options: Value,
 }
 
 impl AppSettings for Address<'_> {
     fn options(&self) -> &Value {
-        self.connection.value("options")
+        &self.options
     }
 
     fn tls(&self) -> &Value {

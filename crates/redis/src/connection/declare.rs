@@ -47,7 +47,7 @@ pub(super) async fn declare(
     declarations: &Mutex<Declarations>,
     topology: &Topology,
 ) -> Result<(), Error> {
-    let entries = entries(&lock(declarations), topology)?;
+    let entries = entries(&connection.client.keys, &lock(declarations), topology)?;
     let (client, mut keys) = (&connection.client, Vec::new());
     if entries.iter().any(|[kind, _, _, flags, _]| kind == "q" && !flags.is_empty()) {
         // Exclusive and auto-delete queues go with their owner.
@@ -92,7 +92,7 @@ pub(super) async fn declare(
 }
 
 /// The arguments of `declare.lua`: for each exchange, queue and binding a letter and four fields.
-fn entries(declared: &Declarations, topology: &Topology) -> Result<Vec<[String; 5]>, Error> {
+fn entries(keys: &Keys, declared: &Declarations, topology: &Topology) -> Result<Vec<[String; 5]>, Error> {
     let mut entries = Vec::new();
     let named = topology.exchanges.iter().filter(|exchange| !exchange.name.is_empty());
     for exchange in named {
@@ -118,7 +118,11 @@ fn entries(declared: &Declarations, topology: &Topology) -> Result<Vec<[String; 
         if declared.queues.get(&queue.name).is_some_and(|known| *known != arguments) {
             return Err(Error::Precondition(format!("queue {}", queue.name)));
         }
-        let expires = queue.expires.map(|expires| expires.as_millis().max(1).to_string());
+        // The arguments keep it in any case, or they would conflict with those of a worker that lets the queue expire.
+        let is_own = queue.name.starts_with("celeriac.");
+        let is_temporary = is_own || queue.exclusive || queue.auto_delete && !queue.durable;
+        let expires = queue.expires.filter(|_| keys.has_queue_expiry || is_temporary);
+        let expires = expires.map(|expires| expires.as_millis().max(1).to_string());
         let flags = [(queue.exclusive, 'e'), (queue.auto_delete, 'a')];
         let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
         entries.push(["q".to_owned(), queue.name.clone(), expires.unwrap_or_default(), flags, arguments]);
@@ -126,7 +130,7 @@ fn entries(declared: &Declarations, topology: &Topology) -> Result<Vec<[String; 
     for binding in &topology.bindings {
         let kind = topology.exchanges.iter().find(|exchange| exchange.name == binding.exchange);
         let kind = kind.map(|exchange| exchange.kind).or_else(|| declared.exchange_kind(&binding.exchange));
-        let pattern = Keys::binding_pattern(kind.unwrap_or_default(), &binding.routing_key);
+        let pattern = keys.binding_pattern(kind.unwrap_or_default(), &binding.routing_key);
         let (exchange, key) = (binding.exchange.clone(), binding.routing_key.clone());
         entries.push(["b".to_owned(), binding.queue.clone(), exchange, key, pattern]);
     }

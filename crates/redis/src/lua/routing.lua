@@ -31,6 +31,18 @@ local function matches(pattern, key)
     end
 end
 
+-- In the expressions of kombu before 5.7, '*' matches several words too.
+local function widened(bound, expression)
+    if not expression:find('.*?[^', 1, true) then
+        return bound
+    end
+    local parts = words(bound)
+    for at, part in ipairs(parts) do
+        parts[at] = part == '*' and '*.#' or part
+    end
+    return table.concat(parts, '.')
+end
+
 -- The queues that an exchange routes a key to, each once. A binding with a pattern belongs to a topic exchange; the pattern
 -- itself is the expression by which Python matches.
 local function route(exchange, key)
@@ -47,7 +59,7 @@ local function route(exchange, key)
         if two then
             local bound, pattern = member:sub(1, one - 1), member:sub(one + #SEP, two - 1)
             local queue = member:sub(two + #SEP)
-            local fits = pattern == '' and bound == key or pattern ~= '' and matches(bound, key)
+            local fits = pattern == '' and bound == key or pattern ~= '' and matches(widened(bound, pattern), key)
             if fits and queue ~= '' and not seen[queue] then
                 seen[queue] = true
                 queues[#queues + 1] = queue

@@ -334,6 +334,20 @@ mod ci {
                 "error result_store results: the user lacks these rights: +setex",
             ],
         );
+        // The usual categories lack TIME. The advice is that of the migration guide, and it suffices.
+        set_user(
+            "allchannels -@all +@read +@write +@connection +@pubsub +@transaction +@scripting -@dangerous",
+        );
+        let line = "ACL SETUSER worker +time";
+        let (code, out) = app.run("", &format!("{globals} check --timeout 60"));
+        assert!(code == 1 && out.contains(&format!("{line}\n")), "{out}");
+        assert!(
+            fs::read_to_string(workspace_root().join("docs/guides/migration.md")).unwrap().contains(line)
+        );
+        set_user("+time");
+        let (code, out) = app.run("", &format!("{globals} check --timeout 60"));
+        assert_eq!(code, 0, "{out}");
+
         let wrong = globals.replace("s3cret", "s3cret-not");
         app.check("", &wrong, "")
             .expect(1, &["error broker connection: ", "error result_store connection: "]);

@@ -12,6 +12,7 @@ use celeriac_broker::{Error, Transport};
 use celeriac_protocol::Value;
 use celeriac_python::beat::{Mode, Publishing, PythonSender, Start, serve_lease};
 use celeriac_python::client::AppLink;
+use celeriac_python::report::Broker;
 use clap::Parser;
 use tokio::sync::watch;
 
@@ -90,15 +91,18 @@ async fn work(link: &Arc<AppLink>, start: Start) -> Result<Value, Stop> {
 }
 
 fn brokers(link: &Arc<AppLink>, start: &Start) -> Result<Brokers, String> {
-    let broker = start.broker.as_ref()?;
     let ask = link::credentials(link);
     let second = parts::control_url().or_else(|| start.control_url.clone());
     let second = second
         .map(|url| celeriac::connect::control_transport(&url))
         .transpose()
         .map_err(|error| error.to_string())?;
+    // The second broker still elects a leader where only kombu can reach the first.
+    let broker = start.broker.as_ref().map_err(String::clone);
+    let tasks =
+        broker.and_then(|broker| failover::transport(broker, &ask).map_err(|error| error.to_string()));
     // The memory of this process is not that of Python.
-    let tasks = failover::transport(broker, &ask).map_err(|error| error.to_string()).and_then(|tasks| {
+    let tasks = tasks.and_then(|tasks| {
         let reason = || format!("the {} transport is not shared between processes", tasks.name());
         if tasks.capabilities().durable { Ok(tasks) } else { Err(reason()) }
     });
@@ -108,6 +112,8 @@ fn brokers(link: &Arc<AppLink>, start: &Start) -> Result<Brokers, String> {
         (Err(_), Some(second)) => (ledger_broker(second, None)?.0, true),
         (Err(reason), None) => return Err(reason),
     };
+    let unknown = Broker { url: String::new(), alternatives: Vec::new(), unsupported: Vec::new() };
+    let broker = start.broker.as_ref().unwrap_or(&unknown);
     Ok(Brokers { publishing: Publishing::new(ledger.clone(), broker), ledger, is_second })
 }
 

@@ -1,6 +1,6 @@
 //! Python apps on Redis.
 
-use celeriac_testkit::{Process, Python, Sentinels, Signal, eventually, redis};
+use celeriac_testkit::{Process, Python, Redis, Sentinels, Signal, eventually, redis};
 
 use crate::command_line::python::APP;
 use crate::project::{DEADLINE, Program, Project, end, held_tasks};
@@ -114,4 +114,66 @@ for n in {numbers}:
         assert_eq!(worker.log().matches(&result).count(), 1, "{}", worker.log());
     }
     assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
+}
+
+/// The app stands for one with kombu 5.3. Released workers and Rust programs use the channels of a newer one.
+#[test]
+fn behind_sentinels_an_old_kombu_and_a_new_one_reach_the_worker() {
+    let sentinels = Sentinels::start();
+    sentinels.set_down_after(DEADLINE);
+    let url = sentinels.url(0, "");
+    let options = format!("app.conf.broker_transport_options = {{'master_name': '{}'}}\n", Sentinels::MASTER);
+    let project =
+        Project::without_servers(&format!("{APP}{options}import kombu\nkombu.__version__ = '5.3.4'\n"));
+    let worker = start(&project, &url, "w1@test", &["--without-mingle"]);
+    for prefix in ["/{db}.", "/0."] {
+        let script = format!(
+            "
+from kombu.transport.redis import Channel
+from proj import app
+Channel._get_publish_topic = lambda self, exchange, key: '{prefix}' + exchange
+assert app.control.ping(timeout=60, limit=1) == [{{'w1@test': {{'ok': 'pong'}}}}]
+"
+        );
+        client(&project, &url, &script);
+    }
+    assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
+}
+
+const TOKENS: &str = "
+from kombu.transport import redis as stock
+from redis import CredentialProvider
+
+class Tokens(CredentialProvider):
+    def get_credentials(self):
+        return 'default', 'token'
+
+def with_tokens(self, asynchronous=False, usual=stock.Channel._connparams):
+    return {**usual(self, asynchronous), 'credential_provider': Tokens()}
+
+class Transport(stock.Transport):
+    class Channel(stock.Channel):
+        _connparams = with_tokens
+";
+
+#[test]
+fn a_provider_in_the_app_s_own_transport_logs_in() {
+    let server = Redis::start();
+    server.cli(&["CONFIG", "SET", "requirepass", "token"]);
+    let (url, subclass) = (server.url(0), "app.conf.broker_transport = 'proj:Transport'\n");
+    for form in [subclass, "stock.Channel._connparams = with_tokens\n"] {
+        let project = Project::without_servers(&format!("{APP}{TOKENS}{form}"));
+        let worker = start(&project, &url, "w1@test", &["--without-mingle"]);
+        client(&project, &url, "from proj import add\nadd.delay(1, 2)");
+        worker.wait_for_line(" succeeded in ", DEADLINE);
+        assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
+        assert!(!worker.log().contains("has no effect"), "{}", worker.log());
+    }
+    // The worker would miss the messages under other keys.
+    let project = Project::without_servers(&format!("{APP}{TOKENS}{subclass}Transport.Channel.sep = ':'\n"));
+    let worker =
+        Process::start(project.command(Program::Celeriac, &["-A", "proj", "worker"]).env("BROKER", &url));
+    assert!(!worker.wait(DEADLINE).success());
+    let log = worker.log();
+    assert!(log.contains("proj:Transport is a transport") && log.contains("credential_provider"), "{log}");
 }
