@@ -32,12 +32,10 @@ struct Change {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Before {
-    /// The change applies all the same, because no task fares worse for it.
+    /// The change applies all the same, because no task fares worse for it, or it is an option that the app has set.
     Same,
     /// This transport option has this value, unless the app sets it.
     Sets(&'static str, bool),
-    /// This transport option has no effect.
-    Ignores(&'static str),
     /// This transport option has its default in place of 0.
     IgnoresZero(&'static str),
     KeepsRejected,
@@ -50,7 +48,7 @@ const V5_7: Version = Version(5, 7, 0);
 
 #[rustfmt::skip]
 const CHANGES: &[Change] = {
-    use Before::{Ignores, IgnoresZero, KeepsRejected, Same, Sets};
+    use Before::{IgnoresZero, KeepsRejected, Same, Sets};
     const fn row(since: Version, transport: &'static str, what: &'static str, before: Before) -> Change {
         Change { since, transport, what, before }
     }
@@ -60,9 +58,8 @@ const CHANGES: &[Change] = {
         row(V5_4, "redis", "A requeued message keeps its priority.", Same),
         row(V5_4, "redis", "A body may have the encoding `utf-8`.", Same),
         row(V5_5, "sqs", "`fetch_message_attributes` is new.", Same),
-        // Each of these two needs a right that the app's user may lack.
-        row(V5_6, "redis", "`client_name` is new.", Ignores("client_name")),
-        row(V5_6, "sqs", "`queue_tags` is new.", Ignores("queue_tags")),
+        row(V5_6, "redis", "`client_name` is new.", Same),
+        row(V5_6, "sqs", "`queue_tags` is new.", Same),
         row(V5_6, "redis", "`polling_interval` sets how long an idle worker blocks.", Same),
         row(V5_6, "amqp", "The queues of remote control can be durable or exclusive.", Same),
         row(Version(5, 6, 1), "redis", "`credential_provider` is new.", Same),
@@ -77,7 +74,7 @@ const CHANGES: &[Change] = {
         row(V5_7, "sqs", "`visibility_timeout` can be 0.", IgnoresZero("visibility_timeout")),
         row(V5_7, "sqs", "Standard queues take `MessageGroupId`.", Same),
         row(V5_7, "gcpubsub", "`ack_modify_batch_size` is new.", Same),
-        row(V5_7, "gcpubsub", "`enable_exactly_once_delivery` is new.", Ignores("enable_exactly_once_delivery")),
+        row(V5_7, "gcpubsub", "`enable_exactly_once_delivery` is new.", Same),
         row(V5_7, "gcpubsub", "Options change existing subscriptions.", Sets(UPDATE_SUBSCRIPTIONS, false)),
     ]
 };
@@ -96,28 +93,16 @@ impl Version {
     }
 
     /// The `broker_transport_options` with which the transport of `url` acts as this kombu does with the `given` ones.
-    /// `unsupported` gets a line for each that it does not know.
-    pub fn options(
-        self,
-        broker: &Description,
-        url: &str,
-        given: &Value,
-        unsupported: &mut Vec<String>,
-    ) -> Value {
+    pub fn options(self, broker: &Description, url: &str, given: &Value) -> Value {
         let mut options = given.as_map().cloned().unwrap_or_default();
         let applies = |change: &&Change| match change.transport {
             "sentinel" => url.starts_with("sentinel:"),
             scheme => broker.schemes.contains(&scheme),
         };
-        for Change { since, before, .. } in self.lacked().filter(applies) {
+        for Change { before, .. } in self.lacked().filter(applies) {
             match *before {
                 Before::Sets(name, value) if options.get(name).is_none_or(Value::is_null) => {
                     options.insert(name, value);
-                }
-                Before::Ignores(name) => {
-                    let was_set = options.remove(name).is_some_and(|value| value.is_true());
-                    let line = format!("broker_transport_options: {name} has no effect before kombu {since}");
-                    unsupported.extend(was_set.then_some(line));
                 }
                 Before::IgnoresZero(name) if options.get(name).is_some_and(|value| !value.is_true()) => {
                     options.remove(name);
@@ -148,18 +133,18 @@ mod tests {
 
     use super::*;
 
-    /// The options as `name=value`, and then the lines about them.
+    /// The options as `name=value`.
     fn adapted(version: &str, url: &str, given: &[(&'static str, Value)]) -> String {
         let schemes: &[&str] = match url {
             "sqs:" => &["sqs"],
             "gcpubsub:" => &["gcpubsub"],
             _ => &["redis", "rediss", "sentinel"],
         };
-        let (given, mut lines) = (Map::from_iter(given.iter().cloned()).into(), Vec::new());
-        let options = Version::read(version).options(&Description::new("", schemes), url, &given, &mut lines);
+        let given = Map::from_iter(given.iter().cloned()).into();
+        let options = Version::read(version).options(&Description::new("", schemes), url, &given);
         let pairs =
             options.as_map().unwrap().iter().map(|(name, value)| format!("{name}={}", value.is_true()));
-        pairs.chain(lines).collect::<Vec<_>>().join(" ")
+        pairs.collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -175,8 +160,7 @@ mod tests {
             assert_eq!(adapted(version, "sentinel:", &[]), "");
         }
         let sqs = [("queue_tags", "a".into()), ("visibility_timeout", Value::Int(0))];
-        let line = "broker_transport_options: queue_tags has no effect before kombu 5.6";
-        assert_eq!(adapted("5.5.4", "sqs:", &sqs), line);
+        assert_eq!(adapted("5.5.4", "sqs:", &sqs), "queue_tags=true");
         assert_eq!(adapted("5.7.0", "sqs:", &sqs), "queue_tags=true visibility_timeout=false");
         assert_eq!(adapted("5.6.2", "gcpubsub:", &[]), "update_subscriptions=false");
     }
@@ -193,7 +177,6 @@ mod tests {
             let before = match before {
                 Before::Same => "acts as with a newer one".to_owned(),
                 Before::Sets(name, value) => format!("sets `{name}={value}`"),
-                Before::Ignores(_) => "ignores it, with a warning".to_owned(),
                 Before::IgnoresZero(_) => "takes the default for 0".to_owned(),
                 Before::KeepsRejected => "leaves it in the queue".to_owned(),
             };

@@ -81,7 +81,7 @@ fn complete_url(
     let Some(broker) = description(&url) else { return Ok(url) };
     let mut parameters = Parameters::new(broker.title, &url);
     let kombu = kombu::Version::read(&connection.text("kombu").unwrap_or_default());
-    let options = kombu.options(broker, &url, connection.value("options"), unsupported);
+    let options = kombu.options(broker, &url, connection.value("options"));
     (broker.read_settings)(&Address { connection, conf, options }, &mut parameters)
         .map_err(|InvalidSetting { name, reason, .. }| ReportError { name, reason })?;
     if let Some(name) = connection.text("credential_provider") {
