@@ -20,7 +20,7 @@ async fn a_pause_ends_nothing() {
 }
 
 mod long {
-    use celeriac_broker::{Binding, ConnectionState, Exchange, ExchangeKind, Queue, Topology};
+    use celeriac_broker::{Binding, ConnectionState, Exchange, ExchangeKind, Queue, Topology, Transport};
     use celeriac_testkit::{Proxy, eventually};
     use tokio::time::timeout;
 
@@ -87,6 +87,36 @@ mod long {
             let _consuming = consume(&connection, Prefetch::Session(1), &["q"]).await;
             proxy.connections().iter().nth_back(from_last).unwrap().hold(true);
             assert!(matches!(timeout(DEADLINE, connection.closed()).await, Ok(Error::Lost(_))));
+        }
+    }
+
+    /// Celery's worker would have waited for a silent Redis, and then have acknowledged the task.
+    #[tokio::test]
+    async fn a_task_that_has_failed_returns_after_a_cut_but_not_after_a_silence() {
+        for (is_silent, first) in [(true, "waiting"), (false, "failed")] {
+            let server = Redis::start();
+            let transport = transport(&(named(&server.url(0), "victim") + "&socket_timeout=3"));
+            let connection = transport.connect_for_tasks(DEADLINE.into()).await.unwrap();
+            declare(&connection, "q").await;
+            send(&connection, "q", "failed").await;
+            send(&connection, "q", "waiting").await;
+            let (session, mut inbox) = consume(&connection, Prefetch::Session(2), &["q"]).await;
+            let [failed, _] = [next(&mut inbox).await.tag, next(&mut inbox).await.tag];
+            if is_silent {
+                server.signal(Signal::STOP);
+            } else {
+                cut_off(&server, "victim");
+            }
+            connection.closed().await;
+            server.signal(Signal::CONT);
+            session.hand_over(std::sync::Arc::new(move || {
+                let mut unsettled = celeriac_broker::Unsettled::default();
+                unsettled.failed.push(failed);
+                unsettled
+            }));
+            let connection = transport.connect_for_tasks(DEADLINE.into()).await.unwrap();
+            let (_session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
+            assert_eq!(body(&next(&mut inbox).await), first);
         }
     }
 

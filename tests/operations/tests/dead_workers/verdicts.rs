@@ -164,3 +164,31 @@ fn no_verdict_fails_a_task_whose_retry_waits_in_a_queue() {
     judge.wait_for_line(&format!("resuming[{id}] succeeded"), DEADLINE);
     assert_eq!(project.notes("task"), ["began", "began", "ended"]);
 }
+
+/// Celery's pool does not announce a retry, so the judge has to look at the queue.
+#[test]
+fn neither_does_one_with_the_app_s_own_request_class() {
+    let task = r#"
+from celery.worker.request import Request
+
+@app.task(name='own', bind=True, Request=type('Own', (Request,), {}))
+def own(self):
+    if not self.request.retries:
+        hold('task')
+        self.retry(countdown=0, throw=False)
+        hold('after')
+"#;
+    let project = Project::on_redis(&format!("{APP}{task}")).with("CELERIAC_LOST_AFTER", "0");
+    let first = project.twin("1");
+    let id = project.in_app("print(own.apply_async(link_error=errback.s('task')).id)");
+    wait_for_records(&first, 1);
+    project.in_app("app.control.cancel_consumer('celery', reply=True, limit=1, timeout=100)");
+    project.release("task");
+    project.wait_for_notes("after", 1);
+    first.kill();
+    let judge = project.worker(Program::Celeriac, &["-c", "1", "-Q", "other", "--without-mingle"]);
+    watch_for(25);
+    project.in_app("app.control.add_consumer('celery', reply=True, limit=1, timeout=100)");
+    judge.wait_for_line(&format!("own[{id}] succeeded"), DEADLINE);
+    assert_eq!(project.notes("task"), ["began", "ended"]);
+}
