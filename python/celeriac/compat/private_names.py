@@ -41,13 +41,10 @@ WORKER = Feature("a worker", ("",), {
 SPAWN_POOL = Feature("the pool spawn", ("process.py",), {"billiard.util": "_args_from_interpreter_flags"})
 GREEN_POOLS = Feature("gevent and eventlet", ("pools/green/", "system/green.py"), {
     "celery.app.autoretry": "_orig_run",
-    "celery.app.base": "_get_backend",
-    "celery.backends.redis": "_pubsub",
     "kombu.utils.eventio": "_select _selectf",
 })  # fmt: skip
-ASYNCIO_POOL = Feature("the pool asyncio", ("pools/green/backends.py", "pools/loop_watch.py", "pools/sharing.py"), {
+ASYNCIO_POOL = Feature("the pool asyncio", ("pools/loop_watch.py", "pools/sharing.py"), {
     "asyncio.events": "_context _run",
-    "celery.app.base": "_get_backend",
     "celery.utils.dispatch.signal": "_live_receivers",
 })  # fmt: skip
 OWN_CLASSES = Feature("an app's own Request, Strategy or pool class", ("pools/celery_pool.py", "system/green.py"), {
@@ -122,6 +119,10 @@ LIVE_STACKS = Feature("live stacks", ("messenger/live_stacks.py",), {
     "celery.app.trace": "trace_task",
     "celery.utils.threads": "__storage__ _local",
 })  # fmt: skip
+SHARED_CONNECTIONS = Feature("shared connections to the result store", ("pools/green/",), {
+    "celery.app.base": "_get_backend",
+    "celery.backends.redis": "_pubsub",
+})  # fmt: skip
 TITLES = Feature("process titles", ("system/titles.py",), {"celery.platforms": "_setproctitle"})
 QUERYSET_LOOPS = Feature("resumable loops over Django's querysets", ("resumable/",), {
     "django.db.models.query": "_iterable_class _result_cache",
@@ -178,8 +179,8 @@ OPTIONAL = Feature("", ("",), {
     "celery.worker.components": "_persistence",
     "django_celery_beat.schedulers": "_finalize",
     "importlib._bootstrap": "_find_and_load",
-    "kombu.transport.redis": "_connparams",
     "importlib._bootstrap_external": "_fix_co_filename",
+    "kombu.transport.redis": "_connparams",
     "sqlalchemy.engine.base": "_is_autocommit_isolation",
     "sqlalchemy.orm.strategy_options": "_to_bind",
     "sqlalchemy.sql.selectable": "_pre_columns_clause",

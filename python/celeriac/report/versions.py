@@ -42,6 +42,8 @@ def check_features(worker: Any) -> Iterator[str]:
 def optional_features(app: Any) -> Iterator[features.Feature]:
     yield from (features.LIVE_STACKS, features.TITLES)
     yield from (feature for feature, switch in CURES if has_cure(app, switch))
+    if "celeriac.pools.green.backends" in sys.modules:
+        yield features.SHARED_CONNECTIONS
     if "celeriac.guards.sentinel" in sys.modules:
         yield features.SENTINEL
     if "celeriac.resumable.task" in sys.modules:

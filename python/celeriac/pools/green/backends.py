@@ -6,6 +6,8 @@ from collections.abc import Callable
 from queue import LifoQueue
 from typing import Any
 
+from ...compat import installed, private_names
+
 #: The most connections to Redis that store results at once.
 CONNECTIONS = 32
 
@@ -20,6 +22,8 @@ def share_redis_connections(
 
     A task keeps its own backend for all else, because waiting for results is not safe to share. `on_created` gets it.
     """
+    if installed.lacks(private_names.SHARED_CONNECTIONS):
+        return
     create = app._get_backend
     idle: LifoQueue[Any] = LifoQueue()
     for _ in range(connections):
