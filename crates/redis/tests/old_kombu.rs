@@ -13,14 +13,17 @@ async fn without_queue_expiry_only_temporary_queues_expire() {
     let server = Redis::start();
     let expiring = |name: &str| Queue { expires: Some(Duration::from_secs(900)), ..Queue::new(name) };
     let replies = Queue { auto_delete: true, durable: false, ..expiring("replies") };
-    let topology = Topology { queues: vec![expiring("tasks"), replies], ..Topology::default() };
+    let topology =
+        Topology { queues: vec![expiring("tasks"), expiring("backlog"), replies], ..Topology::default() };
     let released = connect(&server.url(0)).await;
     released.declare(&topology).await.unwrap();
+    released.publish(&Address::queue("backlog"), message(1, None)).await.unwrap();
     let connection = connect(&format!("{}?queue_expiry=false", server.url(0))).await;
     connection.declare(&topology).await.unwrap();
-    for (queue, expires) in [("tasks", false), ("replies", true)] {
+    for (queue, expires) in [("tasks", false), ("backlog", false), ("replies", true)] {
         connection.publish(&Address::queue(queue), message(1, None)).await.unwrap();
-        assert_eq!(server.cli(&["TTL", queue]).trim().parse::<i64>().unwrap() > 0, expires, "{queue}");
+        let seconds: i64 = server.cli(&["TTL", queue]).trim().parse().unwrap();
+        assert_eq!((1..=900).contains(&seconds), expires, "{queue}: {seconds}");
     }
 }
 

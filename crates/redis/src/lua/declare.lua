@@ -5,6 +5,10 @@
 -- when this owner was) and the name that it concerns.
 local me = ARGV[1]
 local kinds, known, binding_kinds, deletions = {}, {}, {}, {}
+-- The queues that no longer expire.
+local lasting = {}
+-- Ten years in milliseconds. PERSIST would need another permission.
+local FOREVER = '315360000000'
 local entries = {}
 for at = 2, #ARGV, 5 do
     entries[#entries + 1] = { unpack(ARGV, at, at + 4) }
@@ -58,6 +62,10 @@ for _, entry in ipairs(entries) do
         if row and row.exclusive and row.owner ~= me then
             deletions[#deletions + 1] = plan_deletion(name)
         end
+        if row and row.expires and entry[3] == '' then
+            need_lists(name)
+            lasting[#lasting + 1] = name
+        end
         known[name] = true
     else
         local exchange = entry[3]
@@ -80,6 +88,12 @@ end
 
 for _, delete in ipairs(deletions) do
     delete()
+end
+-- Nobody renews the lifetimes of their lists from now on.
+for _, name in ipairs(lasting) do
+    for _, step in ipairs(STEPS) do
+        redis.call('PEXPIRE', list(name, step), FOREVER)
+    end
 end
 for _, entry in ipairs(entries) do
     local letter, name = entry[1], entry[2]
