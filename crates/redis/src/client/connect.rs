@@ -41,9 +41,10 @@ pub(super) async fn connect(
     let plain = server.clone().speaking(ProtocolVersion::RESP2);
     match checked(&plain).connect(config()).await {
         // The refusal may have had a cause that is over, such as an old token.
-        Ok(connection) => {
-            Ok(with_pushes().await.unwrap_or(Socket { server: plain, connection, has_pushes: false }))
-        }
+        Ok(connection) => match with_pushes().await {
+            Err(error) if is_answer(&error) => Ok(Socket { server: plain, connection, has_pushes: false }),
+            socket => socket,
+        },
         // Without `HELLO`, the redis crate hides why a login has failed.
         Err(error) if is_answer(&error) && matches!(refusal.code(), Some("NOAUTH" | "WRONGPASS")) => {
             Err(refusal)
