@@ -64,7 +64,7 @@ class Changed(unittest.TestCase):
     def test_a_newer_library_switches_off_the_paths_that_copy_it(self):
         variables = self.copy("kombu")
         with open(Path(variables["PYTHONPATH"].partition(":")[0], "kombu/__init__.py"), "a") as file:
-            file.write("\nsys.modules[__name__].VERSION, sys.modules[__name__].__version__ = (5, 99, 0), '5.99.0'\n")
+            file.write("\nsys.modules[__name__].__version__ = '5.99.0'\n")
         notes, off = self.run_task(variables)
         self.assertEqual(off, {"lookups", "publishing", "redis_results"})
         self.assertRegex("\n".join(notes), "^kombu 5.99.0 is newer than this celeriac, so the worker runs without")

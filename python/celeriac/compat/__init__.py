@@ -5,7 +5,7 @@
 | `private_names` | declares the private names that each feature uses |
 | `installed` | checks these names, and the versions of their packages |
 | `patch` | replaces a method, and tells whether the app has replaced one |
-| `preloaded` | loads the modules that Celery's worker would have loaded |
+| `preloaded`, `lazy` | load the modules that Celery's worker would have loaded, at once or at their first use |
 | `receivers` | tells the app's signal receivers from Celery's |
 | `own_settings` | reads the settings that Celery does not know |
 """

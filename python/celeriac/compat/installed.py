@@ -7,6 +7,7 @@ order of imports decides which loggers an app disables (`logs.py`).
 from __future__ import annotations
 
 import os
+import re
 import sys
 from functools import cache
 
@@ -14,7 +15,12 @@ from .private_names import Feature
 
 #: The newest versions whose source the fast paths were compared with (`python/tests/originals.txt`).
 NEWEST = {"celery": (5, 7), "kombu": (5, 7), "amqp": (5, 4), "redis": (8, 2)}
-WORKING = "Celery 5.3.6 to 5.7, kombu 5.3 to 5.7, billiard 4.2 to 4.3, redis-py 4.5 to 8.2 and Python 3.9 to 3.15"
+#: Earlier versions have their names in other modules, and are not checked.
+OLDEST = {"django": (3, 2), "sqlalchemy": (1, 4)}
+WORKING = (
+    "Celery 5.3.6 to 5.7, kombu 5.3 to 5.7, billiard 4.2 to 4.3, redis-py 4.5 to 8.2, Django up to 6.1, "
+    "SQLAlchemy up to 2.1 and Python 3.9 to 3.15"
+)
 STANDARD = ("asyncio", "atexit", "logging", "multiprocessing", "threading")
 
 
@@ -31,7 +37,8 @@ def lacks(feature: Feature) -> str | None:
     """Says which name is missing. A package that the process has not imported does not count."""
     for module, names in feature.names.items():
         package = module.partition(".")[0]
-        if sys.modules.get(package) and (name := first_missing(module, names)):
+        is_checked = sys.modules.get(package) and version_of(package) >= OLDEST.get(package, ())
+        if is_checked and (name := first_missing(module, names)):
             return f"{describe(package)} has no {name} in {module}"
     return None
 
@@ -39,9 +46,15 @@ def lacks(feature: Feature) -> str | None:
 def is_too_new(feature: Feature) -> str | None:
     """Says which package is newer than its `NEWEST`. Celery counts for every feature."""
     for package in dict.fromkeys(("celery", *(module.partition(".")[0] for module in feature.names))):
-        if package in NEWEST and tuple(getattr(sys.modules.get(package), "VERSION", ())[:2]) > NEWEST[package]:
+        if package in NEWEST and version_of(package) > NEWEST[package]:
             return f"{describe(package)} is newer than this celeriac"
     return None
+
+
+def version_of(package: str) -> tuple[int, ...]:
+    """Its first two numbers, or none."""
+    text = "" if package in STANDARD else str(getattr(sys.modules.get(package), "__version__", ""))
+    return tuple(map(int, re.findall(r"\d+", text)[:2]))
 
 
 def describe(package: str) -> str:

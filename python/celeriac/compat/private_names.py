@@ -66,6 +66,16 @@ RESUMABLE_TASKS = Feature("resumable tasks", ("resumable/",), {
     "asyncio.events": "_get_running_loop",
     "celery.backends.base": "_forget",
 })  # fmt: skip
+QUERYSET_LOOPS = Feature("resumable loops over Django's querysets", ("resumable/",), {
+    "django.db.models.query": "_iterable_class _result_cache",
+})  # fmt: skip
+SELECT_LOOPS = Feature("resumable loops over SQLAlchemy's selects", ("resumable/",), {
+    "sqlalchemy.engine.result": "_unique_filter_state",
+    "sqlalchemy.sql.base": "_with_options",
+    "sqlalchemy.sql.elements": "_label_reference _textual_label_reference",
+    "sqlalchemy.sql.selectable": "_distinct _distinct_on _group_by_clauses _has_row_limiting_clause _having_criteria "
+                                 "_order_by_clauses _where_criteria",
+})  # fmt: skip
 AIO = Feature("celeriac.aio", ("aio/",), {
     "celery.app.base": "_get_backend _local",
     "celery.backends.database.session": "_engines",
@@ -124,16 +134,6 @@ SHARED_CONNECTIONS = Feature("shared connections to the result store", ("pools/g
     "celery.backends.redis": "_pubsub",
 })  # fmt: skip
 TITLES = Feature("process titles", ("system/titles.py",), {"celery.platforms": "_setproctitle"})
-QUERYSET_LOOPS = Feature("resumable loops over Django's querysets", ("resumable/",), {
-    "django.db.models.query": "_iterable_class _result_cache",
-})  # fmt: skip
-SELECT_LOOPS = Feature("resumable loops over SQLAlchemy's selects", ("resumable/",), {
-    "sqlalchemy.engine.result": "_unique_filter_state",
-    "sqlalchemy.sql.base": "_with_options",
-    "sqlalchemy.sql.elements": "_label_reference _textual_label_reference",
-    "sqlalchemy.sql.selectable": "_distinct _distinct_on _group_by_clauses _has_row_limiting_clause _having_criteria "
-                                 "_order_by_clauses _where_criteria",
-})  # fmt: skip
 
 # So it does without a fast path. That is also off if one of these packages is too new, even if it has all names.
 

@@ -13,9 +13,9 @@ from ..compat.own_settings import has_cure
 
 #: The features that an app needs, by the module that it has imported for each.
 IMPORTED = {
-    "celeriac.aio": features.AIO,
-    "celeriac.coroutines.callers": features.COROUTINES,
-    "celeriac.resumable.task": features.RESUMABLE_TASKS,
+    "celeriac.aio": [features.AIO],
+    "celeriac.coroutines.callers": [features.COROUTINES],
+    "celeriac.resumable.task": [features.RESUMABLE_TASKS, features.QUERYSET_LOOPS, features.SELECT_LOOPS],
 }
 #: Those that belong to a cure, with its switch.
 CURES = (
@@ -28,8 +28,8 @@ CURES = (
 
 def check_features(worker: Any) -> Iterator[str]:
     """Exits, or yields a note for each reason why features are off."""
-    for module, feature in IMPORTED.items():
-        if module in sys.modules:
+    for module, needed in IMPORTED.items():
+        for feature in needed if module in sys.modules else ():
             installed.require(feature)
     off = [(feature, installed.lacks(feature)) for feature in optional_features(worker.app)]
     titles: dict[str, dict[str, None]] = {}
@@ -41,10 +41,9 @@ def check_features(worker: Any) -> Iterator[str]:
 
 def optional_features(app: Any) -> Iterator[features.Feature]:
     yield from (features.LIVE_STACKS, features.TITLES)
+    yield features.AIO  # a task may import it later
     yield from (feature for feature, switch in CURES if has_cure(app, switch))
     if "celeriac.pools.green.backends" in sys.modules:
         yield features.SHARED_CONNECTIONS
     if "celeriac.guards.sentinel" in sys.modules:
         yield features.SENTINEL
-    if "celeriac.resumable.task" in sys.modules:
-        yield from (features.QUERYSET_LOOPS, features.SELECT_LOOPS)
