@@ -22,6 +22,14 @@ from ..system import stacks
 _previous: dict[str, Any] = {}
 #: The signals that have come before the messenger takes calls.
 _early: list[str] = []
+#: The functions of `celery.apps.worker` that install the handlers of a shutdown, as that module defines them.
+_installers: dict[str, Any] = {}
+
+
+def note_installers(module: Any) -> None:
+    for kind in ("term", "term_hard", "int"):
+        name = f"install_worker_{kind}_handler"
+        _installers[name] = getattr(module, name, None)
 
 
 def install(worker: Any) -> None:
@@ -33,7 +41,12 @@ def install(worker: Any) -> None:
         platforms.signals[name] = partial(handle, worker, os.getpid(), name)
     with suppress(AttributeError, OSError, RuntimeError, ValueError):  # there is no standard error
         stacks.print_at(signal.SIGUSR1, chain=True)
-    sys.modules["celery.apps.worker"].install_rdb_handler()
+    module = sys.modules["celery.apps.worker"]
+    # An app replaces one of these to make `TERM` a cold shutdown, for example.
+    for name, original in _installers.items():
+        if (installer := getattr(module, name, None)) is not original and installer:
+            installer(worker)
+    module.install_rdb_handler()
 
 
 def replaced() -> list[str]:

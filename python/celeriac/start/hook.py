@@ -36,10 +36,11 @@ def check_celery() -> None:
 
 def change_worker(module: Any) -> None:
     check_celery()
-    from ..main import worker
+    from ..main import process_signals, worker
 
     sys.modules["celery.concurrency"].ALIASES.update(ALIASES)
     worker.install(module.Worker)
+    process_signals.note_installers(module)
 
 
 def change_command(module: Any) -> None:

@@ -160,6 +160,31 @@ fn a_signal_that_the_app_handles_itself_does_not_end_the_worker() {
 }
 
 #[test]
+fn an_app_can_make_term_a_cold_shutdown_by_replacing_celery_s_installer() {
+    let project = Project::on_redis(
+        "
+import functools, time
+from celery import Celery
+from celery.apps import worker
+
+app = Celery('proj')
+worker.install_worker_term_handler = functools.partial(worker._shutdown_handler, sig='SIGTERM', how='Cold')
+
+@app.task(acks_late=True)
+def endless():
+    print('it has begun')
+    time.sleep(3600)
+",
+    );
+    let worker = project.worker(Program::Celeriac, &OPTIONS);
+    run(&project, "endless.delay()");
+    worker.wait_for_line("it has begun", DEADLINE);
+    worker.signal(Signal::TERM);
+    worker.wait(DEADLINE);
+    assert_eq!(crate::project::redis_cli(&project.broker, &["LLEN", "celery"]), "1");
+}
+
+#[test]
 fn a_program_can_exit_while_its_worker_runs_in_a_daemon_thread() {
     let project = project();
     let script = "
