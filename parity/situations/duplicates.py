@@ -6,11 +6,11 @@ from typing import Any
 
 from parity.bodies import in_turn, raises, requeues, returns, waits
 from parity.situation import Options, Situation, Worker
+from parity.situations.connection_loss import UNTOLD
 from parity.steps import cuts, gets_tasks_again, lets_tasks_end
 
 D = "worker_deduplicate_successful_tasks"
 LATE = {"acks_late": True}
-RUNS = "celeriac settles both deliveries when the running task ends."
 ONCE = {D: True}
 
 
@@ -43,7 +43,7 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
-        intended=RUNS,
+        intended=UNTOLD,
     ),
     Situation(
         "the connection is lost while the task runs, deduplication is on",
@@ -53,7 +53,7 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
-        intended=RUNS,
+        intended=UNTOLD,
     ),
     Situation(
         "the connection is lost while the task runs and then fails, deduplication is on",
