@@ -22,7 +22,8 @@ pub fn passes(profile: &str, args: &[&str], variables: &[(&str, PathBuf)]) -> Re
     check_names(profile, args)?;
     // A test starts a server by itself if none is shared.
     let (servers, folder) = match (profile, args) {
-        ("ci", []) => (SharedServers::start().with_postgres(), Some("tests")),
+        // `versions.rs` runs this tier of the Python package.
+        ("ci", []) => (SharedServers::start().with_postgres(), None),
         ("long", []) => (SharedServers::start().with_postgres().with_redis_cluster(), Some("tests/long")),
         ("clouds", []) => (SharedServers::start().with_clouds(), None),
         _ => (SharedServers::start(), None),

@@ -12,8 +12,8 @@ use crate::cargo::beside;
 use crate::setup::python::pinned_set;
 use crate::setup::setup;
 
-/// It compares the outcomes, events and log lines of both workers.
-const APP: &str = "hosted::features::outcomes_events_and_lines_are_celery_s";
+/// It runs one project on Celery's worker and on ours, and compares the outcomes.
+const APP: &str = "hosted::frameworks::ci::a_django_project_stores_its_results_in_its_database";
 
 /// Returns whether both sets have passed.
 ///

@@ -1,6 +1,8 @@
 import os
 from pathlib import Path
 
+import django
+
 SECRET_KEY = "of a test"
 USE_TZ = True
 TIME_ZONE = "Europe/Berlin"
@@ -13,6 +15,11 @@ DATABASES = {
         "OPTIONS": {"timeout": 30, "transaction_mode": "IMMEDIATE"},
     }
 }
+if django.VERSION < (5, 1):  # it lacks that option
+    from django.db.backends.sqlite3.base import DatabaseWrapper
+
+    del DATABASES["default"]["OPTIONS"]["transaction_mode"]
+    DatabaseWrapper._start_transaction_under_autocommit = lambda self: self.cursor().execute("BEGIN IMMEDIATE")
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 
 CELERY_BROKER_URL = os.environ["BROKER"]
