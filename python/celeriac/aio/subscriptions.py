@@ -99,7 +99,11 @@ class Subscriber(Watcher):
 
     def _fetch(self, client: Any, ids: list[str]) -> None:
         for batch in batches(list(dict.fromkeys(ids))):
-            for task_id, stored in zip(batch, client.mget([self.backend.get_key_for_task(each) for each in batch])):
+            # A cluster behind one address refuses `MGET` for the keys of several slots.
+            reads = client.pipeline(transaction=False)
+            for task_id in batch:
+                reads.get(self.backend.get_key_for_task(task_id))
+            for task_id, stored in zip(batch, reads.execute()):
                 if stored:
                     self.deliver(task_id, self.read(self.backend.decode_result, stored))
 

@@ -93,6 +93,21 @@ fn a_stalled_redis_blocks_neither_the_loop_nor_the_exit() {
 }
 
 #[test]
+fn results_come_from_a_cluster_behind_one_address() {
+    let server = Redis::start_with(&["--cluster-enabled", "yes", "--cluster-port", &free_port().to_string()]);
+    server.cli(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    eventually(DEADLINE, "the cluster", || {
+        server.cli(&["CLUSTER", "INFO"]).contains("state:ok").then_some(())
+    });
+    let project = with_package(Project::at(APP, "memory://".into(), server.url(0)));
+    let script = "async def main():
+        print(*await asyncio.gather(*(aio.wait(name, app=app, timeout=30) for name in 'abcdefgh')))
+for name in 'abcdefgh': app.backend.mark_as_done(name, name)
+asyncio.run(main())";
+    assert_eq!(project.in_app(script), "a b c d e f g h");
+}
+
+#[test]
 fn the_shop_of_the_guide_outlasts_a_deploy_and_a_kill() {
     let page = fs::read_to_string(workspace_root().join("docs/guides/async.md")).unwrap();
     let (database, web_port, payments_port) = (postgres().fresh_database(), free_port(), free_port());
