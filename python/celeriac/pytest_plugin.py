@@ -1,4 +1,4 @@
-"""`pytest --celeriac`. pytest loads this wherever celeriac is installed, so without the option it imports nothing."""
+"""`pytest --celeriac`. pytest loads this wherever celeriac is installed, so without its options it imports nothing."""
 
 from __future__ import annotations
 
@@ -13,10 +13,15 @@ import pytest
 
 def pytest_addoption(parser: Any) -> None:
     parser.addoption("--celeriac", action="store_true", help="let Celery's fixtures start celeriac's worker")
+    parser.addoption("--celeriac-interrupt", action="store_true", help="interrupt resumable tasks after each item")
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: Any) -> None:
+    if config.getoption("celeriac_interrupt"):
+        from .resumable.pytest_option import Interruptions
+
+        config.pluginmanager.register(Interruptions(config))
     if config.getoption("celeriac"):
         config.pluginmanager.register(Switch(config))
     elif "CELERIAC_PROGRAM" in os.environ:

@@ -5,9 +5,14 @@ from typing import Any
 
 def pytest_addoption(parser: Any) -> None:
     parser.addoption("--celeriac", action="store_true", help="only awaits eager tasks: this system has no celeriac")
+    parser.addoption("--celeriac-interrupt", action="store_true", help="interrupt resumable tasks after each item")
 
 
 def pytest_configure(config: Any) -> None:
+    if config.getoption("celeriac_interrupt"):
+        from .resumable.pytest_option import Interruptions
+
+        config.pluginmanager.register(Interruptions(config))
     if config.getoption("celeriac"):
         from .coroutines import await_eager_tasks
 

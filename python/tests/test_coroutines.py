@@ -257,10 +257,39 @@ class Lifespans(Case):
             yield 1 / (len(EVENTS) - 1)
             EVENTS.append("pool")
 
-        self.assertRaises(ZeroDivisionError, self.result, running_loop)
-        self.assertIs(self.result(running_loop), self.result(running_loop))
+        with self.assertLogs(level="ERROR"):
+            self.assertIs(self.result(running_loop), self.result(running_loop))
         loops.close_idle()
         self.assertEqual(EVENTS, ["opening", "opening", "client", "pool"])
+
+    def test_one_that_cannot_open_fails_only_the_tasks_that_ask_for_it(self):
+        @lifespan
+        async def index():
+            EVENTS.append("attempt")
+            if len(EVENTS) > 3:
+                await asyncio.Event().wait()
+            yield 1 / 0
+
+        async def searches():
+            try:
+                await index()
+            except ZeroDivisionError:
+                return "caught"
+
+        with self.assertLogs(level="ERROR") as logs, mock.patch.object(lifespans, "RETRY_WAIT", 0.01):
+            self.assertEqual(self.result(searches), "caught")
+            self.assertEqual([self.result(returns_awaitable, awaited_by="worker") for _ in range(4)], [1] * 4)
+        self.assertEqual((len(logs.output), len(EVENTS)), (1, 4))
+
+    def test_a_lazy_one_opens_when_a_task_asks_for_it(self):
+        @lifespan(lazy=True)
+        async def index():
+            yield EVENTS.append("open")
+
+        async def searches():
+            return [list(EVENTS), await index(), EVENTS]
+
+        self.assertEqual(self.result(searches), [[], None, ["open"]])
 
     def test_they_need_no_worker_and_give_up_an_attempt_that_hangs(self):
         delays = [0, 600]

@@ -176,7 +176,7 @@ class Interrupted(Case):
             ("json cannot store", lambda: consume(lambda _: [object()])),
             ("exceed 262144 bytes", lambda: [step(name, str, "x" * 200_000) for name in "ab"]),
             ("at most 1000", lambda: [next(iter(each(str(name), lambda _: [0]))) for name in range(1001)]),
-            ("a name and a function", lambda: consume([1])),
+            ("a name and a function", lambda: consume({1})),
             ("returns an awaitable", lambda: step("a", lambda: asyncio.sleep(0))),
             ("comes twice", lambda: consume(lambda _: [(1, 2), (1, 3)])),
             ("comes twice", lambda: consume(lambda after: range(after or 0, 3))),
@@ -316,3 +316,9 @@ class OnAWorker(Case):
         with mock.patch.object(stored_run, "monotonic", lambda: 30 * len(self.notes)), self.assertLogs() as logs:
             self.deliver()
         self.assertIn("could not stop for 30 s, up to 'a'", logs.output[0])
+
+    def test_so_is_a_slow_start(self):
+        self.task(lambda: (self.note(0), step("a", int)))
+        with mock.patch.object(stored_run, "monotonic", lambda: 30 * len(self.notes)), self.assertLogs() as logs:
+            self.deliver()
+        self.assertIn("could not stop for 30 s, up to its first checkpoint", logs.output[0])

@@ -13,7 +13,6 @@ import django.conf
 django.conf.settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
 django.setup()
 import logging, sys
-from itertools import islice
 from pathlib import Path
 from celery import Celery
 from celeriac.testing import run_interrupted
@@ -41,12 +40,13 @@ append = lambda upload, order: say(f"{upload}:{order.id}")
 close_upload = lambda upload: say("close")
 fetch_contacts = {None: {"items": [], "next": "x"}, "x": {"items": [7], "next": ""}}.get
 save_contacts = set_status = send_greeting = say
+list_users = lambda starting_after: [{"id": 1, "name": "a"}, {"id": 2, "name": "b"}][starting_after:]
 stage = lambda job: len(Staged.objects.bulk_create([Staged(job=job), Staged(job=job)]))
 load = lambda row: say(row.id)
 unstage = lambda job: Staged.objects.all().delete()
 """
 AFTER = """
-for call in (export, 1), (export_all,), (import_contacts,), (import_orders, 9), (greet, "ab"):
+for call in (export, 1), (export_all,), (import_contacts,), (import_orders, 9), (greet,):
     print(run_interrupted(*call))
 run_interrupted(write_csv, sys.argv[1])
 Order.objects.bulk_create(Order(shop_id=1, cents=1) for _ in range(1100))

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import tempfile
 import unittest
 from collections import Counter
 from contextlib import suppress
@@ -64,6 +63,35 @@ class Forms(Case):
                 self.notes.clear()
                 self.assertEqual((call(*arguments), self.notes), ([1, 2, 3], [None, "x", "k"]))
         self.assert_warned()
+
+    def test_a_list_a_tuple_and_a_range_give_each_item_once(self):
+        @self.task
+        def export():
+            for source in ["a", None, "a"], ({"id": 1},), range(5, 9, 2), []:
+                for item in each(repr(source), source):
+                    self.note(item)
+            for batch in each("batches", [object(), object(), object()], key=bool, batch=2):
+                self.note(len(batch))
+
+        for call in export, partial(run_interrupted, export):
+            self.notes.clear()
+            call()
+            self.assertEqual(self.notes, ["a", None, "a", {"id": 1}, 5, 7, 2, 1])
+        self.assert_warned()
+
+    def test_a_list_that_has_changed_is_refused(self):
+        @self.task
+        def export(first, later):
+            for item in each("items", later if self.notes else first):
+                self.note(item)
+
+        for lists in ([1, 2], [2]), ([1, 2], [2, 1]), (range(2), range(3)):
+            self.notes.clear()
+            self.assertRaisesRegex(CheckpointError, "make the list in a step", run_interrupted, export, *lists)
+            self.assertEqual(len(self.notes), 1)
+        self.notes.append(0)
+        self.assertRaisesRegex(CheckpointError, "during its loop", export, [], self.notes)
+        self.assertRaisesRegex(CheckpointError, "pass key=", export, [], [object()])
 
     def test_finished_items_take_no_room_and_no_write(self):
         sizes = []
@@ -216,37 +244,6 @@ class Mistakes(Case):
             self.notes.clear()
             export = self.task(lambda options=options: self.loop(**(options if self.notes else {})))
             self.assertRaisesRegex(CheckpointError, "since it began", run_interrupted, export)
-
-    def test_variables_and_files_that_start_anew_are_named(self):
-        @self.task
-        def export(path):
-            count, rows, unused = 0, [], []
-            with open(path, "w") as file, open(path, "a") as log:
-                for item in each("items", numbers(1)):
-                    count += 1
-                    rows.append((item, unused, file, log))
-
-        with tempfile.NamedTemporaryFile() as file:
-            run_interrupted(export, file.name)
-        self.assert_warned("the variable 'count' and the variable 'rows' and the file 'file' anew")
-
-    def test_a_buffer_is_named_wherever_the_task_stops(self):
-        @self.task
-        def export():
-            counts = {"sent": 0}
-            for _ in each("items", numbers(1)):
-                counts["sent"] += step("send", int, 1)
-                step("log", int)
-                counts["sent"] = 0
-
-        run_interrupted(export)
-        self.assert_warned("the variable 'counts'")
-
-    def test_code_that_collects_the_items_is_named(self):
-        for collect in (lambda items: [item for item in items]), (lambda items: sum(item for item in items)):
-            self.warnings.clear()
-            run_interrupted(self.task(lambda collect=collect: collect(each("items", numbers(2)))))
-            self.assert_warned("collects items")
 
     def test_one_idempotency_key_for_all_items_is_reported(self):
         @self.task

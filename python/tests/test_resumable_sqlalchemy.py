@@ -1,9 +1,11 @@
 """Checkpoints and SQLAlchemy's transactions."""
 
 import asyncio
+from unittest import mock
 
 import sqlalchemy
 from celeriac import CheckpointError, step
+from celeriac.resumable import sqlalchemy_hooks
 from celeriac.resumable.task import check_tasks
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import Session, declarative_base
@@ -34,6 +36,23 @@ class SQLAlchemy(Deliveries):
             session.flush()
             self.deliver()
         self.assertEqual((type(self.error), self.record()["steps"]), (ZeroDivisionError, {}))
+
+    def test_a_change_to_an_object_that_the_task_has_loaded_there_is_an_error(self):
+        self.task(lambda: step("change", setattr, session.get(Row, 1), "parent", 1))
+        check_tasks(self.app)
+        with Session(self.engine) as session:
+            session.execute(sqlalchemy.insert(Row).values(id=1))
+            self.deliver()
+            self.assertFalse(session.dispatch.loaded_as_persistent)
+        self.assertIsInstance(self.error, CheckpointError)
+
+    def test_the_queries_of_other_tasks_meet_no_listener(self):
+        def count_calls():
+            with self.engine.connect() as connection, mock.patch.object(sqlalchemy_hooks, "on_statement") as listener:
+                connection.exec_driver_sql("SELECT 1")
+            return listener.call_count
+
+        self.assertEqual((self.task(count_calls)(), count_calls()), (1, 0))
 
     def test_the_commit_of_a_joined_session_does_not_count(self):
         self.task(lambda: step("add", lambda: (session.add(Row()), session.commit())))

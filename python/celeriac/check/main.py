@@ -20,7 +20,7 @@ from celery.bin.worker import worker as worker_command
 from .. import application, fast
 from ..compat import installed, private_names
 from ..compat.receivers import has_receivers_of_app
-from ..coroutines import is_coroutine_task
+from ..coroutines import is_coroutine_task, needs_declaration
 from ..messenger import link
 from ..plain import plain
 from ..pools.runner import needs_celery_pool
@@ -108,6 +108,7 @@ def serve(worker: Any) -> NoReturn:
         "skipped_signals": skipped,
         "problems": problems(worker, FILES, bool(skipped)),
         "coroutines": coroutine_tasks(worker),
+        "undeclared": sorted(name for name, task in worker.app.tasks.items() if needs_declaration(task)),
     }
     messenger.send(("ready", {**report(worker, worker.report_notes), **facts}))
     questions: dict[str, Callable[..., Any]] = {

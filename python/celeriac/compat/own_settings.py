@@ -31,7 +31,7 @@ OWN = (
 #: Those that it is told, because it lists the cures (`crates/worker/src/settings/cures.rs`).
 REPORTED = (*OWN, "celeriac_hold_results", "celeriac_fast_paths", "celeriac_shield_tasks", "celeriac_follow_sentinel")
 BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")
-ALL = (*REPORTED, *BEAT, "celeriac_live_stacks")
+ALL = (*REPORTED, *BEAT, "celeriac_awaited_by", "celeriac_django_connections", "celeriac_live_stacks")
 
 
 def with_type(argument: str) -> str:

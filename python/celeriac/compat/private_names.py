@@ -64,6 +64,7 @@ COROUTINES = Feature("`async def` tasks", ("coroutines/",), {
 })  # fmt: skip
 RESUMABLE_TASKS = Feature("resumable tasks", ("resumable/",), {
     "asyncio.events": "_get_running_loop",
+    "celery.app.autoretry": "_orig_run",
     "celery.backends.base": "_forget",
 })  # fmt: skip
 QUERYSET_LOOPS = Feature("resumable loops over Django's querysets", ("resumable/",), {
@@ -170,7 +171,9 @@ FAST_PATHS = {
 
 #: Nothing checks these: the code copes without them, or uses them only with versions that have them.
 OPTIONAL = Feature("", ("",), {
+    "asgiref.sync": "_restore_context",
     "asyncio.coroutines": "_is_coroutine",
+    "asyncio.events": "_local _loop",
     "asyncio.taskgroups": "_is_base_error",
     "celery.backends.database": "_create_tables",
     "celery.backends.redis": "_set",
@@ -181,7 +184,7 @@ OPTIONAL = Feature("", ("",), {
     "importlib._bootstrap": "_find_and_load",
     "importlib._bootstrap_external": "_fix_co_filename",
     "kombu.transport.redis": "_connparams",
-    "sqlalchemy.engine.base": "_is_autocommit_isolation",
+    "sqlalchemy.engine.base": "_has_events _is_autocommit_isolation",
     "sqlalchemy.orm.strategy_options": "_to_bind",
     "sqlalchemy.sql.selectable": "_pre_columns_clause",
     "uvloop.loop": "_invoke_signals",

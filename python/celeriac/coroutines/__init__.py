@@ -4,12 +4,15 @@
 |---|---|
 | `functions` | finds a task's functions; an app without coroutines imports no other |
 | `awaiting` | wraps a task's function, and awaits what it returns to the tracer |
-| `callers` | tells whether the code between tracer and function runs the coroutine itself |
+| `declared` | tells which calls are awaited, for a task with the option `awaited_by` |
+| `callers` | infers that for a task without it |
+| `retries` | applies `autoretry_for` within an `async def __call__` |
 | `call` | one coroutine: its context, its interruption and its outcome |
 | `loops` | the loop of each thread |
 | `signals` | turns the signal of a time limit into an interruption |
+| `soft_limits` | the exception of a soft limit, and its way through libraries |
 | `lifespans` | the app's resources on a loop |
-| `database` | Django's connections |
+| `database` | Django's connections and threads |
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from functools import wraps
 from typing import Any
 
 from .functions import MAX_LAYERS as MAX_LAYERS
-from .functions import function_of, is_async, layers, own_calls
+from .functions import WORKER, awaited_by, function_of, has_coroutine, has_synchronous_call, is_async, layers, own_calls
 
 #: The ways of the running pools to wait for a `Call`. If none returns true, the loop of the calling thread runs it.
 WAITERS: list[Callable[[Any], bool]] = []
@@ -34,11 +37,12 @@ def prepare(app: Any, awaits_all: bool = False) -> None:
 
 
 def prepare_task(task: Any, awaits_all: bool = False) -> None:
-    if awaits_all or any(map(is_async, layers(function_of(task), *own_calls(task)))):
+    declared = awaited_by(task)
+    if awaits_all or declared == WORKER or has_coroutine(task):
         from . import awaiting
 
         awaiting.waiters = WAITERS
-        awaiting.install(task, awaits_all)
+        awaiting.install(task, awaits_all, declared)
 
 
 def await_eager_tasks() -> Callable[[], None]:
@@ -70,6 +74,8 @@ def serving(wait_for: Callable[[Any], bool]) -> Iterator[None]:
 
 def is_coroutine_task(task: Any) -> bool:
     """Whether it is an `async def` that no decorator or base class seems to run. Only a call shows this for certain."""
+    if declared := awaited_by(task):
+        return declared == WORKER and has_coroutine(task)
     outer: list[Any] = []
     for layer in (*layers(*own_calls(task)), *layers(function_of(task))):
         if is_async(layer):
@@ -78,3 +84,8 @@ def is_coroutine_task(task: Any) -> bool:
             return not any(may_run_coroutines(each, task) for each in outer)
         outer.append(layer)
     return False
+
+
+def needs_declaration(task: Any) -> bool:
+    """Whether the code of the app's own `__call__` decides where its coroutine runs."""
+    return not awaited_by(task) and has_synchronous_call(task) and is_async(function_of(task))

@@ -16,10 +16,11 @@ from types import FrameType, MethodType
 from typing import Any
 
 from celery._state import _task_stack
+from celery.utils.log import worker_logger
 
-from . import callers, database, loops
-from .call import CURRENT, Call, follow_tracer, requests_of
-from .functions import function_of, layers, own_calls
+from . import callers, database, declared, loops, retries, soft_limits
+from .call import CURRENT, Call, follow_tracer, traced_request
+from .functions import APP, WORKER, function_of, has_synchronous_call, is_async, layers, own_calls
 
 #: The package's `WAITERS`, which the pools fill without importing this module.
 waiters: list[Any] = []
@@ -28,7 +29,8 @@ waiters: list[Any] = []
 class Awaiting(partial):  # type: ignore[type-arg]
     """`iscoroutinefunction` looks through a `partial`, so the app still finds its `async def`."""
 
-    __slots__ = ("task",)
+    __slots__ = ("is_checked", "task")
+    is_checked: bool
     task: Any
 
     @classmethod
@@ -38,7 +40,7 @@ class Awaiting(partial):  # type: ignore[type-arg]
         if type(function) is MethodType and sys.version_info < (3, 12):  # it would unwrap this, and show `self`
             with suppress(TypeError, ValueError):
                 vars(self)["__signature__"] = signature(function)
-        self.task = task
+        self.task, self.is_checked = task, False
         return self
 
     def __getattr__(self, name: str) -> Any:
@@ -46,8 +48,15 @@ class Awaiting(partial):  # type: ignore[type-arg]
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         value = self.__wrapped__(*args, **kwargs)
+        if not isawaitable(value):
+            return value
         task = args[0] if self.task is None else self.task
-        return outcome_of(task, value) if isawaitable(value) and is_ours(task, value, sys._getframe(1)) else value
+        if not is_ours(task, value, sys._getframe(1), is_outermost=self.task is None or not task.celeriac_has_call):
+            return value
+        if not self.is_checked:
+            self.is_checked = self.task is not None  # a method may serve several tasks
+            warn_if_unawaited(task, None if self.task is None else self.__wrapped__)
+        return outcome_of(task, value)
 
 
 class AwaitingMethod(Awaiting):
@@ -55,16 +64,23 @@ class AwaitingMethod(Awaiting):
         return self if task is None else MethodType(self, task)
 
 
-def install(task: Any, awaits_all: bool) -> None:
+def install(task: Any, awaits_all: bool, awaited_by: str | None) -> None:
     task = task._get_current_object() if hasattr(task, "_get_current_object") else task
     task.celeriac_awaits_all = awaits_all or getattr(task, "celeriac_awaits_all", False)
-    follow_tracer(task.request_stack)
     calls = own_calls(task)
+    task.celeriac_awaited_by, task.celeriac_has_call = awaited_by, bool(calls)
+    follow_tracer(task.request_stack)
+    soft_limits.pass_asgiref()
+    database.bound_of(task.app)  # a wrong value stops the start
+    if awaited_by:
+        declared.follow_errbacks()
     if calls and not is_wrapped(calls[0]):
         task.__class__.__call__ = AwaitingMethod.around(task.__class__.__call__)
     # Compiled code has no frames that would show what it does with the coroutine.
-    if awaits_all or all(isfunction(unwrap(call)) for call in calls):
+    if awaits_all or awaited_by or all(isfunction(unwrap(call)) for call in calls):
         wrap_function(task)
+    if awaited_by == WORKER and calls:
+        retries.install(task)
 
 
 def wrap_function(task: Any) -> None:
@@ -87,15 +103,43 @@ def pydantic_cell(function: Any) -> Any:
     return dict(zip(function.__code__.co_freevars, function.__closure__ or ())).get("task_fun")
 
 
-def is_ours(task: Any, value: Any, caller: FrameType) -> bool:
+def is_ours(task: Any, value: Any, caller: FrameType, is_outermost: bool) -> bool:
     awaits_all = getattr(task, "celeriac_awaits_all", False)
-    if not (awaits_all or isinstance(value, Coroutine)):
+    awaited_by = getattr(task, "celeriac_awaited_by", None)
+    if awaited_by == APP:
+        if is_outermost and isinstance(value, Coroutine) and declared.is_called_by_celery(task):
+            value.close()
+            raise TypeError(f'{task.name} has awaited_by="app", but the app has not awaited its coroutine')
+        return False
+    if not (awaits_all or awaited_by or isinstance(value, Coroutine)):
         return False
     outer = CURRENT.get(None)
     if outer and not outer.is_eager and asyncio._get_running_loop():
         return False  # to wait for `apply()` would block the worker's loop
-    is_traced = _task_stack.top is task and not all(each.called_directly for each in requests_of(task))
+    if awaited_by == WORKER:
+        return declared.is_called_by_celery(task)
+    is_traced = _task_stack.top is task and traced_request(task) is not None
     return callers.expect_outcome(caller, task, is_traced, awaits_all)
+
+
+def warn_if_unawaited(task: Any, function: Any) -> None:
+    """The coroutine has come from the task's function, or without one from its `__call__`."""
+    if function is not None:
+        if not is_async(function) and hasattr(function, "__wrapped__") and is_async(unwrap(function)):
+            worker_logger.warning(
+                "A synchronous decorator of %s has returned its coroutine unawaited, so that runs outside of the "
+                "decorator's blocks. Make the decorator's wrapper an async def.",
+                task.name,
+            )
+    elif not (getattr(task, "celeriac_awaited_by", None) or vars(task).get("celeriac_has_warned")):
+        task.celeriac_has_warned = True
+        if not has_synchronous_call(task):
+            return
+        worker_logger.warning(
+            "The __call__ of %s has returned its coroutine unawaited, so that runs outside of the call's blocks, and "
+            'without automatic retries. Give the task the option awaited_by="worker".',
+            task.name,
+        )
 
 
 def outcome_of(task: Any, awaitable: Any) -> Any:
@@ -109,4 +153,5 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
             loops.run(call)
         return call.outcome()
     finally:
+        database.finish(call)
         call.leave()

@@ -4,28 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar, copy_context
-from functools import cache, partial
+from functools import partial
 from typing import Any
 
 from billiard.exceptions import SoftTimeLimitExceeded
 from celery._state import _task_stack
 from celery.utils.threads import get_ident  # the current greenlet, if that package is installed
 
-from . import lifespans
+from . import callers, lifespans
+from .soft_limits import SoftLimitCancellation, pass_task_groups
 
 #: In a task's coroutine, and in all that it starts.
 CURRENT: ContextVar[Call] = ContextVar("celeriac.call")
-
-
-class SoftLimitCancellation(SoftTimeLimitExceeded, asyncio.CancelledError):
-    """A soft time limit to the app, and a cancellation to the libraries that it awaits."""
-
-    def __reduce__(self) -> Any:
-        return SoftTimeLimitExceeded, ()
 
 
 class Call:
@@ -39,12 +32,18 @@ class Call:
     #: What the call ends with if it is cancelled.
     interruption: BaseException | None = None
     is_soft_limit_due = False
-    #: Django's connections on which the tracer is in a transaction.
-    transactions: tuple[Any, ...] = ()
+    #: Its use of Django's connections, if the app has any.
+    session: Any = None
+    #: Whether other tasks use the loop at the same time, and the tracer's thread.
+    shares_loop = shares_thread = False
 
     def __init__(self, task: Any, awaitable: Any) -> None:
         request = requests_of(task)[0]
         self.name, self.id, self.is_eager = task.name, request.id, request.is_eager
+        self.is_declared = bool(getattr(task, "celeriac_awaited_by", None))
+        self.request = traced_request(task)
+        if self.request is not None:
+            self.request.celeriac_is_awaited = True
         self.awaitable = awaitable
         self.thread = threading.get_ident()
         #: The key of the tracer in Celery's stacks, while it waits.
@@ -91,8 +90,9 @@ class Call:
 
     def leave(self) -> None:
         """Background tasks keep this object, but must neither hold the outcome nor see the next task's request."""
-        self.tracer = self.value = self.error = None
-        self.transactions = ()
+        if self.request is not None:
+            vars(self.request).pop("celeriac_is_awaited", None)
+        self.tracer = self.request = self.value = self.error = None
         while self.copies:
             dict.pop(*self.copies.pop(), None)
         if self.task is not None and self.task.done():
@@ -114,7 +114,7 @@ class Driver(Coroutine):  # type: ignore[type-arg]
     def throw(self, error: Any, *more: Any) -> Any:
         if self.call.is_soft_limit_due and isinstance(error, asyncio.CancelledError):
             self.call.is_soft_limit_due = False
-            if expects_soft_limit(self.call.awaitable):
+            if self.call.is_declared or callers.expects_soft_limit(self.call.awaitable):
                 pass_task_groups()
                 error = SoftLimitCancellation()
         return self.coroutine.throw(error, *more)
@@ -134,36 +134,17 @@ def requests_of(task: Any) -> list[Any]:
     return getattr(task.request_stack, "stack", None) or [task.request]
 
 
+def traced_request(task: Any) -> Any:
+    """That of the innermost tracer, or `None` if the task has only been called directly."""
+    return next((each for each in reversed(requests_of(task)) if not each.called_directly), None)
+
+
 def call_of(task: asyncio.Task[Any] | None) -> Call | None:
     """The call that a task of asyncio runs or, from Python 3.12, was started by."""
     if task is not None and isinstance(driver := task.get_coro(), Driver):
         return driver.call
     get_context = getattr(task, "get_context", None)
     return get_context().get(CURRENT) if get_context else None
-
-
-def expects_soft_limit(coroutine: Any) -> bool:
-    """Whether a waiting function names the exception. Others get a cancellation, which `except Exception` spares."""
-    is_named = takes_both = False
-    while frame := getattr(coroutine, "cr_frame", None):
-        names = frame.f_code.co_names
-        values = (frame.f_globals.get(name) for name in names)
-        named = (each for value in values for each in (value if type(value) is tuple else (value,)))
-        if "SoftTimeLimitExceeded" in names or any(each is SoftTimeLimitExceeded for each in named):
-            is_named, takes_both = True, "CancelledError" in names
-        elif takes_both and "Exception" in names:  # it could keep the limit from that handler
-            is_named = False
-        coroutine = coroutine.cr_await
-    return is_named
-
-
-@cache
-def pass_task_groups() -> None:
-    """Before Python 3.13, a `TaskGroup` wraps a subclass of `CancelledError` in an `ExceptionGroup`."""
-    group: Any = getattr(asyncio, "TaskGroup", None)
-    if group and sys.version_info < (3, 13):
-        original = group._is_base_error
-        group._is_base_error = lambda self, error: isinstance(error, SoftLimitCancellation) or original(self, error)
 
 
 def ident(storage: dict[Any, Any]) -> Any:

@@ -1,4 +1,4 @@
-"""Tells whether the code between Celery's tracer and a task's function runs the coroutine itself.
+"""Infers who awaits a coroutine, and how it takes a soft limit, for released apps without the option `awaited_by`.
 
 One base class has `with context: return self.run()`, and needs the outcome within its block. Another has
 `return run_it(self.run())`, and needs the coroutine. They differ only in what follows the call, so this reads their
@@ -14,14 +14,23 @@ from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR, getattr_stat
 from types import CodeType, FrameType, FunctionType
 from typing import Any
 
+from billiard.exceptions import SoftTimeLimitExceeded
 from celery import Task
 
 #: The modules whose wrappers take an outcome as well as a coroutine.
-TRANSPARENT = ("celeriac.coroutines.", "celeriac.resumable.task", "celeriac.resumable.testing", "celery.app.base")
+TRANSPARENT = (
+    "celeriac.coroutines.",
+    "celeriac.resumable.interruptions",
+    "celeriac.resumable.task",
+    "celeriac.resumable.testing",
+    "celery.app.base",
+)
 #: The names in code that runs coroutines.
 RUNNER = re.compile(r"asyncio|anyio|^trio|to_?sync|run_a?sync|run_until|await|coro|loop$|runner|portal", re.IGNORECASE)
+#: The instructions with which the versions of Python end a `for`.
+FOR_ENDS = ("FOR_ITER", "END_FOR")
 #: Instructions that put nothing onto the stack.
-PUSHING_NOTHING = ("POP_", "STORE_", "DELETE_", "JUMP", "NOP", "NOT_TAKEN", "EXTENDED_ARG", "SETUP_FINALLY")
+PUSHING_NOTHING = ("POP_", "STORE_", "DELETE_", "JUMP", "NOP", "NOT_TAKEN", "EXTENDED_ARG", "SETUP_FINALLY", *FOR_ENDS)
 ALWAYS_JUMPING = ("JUMP_FORWARD", "JUMP_BACKWARD", "JUMP_ABSOLUTE")
 
 
@@ -65,6 +74,21 @@ def reaches_runner(code: CodeType, names: dict[str, Any], task: Any) -> bool:
     helpers = [each.__func__ if type(each) in (staticmethod, classmethod) else each for each in helpers]
     codes = [code, *(helper.__code__ for helper in helpers if type(helper) is FunctionType)]
     return any(RUNNER.search(name) for each in codes for name in (*each.co_names, *each.co_freevars))
+
+
+def expects_soft_limit(coroutine: Any) -> bool:
+    """Whether a waiting function names the exception. Others get a cancellation, which `except Exception` spares."""
+    is_named = takes_both = False
+    while frame := getattr(coroutine, "cr_frame", None):
+        names = frame.f_code.co_names
+        values = (frame.f_globals.get(name) for name in names)
+        named = (each for value in values for each in (value if type(value) is tuple else (value,)))
+        if "SoftTimeLimitExceeded" in names or any(each is SoftTimeLimitExceeded for each in named):
+            is_named, takes_both = True, "CancelledError" in names
+        elif takes_both and "Exception" in names:  # it could keep the limit from that handler
+            is_named = False
+        coroutine = coroutine.cr_await
+    return is_named
 
 
 @lru_cache(maxsize=1024)

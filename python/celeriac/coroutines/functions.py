@@ -1,4 +1,4 @@
-"""Finds a task's functions under their decorators."""
+"""Finds a task's functions under their decorators, and its option `awaited_by`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,23 @@ from inspect import iscoroutinefunction
 from types import FunctionType
 from typing import Any
 
+from celery.exceptions import ImproperlyConfigured
+
+from ..compat.own_settings import own_setting
+
+WORKER, APP = "worker", "app"
 #: How many decorators are looked through.
 MAX_LAYERS = 32
+
+
+def awaited_by(task: Any) -> str | None:
+    """Who awaits the task's coroutine, if the app has said so."""
+    name, value = f"{task.name}: awaited_by", getattr(task, "awaited_by", None)
+    if value is None and not task.name.startswith("celery."):
+        name, value = "celeriac_awaited_by", own_setting(task.app, "celeriac_awaited_by")
+    if value not in (None, WORKER, APP):
+        raise ImproperlyConfigured(f'{name} must be "worker" or "app", not {value!r}')
+    return value
 
 
 def function_of(task: Any) -> Any:
@@ -20,6 +35,17 @@ def function_of(task: Any) -> Any:
 def own_calls(task: Any) -> list[Any]:
     classes = (cls for cls in task.__class__.__mro__ if cls.__module__ != "celery.app.task")
     return [vars(cls)["__call__"] for cls in classes if "__call__" in vars(cls)]
+
+
+def has_synchronous_call(task: Any) -> bool:
+    """Whether the app's outermost `__call__` is a plain `def`. That of `resumable=True` is not the app's."""
+    packages = ("celery.", "celeriac.")
+    calls = [call for call in own_calls(task) if not getattr(call, "__module__", "").startswith(packages)]
+    return bool(calls) and not is_async(calls[0])
+
+
+def has_coroutine(task: Any) -> bool:
+    return any(map(is_async, layers(function_of(task), *own_calls(task))))
 
 
 def layers(*functions: Any) -> Iterator[Any]:

@@ -7,24 +7,41 @@ import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from contextvars import Context
+from functools import partial
 from inspect import isasyncgenfunction
-from typing import Any, Generic, TypeVar
+from time import monotonic
+from typing import Any, Generic, TypeVar, overload
 
 T = TypeVar("T")
 
+#: After a failure, tasks wait so many seconds for the next attempt. They may not need the resource.
+RETRY_WAIT = 1.0
+
+logger = logging.getLogger(__name__)
+
+#: Those that a worker opens before a task.
 _declared: list[Lifespan[Any]] = []
 #: By lifespan and loop. Those that are open are in the order in which they became so.
 _holders: dict[tuple[Lifespan[Any], asyncio.AbstractEventLoop], Holder] = {}
 
 
-def lifespan(function: Callable[[], AsyncIterator[T]]) -> Lifespan[T]:
+@overload
+def lifespan(function: Callable[[], AsyncIterator[T]], *, lazy: bool = ...) -> Lifespan[T]: ...
+@overload
+def lifespan(*, lazy: bool = ...) -> Callable[[Callable[[], AsyncIterator[T]]], Lifespan[T]]: ...
+def lifespan(function: Any = ..., *, lazy: bool = False) -> Any:
     """Decorates an `async def` that opens a resource, yields it once, and closes it.
 
-    A worker runs it on each of its loops, from before the first task to the end of the process.
+    A worker runs it on each of its loops, from before the first task to the end of the process. A `lazy` one
+    opens only when a task asks for it.
     """
+    if function is ...:
+        return partial(lifespan, lazy=lazy)
     if not isasyncgenfunction(function):
         raise TypeError(f"a lifespan is an `async def` with a `yield`, which {function!r} is not")
-    _declared.append(declared := Lifespan(function))
+    declared = Lifespan(function)
+    if not lazy:
+        _declared.append(declared)
     return declared
 
 
@@ -32,6 +49,8 @@ class Lifespan(Generic[T]):
     def __init__(self, function: Callable[[], AsyncIterator[T]]) -> None:
         self.name = function.__qualname__
         self.manager = asynccontextmanager(function)
+        #: Whether the last attempt to open it has failed or was given up.
+        self.has_failed = False
 
     async def __call__(self) -> T:
         """The resource of the running loop. If it fails to open, the next call tries again."""
@@ -55,7 +74,7 @@ class Holder:
                 _holders.pop(key, None)
         self.key = declared, loop
         self.opened = loop.create_future()
-        self.waiters = 0
+        self.waiters, self.began = 0, monotonic()
         # The resource must not keep the request or the span of its first user.
         self.task = Context().run(asyncio.Task, self.hold(declared), loop=loop)
         self.task.add_done_callback(self.forget)
@@ -76,14 +95,16 @@ class Holder:
                 if not self.opened.done():
                     _holders[self.key] = _holders.pop(self.key)
                     self.opened.set_result(value)
+                    declared.has_failed = False
                     with suppress(asyncio.CancelledError):
                         await asyncio.Event().wait()
                 self.forget()
         except Exception as error:
             if self.opened.done():
-                logging.getLogger(__name__).exception("The lifespan %s has failed", declared.name)
+                logger.exception("The lifespan %s has failed", declared.name)
             else:
                 self.opened.set_exception(error)
+                self.opened.exception()  # asyncio would log it if no task waits
             self.forget()
 
     def cancel(self) -> None:
@@ -97,8 +118,28 @@ class Holder:
 
 
 async def open_all() -> None:
+    """A task runs without those that cannot open, and gets their error only if it asks for them."""
+    loop = asyncio.get_running_loop()
     for declared in _declared:
-        await declared()
+        holder = _holders.get((declared, loop)) or Holder(declared, loop)
+        if holder.opened.done():
+            continue
+        if not declared.has_failed:
+            await wait_for_opening(declared, holder)
+        elif (seconds := holder.began + RETRY_WAIT - monotonic()) > 0:
+            await asyncio.wait([holder.opened], timeout=seconds)
+
+
+async def wait_for_opening(declared: Lifespan[Any], holder: Holder) -> None:
+    try:
+        await holder.value()
+    except asyncio.CancelledError:
+        declared.has_failed = declared.has_failed or holder.opened.cancelled()
+        raise
+    except Exception:
+        if not declared.has_failed:
+            logger.exception("The lifespan %s cannot open. Tasks run without it, and try again.", declared.name)
+        declared.has_failed = True
 
 
 async def close_all() -> None:

@@ -1,19 +1,25 @@
-"""The loop of each thread. It runs only while a task's coroutine does, so synchronous tasks never meet it."""
+"""The loop of each thread. It runs only while a task's coroutine does, so synchronous tasks never find it running.
+
+A worker uses the loop that the app has set for the thread, because a client works on only one.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import atexit
 import os
+import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from inspect import CO_COROUTINE, getclosurevars
 from time import monotonic
 from traceback import walk_tb
 from typing import Any
 
 from billiard.common import _should_have_exited
+from celery._state import _task_stack
 from celery.exceptions import WorkerShutdown, WorkerTerminate
 from celery.signals import worker_process_shutdown
 from celery.utils.log import worker_logger
@@ -33,6 +39,8 @@ CATCH_UP_TURNS = 3
 _idle: dict[Loop, threading.Thread] = {}
 #: Those of the parent process. To free one would remove the parent's sockets from the selector that both share.
 _inherited: list[Loop] = []
+#: Those that the app has made. It may use and close them in `worker_process_shutdown`.
+_adopted: set[Loop] = set()
 
 
 def create() -> Loop:
@@ -41,7 +49,7 @@ def create() -> Loop:
 
 def run(call: Call) -> None:
     """Returns when the call is done."""
-    loop, pid = take(), os.getpid()
+    loop, pid = take(call), os.getpid()
     try:
         if asyncio._get_running_loop():  # an eager call in a coroutine
             with ThreadPoolExecutor(1) as thread:
@@ -49,19 +57,52 @@ def run(call: Call) -> None:
         else:
             run_on(loop, call)
     finally:
+        database.detach(loop)
         if os.getpid() == pid:
             _idle[loop] = threading.current_thread()
 
 
-def take() -> Loop:
+def take(call: Call) -> Loop:
     """A server may make each eager call in a new thread, so the loop of one that has ended is used again."""
     current, idle = threading.current_thread(), _idle.copy()
     own = [loop for loop, thread in idle.items() if thread is current]
     for loop in reversed(own or [loop for loop, thread in idle.items() if not thread.is_alive()]):
-        if _idle.pop(loop, None) and not loop.is_closed():
+        if loop.is_running() or _idle.pop(loop, None) is None:
+            continue
+        if not loop.is_closed():
             return loop
+        database.forget(loop)
     worker_process_shutdown.connect(close_idle)
-    return create()
+    is_in_worker = not call.is_eager or any(is_delivered(task.request) for task in _task_stack.stack)
+    if not is_in_worker or asyncio._get_running_loop():  # a test's loop may end before the next call
+        return create()
+    found = current_loop()
+    if found is not None and not found.is_closed():
+        return create() if found in _inherited or found.is_running() else adopt(found)
+    loop = create()
+    if call.is_declared:  # a synchronous task of a released app may close the current loop, or wait for all its tasks
+        asyncio.set_event_loop(loop)
+    return loop
+
+
+def is_delivered(request: Any) -> bool:
+    return not (request.is_eager or request.called_directly)
+
+
+def current_loop() -> Loop | None:
+    if sys.version_info < (3, 14):  # `get_event_loop` would create one
+        return getattr(getattr(asyncio.get_event_loop_policy(), "_local", None), "_loop", None)
+    with suppress(RuntimeError):
+        return asyncio.get_event_loop()
+    return None
+
+
+def adopt(loop: Loop) -> Loop:
+    if not _adopted:
+        worker_process_shutdown.connect(close_lifespans_of_adopted)
+        worker_process_shutdown.receivers.insert(0, worker_process_shutdown.receivers.pop())
+    _adopted.add(loop)
+    return loop
 
 
 def run_on(loop: Loop, call: Call) -> None:
@@ -135,22 +176,34 @@ def log_escape(error: BaseException) -> None:
 def close(loop: Loop, since: float | None = None) -> None:
     """Lifespans end first, because they may need their background tasks. Loops that end together share `since`."""
     deadline = (since or monotonic()) + CLOSE_TIMEOUT
-
-    def wait(tasks: set[Any]) -> None:
-        if tasks:
-            waiting = loop.create_task(asyncio.wait(tasks, timeout=max(deadline - monotonic(), MIN_WAIT)))
-            waiting.add_done_callback(lambda _: loop.stop())
-            run_until(loop, waiting.done)
-
-    if loop.is_closed():
+    if loop.is_closed() or loop.is_running():
         return
-    wait({closing := loop.create_task(lifespans.close_all())})
+    close_lifespans(loop, deadline)
+    wait(loop, {task for task in asyncio.all_tasks(loop) if task.cancel()}, deadline)
+    wait(loop, {loop.create_task(loop.shutdown_asyncgens())}, deadline)
+    database.forget(loop)
+    if loop not in _adopted and loop is not current_loop():  # else the app's `atexit` handlers may use it
+        loop.close()
+
+
+def close_lifespans(loop: Loop, deadline: float) -> None:
+    database.attach_again(loop)
+    wait(loop, {closing := loop.create_task(lifespans.close_all())}, deadline)
     if not closing.done():
         worker_logger.warning("A lifespan has not closed within %d s", CLOSE_TIMEOUT)
-    wait({task for task in asyncio.all_tasks(loop) if task.cancel()})
-    wait({loop.create_task(loop.shutdown_asyncgens())})
-    database.forget(loop)
-    loop.close()
+
+
+def wait(loop: Loop, tasks: set[Any], deadline: float) -> None:
+    if tasks:
+        waiting = loop.create_task(asyncio.wait(tasks, timeout=max(deadline - monotonic(), MIN_WAIT)))
+        waiting.add_done_callback(lambda _: loop.stop())
+        run_until(loop, waiting.done)
+
+
+def close_lifespans_of_adopted(**_: Any) -> None:
+    for loop in () if asyncio._get_running_loop() else _adopted.intersection(_idle):
+        if not loop.is_closed() and not loop.is_running():
+            close_lifespans(loop, monotonic() + CLOSE_TIMEOUT)
 
 
 def close_idle(**_: Any) -> None:
@@ -165,6 +218,8 @@ def close_idle(**_: Any) -> None:
 def disown() -> None:
     _inherited.extend(_idle)
     _idle.clear()
+    if (loop := current_loop()) is not None:
+        _inherited.append(loop)
 
 
 atexit.register(close_idle)

@@ -160,6 +160,7 @@ class Coroutines(Threads):
         """Suspends the tracer until the call has ended. At the hard limit, it does not wait for the cleanup."""
         if (job := self.by_tracer.get(get_ident())) is None:
             return False
+        call.shares_loop, call.shares_thread = True, not isinstance(job.tracer, OwnThread)
         job.unfinished.append(call)
         self.in_loop(job.start, call, self.loop)
         while call in job.unfinished and call not in job.overdue:

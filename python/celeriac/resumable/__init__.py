@@ -8,15 +8,16 @@ The pure Python wheel has this package too, so of celeriac it imports only `own_
 | `sources`, `queries` | where the items of a loop come from |
 | `position`, `states` | how far a loop has come |
 | `run`, `scope` | the rules that hold in every call, so that tests find misuse |
-| `key_order`, `variables` | notice loops that lose work |
+| `key_order` | notices sources that skip items |
 | `stored_run` | on a worker: when checkpoints are stored, and where the task stops |
 | `message` | whether a message continues a call |
 | `record`, `saver`, `store`, `threads` | the checkpoints in the result store |
-| `transactions`, `uncommitted`, `orm_hooks` | whether the task has work that is not committed |
+| `transactions`, `uncommitted`, `orm_hooks`, `sqlalchemy_hooks` | whether the task has work that is not committed |
 | `observers` | keeps Sentry and OpenTelemetry from taking a handover for an error |
 | `workers` | how celeriac's worker and Celery's stop a task |
 | `task` | what `resumable=True` adds to a task |
-| `testing` | interrupts a task at every checkpoint |
+| `testing` | hands one call over at every checkpoint |
+| `interruptions`, `pytest_option` | interrupt all calls of a test suite |
 """
 
 from .cleanup import is_handover

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import weakref
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from copy import deepcopy
@@ -13,7 +12,7 @@ from .cleanup import is_unwinding
 from .position import Position
 from .queries import pager_for
 from .run import CheckpointError, Run, current
-from .sources import Batches, Function, Pages, Query, Source
+from .sources import Batches, Function, Pages, Query, Sequence, Source
 
 T = TypeVar("T")
 G = TypeVar("G")
@@ -46,6 +45,7 @@ def each(
     An item is finished when the loop asks for the next. `source` is one of these:
 
     - a queryset of Django, or a `select` of SQLAlchemy with its `session`;
+    - a list, a tuple or a range that is the same in all runs, as far as the `key` of each item shows;
     - a function that returns the page for a token, with `token`, which reads the next token from a page;
     - a function that gets the `key` of the last finished item, and returns some or all of the items after that one, in
       the order of their keys. It is called until it has none.
@@ -55,8 +55,9 @@ def each(
     """
     run = current()
     pager = pager_for(name, source, session)
-    if not isinstance(name, str) or not (pager or callable(source)):
-        wanted = "a name and a function that returns the items after a key, or a query"
+    is_sequence = isinstance(source, (list, tuple, range))
+    if not isinstance(name, str) or not (pager or is_sequence or callable(source)):
+        wanted = "a name and a function that returns the items after a key, a list, or a query"
         raise CheckpointError(f"expected {wanted}, not {type(name)} and {type(source)}")
     if batch is not None and (not isinstance(batch, int) or batch < 1):
         raise CheckpointError(f"{name!r}: batch must be a positive integer, not {batch!r}")
@@ -64,6 +65,9 @@ def each(
     if pager:
         refuse(name, "a query", key=key, token=token)
         items = Query(pager, batch or 1)
+    elif is_sequence:
+        refuse(name, "a list", token=token, session=session)
+        items = Sequence(name, source, key)
     elif token is not None:
         refuse(name, "a source of pages", key=key, batch=batch, session=session)
         items = Pages(run, name, source, token)
@@ -111,7 +115,6 @@ class Loop(Generic[T]):
         if hasattr(self, "state") and not self.has_state:
             raise CheckpointError(f"{self.name!r}: pass the first state to each()")
         self.is_used = True
-        self.run.variables.before_loop(sys._getframe(2))  # the caller of `__iter__` or `__aiter__`
         position = Position(self.run, self.name, self.source, [self] if self.has_state else [])
         iterator = generator(position)
         position.open(weakref.ref(iterator))

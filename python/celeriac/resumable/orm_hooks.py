@@ -1,12 +1,9 @@
-"""Tells `uncommitted` of the writes, commits and rollbacks of Django and SQLAlchemy, in every thread."""
+"""Tells `uncommitted` of the writes, commits and rollbacks of Django, in every thread, and reads statements."""
 
 from __future__ import annotations
 
 import re
-import sys
-import weakref
 from collections.abc import Callable
-from contextvars import ContextVar
 from functools import cache, wraps
 from typing import Any
 
@@ -22,27 +19,6 @@ WRITES_ROWS = statements(r"(insert|update|delete|merge|replace|call|with\b.*(\bi
 WRITES_TABLES = statements(r"(create(?!\s+temp)|alter|drop|truncate|refresh|do|copy\s+[^(\s].*\bfrom)\b")
 SAVEPOINT = statements(r"(savepoint|release|rollback\s+to)\s+(?:savepoint\s+)?(\S+)")
 END = statements(r"(commit|rollback)\b")
-
-#: The sessions that have begun a transaction in this thread, also before the task.
-SESSIONS: ContextVar[tuple[weakref.ref[Any], ...]] = ContextVar("sessions", default=())
-#: Bounds the cost of a new session for an app that has very many.
-MAX_SESSIONS = 16
-
-
-def install() -> None:
-    if "django.db" in sys.modules:
-        hook_django()
-    if "sqlalchemy" in sys.modules:
-        hook_sqlalchemy()
-
-
-def open_sessions() -> list[Any]:
-    sessions = (reference() for reference in SESSIONS.get())
-    return [one for one in sessions if one is not None and getattr(one, "in_transaction", bool)()]
-
-
-def is_autocommit(connection: Any) -> bool:
-    return bool(getattr(connection, "_is_autocommit_isolation", bool)())
 
 
 def on_change(owner: Any) -> None:
@@ -126,47 +102,3 @@ def call_after(cls: type, name: str, listener: Callable[..., None]) -> None:
         return value
 
     setattr(cls, name, followed)
-
-
-@cache
-def hook_sqlalchemy() -> None:
-    from sqlalchemy.engine import Engine
-    from sqlalchemy.event import listen
-    from sqlalchemy.orm import Session
-
-    def executed(connection: Any, cursor: Any, statement: str, *_: Any) -> None:
-        if not is_autocommit(connection):
-            on_statement(connection, statement)
-
-    def committing(connection: Any, *_: Any) -> None:
-        if not end_work(connection, is_committed=True):
-            connection.celeriac_work = None
-
-    def failed(context: Any) -> None:
-        """The event `commit` comes before the commit, which may still fail."""
-        if context.statement is None and (work := last_work(context.connection)):
-            work.is_committed = False
-
-    def session_begun(session: Any, transaction: Any) -> None:
-        if transaction.parent is None:
-            others = [one for one in open_sessions() if one is not session]
-            SESSIONS.set(tuple(map(weakref.ref, [session, *others][:MAX_SESSIONS])))
-            on_change(session)
-
-    def session_committed(session: Any) -> None:
-        if not getattr(session, "in_nested_transaction", bool)():
-            end_work(session, is_committed=True)
-
-    def session_ended(session: Any, transaction: Any) -> None:
-        if transaction.parent is None:
-            end_work(session, is_committed=False)
-
-    listen(Engine, "after_cursor_execute", executed)
-    for kind in ("", "_twophase"):
-        listen(Engine, "commit" + kind, committing)
-        listen(Engine, "rollback" + kind, lambda connection, *_: end_work(connection, is_committed=False))
-    listen(Engine, "handle_error", failed)
-    listen(Session, "after_transaction_create", session_begun)
-    listen(Session, "after_attach", lambda session, _: on_change(session))
-    listen(Session, "after_commit", session_committed)
-    listen(Session, "after_transaction_end", session_ended)

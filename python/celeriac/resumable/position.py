@@ -45,18 +45,18 @@ class Position:
 
     def resume(self) -> None:
         states = self.data["states"].get(self.name, [])
-        has_other_order = self.data["orders"].get(self.name) != self.source.order and not self.has_ended
-        if has_other_order or len(states) != len(self.states):
-            orders = [order or "its key" for order in (self.data["orders"].get(self.name), self.source.order)]
-            change = f"its order from {orders[0]} to {orders[1]}" if has_other_order else "whether it has a state"
-            advice = "keep that the same in all runs, or rename the loop to start it anew"
-            raise CheckpointError(f"{self.name!r} has changed {change} since it began; {advice}")
+        order, refusal = self.data["orders"].get(self.name), None
+        if order != self.source.order and not self.has_ended:
+            refusal = self.source.refusal(order)
+        elif len(states) != len(self.states):
+            refusal = "has changed whether it has a state since it began; keep that the same in all runs"
+        if refusal:
+            raise CheckpointError(f"{self.name!r} {refusal}, or rename the loop to start it anew")
+        self.source.ends = self.data["ends"].get(self.name)
         self.states.restore(self.run.copy(self.name, states))
 
     def open(self, iterator: Callable[[], Any]) -> None:
         self.iterator = iterator
-        if not self.run.loops:
-            self.run.stateful += self.states
         self.run.loops.append(self)
         WITHIN_LOOPS.set(tuple(self.run.loops))
         if not self.has_ended:
@@ -84,6 +84,7 @@ class Position:
         if data is None or data.get("states") and not is_same(data["before"], before):
             data = {"item": item, "before": before, "rows": rows}
         self.data["inner"][self.name] = [*others[-MAX_BEGUN:], data]
+        self.put("ends", self.source.ends)
         return data
 
     def warn_of(self, begun: Record) -> None:
@@ -146,17 +147,21 @@ class Position:
     def write(self) -> None:
         """Brings the scope up to date. A soft time limit may interrupt this, so it can be repeated."""
         (key, snapshot), name = self.finished, self.name
-        for table, value in ("states", self.states.storable(self.run, snapshot)), ("orders", self.source.order):
-            if value:
-                self.data[table][name] = value
-            else:
-                self.data[table].pop(name, None)
+        self.put("states", self.states.storable(self.run, snapshot))
+        self.put("orders", self.source.order)
+        self.put("ends", not self.has_ended and self.source.ends)
         if key is not NO_ITEM:
             cursor = self.data["cursors"][name] = self.source.cursor(key)
             self.run.has_advanced = True
             self.run.scope.data.update(step=name, cursor=saferepr(cursor, 200)[:200])
         if self.has_ended or key is not NO_ITEM and self.data["cursors"][name] is None:
             self.data["loops"][name] = True
+
+    def put(self, table: str, value: Any) -> None:
+        if value:
+            self.data[table][self.name] = value
+        else:
+            self.data[table].pop(self.name, None)
 
     def discard(self) -> None:
         """The cursor cannot be trusted, so a retry starts the loop anew."""

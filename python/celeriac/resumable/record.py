@@ -8,6 +8,7 @@ The task itself is a *scope*, and so is each begun item that has steps or loops.
 | `place` | the name of the last step or loop that has begun |
 | `handlers` | by name: the steps that ran while an exception was raised |
 | `orders` | by loop: what its cursor means, unless that is the task's own key |
+| `ends` | by unfinished loop: the last values of its query's keys when it began; a reader may ignore them |
 | `states` | by loop: a list of the states of the loops around it, outermost first, and then its own |
 | `inner` | by loop: a list of the scopes of begun items |
 
@@ -26,7 +27,7 @@ Record = dict[str, Any]
 
 VERSIONS = (1, 2)
 TABLES_OF_VERSION_2 = ("orders", "states", "inner")
-TABLES = ("steps", "cursors", "loops", "handlers", *TABLES_OF_VERSION_2)
+TABLES = ("steps", "cursors", "loops", "handlers", "ends", *TABLES_OF_VERSION_2)
 
 
 def new_record(call: str = "", key: str | None = None) -> Record:

@@ -20,8 +20,6 @@ from kombu.exceptions import SerializationError
 from .record import Record, new_record, scope_of, with_scope
 from .scope import Scope
 from .transactions import Transactions
-from .variables import Variables
-from .workers import HANDOVER
 
 logger = get_logger("celery.app.trace")
 
@@ -73,6 +71,13 @@ class Run:
         #: Each change replaces it, because another thread may be storing it.
         self.record = new_record()
         self.changing = threading.RLock()
+        self.outer_error = sys.exc_info()[1]
+        self.warnings: set[str] = set()
+        self.transactions = Transactions()
+        self.rewind()
+
+    def rewind(self) -> None:
+        """The task's function is about to be called from its first line."""
         self.scope = Scope(scope_of(self.record), self.warn)
         #: The loops whose cursors are newer than the record, in the order of their first change.
         self.cursors: dict[OpenLoop, None] = {}
@@ -87,15 +92,9 @@ class Run:
         self.due = 0.0
         #: Why the task has been interrupted.
         self.stop: str | None = None
-        self.outer_error = sys.exc_info()[1]
-        self.warnings: set[str] = set()
-        self.variables = Variables()
-        #: The loops outside of items that have a state. It outlasts their end.
-        self.stateful: list[Any] = []
         #: The names of the last idempotency key, and of the last step in an item that had a key of its own name.
         self.key_name: str | None = None
         self.keyed_step: str | None = None
-        self.transactions = Transactions()
 
     def restore(self, record: Record) -> None:
         self.cursors.clear()
@@ -143,11 +142,11 @@ class Run:
         error = sys.exc_info()[1]
         return error is not None and error is not self.outer_error
 
+    def is_idle(self) -> bool:
+        """Whether it could stop here. An interruption would replace an exception that the task is handling."""
+        return not self.is_in_handler() and not any(self.steps.values())
+
     def raise_if_stopped(self) -> None:
-        if self.stop == HANDOVER:
-            loops = [*self.stateful, *(self.loops[-1].states if self.loops else ())]
-            if lost := " and ".join(self.variables.lost([loop.state for loop in loops])):
-                self.warn(f"is handed over, and starts {lost} anew; if that holds work, use a loop's state= or batch=")
         if self.stop:
             raise Interrupted(self.stop)
 

@@ -1,4 +1,4 @@
-"""Where the items of a loop come from: a query, pages with tokens, or a function of the cursor."""
+"""Where the items of a loop come from: a query, a list, pages with tokens, or a function of the cursor."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from inspect import isawaitable
 from itertools import islice
 from typing import Any
 from uuid import UUID
+
+from kombu.utils import json
 
 from .key_order import KeyOrder, is_model
 from .queries import OrderCheck, Pager
@@ -29,9 +31,16 @@ class Source:
     #: What the cursor means, unless it is the task's own key.
     order: str | None = None
     has_more = True
+    #: What keeps the loop from items that were added after it began, as plain data.
+    ends: Any = None
 
     def start(self, cursor: Any, discard: Callable[[], None]) -> None:
         self.last, self.discard = cursor, discard
+
+    def refusal(self, order: str | None) -> str:
+        """Why it cannot continue a loop that has begun in this other order."""
+        change = f"its order from {order or 'its key'} to {self.order or 'its key'}"
+        return f"has changed {change} since it began; keep that the same in all runs"
 
     def fetch(self) -> Iterable[Pair]:
         raise NotImplementedError
@@ -60,6 +69,14 @@ class Query(Source):
         self.pager, self.order, self.size = pager, pager.order, max(batch, PAGE - PAGE % batch)
         self.begun: list[Any] = []
 
+    @property
+    def ends(self) -> Any:
+        return self.pager.ends
+
+    @ends.setter
+    def ends(self, ends: Any) -> None:
+        self.pager.ends = ends
+
     def fetch(self) -> Iterable[Pair]:
         page = self.pager.fetch_again(self.begun) if self.begun else self.pager.fetch(self.last, self.size)
         return self.pairs(*page)
@@ -74,7 +91,7 @@ class Query(Source):
         self.begun = []
         if items:
             self.last = self.cursor(keys[-1])
-        return zip(items, keys)
+        return self.pager.without_new(items, keys)
 
     def cursor(self, key: Any) -> Any:
         return self.pager.cursor(key)
@@ -87,6 +104,34 @@ class Query(Source):
 
     def begin_with(self, rows: list[Any]) -> None:
         self.begun = rows
+
+
+class Sequence(Source):
+    """The key of an item is its number. The order holds a digest of all items, so a later run notices any change."""
+
+    def __init__(self, name: str, items: Any, key: Callable[[Any], Any] | None) -> None:
+        self.name, self.items, self.length = name, items, len(items)
+        try:
+            keys = list(map(key, items)) if key else items
+            text = repr(keys) if isinstance(keys, range) else json.dumps(keys, sort_keys=True)
+        except (TypeError, ValueError) as error:
+            advice = "pass key=, which returns the id of an item"
+            raise CheckpointError(f"{name!r}: a later run could not recognize the items ({error}); {advice}") from error
+        self.order = f"a list of {self.length} items ({sha256(text.encode()).hexdigest()[:16]})"
+
+    def refusal(self, order: str | None) -> str:
+        return f"has changed from {order or 'a function'} to {self.order} since it began; make the list in a step"
+
+    def fetch(self) -> Iterator[Pair]:
+        self.has_more = False
+        for index in range(self.last or 0, self.length):
+            yield self.items[index], index + 1
+            if len(self.items) != self.length:
+                raise CheckpointError(f"{self.name!r}: the list has changed during its loop; pass a copy")
+
+    async def async_fetch(self) -> AsyncIterator[Pair]:
+        for pair in self.fetch():
+            yield pair
 
 
 class Pages(Source):
@@ -185,8 +230,19 @@ class Batches(Source):
         #: The size of a begun batch, which a deploy does not change.
         self.begun = 0
 
+    @property
+    def ends(self) -> Any:
+        return self.source.ends
+
+    @ends.setter
+    def ends(self, ends: Any) -> None:
+        self.source.ends = ends
+
     def start(self, cursor: Any, discard: Callable[[], None]) -> None:
         self.source.start(cursor, discard)
+
+    def refusal(self, order: str | None) -> str:
+        return self.source.refusal(order)
 
     def fetch(self) -> Iterator[Pair]:
         pairs = iter(self.source.fetch())

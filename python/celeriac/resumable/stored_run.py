@@ -96,11 +96,11 @@ class StoredRun(Run):
         self.due = now + self.pause
         if now - self.last_chance > LONG_STEP and not self.has_warned_of_step:
             self.has_warned_of_step = True
-            text = "Task %s could not stop for %.0f s, up to %r: a deploy may not wait so long"
-            logger.warning(text, self.message.label, now - self.last_chance, self.record["step"])
+            place = repr(self.record["step"]) if self.record["step"] else "its first checkpoint"
+            text = "Task %s could not stop for %.0f s, up to %s: a deploy may not wait so long"
+            logger.warning(text, self.message.label, now - self.last_chance, place)
 
-        # An interruption would replace the exception that the task is handling.
-        is_idle = not self.is_in_handler() and not any(self.steps.values())
+        is_idle = self.is_idle()
         if is_idle:
             self.last_chance = now
         can_hand_over = is_idle and self.has_progress and self.is_saved() and not self.uncommitted.holds_back()

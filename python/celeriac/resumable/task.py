@@ -16,16 +16,18 @@ from celery.exceptions import ImproperlyConfigured
 from celery.utils.saferepr import saferepr
 from kombu.exceptions import EncodeError
 
-from . import orm_hooks
 from .message import with_token
 from .observers import hide_handovers
 from .run import CheckpointError, Run
 from .store import Store, obstacle, weakness
 from .stored_run import StoredRun
+from .transactions import install_hooks
 from .workers import CeleryWorker, worker_of
 
 #: What runs an eager call. A test helper replaces it.
 EAGER: ContextVar[Callable[[Any, Callable[[], Any]], Any]] = ContextVar("eager")
+#: In a test suite, what interrupts every call (`interruptions.py`).
+INTERRUPTERS: list[Any] = []
 
 
 class Resumable:
@@ -113,7 +115,7 @@ def perform(run: Run, call: Callable[[], Any]) -> Any:
         return result
 
     with run.active():
-        value = call()
+        value = INTERRUPTERS[-1].call(run, call) if INTERRUPTERS else call()
     if iscoroutine(value):
         return awaited()
     run.on_return()
@@ -151,6 +153,8 @@ def adopt_all(app: Any) -> None:
             names = {name: getattr(cls, name) for name in ("__module__", "__qualname__", "__doc__")}
             task.__class__ = type(cls)(cls.__name__, (Resumable, cls, SendsToken), {**names, **options})
             task.reject_on_worker_lost = True
+            if INTERRUPTERS:
+                INTERRUPTERS[-1].adopt(task)
 
 
 def on_worker_init(sender: Any, **_: Any) -> None:
@@ -167,7 +171,7 @@ def check_tasks(app: Any) -> None:
             sys.exit(f"Error: {reason}")
         if reason := weakness(task.backend):
             warn_once(f"the resumable task {task.name} needs another result store: {reason}")
-        orm_hooks.install()  # before the first `task_prerun` opens a session
+        install_hooks()  # before the first `task_prerun` opens a session
 
 
 @cache

@@ -9,14 +9,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
-from contextvars import ContextVar
-from functools import cache
 from typing import Any
 
-from . import orm_hooks
+from . import orm_hooks, sqlalchemy_hooks
+from .sqlalchemy_hooks import CURRENT
 from .uncommitted import Uncommitted, has_unflushed, is_session, noted_by
-
-CURRENT: ContextVar[Transactions | None] = ContextVar("transactions", default=None)
 
 
 class Transactions:
@@ -26,12 +23,13 @@ class Transactions:
         self.outer_depth = django_depth()
         #: Whether those that began before the task are its caller's, such as a test's.
         self.has_caller = True
+        self.outer_sessions: list[Any] = []
         self.uncommitted = Uncommitted()
 
     def include_outer(self) -> None:
         """On a worker, an older transaction is that of a signal, a hook or an earlier task."""
-        self.has_caller = False
-        for session in orm_hooks.open_sessions():
+        self.has_caller, self.outer_sessions = False, sqlalchemy_hooks.open_sessions()
+        for session in self.outer_sessions:
             if not has_unflushed(session):  # else the task's changes could not be told from these
                 self.uncommitted.add(session)
 
@@ -41,16 +39,14 @@ class Transactions:
         token = CURRENT.set(self)
         try:
             # The writes of a direct call are the work of the task that makes it.
-            with nullcontext() if self.has_caller else noted_by(self.uncommitted):
+            noting = nullcontext() if self.has_caller else noted_by(self.uncommitted)
+            with noting, sqlalchemy_hooks.following_loads(self.outer_sessions):
                 yield
         finally:
             CURRENT.reset(token)
 
     def listen(self) -> None:
-        if "sqlalchemy" in sys.modules:
-            listen_to_sqlalchemy()
-        if not self.has_caller:
-            orm_hooks.install()
+        install_hooks(with_django=not self.has_caller)
 
     def has_open(self, is_alone: bool) -> bool:
         """Whether a checkpoint here is an error. Beside concurrent steps, a session may be that of another one."""
@@ -78,6 +74,13 @@ class Transactions:
         return django_depth() > self.outer_depth
 
 
+def install_hooks(with_django: bool = True) -> None:
+    if "sqlalchemy" in sys.modules:
+        sqlalchemy_hooks.install()
+    if with_django and "django.db" in sys.modules:
+        orm_hooks.hook_django()
+
+
 def django_connections() -> list[Any]:
     db = sys.modules.get("django.db")
     is_used = db and sys.modules["django.conf"].settings.configured
@@ -88,34 +91,3 @@ def django_depth() -> int:
     """The number of transactions and savepoints that code has opened in this thread, and not the setting AUTOCOMMIT."""
     connections = (one for one in django_connections() if not one.autocommit)
     return sum(bool(one.settings_dict["AUTOCOMMIT"]) + len(one.savepoint_ids) for one in connections)
-
-
-@cache
-def listen_to_sqlalchemy() -> None:
-    from sqlalchemy import engine, event, orm
-
-    def begun(owner: Any, transaction: Any = None) -> None:
-        if (current := CURRENT.get()) is not None:
-            current.owners.setdefault(owner, False)
-
-    def used(session: Any, *_: Any) -> None:
-        if (current := CURRENT.get()) is not None and not current.has_caller:
-            current.owners.setdefault(session, False)
-
-    def executed(connection: Any, cursor: Any, statement: str, *_: Any) -> None:
-        current = CURRENT.get()
-        if current is None or (current.has_caller and connection not in current.owners):
-            return
-        if orm_hooks.WRITES_ROWS.match(statement):
-            current.owners[connection] = not orm_hooks.is_autocommit(connection)
-
-    def ended(owner: Any, transaction: Any = None) -> None:
-        if (current := CURRENT.get()) is not None and (transaction is None or transaction.parent is None):
-            current.owners.pop(owner, None)
-
-    for name, listener in dict(begin=begun, after_cursor_execute=executed, commit=ended, rollback=ended).items():
-        event.listen(engine.Engine, name, listener)
-    event.listen(orm.Session, "after_transaction_create", begun)
-    event.listen(orm.Session, "after_transaction_end", ended)
-    event.listen(orm.Session, "after_attach", used)
-    event.listen(orm.Session, "loaded_as_persistent", used)

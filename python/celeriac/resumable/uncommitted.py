@@ -111,6 +111,8 @@ def begin_work(owner: Any) -> Work:
     work = last_work(owner)
     if not work or not work.is_open:
         owner.celeriac_work = work = Work(owner)
+        if hasattr(owner, "_has_events"):  # a connection of SQLAlchemy, which may be committed after the run
+            owner._has_events = True
     return work
 
 

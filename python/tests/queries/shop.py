@@ -97,10 +97,16 @@ class Stock(models.Model):
     amount = models.IntegerField()
 
 
+class Ticket(models.Model):
+    id = models.UUIDField(primary_key=True, default=uuid4)
+    created = models.DateTimeField(auto_now_add=True)
+    due = models.IntegerField()
+
+
 with connection.schema_editor() as editor:
     if URL:
         editor.execute("CREATE TYPE stage AS ENUM ('new', 'done')")
-    for model in (Shop, Order, Outlet, Stock):
+    for model in (Shop, Order, Outlet, Stock, Ticket):
         editor.create_model(model)
 for number, name in enumerate("abab"):
     Outlet.objects.create(name=name, delay=timedelta(number % 3, 0, 1), facts={"size": number % 2}).partners.add(1)

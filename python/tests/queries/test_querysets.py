@@ -3,7 +3,8 @@
 from operator import attrgetter
 from unittest import mock, skipIf
 
-from celeriac import CheckpointError, each
+from celeriac import CheckpointError, each, step
+from celeriac.resumable import sources
 from celeriac.resumable.queries import pager_for
 from celeriac.resumable.testing import Interrupter
 from celeriac.testing import run_interrupted
@@ -12,7 +13,7 @@ from django.db.models import Avg, Count, Exists, F, OrderBy, OuterRef, Q, Subque
 from django.db.models import Case as Cases
 from django.db.models.functions import Lower, Now, RowNumber
 from django.test.utils import CaptureQueriesContext
-from shop import COUNT, URL, Case, Order, Outlet, Shop, Stock
+from shop import COUNT, URL, Case, Order, Outlet, Shop, Stock, Ticket
 
 orders, shops = Order.objects, Shop.objects
 IDS = list(range(1, COUNT + 1))
@@ -85,16 +86,16 @@ class Querysets(Case):
         self.assert_refused("each update", shops.order_by("-updated"))
         self.assert_refused("using", orders, session=self.session)
 
-    def test_a_page_takes_one_query_and_one_for_each_prefetch(self):
+    def test_a_page_takes_one_query_and_one_for_each_prefetch_and_the_end_takes_one(self):
         with CaptureQueriesContext(connection) as queries:
             self.collect(shops.order_by().prefetch_related("orders"), lambda shop: list(shop.orders.all()))
-        self.assertEqual(len(queries), 4)
+        self.assertEqual(len(queries), 5)
 
     @skipIf(URL, "PostgreSQL scans so small a table")
     def test_later_pages_search_an_index(self):
         with CaptureQueriesContext(connection) as queries:
             self.collect(orders.order_by("-rank"))
-        for query in queries[1:]:
+        for query in queries[2:]:
             self.assertNotIn("SCAN", str(connection.cursor().execute(f"EXPLAIN QUERY PLAN {query['sql']}").fetchall()))
 
     def test_a_begun_row_continues_outside_the_filter(self):
@@ -109,6 +110,36 @@ class Querysets(Case):
 
         self.assertEqual(meaning("null", "true"), meaning("true", "null"))
         self.assertNotEqual(meaning("null", "true"), meaning("null", "false"))
+
+    def test_a_loop_does_not_meet_the_rows_that_it_adds(self):
+        def renew(row):
+            step("add", lambda: orders.create(id=1000 + row.id, rank=row.rank, day="2030-01-01").id)
+            return row.id
+
+        for order in (), ("-id",), ("day",), ("-rank",), ("rank", "name"):
+            for page, interrupted in (3, False), (3, True), (100, True):
+                orders.filter(id__gt=COUNT).delete()
+                with self.subTest((order, page, interrupted)), mock.patch.object(sources, "PAGE", page):
+                    self.assertCountEqual(self.collect(orders.order_by(*order), renew, interrupted), IDS)
+
+    def tickets(self):
+        Ticket.objects.all().delete()
+        Ticket.objects.bulk_create(Ticket(due=number) for number in IDS)
+        return Ticket.objects
+
+    def test_without_numbers_as_keys_the_time_of_creation_ends_the_loop(self):
+        def renew(row):
+            return Ticket.objects.create(due=0) and row.due
+
+        for interrupted in False, True:
+            self.assertCountEqual(self.collect(self.tickets().order_by("created"), renew, interrupted), IDS)
+
+    def test_an_old_row_may_move_to_the_end(self):
+        def postpone(row):
+            Ticket.objects.filter(due=9).update(due=100)
+            return row.due
+
+        self.assertEqual(self.collect(self.tickets().order_by("due"), postpone)[-2:], [COUNT, 100])
 
     def test_rows_may_be_deleted(self):
         self.assertCountEqual(self.collect(orders.order_by("day"), lambda row: (row.id, row.delete())[0]), IDS)

@@ -42,6 +42,19 @@ class Selects(Case):
                 expected = [row[0] if len(row) == 1 else row for row in self.session.execute(rows)]
                 self.assert_rows(rows, expected, session=self.session)
 
+    def test_a_loop_does_not_meet_the_rows_that_it_adds(self):
+        def renew(row):
+            self.session.add(OrderRow(id=1000 + row.id, rank=row.rank))
+            self.session.commit()
+            return row.id
+
+        for rows in orders, orders.order_by(OrderRow.rank):
+            for interrupted in False, True:
+                self.session.query(OrderRow).filter(OrderRow.id > COUNT).delete()
+                self.session.commit()
+                seen = self.collect(rows, renew, interrupted, session=self.session)
+                self.assertCountEqual(seen, range(1, COUNT + 1))
+
     def test_collections_are_loaded_whole(self):
         def size(shop):
             return len(vars(shop)["orders"])

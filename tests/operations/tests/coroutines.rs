@@ -1,6 +1,6 @@
 //! `async def` tasks have in every pool what other tasks have.
 
-use celeriac_testkit::{Postgres, Process, eventually};
+use celeriac_testkit::{Postgres, Process, eventually, postgres};
 
 use crate::project::{DEADLINE, Program, Project, output, stop};
 
@@ -76,6 +76,24 @@ fn django_keeps_no_connection_and_outlasts_a_restart() {
                 server.crash();
                 server.restart();
             }
+        }
+        stop(&worker);
+    }
+}
+
+#[test]
+fn each_tenant_of_django_gets_its_own_queries() {
+    for (pool, concurrency) in [("prefork", "1"), ("asyncio", "50")] {
+        let database = postgres().url(&postgres().fresh_database());
+        let project = Project::on_redis(include_str!("apps/tenants.py")).with("DATABASE", database);
+        let model = "from django_tenants.models import TenantMixin\nclass Shop(TenantMixin): pass";
+        std::fs::create_dir(project.dir.path().join("shops")).unwrap();
+        project.dir.write("shops/models.py", model);
+        project.in_app("create()");
+        let worker = project.worker(Program::Celeriac, &["-P", pool, "-c", concurrency, "--without-mingle"]);
+        project.in_app("check_tenants()");
+        if pool == "asyncio" {
+            project.in_app("check_crowd()");
         }
         stop(&worker);
     }

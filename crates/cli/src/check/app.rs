@@ -42,6 +42,8 @@ pub struct Facts {
     problems: Vec<(String, String, String)>,
     /// The names of the tasks that only celeriac awaits.
     coroutines: Vec<String>,
+    /// Those with a coroutine and a synchronous `__call__`, but without the option `awaited_by`.
+    undeclared: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -99,6 +101,12 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
         about.error(subject, message).advise(advice);
     }
     coroutines(&facts.coroutines, pool, about);
+    if let Some(names) = first_names(&facts.undeclared) {
+        let message = format!("whether their __call__ returns the coroutine unawaited: {names}");
+        about
+            .add(Status::NotChecked, "coroutines", message)
+            .advise("Give them the option awaited_by=\"worker\", or \"app\" if that __call__ runs it.");
+    }
     if !facts.skipped_signals.is_empty() {
         let signals = facts.skipped_signals.join(" and ");
         about.not_checked(
@@ -116,11 +124,7 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
 
 /// This is no warning: the worker runs as it is configured, so `--strict` has to pass.
 fn coroutines(tasks: &[String], pool: &str, about: &mut About<'_>) {
-    let names = match tasks.len() {
-        0 => return,
-        1..=MAX_NAMES => tasks.join(", "),
-        count => format!("{} and {} more", tasks[..MAX_NAMES].join(", "), count - MAX_NAMES),
-    };
+    let Some(names) = first_names(tasks) else { return };
     about
         .add(Status::Ok, "coroutines", format!("Celery's workers cannot run these async def tasks: {names}"))
         .advise("Celery's workers must not share the queues of these tasks.");
@@ -129,6 +133,14 @@ fn coroutines(tasks: &[String], pool: &str, about: &mut About<'_>) {
         about
             .add(Status::NotChecked, "coroutines", message)
             .advise("Send them to a worker with another pool.");
+    }
+}
+
+fn first_names(tasks: &[String]) -> Option<String> {
+    match tasks.len() {
+        0 => None,
+        1..=MAX_NAMES => Some(tasks.join(", ")),
+        count => Some(format!("{} and {} more", tasks[..MAX_NAMES].join(", "), count - MAX_NAMES)),
     }
 }
 

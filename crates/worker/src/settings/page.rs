@@ -53,6 +53,10 @@ const OF_PYTHON: &str = "| `celeriac_fast_paths` | none | true or false | Replac
                           | `celeriac_follow_sentinel` | none | true or false | Close the app's connections to a silent master \
                           that Sentinel has replaced; none follows `celeriac_delivery`. \
                           | celeriac: see [Redis](../brokers/redis.md#sentinel) |\n\
+                          | `celeriac_awaited_by` | none | `worker` or `app` | Who awaits the coroutines of tasks without \
+                          the option `awaited_by`. | celeriac: see [coroutines](coroutines.md#who-awaits-a-coroutine) |\n\
+                          | `celeriac_django_connections` | 10 | a positive integer | The most tasks of the pool `asyncio` \
+                          that have Django's connections at once. | celeriac: see [coroutines](coroutines.md#django) |\n\
                           | `celeriac_live_stacks` | true | true or false | Start a thread in each process that runs tasks, \
                           which reports their stacks. | celeriac: see [stuck tasks](../guides/troubleshooting.md#a-task-is-stuck) |\n";
 

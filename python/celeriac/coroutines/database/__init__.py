@@ -1,31 +1,77 @@
-"""Django's connections. Its async queries run in a thread of `sync_to_async`, where Celery closes none."""
+"""Django's async queries. `sync_to_async` runs them in another thread, which has other connections than the tracer's.
+
+| module | job |
+|---|---|
+| `connections` | reads and replaces the connections of a thread |
+| `session` | the connections of one task, which are its tracer's |
+| `threads` | gives a thread to each task |
+| `slots` | bounds the tasks that have connections at once |
+"""
 
 from __future__ import annotations
 
 import asyncio
 import sys
 import threading
-from collections.abc import Callable
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextvars import copy_context
 from functools import partial
 from inspect import getattr_static
 from typing import Any
 
-from .call import CURRENT, Call
+from celery.exceptions import ImproperlyConfigured
+
+from ...compat.own_settings import own_setting
+from ..call import CURRENT, Call
+from . import connections
+from .session import Session, follow_connections
+from .slots import SETTING
+from .threads import QueryThreads
 
 #: A task's synchronous methods that may reach the result store `django-db`.
 STORING = ("add_to_chord", "replace", "retry", "update_state")
+#: The default of `celeriac_django_connections`.
+CONNECTIONS = 10
+
+_threads: dict[asyncio.AbstractEventLoop, QueryThreads] = {}
+
+
+def bound_of(app: Any) -> int:
+    value = own_setting(app, SETTING)
+    if value is not None and not (str(value).isdecimal() and int(value) > 0):
+        raise ImproperlyConfigured(f"{SETTING} must be a positive integer, not {value!r}")
+    return int(value or CONNECTIONS)
 
 
 def prepare(task: Any, call: Call) -> None:
     """In the tracer's thread."""
-    if "django.db" not in sys.modules or not sys.modules["django.conf"].settings.configured:
+    if "asgiref.sync" not in sys.modules:
         return
-    call.on_start = attach
-    call.transactions = tuple(each for each in open_connections() if each.in_atomic_block)
-    for name in STORING if "django_celery_results" in sys.modules else ():
-        vars(task).setdefault(name, partial(call_blocking, task, name))
+    if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
+        call.session = Session(connections.of_thread())
+        for name in STORING if "django_celery_results" in sys.modules else ():
+            vars(task).setdefault(name, partial(call_blocking, task, name))
+    call.on_start = partial(begin, task.app, call)
+
+
+def begin(app: Any, call: Call) -> None:
+    """In the coroutine."""
+    if call.thread != threading.get_ident():
+        # asgiref hides the values of another thread, such as the language that `task_prerun` has activated.
+        getattr(sys.modules["asgiref.sync"], "_restore_context", id)(copy_context())
+    if call.session is None:
+        return
+    if call.shares_thread:
+        call.session.leave_to_others()
+    if (loop := asyncio.get_running_loop()) not in _threads:
+        follow_connections()
+        _threads[loop] = QueryThreads(bound_of(app))
+    attach_again(loop)
+
+
+def finish(call: Call) -> None:
+    """In the tracer's thread. After a hard limit, the coroutine may still be running."""
+    if call.session is not None:
+        call.session.give_back(is_running=call.task is not None and not call.task.done())
 
 
 def executors() -> dict[Any, Any]:
@@ -34,63 +80,21 @@ def executors() -> dict[Any, Any]:
     return getattr(adapter, "loop_thread_executors", {})
 
 
-def attach() -> None:
-    if (loop := asyncio.get_running_loop()) not in executors():
-        executors()[loop] = QueryThread()
+def attach_again(loop: asyncio.AbstractEventLoop) -> None:
+    if loop in _threads:
+        executors().setdefault(loop, _threads[loop])
+
+
+def detach(loop: asyncio.AbstractEventLoop) -> None:
+    """The coroutines that the app runs on this loop keep asgiref's own thread."""
+    if loop in _threads:
+        executors().pop(loop, None)
 
 
 def forget(loop: asyncio.AbstractEventLoop) -> None:
-    if queries := executors().pop(loop, None):
-        queries.retire()
-
-
-class QueryThread(Executor):
-    """The thread of one loop. Its connections are closed when no task uses them: an iterator may have a cursor."""
-
-    def __init__(self) -> None:
-        self.thread = ThreadPoolExecutor(1)
-        self.users: set[asyncio.Task[None]] = set()
-        self.unfinished: set[Future[Any]] = set()
-
-    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
-        call = CURRENT.get(None)
-        user = call.task if call else None
-        if user not in self.users:
-            self.thread.submit(close_broken)
-            if user is not None:
-                self.users.add(user)
-                user.add_done_callback(self.release)
-        future = self.thread.submit(within, call.transactions if call else (), partial(function, *args, **kwargs))
-        self.unfinished.add(future)
-        future.add_done_callback(self.unfinished.discard)
-        return future
-
-    def release(self, user: asyncio.Task[None]) -> None:
-        self.users.remove(user)
-        if self.users:
-            return
-        if any(not future.done() for future in self.unfinished.copy()):  # the next task must not wait for it
-            self.retire()
-            self.thread, self.unfinished = ThreadPoolExecutor(1), set()
-        else:
-            self.thread.submit(close_all)
-
-    def retire(self) -> None:
-        with suppress(RuntimeError):  # the interpreter is exiting
-            self.thread.submit(close_all)
-        self.thread.shutdown(wait=False)
-
-
-def within(transactions: tuple[Any, ...], function: Callable[[], Any]) -> Any:
-    """Queries take part in the transaction of a test or a base class, whose own thread only waits."""
-    connections = sys.modules["django.db"].connections
-    with ExitStack() as stack:
-        for lent in transactions:
-            lent.inc_thread_sharing()
-            stack.callback(lent.dec_thread_sharing)
-            stack.callback(connections.__setitem__, lent.alias, connections[lent.alias])
-            connections[lent.alias] = lent
-        return function()
+    detach(loop)
+    if threads := _threads.pop(loop, None):
+        threads.close()
 
 
 def call_blocking(task: Any, name: str, /, *args: Any, **kwargs: Any) -> Any:
@@ -101,10 +105,10 @@ def call_blocking(task: Any, name: str, /, *args: Any, **kwargs: Any) -> Any:
         return method()
     asyncio._set_running_loop(None)
     try:
-        return method()
+        if call.session is None:
+            return method()
+        return call.session.run_on_loop(method, is_tracer=call.thread == threading.get_ident())
     finally:
-        if call.thread != threading.get_ident():
-            close_all()
         asyncio._set_running_loop(loop)
 
 
@@ -112,22 +116,3 @@ def bound(task: Any, name: str) -> Any:
     """Looked up late, because a test may patch the class."""
     member = getattr_static(type(task), name)
     return member.__get__(task, type(task)) if hasattr(member, "__get__") else member
-
-
-def open_connections() -> list[Any]:
-    connections = sys.modules["django.db"].connections
-    created = (getattr(connections._connections, alias, None) for alias in connections)
-    return [each for each in created if each is not None and each.connection is not None]
-
-
-def close_all() -> None:
-    for connection in open_connections():
-        with suppress(Exception):  # it is broken, and Django has dropped it
-            connection.close()
-
-
-def close_broken() -> None:
-    for connection in open_connections():
-        if not connection.in_atomic_block and not connection.is_usable():
-            with suppress(Exception):  # as above
-                connection.close()

@@ -2,13 +2,16 @@
 
 A row's *key* holds its values for the terms of the order: a tuple, or the value itself if there is one term. They are
 the driver's values, because an ORM's conversions may round them or change their format.
+
+A plain `for` never meets the rows that its body adds. So a loop notes the *ends* of its keys at its first page, and
+leaves out the rows beyond them.
 """
 
 from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple, NoReturn
 
 from ..run import CheckpointError
@@ -44,6 +47,8 @@ class Pager(ABC):
         self.has_more = True
         #: How many finished rows in succession have moved ahead. The cursor has it, since a run may see only one.
         self.moves = 0
+        #: Pairs of a place in the order and an encoded value.
+        self.ends: list[list[Any]] | None = None
 
     def fetch(self, cursor: Any, size: int) -> Page:
         """The next rows after the cursor, or the first ones for `None`."""
@@ -69,7 +74,48 @@ class Pager(ABC):
             if len(items) > size:
                 break
         self.keys, self.has_more = keys[:size], len(keys) > size
+        if self.ends is None and keys:
+            self.ends = self.find_ends()
         return items[:size], keys[:size]
+
+    def find_ends(self) -> list[list[Any]]:
+        """A new row has a greater id, wherever it is in the order. With other keys, it may at least come last.
+
+        A first term that can change gets no end, because an old row could move beyond it.
+        """
+        own = [at for at in self.unique if at == self.unique[0] or not self.may_be_null(self.terms[at].expression)]
+        places = {at if set(map(type, self.values_at(at, self.keys))) == {int} else 0 for at in own}
+        if 0 not in self.unique and not self.is_creation_time(self.terms[0].expression):
+            places.discard(0)
+        ends = ((place, self.last_value(place)) for place in sorted(places))
+        return [[place, encode(value)] for place, value in ends if value is not None]
+
+    def last_value(self, place: int) -> Any:
+        """The last value of the order's first term, or the greatest of an id in another place."""
+        (expression, is_descending, _), keys = self.terms[place], self.keys
+        if self.has_more:
+            backwards = Term(expression, place > 0 or not is_descending)
+            keys = self.read([self.compare(expression, "IS NOT NULL", None)], 1, order=[backwards])[1]
+        values = self.values_at(place, keys)
+        return (max(values) if place else values[-1]) if values else None
+
+    def values_at(self, place: int, keys: list[Any]) -> list[Any]:
+        values = [key[place] for key in keys] if len(self.terms) > 1 else keys
+        return [value for value in values if value is not None]
+
+    def before_end(self) -> list[Any]:
+        """The condition for the first term. One for another could keep the database from using the order's index."""
+        expression, is_descending, _ = self.terms[0]
+        ends = (decode(value) for place, value in self.ends or () if place == 0)
+        return [self.compare(expression, ">=" if is_descending else "<=", end) for end in ends]
+
+    def without_new(self, items: list[Any], keys: list[Any]) -> Iterable[tuple[Any, Any]]:
+        """The pairs of a page, but for those whose id is beyond the end."""
+        pairs: Iterable[tuple[Any, Any]] = zip(items, keys)
+        for place, end in self.ends or ():
+            if place:
+                pairs = [pair for pair in pairs if type(pair[1][place]) is not int or pair[1][place] <= decode(end)]
+        return pairs
 
     def fetch_again(self, cursors: list[Any]) -> Page:
         """The rows of a begun item with their old keys, also if its steps have taken them out of the filter."""
@@ -133,12 +179,13 @@ class Pager(ABC):
         for place, (expression, is_descending, nulls_last) in reversed(list(enumerate(self.terms))):
             if nulls_last is None:
                 nulls_last = self.nulls_are_largest != is_descending
+            before = equal[:place] or self.before_end()
             if values[place] is not None:
-                yield [*equal[:place], self.compare(expression, "<" if is_descending else ">", values[place])]
+                yield [*before, self.compare(expression, "<" if is_descending else ">", values[place])]
                 if nulls_last and self.may_be_null(expression):
                     yield [*equal[:place], self.compare(expression, "IS NULL", None)]
             elif not nulls_last:
-                yield [*equal[:place], self.compare(expression, "IS NOT NULL", None)]
+                yield [*before, self.compare(expression, "IS NOT NULL", None)]
 
     def among(self, rows: list[tuple[Any, ...]]) -> Iterator[list[Any]]:
         """The conditions that find these rows wherever they are in the order, for some at a time."""
@@ -175,6 +222,9 @@ class Pager(ABC):
         if moved:
             self.warn(f"may repeat rows of {self.name!r} that have moved ahead in the order {self.order}; {ADVICE}")
 
+    def is_creation_time(self, expression: Any) -> bool:
+        return False
+
     def refuse(self, reason: str) -> NoReturn:
         raise CheckpointError(f"{self.name!r}: {reason}")
 
@@ -183,8 +233,8 @@ class Pager(ABC):
         """Runs queries from a coroutine."""
 
     @abstractmethod
-    def read(self, conditions: list[Any], limit: int | None, is_filtered: bool = True) -> Page:
-        """The rows that meet all conditions. Without a limit, they are not ordered.
+    def read(self, conditions: list[Any], limit: int | None, is_filtered: bool = True, order: Any = None) -> Page:
+        """The rows that meet all conditions. Without a limit, they are not ordered. `order` replaces the terms.
 
         Unless `is_filtered`, only those of the query's own conditions apply that decide what a row holds.
         """

@@ -114,8 +114,8 @@ class QuerysetPager(Pager):
             return expression.target.attname if type(expression.target) in PLAIN else None
         return None
 
-    def read(self, conditions: list[Any], limit: int | None, is_filtered: bool = True) -> Page:
-        page = self.queryset.all()
+    def read(self, conditions: list[Any], limit: int | None, is_filtered: bool = True, order: Any = None) -> Page:
+        page = self.queryset.prefetch_related(None) if order else self.queryset.all()
         if not is_filtered:
             self.drop_filter(page.query)
         for condition in conditions:
@@ -123,7 +123,7 @@ class QuerysetPager(Pager):
         if limit:
             page.query.order_by = tuple(
                 OrderBy(expression, is_descending, nulls_first=last is False or None, nulls_last=last or None)
-                for expression, is_descending, last in self.terms
+                for expression, is_descending, last in order or self.terms
             )
         rows = list(page[:limit])
         if rows and isinstance(rows[0], tuple):
@@ -177,6 +177,9 @@ class QuerysetPager(Pager):
 
     def may_be_null(self, expression: Any) -> bool:
         return expression not in self.primary_key
+
+    def is_creation_time(self, expression: Any) -> bool:
+        return isinstance(expression, Col) and bool(getattr(expression.target, "auto_now_add", False))
 
     def changes_by_itself(self, expression: Any) -> bool:
         return any(getattr(column.target, "auto_now", False) for column in columns(expression))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from operator import eq, gt, itemgetter, lt
+from operator import eq, ge, gt, itemgetter, le, lt
 from typing import Any
 
 import sqlalchemy as sa
@@ -15,7 +15,7 @@ from .pager import Page, Pager, Term
 #: Other databases are told where to put NULLs.
 NULLS_ARE_LARGEST = {"postgresql": True, "sqlite": False, "mysql": False, "mariadb": False, "mssql": False}
 MODIFIERS = (operators.asc_op, operators.desc_op, operators.nulls_first_op, operators.nulls_last_op)
-COMPARISONS = {"=": eq, "<": lt, ">": gt, "IN": operators.in_op}
+COMPARISONS = {"=": eq, "<": lt, ">": gt, "<=": le, ">=": ge, "IN": operators.in_op}
 AGGREGATES = ("count", "sum", "avg", "min", "max")
 
 
@@ -156,14 +156,14 @@ class SelectPager(Pager):
         part = part.desc() if is_descending else part.asc()
         return part if nulls_last is None else part.nulls_last() if nulls_last else part.nulls_first()
 
-    def read(self, conditions: list[Any], limit: int | None, is_filtered: bool = True) -> Page:
+    def read(self, conditions: list[Any], limit: int | None, is_filtered: bool = True, order: Any = None) -> Page:
         if self.run_sync and not self.is_awaited:
             self.refuse("an asynchronous session needs `async for`")
         select = self.select if is_filtered else self.unfiltered()
         for condition in conditions:
             select = select.having(condition) if select._group_by_clauses else select.where(condition)
         if limit:
-            select = select.order_by(*map(self.clause, self.terms)).limit(limit)
+            select = select.order_by(*map(self.clause, order or self.terms)).limit(limit)
         result = self.synchronous().execute(select)
         key = itemgetter(*range(-len(self.terms), 0))
         if result._unique_filter_state:  # `joinedload` gives a row for each member of a collection

@@ -1,4 +1,4 @@
-"""Takes its settings from the variable SETTINGS, and prints those that the scheduler would get."""
+"""Takes its settings from the variable SETTINGS, and prints those of the scheduler and of coroutines."""
 
 import json
 import os
@@ -10,9 +10,17 @@ app = Celery("proj")
 app.config_from_object(json.loads(os.environ["SETTINGS"]), namespace=os.environ["NAMESPACE"] or None)
 
 
+@app.task
+def task():
+    pass
+
+
 @signals.worker_init.connect
 def print_settings_of_scheduler(**_):
     from celeriac.beat import start
+    from celeriac.coroutines import awaited_by, database
 
     standalone = start.flag(app, "celeriac_beat_standalone", False)
-    print(json.dumps({**start.facts(app, "shared"), "celeriac_beat_standalone": standalone}), file=sys.__stdout__)
+    facts = {name: value for name, value in start.facts(app, "shared").items() if name.startswith("celeriac_beat_")}
+    facts.update(celeriac_awaited_by=awaited_by(task), celeriac_django_connections=database.bound_of(app))
+    print(json.dumps({**facts, "celeriac_beat_standalone": standalone}), file=sys.__stdout__)

@@ -24,12 +24,14 @@ enum Spelling {
 /// No value is the default.
 fn settings(control_url: &str) -> Map<String, Value> {
     let settings = json!({
+        "celeriac_awaited_by": "worker",
         "celeriac_beat_catch_up": false,
         "celeriac_beat_name": "shop",
         "celeriac_beat_separate": ["disk", "load"],
         "celeriac_beat_standalone": true,
         "celeriac_control_url": control_url,
         "celeriac_delivery": "adaptive",
+        "celeriac_django_connections": 3,
         "celeriac_early_return": false,
         "celeriac_failed_max_age": 60.5,
         "celeriac_failed_max_count": 11,
@@ -102,7 +104,7 @@ fn every_spelling_applies() {
                     Some((!stats["celeriac"]["fast_paths"]["repr"].as_str()?.contains(&name)).into())
                 }),
                 "celeriac_live_stacks" => catches_stkflt(worker.id()).into(),
-                name if name.starts_with("celeriac_beat_") => scheduler[name].clone(),
+                name if scheduler.get(name).is_some() => scheduler[name].clone(),
                 name => conf[name].clone(),
             };
             assert_eq!(seen, value, "{name}, {spelling:?}");

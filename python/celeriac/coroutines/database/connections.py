@@ -1,0 +1,76 @@
+"""Reads and replaces the connections of a thread. They are Django's wrappers, which outlast what they open."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+#: By their aliases.
+Connections = dict[str, Any]
+
+
+def of_thread() -> Connections:
+    handler = sys.modules["django.db"].connections
+    created = ((alias, getattr(handler._connections, alias, None)) for alias in handler)
+    return {alias: connection for alias, connection in created if connection is not None}
+
+
+def replace_all(new: Connections) -> Connections:
+    """Returns those that the thread had."""
+    handler, old = sys.modules["django.db"].connections, of_thread()
+    for alias in old.keys() - new.keys():
+        del handler[alias]
+    for alias, connection in new.items():
+        handler[alias] = connection
+    return old
+
+
+@contextmanager
+def installed(connections: Connections) -> Iterator[None]:
+    """The thread uses these in place of its own. Those that it creates meanwhile are added."""
+    own = replace_all(connections)
+    try:
+        with shared(connections.values()):
+            yield
+    finally:
+        connections.update(replace_all(own))
+
+
+@contextmanager
+def shared(connections: Iterable[Any]) -> Iterator[None]:
+    connections = list(connections)
+    for each in connections:
+        each.inc_thread_sharing()
+    try:
+        yield
+    finally:
+        for each in connections:
+            each.dec_thread_sharing()
+
+
+def substitute(connection: Any) -> Any:
+    """A closed one with the attributes that the app or its backend has added, such as a tenant."""
+    from django.db.backends.base.base import BaseDatabaseWrapper
+
+    new = type(connection)(connection.settings_dict, connection.alias)
+    plain = object.__new__(type(connection))
+    BaseDatabaseWrapper.__init__(plain, connection.settings_dict, connection.alias)
+    vars(new).update((name, value) for name, value in vars(connection).copy().items() if name not in vars(plain))
+    close([new])  # a backend then forgets what it has set in the database's session
+    return new
+
+
+def close(connections: Iterable[Any]) -> None:
+    for each in list(connections):
+        with suppress(Exception), shared([each]):  # it is broken, and Django has dropped it
+            each.close()
+
+
+def close_broken() -> None:
+    close(each for each in of_thread().values() if is_open(each) and not each.in_atomic_block and not each.is_usable())
+
+
+def is_open(connection: Any) -> bool:
+    return connection.connection is not None

@@ -1,0 +1,162 @@
+"""The connections of one task. Its queries use its tracer's, as under `async_to_sync`, with whatever a hook has set."""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager
+from functools import cache, wraps
+from typing import Any
+from weakref import WeakSet
+
+from . import connections
+from .connections import Connections, is_open
+from .slots import Slots
+
+#: Statements that only read or write rows, or delimit a transaction. Any other may leave something in the connection.
+PLAIN = re.compile(
+    r"[\s(]*(select\b.*\bfrom\b|select[^(]*$|with|insert|update|delete|begin|savepoint|release|rollback)", re.I | re.S
+)
+#: The functions that do so within such a statement.
+STATEFUL = re.compile(r"(_lock(_shared)?|set_config)\s*\(", re.I)
+
+_running = threading.local()
+
+
+class Session:
+    """The tracer lends its connections, and takes them back. In between, one thread at a time runs queries."""
+
+    has_begun = has_state = False
+    slots: Slots | None = None
+    #: Whether the tracer has left its connections to the queries for good, and whether the last query has ended.
+    is_abandoned = has_ended = False
+
+    def __init__(self, lent: Connections) -> None:
+        self.lent, self.connections = lent, dict(lent)
+        self.in_transaction = {alias for alias, each in lent.items() if each.in_atomic_block}
+        #: Those that the queries have opened.
+        self.opened: list[Any] = []
+        self.unfinished: list[Future[Any]] = []
+        self.lock = threading.RLock()
+
+    def leave_to_others(self) -> None:
+        """The connections of a shared thread are no single task's."""
+        self.lent = {alias: self.lent[alias] for alias in self.in_transaction}
+        self.connections = dict(self.lent)
+
+    def run(self, function: Callable[[], Any]) -> Any:
+        self.note(is_idle=False)
+        try:
+            with connections.installed(self.connections):
+                if not self.has_begun:
+                    self.has_begun, self.cursors = True, WeakSet[Any]()
+                    connections.close_broken()
+                _running.session = self
+                return function()
+        finally:
+            _running.session = None
+            self.note(is_idle=True)
+
+    def note(self, is_idle: bool) -> None:
+        if self.slots:
+            self.slots.note(self, is_idle)
+
+    def run_on_loop(self, function: Callable[[], Any], is_tracer: bool) -> Any:
+        """Blocks the loop. It cannot wait for the task's queries, which may need the loop."""
+        if is_tracer and not self.is_busy():
+            return function()
+        kept = {alias: self.lent[alias] for alias in self.in_transaction if is_tracer}
+        used = self.connections.copy()
+        own = {alias: kept.get(alias) or connections.substitute(each) for alias, each in used.items()}
+        try:
+            with connections.installed(own):
+                return function()
+        finally:
+            connections.close(each for alias, each in own.items() if alias not in kept)
+
+    def before_connecting(self, connection: Any) -> None:
+        if self.slots:
+            self.slots.acquire(self)
+        if connection not in self.opened:
+            self.opened.append(connection)
+            # `execute_wrapper` removes the last one at the end of its block.
+            connection.execute_wrappers.insert(0, self.on_statement)
+
+    def on_statement(self, execute: Any, sql: Any, parameters: Any, many: bool, context: dict[str, Any]) -> Any:
+        self.cursors.add(context["cursor"])
+        if not self.has_state and not getattr(_running, "is_preparing", False):
+            self.has_state = not isinstance(sql, str) or not PLAIN.match(sql) or bool(STATEFUL.search(sql))
+        return execute(sql, parameters, many, context)
+
+    def is_busy(self) -> bool:
+        return not all(future.done() for future in self.unfinished.copy())
+
+    def may_reconnect(self) -> bool:
+        """Whether the task would not notice that its connections are closed."""
+        if self.has_state or (self.has_begun and self.cursors):  # an iterator has one
+            return False
+        return not any(is_open(each) and (each.in_atomic_block or not each.autocommit) for each in self.opened.copy())
+
+    def close_opened(self) -> None:
+        with self.lock:
+            opened, self.opened = self.opened, []
+            for each in opened:
+                each.execute_wrappers[:] = [one for one in each.execute_wrappers if one != self.on_statement]
+            connections.close(opened)
+
+    def give_back(self, is_running: bool) -> None:
+        """In the tracer's thread. It gets substitutes for connections that are still in use."""
+        if not (is_running or self.unfinished):
+            return
+        with self.lock:
+            self.is_abandoned = (is_running or self.is_busy()) and not self.has_ended
+            if not self.is_abandoned:
+                return self.close_opened()
+            lent = {alias: connections.substitute(each) for alias, each in self.outside_transactions(self.lent)}
+            connections.replace_all({**connections.of_thread(), **lent})
+
+    def end(self) -> None:
+        """In the thread of the queries, after the last one."""
+        with self.lock:
+            self.has_ended = True
+            self.close_opened()
+            if self.is_abandoned:
+                connections.close(each for _, each in self.outside_transactions(self.connections))
+        if self.slots:
+            self.slots.release(self)
+
+    def outside_transactions(self, some: Connections) -> list[tuple[str, Any]]:
+        return [(alias, each) for alias, each in some.copy().items() if alias not in self.in_transaction]
+
+
+@cache
+def follow_connections() -> None:
+    from django.db.backends.base.base import BaseDatabaseWrapper
+
+    original, original_connect = BaseDatabaseWrapper.cursor, BaseDatabaseWrapper.connect
+
+    @wraps(original)
+    def cursor(self: Any) -> Any:
+        with preparing():
+            return original(self)
+
+    @wraps(original_connect)
+    def connect(self: Any) -> None:
+        if session := getattr(_running, "session", None):
+            session.before_connecting(self)
+        with preparing():
+            original_connect(self)
+
+    BaseDatabaseWrapper.cursor, BaseDatabaseWrapper.connect = cursor, connect
+
+
+@contextmanager
+def preparing() -> Iterator[None]:
+    """A new connection gets again what is set in here, such as the schema of django-tenants."""
+    outer, _running.is_preparing = getattr(_running, "is_preparing", False), True
+    try:
+        yield
+    finally:
+        _running.is_preparing = outer

@@ -1,0 +1,61 @@
+"""The threads in which `sync_to_async` runs for one loop. Everything here happens on that loop."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from ..call import CURRENT, Call
+from . import connections
+from .session import Session
+from .slots import Slots
+
+
+class QueryThreads(Executor):
+    def __init__(self, bound: int) -> None:
+        self.slots = Slots(bound)
+        #: That of lifespans and background tasks, and of tasks without one of their own.
+        self.main = ThreadPoolExecutor(1)
+        #: The tasks that have made a query and have not ended, and their threads.
+        self.users: dict[Session, ThreadPoolExecutor] = {}
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        call = CURRENT.get(None)
+        if call is None or call.session is None or call.task is None or call.task.done():
+            self.main.submit(connections.close_broken)
+            return self.main.submit(function, *args, **kwargs)
+        session: Session = call.session
+        if session not in self.users:
+            self.users[session] = self.thread_for(call)
+            session.slots = self.slots if call.shares_loop else None
+            call.task.add_done_callback(lambda _: self.on_end(session))
+        future = self.users[session].submit(session.run, partial(function, *args, **kwargs))
+        session.unfinished = [each for each in session.unfinished if not each.done()] + [future]
+        return future
+
+    def thread_for(self, call: Call) -> ThreadPoolExecutor:
+        """A new one has no `threading.local` of another task. But a released app may rely on the loop's own."""
+        if self.slots.bound > 1 and (call.shares_loop or call.is_declared):
+            with suppress(RuntimeError):  # the system allows no more
+                (thread := ThreadPoolExecutor(1)).submit(int)
+                return thread
+        return self.main
+
+    def on_end(self, session: Session) -> None:
+        """The coroutine has ended. Queries that it has left behind go on."""
+        thread = self.users.pop(session)
+        with suppress(RuntimeError):  # the interpreter is exiting
+            thread.submit(session.end)
+        if thread is not self.main:
+            thread.shutdown(wait=False)
+        elif session.is_busy() and not self.users:  # the next task must not wait for them
+            self.close()
+            self.main = ThreadPoolExecutor(1)
+
+    def close(self) -> None:
+        with suppress(RuntimeError):  # as above
+            self.main.submit(lambda: connections.close(connections.of_thread().values()))
+        self.main.shutdown(wait=False)
