@@ -22,6 +22,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from kombu import Queue
 from monitorapp import app
 
 Event = dict[str, Any]
@@ -32,6 +33,8 @@ FLOWER_KEEPS = 100_000
 #: The events in one message: of idle workers, and of busy ones.
 BATCHES = (1, 30)
 WORKERS = 1000
+#: The deliveries a second for each worker of an idle fleet with linear gossip, and the seconds in which questions count.
+IDLE_TRAFFIC, WATCHED = 1.2, 150
 FILTERS = [
     "",
     "state:failed",
@@ -39,10 +42,11 @@ FILTERS = [
     "name:mail.*",
     "worker:w7@host queue:none",
     "absent",
+    "name:mail.task0 failed-on:w7@host",
 ]
 PAGES = [
     *("", "?range=week", "failures", "queues", "cluster", "worker/w7@host", "schedule"),
-    *("timing", "timing?range=week", "queue/celery"),
+    *("timing", "timing?range=week", "queue/celery", "compare", "compare?new=w7@host"),
     *(f"tasks?q={urllib.parse.quote(text)}" for text in FILTERS),
 ]
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -55,7 +59,8 @@ def events(first: int, count: int) -> Iterator[Event]:
         head = {"hostname": f"w{number % WORKERS}@host", "utcoffset": 0, "pid": 1, "clock": number}
         head.update(uuid=str(uuid.UUID(int=chance.getrandbits(128))), timestamp=time.time())
         name = f"{chance.choice(['mail', 'orders', 'images', 'reports'])}.task{chance.randrange(5)}"
-        call = {"name": name, "args": f"({number}, 'user{number}@example.org')", "kwargs": "{'notify': True}"}
+        call: Event = {"name": name, "args": f"({number}, 'user{number}@example.org')", "kwargs": "{'notify': True}"}
+        call.update({"celeriac": {"queue": "celery"}} if number % WORKERS < 10 else {})
         yield {**head, **call, "type": "task-received", "root_id": head["uuid"], "parent_id": None, "retries": 0}
         yield {**head, "type": "task-started"}
         if chance.randrange(20):
@@ -113,8 +118,29 @@ class Monitor:
 
     def milliseconds(self, path: str) -> float:
         start = time.perf_counter()
-        assert self.get(path) is not None, path
+        while b"Reading the history" in (page := self.get(path) or b""):
+            pass
+        assert page, path
         return (time.perf_counter() - start) * 1000
+
+    def questions(self, pages: list[str]) -> float:
+        """The share of the idle traffic, if each worker that is asked replied. None does, so the monitor asks again."""
+        running = [event for event in events(2 * 10**9, WORKERS) if event["type"] in ("task-received", "task-started")]
+        publish(running, BATCHES[-1])
+        pages = [*pages, *(f"task/{event['uuid']}" for event in running[:20:2]), *(f"task/{n}" for n in range(10))]
+        deliveries, mailbox = 0, Queue("bench.pidbox", app.control.mailbox.exchange, exclusive=True)
+        with app.connection() as connection:
+            for page in pages:
+                self.get(page)
+            (queue := mailbox(connection.default_channel)).declare()
+            start = time.monotonic()
+            while time.monotonic() - start < WATCHED:
+                for page in pages:
+                    self.get(page)
+                time.sleep(2)
+            while message := queue.get(no_ack=True, accept=["json"]):
+                deliveries += WORKERS + (len(message.payload["destination"] or ()) or WORKERS)
+        return deliveries / (time.monotonic() - start) / (IDLE_TRAFFIC * WORKERS)
 
 
 @contextmanager
@@ -144,7 +170,8 @@ def measure(words: list[str], keep: int, rounds: int, pages: list[str]) -> dict[
         if pages:
             pages = [*pages, f"task/{next(events(monitor.tasks - BURST, 1))['uuid']}"]
         times = {page: max(monitor.milliseconds(page) for _ in range(5)) for page in pages}
-        return {"tasks": keep, "rates": rates, "megabytes": monitor.megabytes(), "pages": times}
+        figures = {"tasks": keep, "rates": rates, "megabytes": monitor.megabytes(), "pages": times}
+        return {**figures, "questions": pages and monitor.questions(pages)}
 
 
 def main(program: str, count: str, rounds: str) -> None:

@@ -84,7 +84,7 @@ const BENCHMARKS: [Benchmark; 23] = [
         "so many periodic tasks a minute, spread out or all at once: lateness, CPU, memory"),
     ("state", "--count 40000 --rounds 3", state::state,
         "the events of so many tasks on 5,000 workers, fed to the cluster's state"),
-    ("monitor", "--count 1000000 --rounds 3", monitor::monitor,
+    ("monitor", "--count 1000000 --rounds 3 --program -", monitor::monitor,
         "the same events for Flower and for the monitor, which keeps so many tasks"),
     ("chatter", "--brokers rabbitmq,redis --sizes 1000 --contenders this,released \
                  --storms rest,long,freeze,cut,deploy,kill,revokes --limit 90 --calm 10 --seconds 10 --backlog 0 \

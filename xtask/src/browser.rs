@@ -15,7 +15,7 @@ use crate::test::test_with;
 
 const AXE: &str = "axe-core@4.14.1";
 /// The test's pictures that the manual shows.
-const IN_MANUAL: [&str; 3] = ["tasks", "task", "cluster"];
+const IN_MANUAL: [&str; 4] = ["tasks", "task", "cluster", "rollout"];
 /// How long the demo runs before its picture is taken, so that its chart has something to show.
 const DEMO: Duration = Duration::from_secs(1800);
 

@@ -62,6 +62,12 @@ impl Listed {
         self.record.queue.as_deref()
     }
 
+    /// The id of its last task, unless that was sent late, on request, or by a schedule of the app's own class.
+    #[doc(hidden)]
+    pub fn last_task_id(&self) -> String {
+        task_id(&self.id, "due", self.record.after)
+    }
+
     /// Whether both send their tasks to different queues, as the stages of an app do.
     pub fn has_other_destination(&self, other: &Listed) -> bool {
         has_other_destination(&self.record, &other.record)

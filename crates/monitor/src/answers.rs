@@ -6,7 +6,9 @@
 //! | `waiting` | What waits in this queue, and since when? |
 //! | `uneven` | Do tasks wait in one worker while another is idle? Only the overview says so. |
 //! | `timing` | Which tasks are slow, fail or leak? |
+//! | `comparison` | Do tasks fare worse on one group of workers than on another? |
 
+pub mod comparison;
 pub mod running;
 pub mod timing;
 pub mod uneven;

@@ -8,8 +8,8 @@ use celeriac::state;
 use celeriac_protocol::{Event, Value};
 use serde_json::value::RawValue;
 
-use crate::history::ONLY_QUEUE;
 use crate::history::timeline::Change;
+use crate::history::{Gone, ONLY_QUEUE, SOFTWARE};
 use crate::text::{cut, masked};
 
 /// The most workers. Further ones are not shown.
@@ -22,6 +22,10 @@ const USUAL_INTERVAL: f64 = 2.0;
 const MARGIN: f64 = 3.0;
 /// Seconds for which an answer or an event of a task shows that a worker without heartbeats lives.
 const WITHOUT_HEARTBEATS: f64 = 60.0;
+/// The same in a large cluster, where it is asked less often.
+const WITHOUT_HEARTBEATS_IF_LARGE: f64 = 900.0;
+/// The most workers of a cluster that is not large.
+const SMALL: usize = 100;
 /// Seconds that all workers get to show themselves after a gap.
 const GRACE: f64 = 10.0;
 /// Seconds over which heartbeats are counted.
@@ -46,6 +50,9 @@ pub struct Worker {
     pub silent_since: Option<f64>,
     /// When it was last asked for its queues and statistics.
     pub asked: Option<f64>,
+    pub times_asked: u32,
+    /// What its last `task-received` has shown it to be.
+    last_software: Option<String>,
     /// Whether the history has its tasks: it has started since the monitor listens, or it was asked for them.
     pub are_tasks_known: bool,
     /// Whether it has refused the command `stacks`.
@@ -61,6 +68,9 @@ pub struct Worker {
     pub concurrency: Option<i64>,
     /// Since when each of its heartbeats has shown a free slot.
     pub free_since: Option<f64>,
+    /// The bytes that all its processes use together. Celery's workers do not state it.
+    pub memory: Option<u64>,
+    /// The most that its main process has used, with celeriac's messenger.
     pub peak_memory: Option<u64>,
     /// Its answers by command, as JSON without secrets, and when the last one came.
     pub answers: BTreeMap<&'static str, Box<RawValue>>,
@@ -84,6 +94,12 @@ impl Worker {
 
     pub fn is_celeriac(&self) -> bool {
         self.reported.celeriac.is_some()
+    }
+
+    /// Such as `Celery 5.6.2`, if its heartbeats have stated that.
+    pub fn software(&self) -> Option<String> {
+        let name = self.reported.sw_ident.as_deref()?.replace("py-celery", "Celery");
+        Some(cut(format!("{name} {}", self.reported.sw_ver.as_deref().unwrap_or_default()).trim(), 60))
     }
 
     /// Whether it takes part in linear gossip.
@@ -112,9 +128,7 @@ impl Worker {
 #[derive(Debug, Default)]
 pub struct News {
     pub changes: Vec<Change>,
-    /// Workers that no longer have the tasks that they received before a time by their own clocks, and whether they
-    /// have died.
-    pub gone: Vec<(String, f64, bool)>,
+    pub gone: Vec<Gone>,
 }
 
 #[derive(Debug, Default)]
@@ -123,6 +137,7 @@ pub struct Cluster {
     pub leader: Option<String>,
     pub watchers: Vec<String>,
     pub news: News,
+    online: usize,
     heartbeats: u64,
     /// Times, and the number of heartbeats up to each.
     samples: VecDeque<(f64, u64)>,
@@ -138,11 +153,18 @@ impl Cluster {
                 .unwrap_or(Change::LOST);
             (worker, Worker { status, since: at, process, expires: now + GRACE, ..Worker::default() })
         };
-        Cluster { workers: last_changes.into_iter().map(worker).collect(), ..Cluster::default() }
+        let workers: BTreeMap<_, _> = last_changes.into_iter().map(worker).collect();
+        let online = workers.values().filter(|worker| worker.is_online()).count();
+        Cluster { workers, online, ..Cluster::default() }
     }
 
     pub fn online(&self) -> impl Iterator<Item = (&String, &Worker)> {
         self.workers.iter().filter(|(_, worker)| worker.is_online())
+    }
+
+    /// Each question reaches all workers, so a large cluster is asked little.
+    pub fn is_large(&self) -> bool {
+        self.online > SMALL
     }
 
     /// How many workers consume each queue.
@@ -210,8 +232,12 @@ impl Cluster {
         }
     }
 
-    /// Handles an event of a task, and adds the queue that Celery's workers do not state, if there is only one.
+    /// Handles an event of a task, and adds what it does not state: the worker's software, and its queue if there is only
+    /// one.
     pub fn on_task_event(&mut self, event: &mut Event, now: f64) {
+        if let Some(software) = self.software_of(event) {
+            event.fields.insert(SOFTWARE, software);
+        }
         // Celery sends its last events of tasks after `worker-offline`.
         let has_left = self
             .workers
@@ -260,6 +286,7 @@ impl Cluster {
                     answer.as_map().and_then(|stats| stats.get("celeriac")?.as_map()?.get("app")?.as_str());
                 worker.app = app.map(|app| cut(app, 1024));
                 worker.concurrency = processes.or(number("pool", "max-concurrency"));
+                worker.memory = number("celeriac", "memory").and_then(|bytes| bytes.try_into().ok());
                 worker.peak_memory =
                     number("rusage", "maxrss").and_then(|kib| u64::try_from(kib).ok()?.checked_mul(1024));
             }
@@ -302,10 +329,30 @@ impl Cluster {
         }
     }
 
+    /// During a deploy, the last heartbeat may be of another process with the same name. The event shows which is celeriac.
+    fn software_of(&mut self, event: &Event) -> Option<String> {
+        let is_received = event.subject() == "received";
+        if !is_received && event.subject() != "failed" {
+            return None;
+        }
+        let worker = self.workers.get_mut(&event.hostname);
+        let stated = worker.as_deref().and_then(Worker::software);
+        if !is_received {
+            return stated.or(worker?.last_software.clone());
+        }
+        let is_celeriac = event.fields.get("celeriac").is_some();
+        let stated = stated.filter(|stated| stated.starts_with("celeriac") == is_celeriac);
+        let software = stated.or_else(|| Some(if is_celeriac { "celeriac" } else { "Celery" }.to_owned()));
+        worker.into_iter().for_each(|worker| worker.last_software.clone_from(&software));
+        software
+    }
+
     /// A sign of life that is no heartbeat.
     fn heard(&mut self, name: &str, now: f64) -> Option<&mut Worker> {
+        let without_heartbeats =
+            if self.is_large() { WITHOUT_HEARTBEATS_IF_LARGE } else { WITHOUT_HEARTBEATS };
         let worker = self.join(name, None, now)?;
-        worker.expires = worker.expires.max(now + worker.interval().map_or(WITHOUT_HEARTBEATS, |_| MARGIN));
+        worker.expires = worker.expires.max(now + worker.interval().map_or(without_heartbeats, |_| MARGIN));
         Some(worker)
     }
 
@@ -321,6 +368,7 @@ impl Cluster {
                 let oldest = oldest?.0.clone();
                 self.workers.remove(&oldest);
             }
+            self.online += 1;
             self.workers.insert(
                 name.to_owned(),
                 Worker { status: Change::JOINED, since: now, process, ..Worker::default() },
@@ -337,6 +385,7 @@ impl Cluster {
 
     fn remove(&mut self, name: &str, status: &'static str, by_its_clock: f64, now: f64) {
         let Some(worker) = self.workers.get_mut(name) else { return };
+        self.online -= usize::from(worker.is_online());
         (worker.status, worker.since, worker.reported.active) = (status, now, None);
         worker.left = if status == Change::LEFT { by_its_clock } else { 0.0 };
         self.news.changes.push(Change {
@@ -345,7 +394,10 @@ impl Cluster {
             kind: status.to_owned(),
             process: worker.process,
         });
-        self.news.gone.push((name.to_owned(), by_its_clock, status == Change::LOST));
+        let (has_died, concurrency) =
+            (status == Change::LOST, worker.concurrency.unwrap_or(0).unsigned_abs());
+        let slots = if worker.silent_since.is_some() { u64::MAX } else { concurrency * u64::from(has_died) };
+        self.news.gone.push(Gone { worker: name.to_owned(), before: by_its_clock, has_died, slots });
         self.watchers.retain(|watcher| watcher != name);
         self.leader.take_if(|leader| leader == name);
     }

@@ -34,6 +34,8 @@ pub fn start(monitor: &Arc<Monitor>) -> JoinSet<()> {
     let mut loops = JoinSet::new();
     loops.spawn(events::follow(monitor.clone()));
     loops.spawn(workers::follow(monitor.clone()));
+    loops.spawn(workers::follow_joins(monitor.clone()));
+    loops.spawn(workers::follow_opened(monitor.clone()));
     loops.spawn(earlier::follow(monitor.clone()));
     loops.spawn(depths::follow(monitor.clone()));
     loops.spawn(reserved::follow(monitor.clone()));

@@ -6,6 +6,7 @@
 //! | `filter` | the language of the filter field |
 //! | `file`, `schema` | opens the file, and runs reads and writes on threads |
 //! | `tasks`, `unfinished` | read tasks |
+//! | `runs` | how each run has ended, and on which worker |
 //! | `writer` | changes and deletes tasks |
 //! | `timeline` | totals per minute, gaps, changes of the cluster, paused queues |
 //! | `timing`, `histogram` | counts and durations by name and queue |
@@ -17,6 +18,7 @@ pub mod backlog;
 mod file;
 mod filter;
 pub mod histogram;
+pub mod runs;
 mod schema;
 mod state;
 mod task;
@@ -33,5 +35,5 @@ pub use self::file::History;
 pub use self::filter::{Filter, Term, quoted};
 pub use self::schema::open_to_read;
 pub use self::state::State;
-pub use self::task::{ONLY_QUEUE, Step, Task, Unkept};
-pub use self::writer::{Limits, Writer};
+pub use self::task::{ONLY_QUEUE, SOFTWARE, Step, Task, Unkept};
+pub use self::writer::{Gone, Limits, Writer};

@@ -13,7 +13,7 @@
 //! | `deployment` | what belongs to that app on a shared broker |
 //! | `collect` | loops that follow events and ask workers and the broker |
 //! | `history` | tasks, totals and changes of the cluster, in SQLite |
-//! | `cluster`, `queues`, `absence`, `metrics` | what is only true now, in memory |
+//! | `cluster`, `queues`, `absence`, `allowance`, `metrics` | what is only true now, in memory |
 //! | `monitor` | the state that all parts share |
 //! | `answers` | what a task does, what waits, and what is slow |
 //! | `actions` | what an operator can do |
@@ -22,6 +22,7 @@
 
 mod absence;
 mod actions;
+mod allowance;
 mod answers;
 mod app;
 mod cluster;

@@ -1,5 +1,6 @@
 //! The state that the loops, the actions and the pages share.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use celeriac_protocol::Map;
 use celeriac_worker::wall::now;
 use tokio::sync::Notify;
 
+use crate::allowance::Allowance;
 use crate::answers::uneven::Uneven;
 use crate::app::Client;
 use crate::cluster::Cluster;
@@ -64,6 +66,17 @@ pub struct Live {
     /// The number of failures so far, by which the kept tasks are read again.
     pub failures: u64,
     last_request: f64,
+    /// Each has its own, so that neither can starve the other.
+    of_loops: Allowance,
+    of_pages: Allowance,
+}
+
+impl Live {
+    /// `None` in a small cluster, where questions are free.
+    fn cost(&self, questions: u8, destinations: usize) -> Option<f64> {
+        let workers = self.cluster.is_large().then(|| self.cluster.online().count())?;
+        Some(f64::from(questions) * Allowance::cost(destinations, workers))
+    }
 }
 
 /// The periodic tasks, as they were last read.
@@ -71,6 +84,8 @@ pub struct Live {
 pub struct Schedule {
     pub is_read: bool,
     pub entries: Vec<Listed>,
+    /// By the id of an entry: the id of its last task, and how that has ended.
+    pub outcomes: BTreeMap<String, (String, &'static str)>,
     /// The schedulers of other classes.
     pub foreign: Vec<Foreign>,
     /// Why entries are missing.
@@ -129,6 +144,22 @@ impl Monitor {
         let _ = tokio::time::timeout(Duration::from_secs(seconds), self.watched.notified()).await;
     }
 
+    /// Waits until a loop may send so many questions to so many workers. Actions and the API need no turn.
+    pub async fn turn(&self, questions: u8, destinations: usize) {
+        let seconds = {
+            let live = &mut *self.live();
+            let cost = live.cost(questions, destinations);
+            cost.map_or(0.0, |cost| live.of_loops.book(cost, now()))
+        };
+        tokio::time::sleep(Duration::from_secs_f64(seconds)).await;
+    }
+
+    /// Whether a page may send them now.
+    pub fn lets_page_ask(&self, questions: u8, destinations: usize) -> bool {
+        let live = &mut *self.live();
+        live.cost(questions, destinations).is_none_or(|cost| live.of_pages.take(cost, now()))
+    }
+
     /// Sends a command to some workers, or to all if there are none, and waits for their replies.
     pub async fn ask(&self, workers: &[String], command: &str, arguments: Map) -> Result<Vec<Reply>, Error> {
         Ok(self.asking(workers).broadcast(command, arguments).await?)
@@ -144,7 +175,8 @@ impl Monitor {
 
     /// A question to all takes its whole timeout, because nobody knows how many will answer.
     pub fn asking(&self, workers: &[String]) -> Control {
-        let timeout = if workers.is_empty() { REPLY_TIMEOUT / 3 } else { REPLY_TIMEOUT };
+        let is_quick = workers.is_empty() && !self.live().cluster.is_large();
+        let timeout = if is_quick { REPLY_TIMEOUT / 3 } else { REPLY_TIMEOUT };
         self.client.control().destination(workers).reply().timeout(timeout)
     }
 }

@@ -13,6 +13,12 @@ const WINDOW: f64 = 65.0;
 const UNUSED: f64 = 86_400.0;
 /// Of more marks, every second one is dropped.
 const MAX_MARKS: usize = 512;
+/// The seconds of a period whose least depth is kept. A queue is sampled about so often while no page is open.
+const PERIOD: f64 = 20.0;
+/// A lasting growth shows in three spans of so many periods each: within a minute, five minutes or half an hour.
+const SPANS: [usize; 3] = [30, 5, 1];
+/// Fewer further messages are no growth.
+const LEAST_GROWTH: u64 = 10;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Sample {
@@ -30,6 +36,8 @@ pub struct Queue {
     named: f64,
     current: Sample,
     samples: VecDeque<Sample>,
+    /// The start and the least depth of the last periods, since it was empty.
+    lows: VecDeque<(f64, u64)>,
     /// How many messages have left it. Each mark has a time, and that number once all have left that waited then.
     departed: u64,
     marks: VecDeque<(f64, u64)>,
@@ -101,6 +109,30 @@ impl Queue {
         Some(last.depth? as f64 * (last.at - deepest.at) / drained as f64)
     }
 
+    /// By how many messages it has grown in how many seconds, if even its lows keep rising. Bursts that drain do not count.
+    pub fn lasting_growth(&self) -> Option<(u64, f64)> {
+        SPANS.into_iter().find_map(|span| {
+            let first = self.lows.len().checked_sub(3 * span)?;
+            let low = |index: usize| {
+                self.lows.iter().skip(first + index * span).take(span).map(|(_, low)| *low).min()
+            };
+            let [early, middle, late] = [low(0)?, low(1)?, low(2)?];
+            let is_rising = early < middle && middle < late && late - early >= LEAST_GROWTH;
+            is_rising.then(|| (late - early, self.lows[first + 2 * span].0 - self.lows[first].0))
+        })
+    }
+
+    fn note_low(&mut self) {
+        let Sample { at, depth: Some(depth @ 1..), .. } = self.current else { return self.lows.clear() };
+        match self.lows.back_mut() {
+            Some((start, low)) if at - *start < PERIOD => *low = depth.min(*low),
+            _ => self.lows.push_back((at, depth)),
+        }
+        if self.lows.len() > 3 * SPANS[0] {
+            self.lows.pop_front();
+        }
+    }
+
     /// The depths of the last minute.
     pub fn depths(&self) -> impl Iterator<Item = u64> {
         self.samples.iter().filter_map(|sample| sample.depth)
@@ -136,6 +168,7 @@ impl Queues {
         let Some(queue) = self.0.get_mut(name) else { return };
         (queue.current.at, queue.current.depth) = (now, depth);
         queue.mark();
+        queue.note_low();
         queue.samples.retain(|sample| now - sample.at <= WINDOW);
         queue.samples.push_back(queue.current);
         if depth.unwrap_or(0) == 0 && now - queue.named > UNUSED {
@@ -160,6 +193,21 @@ mod tests {
                 queues.0["q"].least_age()
             });
         assert_eq!(ages, [Some(0.0), Some(10.0), Some(10.0), Some(20.0), Some(20.0), None]);
+    }
+
+    #[test]
+    fn a_queue_grows_if_its_lows_do() {
+        let growth = |depth: fn(u32) -> u32| {
+            let mut queues = Queues::default();
+            queues.name("q", 0.0);
+            (0..700).step_by(2).for_each(|now| queues.sample("q", Some(depth(now).into()), now.into()));
+            queues.0["q"].lasting_growth().is_some()
+        };
+        assert!(growth(|now| 1 + now / 15), "slowly");
+        assert!(growth(|now| 100 + now - now % 60 * 3 / 2), "in bursts that drain in part");
+        assert!(!growth(|now| 61 - now % 60), "bursts that drain");
+        assert!(!growth(|now| if now < 600 { 1 } else { 2000 - now }), "one burst");
+        assert!(!growth(|_| 500), "a steady backlog");
     }
 
     #[test]

@@ -14,6 +14,7 @@ use clap::{Parser, Subcommand};
 use rusqlite::Connection;
 
 use self::json::{OverdueAnswer, QueueAnswer, TaskAnswer};
+use crate::answers::comparison::{Choice, Comparison};
 use crate::answers::running::{Checkpoint, Process, Progress, overdue};
 use crate::answers::timing::{self, Column};
 use crate::answers::waiting::{Waiting, browse};
@@ -24,6 +25,7 @@ use crate::history::timing::Window;
 use crate::history::{self, State, backlog, tasks};
 use crate::options::DEFAULT_DB;
 use crate::terminal::json;
+use crate::text::duration;
 
 /// How long the workers may take to answer, and how long the whole command may.
 const REPLIES: Duration = Duration::from_millis(1500);
@@ -71,6 +73,19 @@ enum Command {
         #[arg(long, value_enum, default_value = "share", value_name = "COLUMN")]
         sort: Column,
     },
+    /// Compare the tasks of two groups of workers. Exit with 0 if the new group is not worse, 3 if that is undecided, and 4
+    /// if it is worse. It needs a monitor's history.
+    Compare {
+        /// The new workers, by name or software, such as 'canary-*'. Without it, those with the newest software.
+        #[arg(long, value_name = "PATTERN")]
+        new: Option<String>,
+        /// The old workers. Without it, all others.
+        #[arg(long, value_name = "PATTERN", requires = "new")]
+        old: Option<String>,
+        /// Only the runs of this time up to now, such as 30m.
+        #[arg(long, value_name = "TIME", value_parser = duration)]
+        since: Option<Duration>,
+    },
 }
 
 impl ShowCommand {
@@ -84,20 +99,45 @@ impl ShowCommand {
         out: &mut dyn Write,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Error> {
-        let mut output = Vec::new();
-        tokio::select! {
-            done = tokio::time::timeout(TIMEOUT, self.answer(client, &mut output)) => {
-                done.map_err(|_| Error::Refused(format!("the broker has not answered in {TIMEOUT:?}")))??;
-            }
-            () = stop => return Err(Error::Refused("interrupted".to_owned())),
-        }
-        client.producer().close().await;
-        out.write_all(&output)
-            .or_else(|error| if error.kind() == ErrorKind::BrokenPipe { Ok(()) } else { Err(error.into()) })
+        self.run_for_code(client, out, stop).await.map(drop)
     }
 
-    async fn answer(&self, client: &Client, out: &mut Vec<u8>) -> Result<(), Error> {
+    /// The same, with the exit code.
+    #[doc(hidden)]
+    pub async fn run_for_code(
+        &self,
+        client: &Client,
+        out: &mut dyn Write,
+        stop: impl Future<Output = ()>,
+    ) -> Result<u8, Error> {
+        let mut output = Vec::new();
+        let code = tokio::select! {
+            done = tokio::time::timeout(TIMEOUT, self.judge(client, &mut output)) => {
+                done.map_err(|_| Error::Refused(format!("the broker has not answered in {TIMEOUT:?}")))??
+            }
+            () = stop => return Err(Error::Refused("interrupted".to_owned())),
+        };
+        client.producer().close().await;
+        match out.write_all(&output) {
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
+            _ => Ok(code),
+        }
+    }
+
+    /// Only a comparison has another exit code than 0.
+    async fn judge(&self, client: &Client, out: &mut Vec<u8>) -> Result<u8, Error> {
         let path = self.db.clone().unwrap_or_else(|| DEFAULT_DB.into());
+        let Command::Compare { new, old, since } = &self.command else {
+            return self.answer(client, path, out).await.map(|()| 0);
+        };
+        let since = since.map_or(0.0, |time| now() - time.as_secs_f64());
+        let choice = Choice { new: new.clone(), old: old.clone(), since };
+        let found = Comparison::read(&*history::open_to_read(&path)?.transaction()?, &choice, now())?;
+        if self.json { json(&found, out) } else { text::comparison(&found, out) }?;
+        Ok(found.verdict.exit_code())
+    }
+
+    async fn answer(&self, client: &Client, path: PathBuf, out: &mut Vec<u8>) -> Result<(), Error> {
         if let Command::Timing { queue, range, sort } = &self.command {
             let rows = timing::table(&history::open_to_read(&path)?, *range, queue.as_deref(), *sort, now())?;
             return if self.json { json(&rows, out) } else { text::timing(&rows, out) };

@@ -91,6 +91,7 @@ fn router(site: Arc<Site>) -> Router {
         .route("/queue/{*name}", get(pages::queue::show))
         .route("/limits", get(pages::limits::show))
         .route("/timing", get(pages::timing::show))
+        .route("/compare", get(pages::compare::show))
         .route("/cluster", get(pages::cluster::show))
         .route("/worker/{*name}", get(pages::worker::show))
         .route("/schedule", get(pages::schedule::show))

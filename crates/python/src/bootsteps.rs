@@ -12,6 +12,7 @@
 
 mod calls;
 mod gossip;
+mod memory;
 mod stats;
 mod steps;
 

@@ -96,7 +96,8 @@ fn the_memory_of_a_worker_includes_its_app() {
     let _worker = project.worker(Program::Celeriac, &["-c", "1", "-n", "one@h"]);
     let sizes = project.in_app(
         "ask = app.control.inspect(['one@h'], 100)\n\
-         print(ask.stats()['one@h']['rusage']['maxrss'] >> 10, ask.memsample()['one@h'].removesuffix('MB'))",
+         stats = next(one for one in iter(lambda: ask.stats()['one@h'], 0) if 'memory' in one['celeriac'])\n\
+         print(stats['rusage']['maxrss'] >> 10, stats['celeriac']['memory'] >> 20, ask.memsample()['one@h'].removesuffix('MB'))",
     );
     assert!(sizes.split(' ').all(|size| (300.0..600.0).contains(&size.parse::<f64>().unwrap())), "{sizes}");
 }
@@ -109,6 +110,30 @@ fn dismissed_replaced_lost_and_poisonous_tasks_are_shown_as_such() {
         "lost_and_held_back",
         r#""task_acks_late": true, "celeriac_recovery_backoff": 60"#,
     );
+}
+
+#[test]
+fn a_comparison_ends_with_the_code_of_its_verdict() {
+    check_answers(&on_redis(), "compared", "");
+}
+
+#[test]
+fn a_task_that_a_killed_worker_had_not_started_is_shown_as_returned() {
+    check_answers(&on_rabbitmq(), "returned", "");
+}
+
+#[test]
+fn a_periodic_task_is_shown_with_its_last_outcome() {
+    check_answers(&on_redis(), "periodic_outcomes", "");
+}
+
+#[test]
+fn the_settings_of_a_blocked_pool_come_in_time() {
+    let project = on_redis();
+    let _worker = project.worker(Program::Celeriac, &["-P", "gevent", "-n", "one@h"]);
+    project.in_app("spin.delay()");
+    project
+        .in_app("while not ran('hold'): time.sleep(0.05)\nassert app.control.inspect(['one@h'], 4).conf()");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use celeriac_testkit::{Process, TempDir, workspace_root};
 use serde_json::Value;
 
 use super::options::Options;
-use super::programs::build_as_pip;
+use super::programs::chosen;
 use super::table::{median, print};
 use crate::broker::Broker;
 use crate::setup::setup;
@@ -23,13 +23,13 @@ const HEAD: [&str; 7] = [
     "peak memory, MB",
 ];
 
-/// Prints the rates and the memory of both, and the time of each of celeriac's pages.
+/// Prints the rates and the memory of both, the time of each of celeriac's pages, and what its questions cost.
 ///
 /// # Errors
 /// When a program does not build or does not run.
 pub fn monitor(options: &Options) -> Result<()> {
     options.select(vec!["monitor"], |name| name)?;
-    let (celeriac, python) = (build_as_pip()?, setup()?);
+    let (celeriac, python) = (chosen(options)?, setup()?);
     let (broker, files, source) =
         (Broker::start("rabbitmq"), TempDir::new(), workspace_root().join("benches/monitor"));
     let mut command = Command::new(&python);
@@ -66,5 +66,10 @@ pub fn monitor(options: &Options) -> Result<()> {
         .flatten()
         .map(|(path, time)| vec![format!("/{path}"), whole(time)]);
     print(&["page", "slowest of 5, ms"], &pages.collect::<Vec<_>>());
+    let share = format!("{:.3}", ours["questions"].as_f64().unwrap_or_default());
+    print(
+        &["with all pages open", "share of idle traffic"],
+        &[vec!["questions and replies".to_owned(), share]],
+    );
     Ok(())
 }

@@ -47,14 +47,15 @@ impl Command {
             let _ = tracing::subscriber::set_global_default(log.lines());
         }
         let outcome = match self {
-            Command::Monitor(options) => serve(client, *options, stop).await,
-            Command::Failed(command) => command.run(&client, &mut io::stdout(), stop).await,
-            Command::Limits(command) => command.run(&client, &mut io::stdout(), stop).await,
-            Command::Show(command) => command.run(&client, &mut io::stdout(), stop).await,
+            Command::Monitor(options) => serve(client, *options, stop).await.map(|()| 0),
+            Command::Failed(command) => command.run(&client, &mut io::stdout(), stop).await.map(|()| 0),
+            Command::Limits(command) => command.run(&client, &mut io::stdout(), stop).await.map(|()| 0),
+            Command::Show(command) => command.run_for_code(&client, &mut io::stdout(), stop).await,
         };
-        let Err(error) = outcome else { return 0 };
-        eprintln!("Error: {error}");
-        if matches!(error, Error::Usage(_)) { 2 } else { 1 }
+        outcome.unwrap_or_else(|error| {
+            eprintln!("Error: {error}");
+            if matches!(error, Error::Usage(_)) { 2 } else { 1 }
+        })
     }
 }
 

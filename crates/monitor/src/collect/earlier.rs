@@ -13,7 +13,7 @@ use crate::monitor::Monitor;
 
 /// The workers in one question: at first, and at most. An answer may list thousands of tasks, but each question reaches all
 /// workers. So the number doubles while the answers together have few tasks.
-const AT_ONCE: (usize, usize) = (10, 100);
+const AT_ONCE: (usize, usize) = (10, 400);
 const FEW_TASKS: usize = 2000;
 /// The most tasks that are taken of each answer.
 const MAX_TASKS: usize = 10_000;
@@ -64,6 +64,7 @@ fn unasked(monitor: &Monitor, at_once: usize) -> Vec<String> {
 async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<usize, Error> {
     let arguments = Map::from_iter((command == "active").then(|| ("safe", true.into())));
     let mut found = Vec::new();
+    monitor.turn(1, workers.len()).await;
     for reply in monitor.ask(workers, command, arguments).await? {
         let queues = monitor.live().cluster.workers.get(&reply.node).and_then(|worker| worker.queues.clone());
         let entries = reply.value.as_list().unwrap_or_default().iter().take(MAX_TASKS);

@@ -200,7 +200,7 @@ async fn record(monitor: &Arc<Monitor>, events: Vec<Event>) -> bool {
             task.queue.iter().for_each(|queue| live.queues.count(queue, step, now));
         })?;
         news.changes.iter().try_for_each(|change| timeline::add_change(&writer.db, change))?;
-        news.gone.iter().try_for_each(|(worker, before, has_died)| writer.abandon(worker, *before, *has_died))
+        news.gone.iter().try_for_each(|gone| writer.abandon(gone, now))
     });
     let error = stored.await.err().map(|error| error.to_string());
     let known = std::mem::replace(&mut monitor.live().unwritable, error.clone());

@@ -51,6 +51,7 @@ async fn look(monitor: &Monitor, busy: &mut BTreeMap<String, Seen>) -> Result<Ve
     }
     let broker = monitor.client.parts.producer.publisher().transport().quirks();
     let mut found = Vec::new();
+    monitor.turn(1, names.len()).await;
     for reply in monitor.ask(&names, "reserved", Map::new()).await? {
         let Some(seen) = busy.get_mut(&reply.node) else { continue };
         let (waiting, remedy) = match monitor.live().cluster.workers.get(&reply.node) {

@@ -1,14 +1,17 @@
 //! Reads the periodic tasks from the broker. That interrupts their scheduler, so it is done only while somebody watches.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac::cli::parts::ledger_broker;
-use celeriac_beat::operations;
+use celeriac_beat::operations::{self, Listed};
 use celeriac_beat::time::seconds;
 use celeriac_broker::Connection;
+use celeriac_worker::wall::now;
 
 use crate::error::Error;
+use crate::history::{State, Task, tasks};
 use crate::monitor::{Foreign, Monitor, Schedule};
 
 /// How long the broker may take. A scheduler that has died blocks it for up to 6 s.
@@ -45,7 +48,34 @@ pub async fn refresh(monitor: &Monitor) {
     let failed =
         |error| Schedule { notes: vec![format!("Cannot read the schedule: {error}")], ..Schedule::default() };
     let schedule = read.await.unwrap_or_else(failed);
-    monitor.live().schedule = Schedule { is_read: true, ..schedule };
+    let entries = schedule.entries.clone();
+    let outcomes = monitor.history.read(move |db| outcomes(db, &entries)).await.unwrap_or_default();
+    monitor.live().schedule = Schedule { is_read: true, outcomes, ..schedule };
+}
+
+/// Where an entry's own last task has not ended or is not known, any of its name stands for it, unless entries share that.
+fn outcomes(
+    db: &rusqlite::Connection,
+    entries: &[Listed],
+) -> rusqlite::Result<BTreeMap<String, (String, &'static str)>> {
+    let (mut outcomes, mut by_name) = (BTreeMap::new(), BTreeMap::<&str, Vec<&Listed>>::new());
+    entries.iter().for_each(|entry| by_name.entry(&entry.record.task).or_default().push(entry));
+    let outcome = |task: Task| (task.id.clone(), task.label(now()));
+    let has_ended =
+        |task: &Task| task.state().is_final() || matches!(task.state(), State::Rejected | State::Unknown);
+    let mut open = Vec::new();
+    for entry in entries.iter().filter(|entry| entry.record.last.is_some()) {
+        let own = tasks::by_id(db, &entry.last_task_id())?;
+        if !own.as_ref().is_some_and(has_ended) && by_name[&*entry.record.task].len() == 1 {
+            open.push(&*entry.record.task);
+        }
+        outcomes.extend(own.map(|task| (entry.id.clone(), outcome(task))));
+    }
+    for task in if open.is_empty() { Vec::new() } else { tasks::last_ended(db, &open)? } {
+        let entry = by_name.get(task.name.as_deref().unwrap_or_default()).and_then(|entries| entries.first());
+        outcomes.extend(entry.map(|entry| (entry.id.clone(), outcome(task))));
+    }
+    Ok(outcomes)
 }
 
 /// Does something on a new connection to the broker that keeps the schedule.

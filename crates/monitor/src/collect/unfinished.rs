@@ -30,7 +30,12 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
 }
 
 async fn check(monitor: &Monitor) -> Result<(), Error> {
-    let due = monitor.history.read(|db| tasks::due(db, now(), AT_ONCE)).await?;
+    let mut due = monitor.history.read(|db| tasks::due(db, now(), AT_ONCE)).await?;
+    // Those that need only the result store do not wait for a turn to ask workers.
+    let needs_no_worker = |task: &Task| !matches!(task.state(), State::Received | State::Started);
+    if monitor.live().cluster.is_large() && due.iter().any(needs_no_worker) {
+        due.retain(needs_no_worker);
+    }
     // Workers are asked first: one that ends a task meanwhile has stored its result.
     let held = held(monitor, &due).await?;
     let (mut findings, mut has_results) = (Vec::new(), monitor.client.app.has_results());
@@ -80,6 +85,7 @@ async fn held(monitor: &Monitor, due: &[Task]) -> Result<HashMap<String, BTreeSe
     if workers.is_empty() {
         return Ok(HashMap::new());
     }
+    monitor.turn(1, workers.len()).await;
     let replies =
         monitor.ask(&Vec::from_iter(workers), "query_task", Map::from_iter([("ids", ids.into())])).await?;
     let mut held = HashMap::new();
@@ -103,7 +109,7 @@ fn settle(task: &mut Task, is_held: Option<bool>, stored: Option<&StoredResult>,
         task.is_from_store = true;
     } else if is_held == Some(false) {
         let worker = task.worker().unwrap_or_default().to_owned();
-        task.abandon(&worker, f64::MAX, false);
+        task.abandon(&worker, f64::MAX, false, f64::MAX);
     }
     let is_open = asks_again || matches!(task.state(), State::Received | State::Started);
     task.check_at = is_open.then(|| now() + (now() - task.at).clamp(10.0, 600.0));

@@ -12,15 +12,17 @@ use crate::cluster::Worker;
 use crate::error::Error;
 use crate::monitor::Monitor;
 
-/// The most workers in one question.
+/// The most workers that a question names. If more are due, it goes to all.
 const AT_ONCE: usize = 100;
 /// Seconds after which an answer is old: that of a worker on a page, and that of any other.
 const SHOWN_AGE: f64 = 10.0;
 const AGE: f64 = 60.0;
 /// Seconds after which a worker is asked again that has not answered, or shows its life in no other way.
 const RETRY: f64 = 15.0;
-/// A larger cluster is neither searched for workers without heartbeats, nor asked about workers that no page shows.
-const SMALL: usize = 100;
+/// How often a worker is asked that has never answered.
+const TRIES: u32 = 4;
+/// Seconds between two questions for the leader of a large cluster.
+const LEADER_AGE: f64 = 300.0;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let (mut searched, mut asked_for_leader) = (None, 0.0);
@@ -29,11 +31,12 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         if monitor.live().disconnected.is_some() {
             continue;
         }
-        let (is_watched, is_small) = (monitor.is_watched(), monitor.live().cluster.workers.len() <= SMALL);
+        // A large cluster is neither searched for workers without heartbeats, nor asked about those that no page shows.
+        let (is_watched, is_small) = (monitor.is_watched(), !monitor.live().cluster.is_large());
+        let leader_age = if is_small { SHOWN_AGE / 2.0 } else { LEADER_AGE };
         let round = async {
             refresh(&monitor, is_watched && is_small).await?;
-            describe_opened(&monitor).await?;
-            if is_watched && now() - asked_for_leader > SHOWN_AGE / 2.0 {
+            if is_watched && now() - asked_for_leader > leader_age {
                 asked_for_leader = now();
                 ask_for_leader(&monitor).await?;
             }
@@ -50,36 +53,75 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
-async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
-    let now = now();
-    let is_due = |worker: &Worker| {
-        let age = worker.asked.map_or(f64::MAX, |asked| now - asked);
-        let needs_answer = worker.interval().is_none() || worker.queues.is_none() && now - worker.since < AGE;
-        age > RETRY && (needs_answer || worker.asked.is_none())
-            || age > SHOWN_AGE && now - worker.shown < SHOWN_AGE
-            || age > AGE && asks_all
-    };
-    let (mut names, mut new) = (Vec::new(), Vec::new());
-    {
-        let mut live = monitor.live();
-        let mut due: Vec<_> = live
-            .cluster
-            .workers
-            .iter_mut()
-            .filter(|(_, worker)| worker.is_online() && is_due(worker))
-            .collect();
-        due.sort_by_key(|(_, worker)| worker.asked.map(|asked| asked as i64));
-        for (name, worker) in due.into_iter().take(AT_ONCE) {
-            if worker.asked.replace(now).is_none() || worker.queues.is_none() {
-                new.push(name.clone());
+/// An operator who has paused a queue, or wants events, needs a new worker at once.
+pub(super) async fn follow_joins(monitor: Arc<Monitor>) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if are_joins_urgent(&monitor) {
+            let due = choose(&monitor, |worker| worker.asked.is_none());
+            if let Err(error) = describe(&monitor, due).await {
+                tracing::warn!("Cannot query the new workers: {error}");
             }
-            names.push(name.clone());
         }
     }
-    if names.is_empty() {
+}
+
+/// In a small cluster, no question waits for its turn.
+fn are_joins_urgent(monitor: &Monitor) -> bool {
+    let live = monitor.live();
+    live.cluster.is_large() && (monitor.options.enable_events || !live.paused.is_empty())
+}
+
+async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
+    let (now, asks_new) = (now(), !are_joins_urgent(monitor));
+    let due = choose(monitor, |worker| {
+        let Some(age) = worker.asked.map(|asked| now - asked) else { return asks_new };
+        let needs_answer =
+            worker.interval().is_none() || worker.queues.is_none() && worker.times_asked < TRIES;
+        age > RETRY && needs_answer
+            || age > SHOWN_AGE && now - worker.shown < SHOWN_AGE
+            || age > AGE && asks_all
+    });
+    if !due.names.is_empty() {
+        monitor.turn(2, due.destination().len()).await;
+    }
+    describe(monitor, due).await
+}
+
+#[derive(Default)]
+struct Due {
+    names: Vec<String>,
+    /// Those of them that have not answered yet.
+    new: Vec<String>,
+}
+
+impl Due {
+    fn destination(&self) -> &[String] {
+        if self.names.len() > AT_ONCE { &[] } else { &self.names }
+    }
+}
+
+fn choose(monitor: &Monitor, is_due: impl Fn(&Worker) -> bool) -> Due {
+    let (mut due, cluster) = (Due::default(), &mut monitor.live().cluster);
+    for (name, worker) in
+        cluster.workers.iter_mut().filter(|(_, worker)| worker.is_online() && is_due(worker))
+    {
+        worker.times_asked = worker.times_asked.saturating_add(1);
+        if worker.asked.replace(now()).is_none() || worker.queues.is_none() {
+            due.new.push(name.clone());
+        }
+        due.names.push(name.clone());
+    }
+    due
+}
+
+async fn describe(monitor: &Monitor, due: Due) -> Result<(), Error> {
+    if due.names.is_empty() {
         return Ok(());
     }
-    tokio::try_join!(monitor.inspect(&names, "active_queues"), monitor.inspect(&names, "stats"))?;
+    let names = due.destination();
+    tokio::try_join!(monitor.inspect(names, "active_queues"), monitor.inspect(names, "stats"))?;
+    let mut new = due.new;
     if monitor.options.read_only {
         return Ok(());
     }
@@ -94,6 +136,16 @@ async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
 }
 
 /// Asks for the tasks and settings of workers whose own pages are open.
+pub(super) async fn follow_opened(monitor: Arc<Monitor>) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if let Err(error) = describe_opened(&monitor).await {
+            tracing::debug!("an open worker is not described: {error}");
+            tokio::time::sleep(Duration::from_secs_f64(RETRY)).await;
+        }
+    }
+}
+
 async fn describe_opened(monitor: &Monitor) -> Result<(), Error> {
     let is_due = |worker: &Worker| now() - worker.opened < 3.0 && !worker.answers.contains_key("registered");
     let names: Vec<_> = monitor
@@ -102,8 +154,9 @@ async fn describe_opened(monitor: &Monitor) -> Result<(), Error> {
         .online()
         .filter(|(_, worker)| is_due(worker))
         .map(|(name, _)| name.clone())
+        .take(AT_ONCE)
         .collect();
-    if !names.is_empty() {
+    if !names.is_empty() && monitor.lets_page_ask(2, names.len()) {
         tokio::try_join!(monitor.inspect(&names, "registered"), monitor.inspect(&names, "conf"))?;
     }
     Ok(())
@@ -117,6 +170,8 @@ async fn ask_for_leader(monitor: &Monitor) -> Result<(), Error> {
         linear.max_by_key(|(_, worker)| worker.expires as i64).map(|(name, _)| name.clone())
     };
     let Some(asked) = asked else { return Ok(()) };
+    // A command that only celeriac has is preceded by `stats`.
+    monitor.turn(2, 1).await;
     let replies = monitor.ask(&[asked], "cluster", Map::new()).await?;
     if let Some(answer) = replies.first().and_then(|reply| reply.value.as_map()) {
         let name = |name: &Value| name.as_str().map(str::to_owned);

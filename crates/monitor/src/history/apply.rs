@@ -9,7 +9,7 @@ use celeriac_worker::failed::true_exception;
 use super::attempt::Attempt;
 use super::state::State;
 use super::task::{
-    MAX_NAME, MAX_TEXT, MAX_TRACEBACK, Step, Task, Unkept, WARNING, WORKER_LOST, number, text,
+    MAX_NAME, MAX_TEXT, MAX_TRACEBACK, SOFTWARE, Step, Task, Unkept, WARNING, WORKER_LOST, number, text,
 };
 use crate::text::{cut, tail};
 
@@ -142,6 +142,7 @@ impl Task {
             (attempt.received.is_none() && attempt.begin() >= event.timestamp).then_some(0)
         });
         (attempt.received, attempt.retries, attempt.replaces) = (received, retries(event), replaces);
+        attempt.software = text(SOFTWARE).map(|software| cut(software, MAX_NAME));
         Step::Received
     }
 
@@ -199,6 +200,14 @@ impl Task {
         let exception =
             exception.map(|text| cut(true_exception(text, traceback.unwrap_or_default()), MAX_TEXT));
         (attempt.ended, attempt.state) = (ended, state);
+        // A worker that lacks a task sends only this event.
+        let unregistered =
+            exception.as_deref().and_then(|text| text.strip_prefix("NotRegistered('")?.strip_suffix("')"));
+        let unregistered =
+            unregistered.filter(|_| attempt.received.is_none()).map(|name| cut(name, MAX_NAME));
+        if unregistered.is_some() {
+            attempt.software = text(event.fields.get(SOFTWARE), MAX_NAME);
+        }
         let holder =
             own(event, "duplicate_of").and_then(Value::as_str).map(|id| format!("duplicate of {id}"));
         attempt.exception = exception.as_ref().or(holder.as_ref()).map(|exception| cut(exception, MAX_NAME));
@@ -208,6 +217,7 @@ impl Task {
             self.exception = exception.or(self.exception.take());
             self.traceback = traceback.map(|text| tail(text, MAX_TRACEBACK)).or(self.traceback.take());
         }
+        self.name = self.name.take().or(unregistered);
         if state == State::Succeeded {
             (self.result, self.runtime) = (text(event.fields.get("result"), MAX_TEXT), runtime);
             (self.unkept, self.progress) = (None, None);

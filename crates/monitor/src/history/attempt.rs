@@ -7,6 +7,9 @@ use super::state::State;
 #[serde(default)]
 pub struct Attempt {
     pub worker: String,
+    /// What that worker is, such as `Celery 5.6.2`. Only its heartbeats state a version.
+    #[serde(skip_serializing_if = "is_default")]
+    pub software: Option<String>,
     /// The number of retries before it.
     #[serde(skip_serializing_if = "is_default")]
     pub retries: u32,
@@ -44,6 +47,7 @@ impl Attempt {
             State::Unknown if self.is_lost => "lost",
             State::Pending if self.is_replaced => "replaced",
             State::Pending if self.ended.is_some() => "handed over",
+            State::Pending if self.received.is_some() && self.started.is_none() => "returned",
             state => state.name(),
         }
     }

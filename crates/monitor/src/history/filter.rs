@@ -2,12 +2,13 @@
 
 use rusqlite::types::Value as Sql;
 
+use super::runs::Trouble;
 use super::state::State;
 use crate::text::duration;
 
 const MAX_LENGTH: usize = 2048;
 const MAX_TERMS: usize = 32;
-const KEYS: &str = "state, name, queue, worker, exception, since, until, id, parent, retried, dismissed, warned, args, kwargs and result";
+const KEYS: &str = "state, name, queue, worker, exception, since, until, id, parent, retried, dismissed, warned, failed-on, retried-on, repeated-on, args, kwargs and result";
 /// What a word without a key is looked for in.
 const ALL_TEXT: &str = "(id LIKE ?# ESCAPE '\\' OR args LIKE ?# ESCAPE '\\' OR kwargs LIKE ?# ESCAPE '\\' \
                         OR result LIKE ?# ESCAPE '\\' OR exception LIKE ?# ESCAPE '\\')";
@@ -31,6 +32,8 @@ pub enum Term {
     Retried(bool),
     Dismissed(bool),
     Warned(bool),
+    /// One of its runs had this trouble, on a worker whose name or software matches a pattern for `GLOB`.
+    Ran(Trouble, Vec<String>),
     /// It waits for an ETA after this time.
     Scheduled(f64),
     /// A part of a column, or of the name or any text.
@@ -75,12 +78,14 @@ impl Filter {
                         states.iter().fold(0, |bits, state| bits | 1 << *state as u8)
                     )
                 }
-                Term::Label(column, patterns) => {
-                    let tests: Vec<_> =
-                        patterns.iter().map(|one| format!("text GLOB {}", add(one.clone().into()))).collect();
-                    // The plus keeps SQLite from an index that has another order.
-                    format!("+{column} IN (SELECT id FROM label WHERE {})", tests.join(" OR "))
-                }
+                // The plus keeps SQLite from an index that has another order.
+                Term::Label(column, patterns) => format!("+{column} IN {}", labels(patterns, &mut add)),
+                Term::Ran(trouble, patterns) => format!(
+                    "EXISTS (SELECT 1 FROM run WHERE run.seq = task.seq AND marks & {} \
+                     AND (run.worker IN {labels} OR software IN {labels}))",
+                    trouble.bit(),
+                    labels = labels(patterns, &mut add)
+                ),
                 Term::Since(time) => format!("at >= {}", add((*time).into())),
                 Term::Until(time) => format!("at <= {}", add((*time).into())),
                 Term::Id(column, id) => {
@@ -118,6 +123,17 @@ impl Filter {
     }
 }
 
+/// The query for the labels that match any of these patterns. `add` adds a parameter, and returns its name.
+fn labels(patterns: &[String], mut add: impl FnMut(Sql) -> String) -> String {
+    let tests: Vec<_> = patterns.iter().map(|one| format!("text GLOB {}", add(one.clone().into()))).collect();
+    format!("(SELECT id FROM label WHERE {})", tests.join(" OR "))
+}
+
+/// A comma-separated list of patterns with `*`, for `GLOB`.
+pub(super) fn patterns(list: &str) -> Vec<String> {
+    list.split(',').take(MAX_TERMS).map(glob).collect()
+}
+
 /// A value as one writes it in the filter to mean exactly that.
 pub fn quoted(value: &str) -> String {
     if !value.is_empty() && !value.contains(|c: char| c.is_whitespace() || "\"\\*,".contains(c)) {
@@ -152,7 +168,8 @@ fn words(text: &str) -> Result<Vec<Word>, String> {
 }
 
 fn is_key(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(|character| character.is_ascii_alphabetic())
+    let is_word = !text.is_empty() && text.chars().all(|character| character.is_ascii_alphabetic());
+    is_word || Trouble::ALL.iter().any(|trouble| trouble.key().eq_ignore_ascii_case(text))
 }
 
 fn term(Word { key, value, is_quoted }: Word, now: f64) -> Result<Term, String> {
@@ -162,7 +179,7 @@ fn term(Word { key, value, is_quoted }: Word, now: f64) -> Result<Term, String> 
     }
     let label = |column| match is_quoted {
         true => Term::exactly(column, &value),
-        false => Term::Label(column, value.split(',').take(MAX_TERMS).map(glob).collect()),
+        false => Term::Label(column, patterns(&value)),
     };
     let time = || match celeriac_protocol::time::parse(&value) {
         Some(time) => Ok(time.timestamp() as f64),
@@ -173,6 +190,10 @@ fn term(Word { key, value, is_quoted }: Word, now: f64) -> Result<Term, String> 
         State::from_name(name)
             .ok_or_else(|| format!("{name:?} is not a state. The states are {states}; or scheduled alone."))
     };
+    // The name of a software has a space, so here quotes leave a pattern as it is.
+    if let Some(trouble) = Trouble::ALL.into_iter().find(|trouble| trouble.key() == key) {
+        return Ok(Term::Ran(trouble, patterns(&value)));
+    }
     Ok(match &*key {
         "state" if value.eq_ignore_ascii_case("scheduled") => Term::Scheduled(now),
         "state" => Term::State(value.split(',').map(state).collect::<Result<_, _>>()?),

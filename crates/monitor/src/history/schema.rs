@@ -44,6 +44,11 @@ CREATE TABLE IF NOT EXISTS scheduled (seq INTEGER PRIMARY KEY, queue INTEGER NOT
 CREATE INDEX IF NOT EXISTS scheduled_queue ON scheduled (queue, eta);
 CREATE INDEX IF NOT EXISTS scheduled_held ON scheduled (eta) WHERE deaths > 0;
 CREATE TABLE IF NOT EXISTS warned (seq INTEGER PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS run (
+    seq INTEGER NOT NULL, number INTEGER NOT NULL, at REAL NOT NULL, name INTEGER NOT NULL, worker INTEGER NOT NULL,
+    software INTEGER NOT NULL, marks INTEGER NOT NULL, error INTEGER NOT NULL, seconds REAL,
+    PRIMARY KEY (seq, number)
+) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS backlog (
     queue TEXT NOT NULL, minute INTEGER NOT NULL, depth INTEGER NOT NULL, since REAL, at REAL NOT NULL,
     PRIMARY KEY (queue, minute)

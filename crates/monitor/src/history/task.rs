@@ -18,6 +18,8 @@ pub(super) const WORKER_LOST: &str = "WorkerLostError";
 pub(super) const WARNING: &str = "celeriac-warning";
 /// The field that the monitor adds to `task-received` of a worker with one queue.
 pub const ONLY_QUEUE: &str = "only_queue";
+/// The field that it adds to each `task-received` and `task-failed`.
+pub const SOFTWARE: &str = "worker_software";
 
 /// A task. The fields that serde skips have columns; the others are stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -178,8 +180,7 @@ impl Task {
 
     /// The class in the repr of its exception.
     pub fn exception_type(&self) -> Option<String> {
-        let exception = self.exception.as_deref().filter(|_| self.state() != State::Succeeded)?;
-        exception.trim_start_matches('<').split(['(', ':', ' ']).next().map(|class| cut(class, MAX_NAME))
+        self.exception.as_deref().filter(|_| self.state() != State::Succeeded).map(class_of)
     }
 
     pub fn eta_time(&self) -> Option<f64> {
@@ -188,7 +189,7 @@ impl Task {
 
     /// The ETA for which it waits.
     pub fn scheduled_for(&self, now: f64) -> Option<f64> {
-        let is_waiting = matches!(self.label_of_attempt(), "pending" | "received");
+        let is_waiting = matches!(self.label_of_attempt(), "pending" | "received" | "returned");
         self.eta_time().filter(|eta| is_waiting && *eta > now)
     }
 
@@ -220,11 +221,15 @@ impl Task {
     }
 
     /// Marks the attempts that a worker had begun before a time, and has not ended.
-    pub fn abandon(&mut self, worker: &str, before: f64, has_died: bool) {
+    ///
+    /// No event is missing of those that it has received after `complete_since`. So one that has not started was never
+    /// acknowledged, and the broker delivers it again.
+    pub fn abandon(&mut self, worker: &str, before: f64, has_died: bool, complete_since: f64) {
         for attempt in self.attempts.iter_mut().filter(|attempt| attempt.is_open()) {
             if attempt.worker == worker && attempt.begin() < before {
                 attempt.is_lost = has_died && attempt.state == State::Started;
-                attempt.state = State::Unknown;
+                let is_returned = attempt.state == State::Received && attempt.begin() > complete_since;
+                attempt.state = if is_returned { State::Pending } else { State::Unknown };
             }
         }
     }
@@ -274,6 +279,11 @@ impl Task {
         }
         self.sent = own.and_then(|own| number(own.get("sent"))).or(self.sent);
     }
+}
+
+/// The class in the repr of an exception.
+pub(super) fn class_of(exception: &str) -> String {
+    cut(exception.trim_start_matches('<').split(['(', ':', ' ']).next().unwrap_or_default(), MAX_NAME)
 }
 
 pub(super) fn text(value: Option<&Value>, limit: usize) -> Option<String> {

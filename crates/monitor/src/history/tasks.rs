@@ -60,6 +60,14 @@ pub fn children(db: &Connection, id: &str, limit: u32) -> Result<Vec<Task>> {
     select(db, "parent = ?1 AND id != ?1 ORDER BY seq LIMIT ?2", &[&id, &limit])
 }
 
+/// The newest task of each of these names that has succeeded or failed.
+pub fn last_ended(db: &Connection, names: &[&str]) -> Result<Vec<Task>> {
+    let sql = "SELECT max(seq) FROM task WHERE state IN (4, 5)
+        AND name IN (SELECT id FROM label WHERE text IN (SELECT value FROM json_each(?1))) GROUP BY name";
+    let names = serde_json::to_string(names).unwrap_or_default();
+    by_seq(db, &db.prepare_cached(sql)?.query_map([names], |row| row.get(0))?.collect::<Result<Vec<_>>>()?)
+}
+
 /// The unfinished tasks whose check is due.
 pub fn due(db: &Connection, now: f64, limit: u32) -> Result<Vec<Task>> {
     select(db, "check_at <= ?1 ORDER BY check_at LIMIT ?2", &[&now, &limit])

@@ -106,6 +106,12 @@ pub fn gaps(db: &Connection, since: f64) -> Result<Vec<(f64, f64)>> {
     db.prepare_cached(sql)?.query_map([since], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
 }
 
+/// The end of the last of those times, also of one that is not recorded yet.
+pub(super) fn complete_since(db: &Connection, now: f64) -> Result<f64> {
+    let sql = "SELECT iif(complete_until < ?1 - 5, ?1, (SELECT coalesce(max(end), 0) FROM gap)) FROM monitor";
+    db.prepare_cached(sql)?.query_row([now], |row| row.get(0))
+}
+
 /// A worker has joined or is gone.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Change {

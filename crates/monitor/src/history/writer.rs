@@ -6,6 +6,7 @@ use std::collections::hash_map::Entry;
 use celeriac_protocol::Event;
 use rusqlite::{Connection, Result, ToSql, params};
 
+use super::runs;
 use super::state::State;
 use super::task::{Step, Task};
 use super::tasks;
@@ -27,6 +28,16 @@ pub struct Limits {
     pub tasks: u64,
     pub seconds: f64,
     pub bytes: i64,
+}
+
+/// A worker no longer has the tasks that it received before a time, by its own clock.
+#[derive(Debug)]
+pub struct Gone {
+    pub worker: String,
+    pub before: f64,
+    pub has_died: bool,
+    /// How many tasks it may have been running. One that has just started has not sent its event.
+    pub slots: u64,
 }
 
 pub struct Writer {
@@ -131,19 +142,25 @@ impl Writer {
         self.save(&mut task, was)
     }
 
-    /// Marks the tasks that a worker has held since before a time as unknown. The result store may know more.
-    pub fn abandon(&mut self, worker: &str, before: f64, has_died: bool) -> Result<()> {
-        let sql = "SELECT seq FROM task WHERE check_at IS NOT NULL AND worker = (SELECT id FROM label WHERE text = ?1)";
-        let seqs: Vec<i64> =
-            self.db.prepare_cached(sql)?.query_map([worker], |row| row.get(0))?.collect::<Result<_>>()?;
-        for seqs in seqs.chunks(100) {
-            for mut task in tasks::by_seq(&self.db, seqs)? {
-                let was = task.state();
-                task.abandon(worker, before, has_died);
-                if task.state() != was {
-                    task.check_at = Some(0.0);
-                    self.save(&mut task, Some(was))?;
-                }
+    /// Marks the tasks that a worker has held as unknown or returned. The result store may know more.
+    pub fn abandon(&mut self, gone: &Gone, now: f64) -> Result<()> {
+        let sql = "SELECT seq, state FROM task
+            WHERE check_at IS NOT NULL AND worker = (SELECT id FROM label WHERE text = ?1) ORDER BY seq";
+        let held: Vec<_> =
+            self.db.prepare_cached(sql)?.query_map([&gone.worker], pair)?.collect::<Result<_>>()?;
+        let running = held.iter().filter(|(_, state)| *state == State::Started as i64).count();
+        let mut free = gone.slots.saturating_sub(running as u64);
+        let complete_since = timeline::complete_since(&self.db, now)?;
+        for (seq, _) in held {
+            let Some(mut task) = tasks::by_seq(&self.db, &[seq])?.pop() else { continue };
+            let was = task.state();
+            let may_have_started = was == State::Received && free > 0 && task.scheduled_for(now).is_none();
+            free -= u64::from(may_have_started);
+            let complete_since = if may_have_started { f64::MAX } else { complete_since };
+            task.abandon(&gone.worker, gone.before, gone.has_died, complete_since);
+            if task.state() != was {
+                task.check_at = Some(0.0);
+                self.save(&mut task, Some(was))?;
             }
         }
         Ok(())
@@ -163,11 +180,19 @@ impl Writer {
         let oldest = "SELECT coalesce(min(seq), 1e18) FROM task WHERE kept = 0";
         self.db.execute(&format!("DELETE FROM scheduled WHERE eta < ?1 OR seq < ({oldest})"), [now])?;
         self.db.execute("DELETE FROM warned WHERE seq NOT IN (SELECT seq FROM task)", [])?;
+        // A monitor of an earlier release leaves these behind.
+        self.db.execute(
+            &format!("DELETE FROM run WHERE seq < ({oldest}) AND seq NOT IN (SELECT seq FROM task)"),
+            [],
+        )?;
         if self.db.query_row("SELECT count(*) FROM label", [], |row| row.get::<_, i64>(0))?
             > MAX_LABELS as i64
         {
-            let used = ["name", "queue", "worker", "error"]
-                .map(|column| format!("id NOT IN (SELECT {column} FROM task)"));
+            let of_tasks = ["name", "queue", "worker", "error"].map(|column| (column, "task"));
+            let of_runs = ["worker", "software", "error"].map(|column| (column, "run"));
+            let used = of_tasks.iter().chain(&of_runs);
+            let used: Vec<_> =
+                used.map(|(column, table)| format!("id NOT IN (SELECT {column} FROM {table})")).collect();
             self.db.execute(&format!("DELETE FROM label WHERE {}", used.join(" AND ")), [])?;
             self.labels.clear();
         }
@@ -199,7 +224,9 @@ impl Writer {
         let oldest: Vec<_> = self.db.prepare_cached(&sql)?.query_map(values, pair)?.collect::<Result<_>>()?;
         let mut from_task = self.db.prepare_cached("DELETE FROM task WHERE seq = ?1")?;
         let mut from_detail = self.db.prepare_cached("DELETE FROM detail WHERE seq = ?1")?;
+        let mut from_run = self.db.prepare_cached("DELETE FROM run WHERE seq = ?1")?;
         for (seq, state) in &oldest {
+            from_run.execute([seq])?;
             from_task.execute([seq])?;
             from_detail.execute([seq])?;
             self.counts
@@ -237,6 +264,7 @@ impl Writer {
                 task.check_at
             ])?;
         task.seq = self.db.last_insert_rowid();
+        self.save_runs(task, name, was)?;
         if let Some(eta) = task.scheduled_for(0.0) {
             let mut insert =
                 self.db.prepare_cached("INSERT OR REPLACE INTO scheduled VALUES (?1, ?2, ?3, ?4)")?;
@@ -266,6 +294,31 @@ impl Writer {
             self.counts[was as usize] = self.counts[was as usize].saturating_sub(1);
         }
         self.counts[state as usize] += 1;
+        Ok(())
+    }
+
+    fn save_runs(&mut self, task: &Task, name: i64, was: Option<State>) -> Result<()> {
+        let may_have_some = task.attempts.len() > 1 || !matches!(was, Some(State::Received | State::Started));
+        if was.is_some() && may_have_some {
+            self.db.prepare_cached("DELETE FROM run WHERE seq = ?1")?.execute([task.seq])?;
+        }
+        for (number, run) in (0..).zip(runs::of(task)) {
+            let (worker, software) = (self.label(Some(run.worker))?, self.label(run.software)?);
+            let error = self.label(run.error.as_deref())?;
+            self.db
+                .prepare_cached("INSERT OR REPLACE INTO run VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)")?
+                .execute(params![
+                    task.seq,
+                    number,
+                    run.at,
+                    name,
+                    worker,
+                    software,
+                    run.marks,
+                    error,
+                    run.seconds
+                ])?;
+        }
         Ok(())
     }
 

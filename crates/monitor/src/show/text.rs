@@ -6,9 +6,11 @@ use std::io::Write;
 use clap::ValueEnum;
 
 use super::json::{OverdueAnswer, QueueAnswer, TaskAnswer};
+use crate::answers::comparison::{Comparison, Side};
 use crate::answers::timing::{Column, Row};
 use crate::answers::waiting::{Next, Waiting};
 use crate::error::Error;
+use crate::history::runs::Trouble;
 use crate::terminal::{printable, table};
 use crate::text::{NONE, bytes, count, iso, seconds};
 
@@ -18,6 +20,45 @@ pub(super) fn timing(rows: &[Row], out: &mut Vec<u8>) -> Result<(), Error> {
     };
     let rows = rows.iter().map(|row| line(&|column| row.text(column)));
     table([line(&Column::key)].into_iter().chain(rows).collect(), out)
+}
+
+pub(super) fn comparison(found: &Comparison, out: &mut Vec<u8>) -> Result<(), Error> {
+    let verdict = format!("{}. {}", found.verdict.text(), found.reason);
+    let time = found.since.zip(found.until).map(|(since, until)| format!("{} to {}", iso(since), iso(until)));
+    let lines = [("verdict", verdict), ("new", found.new.summary()), ("old", found.old.summary())];
+    for (name, text) in lines.into_iter().chain(time.map(|time| ("time", time))) {
+        writeln!(out, "{name:9}{}", printable(&text, false))?;
+    }
+    if found.tasks.is_empty() {
+        return Ok(());
+    }
+    let line = |head: [&str; 3], side: &Side| -> Vec<String> {
+        let counts =
+            [count(side.counts.runs)].into_iter().chain(Trouble::ALL.map(|trouble| side.text(trouble)));
+        head.map(str::to_owned)
+            .into_iter()
+            .chain(counts)
+            .chain(side.times())
+            .chain([side.own_exceptions.join(" ")])
+            .collect()
+    };
+    let rows = found.tasks.iter().flat_map(|row| {
+        [line([&row.name, row.finding.text(), "new"], &row.new), line(["", "", "old"], &row.old)]
+    });
+    let head = [
+        "name",
+        "finding",
+        "group",
+        "runs",
+        "failures",
+        "retries",
+        "repeats",
+        "run-p50",
+        "run-p95",
+        "only here",
+    ];
+    writeln!(out)?;
+    table([head.map(str::to_owned).into()].into_iter().chain(rows).collect(), out)
 }
 
 pub(super) fn overdue(tasks: &[OverdueAnswer], out: &mut Vec<u8>) -> Result<(), Error> {

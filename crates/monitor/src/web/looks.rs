@@ -22,31 +22,57 @@ struct Look<T> {
     due: Option<Instant>,
 }
 
-pub struct Looks<T>(Mutex<BTreeMap<String, Arc<watch::Sender<Look<T>>>>>);
+pub struct Looks<T> {
+    all: Mutex<BTreeMap<String, Arc<watch::Sender<Look<T>>>>>,
+    patience: Duration,
+}
 
 impl<T> Default for Looks<T> {
     fn default() -> Self {
-        Looks(Mutex::default())
+        Looks::with_patience(PATIENCE)
+    }
+}
+
+impl<T> Looks<T> {
+    pub fn with_patience(patience: Duration) -> Self {
+        Looks { all: Mutex::default(), patience }
     }
 }
 
 impl<T: Clone + Send + Sync + 'static> Looks<T> {
     /// The last value for a key. `ask` runs in the background if that is due.
     pub async fn get(&self, key: &str, ask: impl Future<Output = T> + Send + 'static) -> Option<T> {
+        self.get_if(key, || true, ask).await
+    }
+
+    /// The same, but a question that is due is put off unless `may_ask` allows it.
+    pub async fn get_if(
+        &self,
+        key: &str,
+        may_ask: impl FnOnce() -> bool,
+        ask: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
         let (look, now) = (self.look(key)?, Instant::now());
         let mut seen = look.subscribe();
-        if look.send_if_modified(|look| look.due.take_if(|due| *due <= now).is_some()) {
+        let begins = |look: &mut Look<T>| {
+            if look.due.is_none_or(|due| due > now) {
+                return false;
+            }
+            look.due = (!may_ask()).then_some(now);
+            look.due.is_none()
+        };
+        if look.send_if_modified(begins) {
             tokio::spawn(async move {
                 let value = timeout(LIFETIME, ask).await.ok();
                 look.send_replace(Look { value, due: Some(Instant::now() + PAUSE.max(5 * now.elapsed())) });
             });
         }
-        let found = timeout(PATIENCE, seen.wait_for(|look| look.value.is_some())).await;
+        let found = timeout(self.patience, seen.wait_for(|look| look.value.is_some())).await;
         found.ok()?.ok()?.value.clone()
     }
 
     fn look(&self, key: &str) -> Option<Arc<watch::Sender<Look<T>>>> {
-        let mut looks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looks = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         looks.retain(|_, look| look.borrow().due.is_none_or(|due| due.elapsed() < LIFETIME));
         if looks.len() >= MAX_LOOKS && !looks.contains_key(key) {
             let idle =

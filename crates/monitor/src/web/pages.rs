@@ -6,6 +6,7 @@
 mod attention;
 mod chart;
 pub mod cluster;
+pub mod compare;
 pub mod failures;
 pub mod frame;
 pub mod limits;

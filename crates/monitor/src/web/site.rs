@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::looks::Looks;
 use crate::actions::Action;
+use crate::answers::comparison::Comparison;
 use crate::answers::running::{Checkpoint, Process, Progress};
 use crate::answers::waiting::Browsed;
 use crate::limits::keys::Keys;
@@ -29,6 +30,8 @@ pub struct Site {
     pub next_tasks: Looks<Browsed>,
     /// By a key, or by none for the longest.
     pub limits: Looks<Result<Keys, String>>,
+    /// By the page's query.
+    pub comparisons: Looks<Result<Arc<Comparison>, String>>,
 }
 
 impl Site {
@@ -44,6 +47,7 @@ impl Site {
             progress: Looks::default(),
             next_tasks: Looks::default(),
             limits: Looks::default(),
+            comparisons: Looks::with_patience(Duration::from_millis(900)),
         }
     }
 }

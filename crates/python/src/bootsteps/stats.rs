@@ -8,6 +8,7 @@ use celeriac_worker::Consumer;
 use celeriac_worker::control::{CommandError, call_builtin};
 use tokio::time::timeout;
 
+use super::memory::Memory;
 use crate::host::MainProcess;
 use crate::report::Report;
 
@@ -18,19 +19,24 @@ pub struct Stats {
     main: Arc<MainProcess>,
     has_info: bool,
     uses_celery_pool: bool,
+    memory: Memory,
 }
 
 impl Stats {
     pub fn new(report: &Report, main: Arc<MainProcess>) -> Self {
-        Stats { main, has_info: report.steps.contains("info"), uses_celery_pool: report.uses_celery_pool() }
+        let (has_info, uses_celery_pool) = (report.steps.contains("info"), report.uses_celery_pool());
+        Stats { main, has_info, uses_celery_pool, memory: Memory::default() }
     }
 
     pub async fn of(self: Arc<Self>, consumer: Arc<Consumer>) -> Result<Value, CommandError> {
-        let info = self.info().await;
+        let (info, memory) = tokio::join!(self.info(), self.memory.of(self.main.pid()));
         let mut stats = call_builtin(&consumer, "stats", Map::new()).await?;
         if let Value::Map(stats) = &mut stats {
             let mut own = stats.get("celeriac").and_then(Value::as_map).cloned().unwrap_or_default();
             own.insert("fast_paths", self.fast_paths());
+            if let Some(bytes) = memory {
+                own.insert("memory", bytes);
+            }
             stats.insert("celeriac", own);
             for (name, value) in info {
                 stats.insert(name, value);

@@ -143,6 +143,12 @@ impl MainProcess {
         &self.0.checkpoints
     }
 
+    /// Whether tasks may keep it from answering.
+    #[doc(hidden)]
+    pub fn is_occupied(&self) -> bool {
+        self.0.pool.get().is_some_and(|pool| pool.occupies_main_process())
+    }
+
     /// Its process id.
     pub fn pid(&self) -> u32 {
         self.0.process.pid.unsigned_abs()

@@ -22,9 +22,7 @@ pub fn add_commands(mut worker: Worker, report: &Report, main: &Arc<MainProcess>
         let main = shared.clone();
         async move { celeriac_python::stacks::inspect(&main, &consumer, arguments.rest()).await }
     });
-    // A task of the pool `solo` blocks the main process, and clients wait for a second.
-    let patience = Duration::from_millis(if report.worker.pool == "solo" { 500 } else { 5000 });
-    worker = with_app_settings(worker, main, patience);
+    worker = with_app_settings(worker, main);
     if report.uses_celery_pool() {
         worker = in_both(worker, "time_limit", main);
     }
@@ -57,11 +55,13 @@ fn in_both(worker: Worker, name: &'static str, main: &Arc<MainProcess>) -> Worke
 }
 
 /// Adds the app's own keys to the settings that `conf` shows, unless the main process is blocked.
-fn with_app_settings(worker: Worker, main: &Arc<MainProcess>, patience: Duration) -> Worker {
+fn with_app_settings(worker: Worker, main: &Arc<MainProcess>) -> Worker {
     let main = main.clone();
     worker.control_command("conf", move |consumer: Arc<Consumer>, arguments: Arguments| {
         let (main, arguments) = (main.clone(), arguments.rest());
         async move {
+            // A task may block the main process, and clients wait for a second.
+            let patience = Duration::from_millis(if main.is_occupied() { 500 } else { 5000 });
             let in_use = call_builtin(&consumer, "conf", arguments.clone()).await?;
             match (tokio::time::timeout(patience, main.control("conf", &arguments)).await, in_use) {
                 (Ok(Ok(Value::Map(all))), Value::Map(in_use)) => {

@@ -1,5 +1,6 @@
 //! What needs an operator's attention, in words.
 
+use celeriac_beat::operations::Listed;
 use celeriac_worker::wall::now;
 
 use super::show::{key_path, path_of, tasks_path};
@@ -73,6 +74,17 @@ pub fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         all.push(finding(
             "error",
             ["The periodic task ", &entry.record.name, &format!(" is {}.", entry.state())],
+            "/schedule",
+        ));
+    }
+    let has_failed =
+        |entry: &&Listed| live.schedule.outcomes.get(&entry.id).is_some_and(|(_, end)| *end == "failed");
+    for entry in
+        live.schedule.entries.iter().filter(has_failed).filter(|entry| !entry.record.paused).take(OF_A_KIND)
+    {
+        all.push(finding(
+            "warning",
+            ["The last run of the periodic task ", &entry.record.task, " has failed."],
             "/schedule",
         ));
     }
@@ -256,9 +268,12 @@ fn of_queues(live: &Live) -> impl Iterator<Item = Finding> {
         } else {
             let growth = growth.filter(|_| depth >= BACKLOG && queue.time_to_drain().is_none());
             let grows = growth.map(|growth| format!(" grows by {} a second; {waiting}.", rate(growth)));
+            let rises = queue.lasting_growth().map(|(messages, time)| {
+                format!(" has grown by {} in {}; {waiting}.", counted(messages, "message"), seconds(time))
+            });
             let age = queue.least_age().filter(|age| *age >= LONG_WAIT);
             let is_behind = age.map(|age| format!(" is at least {} behind; {waiting}.", seconds(age)));
-            Some(finding("warning", ["The queue ", name, &grows.or(is_behind)?], path))
+            Some(finding("warning", ["The queue ", name, &grows.or(rises).or(is_behind)?], path))
         }
     })
 }

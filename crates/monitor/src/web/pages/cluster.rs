@@ -9,7 +9,7 @@ use super::frame::{Frame, Page, render};
 use super::show::{NONE, When, megabytes, number};
 use crate::cluster::{Cluster, Worker};
 use crate::history::timeline::{self, Change};
-use crate::text::{count, counted, cut, rate};
+use crate::text::{bytes, count, counted, rate};
 use crate::web::request::Parameters;
 use crate::web::site::Site;
 
@@ -48,6 +48,8 @@ pub struct Row {
     pub concurrency: String,
     pub processed: String,
     pub memory: String,
+    /// The peak of its main process, if that is all that it states.
+    pub main_memory: Option<String>,
     pub load: String,
     pub queues: String,
 }
@@ -56,19 +58,17 @@ impl Row {
     pub fn new(name: &str, worker: &Worker, cluster: &Cluster) -> Self {
         let watcher = cluster.watchers.iter().any(|watcher| watcher == name).then_some("watcher");
         let reported = &worker.reported;
-        let [ident, version] =
-            [&reported.sw_ident, &reported.sw_ver].map(|text| text.as_deref().unwrap_or_default());
-        let software = cut(&format!("{} {version}", ident.replace("py-celery", "Celery")), 60);
         Row {
             name: name.to_owned(),
             status: if worker.is_online() { "online" } else { worker.status },
             since: When(worker.since),
             role: (cluster.leader.as_deref() == Some(name)).then_some("leader").or(watcher),
-            software: Some(software.trim()).filter(|text| !text.is_empty()).unwrap_or(NONE).to_owned(),
+            software: worker.software().unwrap_or_else(|| NONE.to_owned()),
             active: number(reported.active),
             concurrency: number(worker.concurrency),
             processed: number(reported.processed),
-            memory: megabytes(worker.peak_memory),
+            memory: megabytes(worker.memory),
+            main_memory: worker.peak_memory.filter(|_| worker.memory.is_none()).map(bytes),
             load: reported.loadavg.map_or(NONE.to_owned(), |[load, ..]| format!("{load:.2}")),
             queues: worker
                 .queues

@@ -17,7 +17,7 @@ use crate::web::site::{Notice, Site};
 pub type Page = Result<Response, Refusal>;
 
 /// The path and the name of each section.
-pub const SECTIONS: [(&str, &str); 8] = [
+pub const SECTIONS: [(&str, &str); 9] = [
     ("/", "Overview"),
     ("/tasks", "Tasks"),
     ("/failures", "Failures"),
@@ -25,6 +25,7 @@ pub const SECTIONS: [(&str, &str); 8] = [
     ("/limits", "Limits"),
     ("/timing", "Timing"),
     ("/cluster", "Cluster"),
+    ("/compare", "Compare"),
     ("/schedule", "Schedule"),
 ];
 

@@ -6,7 +6,7 @@ use celeriac_beat::operations::Listed;
 use celeriac_beat::time::seconds;
 
 use super::frame::{Frame, Page, render};
-use super::show::{When, filter, tasks_path};
+use super::show::{When, filter, path_of, tasks_path};
 use crate::monitor::Foreign;
 use crate::text::{count, counted};
 use crate::web::request::Parameters;
@@ -33,6 +33,8 @@ struct Row {
     entry: Listed,
     path: String,
     last: Option<When>,
+    /// The path of its last task, and how that has ended.
+    outcome: Option<(String, &'static str)>,
     next: Option<When>,
     runs: String,
     missed: String,
@@ -46,6 +48,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
     let row = |entry: &Listed| Row {
         path: tasks_path(&filter([("name", &entry.record.task)])),
         last: entry.record.last.map(|time| When(seconds(time))),
+        outcome: schedule.outcomes.get(&entry.id).map(|(id, state)| (path_of("task", id), *state)),
         next: entry.next_run().map(|time| When(seconds(time))),
         runs: count(entry.record.runs),
         missed: count(entry.record.missed),

@@ -139,7 +139,10 @@ async fn process(site: &Site, task: &Task) -> Option<Process> {
         return Some(Process::unknown(Process::OF_CELERY));
     }
     let (control, id) = (site.monitor.asking(&[name.to_owned()]), task.id.clone());
-    let found = site.processes.get(&task.id, async move { Process::ask(control, &id).await }).await;
+    // A command that only celeriac has is preceded by `stats`.
+    let may_ask = || site.monitor.lets_page_ask(2, 1);
+    let found =
+        site.processes.get_if(&task.id, may_ask, async move { Process::ask(control, &id).await }).await;
     if let Some(worker) = site.monitor.live().cluster.workers.get_mut(name) {
         worker.lacks_stacks =
             found.as_ref().and_then(|found| found.note.as_deref()) == Some(Process::OF_CELERY);
@@ -154,7 +157,8 @@ async fn keys_of(site: &Site, id: &str) -> Option<Keys> {
 /// All workers are asked, because one that may still pass a task on has sent no event.
 async fn reason(site: &Site, id: &str) -> Option<String> {
     let (control, asked) = (site.monitor.asking(&[]), id.to_owned());
-    site.reasons.get(id, async move { why_it_waits(control, &asked).await }).await?
+    let may_ask = || site.monitor.lets_page_ask(1, 0);
+    site.reasons.get_if(id, may_ask, async move { why_it_waits(control, &asked).await }).await?
 }
 
 async fn stored_progress(site: &Site, task: &Task) -> Option<Progress> {

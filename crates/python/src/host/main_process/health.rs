@@ -15,8 +15,7 @@ impl ChildProcesses for MainProcess {
     }
 
     async fn ping(&self) -> bool {
-        let is_busy = self.0.is_starting.load(Ordering::Relaxed)
-            || self.0.pool.get().is_some_and(|pool| pool.occupies_main_process());
+        let is_busy = self.0.is_starting.load(Ordering::Relaxed) || self.is_occupied();
         is_busy || self.barrier().await.is_ok()
     }
 

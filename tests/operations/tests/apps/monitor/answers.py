@@ -8,8 +8,8 @@ import time
 from pathlib import Path
 
 import redis
-from proj import add, app, export, hold, leak, litter, mail, ran, render, report, split, transfer
-from rig import CELERIAC, CELERY, Monitor, Process, celeriac, depth, event, publish_event, until, worker
+from proj import add, app, export, hold, leak, litter, mail, ran, render, report, sign, split, transfer
+from rig import CELERIAC, CELERY, Monitor, Process, celeriac, depth, event, publish_event, run, until, worker
 
 
 def show(*words):
@@ -206,6 +206,58 @@ def lost_and_held_back():
     worker("third@h")
     until(lambda: label(monitor, poison) == "held back")
     until(lambda: "video.encode is held back: 2 workers died with it" in text(monitor, ""))
+
+
+def compared():
+    def verdict(code, *words):
+        return json.loads(run("show", "compare", "--json", *words, code=code).stdout)
+
+    def play(task, *args, old=0, new=0):
+        for call in [task.apply_async(args, queue=queue) for queue in ["old"] * old + ["new"] * new]:
+            until(lambda call=call: monitor.state(call.id) in ("SUCCESS", "FAILURE"))
+
+    monitor = Monitor()
+    assert verdict(3)["tasks"] == []
+    worker("old@h", "-Q", "old", program=CELERY)
+    worker("new@h", "-Q", "new", LACKS_KEY="1")
+    until(lambda: len(monitor.api("workers")) == 2)
+    play(add, 1, 2, old=20, new=19)
+    assert verdict(3)["tasks"][0]["finding"] == "too_few_runs"
+    play(add, 1, 2, new=1)
+    assert verdict(0)["new"]["name"] == celeriac("--version").strip().split(" (")[0]
+    play(sign, old=20, new=3)
+    assert verdict(4)["tasks"][0]["new"]["own_exceptions"] == ["FileNotFoundError"]
+    assert verdict(0, "--new", "old@*")["tasks"][0]["finding"] == "better"
+    assert re.search(r"invoices.sign +worse +new +3 +3 \(100.0 %\)", run("-A", "proj", "show", "compare", code=4).stdout)
+    until(lambda: re.search(r'"Memory" class="number">\d+ MB', monitor.page("cluster?q=new")))
+    assert '"Memory" class="number">–' in monitor.page("cluster?q=old")
+
+
+def returned():
+    monitor, process = Monitor(), worker("one@h", "-c", "1")
+    running, waiting = hold.delay("never").id, add.delay(1, 2).id
+    monitor.wait_for_state(running, "STARTED")
+    monitor.wait_for_state(waiting, "RECEIVED")
+    process.kill()
+    until(lambda: label(monitor, running) == "lost")
+    assert (label(monitor, waiting), monitor.state(waiting)) == ("returned", "PENDING")
+    worker("two@h")
+    monitor.wait_for_state(waiting, "SUCCESS")
+
+
+def periodic_outcomes():
+    Path("schedule.py").write_text(
+        "from proj import app\n"
+        "entry = lambda task, *args: {'task': task, 'schedule': 1, 'args': args}\n"
+        "app.conf.beat_schedule = {'sum': entry('math.add', 1, 2), 'typo': entry('math.add', 1, None),"
+        " 'digest': entry('mail.send', 'all')}"
+    )
+    monitor = Monitor()
+    worker("one@h")
+    Process([*CELERIAC, "-A", "schedule", "beat"])
+    for name, outcome in ("sum", "succeeded"), ("typo", "failed"), ("digest", "failed"):
+        until(lambda name=name, outcome=outcome: f'"state {outcome}"' in monitor.page(f"schedule?q={name}"))
+    until(lambda: "The last run of the periodic task mail.send has failed." in text(monitor, ""))
 
 
 def own_scheduler():

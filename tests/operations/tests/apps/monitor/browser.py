@@ -14,11 +14,11 @@ from pathlib import Path
 
 from celery import chain, chord, uuid
 from playwright.sync_api import expect, sync_playwright
-from proj import add, app, export, flaky, hold, leak, mail, ran, render, report, total, transfer
+from proj import add, app, export, flaky, hold, leak, mail, ran, render, report, sign, total, transfer
 from rig import CELERIAC, CELERY, DEADLINE, Monitor, Process, celeriac, depth, event, publish_event, until, worker
 
 QUIET = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"]
-SECTIONS = ["", "tasks", "failures", "queues", "queue/celery", "timing", "cluster", "schedule"]
+SECTIONS = ["", "tasks", "failures", "queues", "queue/celery", "timing", "cluster", "compare", "schedule"]
 DESKTOP, PHONE = {"width": 1360, "height": 860}, {"width": 375, "height": 740}
 expect.set_options(timeout=DEADLINE * 1000)
 
@@ -347,6 +347,32 @@ def full_pages():
         expect(page.locator(".chart").first.locator("rect.succeeded").first).to_be_attached()
 
 
+def comparison():
+    """The worker of celeriac lacks a file that Celery's has."""
+    pair = [worker("old@web-3", "-Q", "old", program=CELERY), worker("new@web-3", "-Q", "new", LACKS_KEY="1")]
+    until(lambda: {"old@web-3", "new@web-3"} <= monitor.api("workers?status=1").keys())
+    calls = [task.apply_async(args, queue=queue) for queue in ("old", "new") for task, args in [(add, [1, 2])] * 25]
+    calls += [sign.apply_async(queue=queue) for queue in ["old"] * 30 + ["new"] * 5]
+    calls += [report.apply_async(["weekly"], queue="old"), flaky.apply_async([0], queue="new")]
+    until(lambda: all(monitor.state(call.id) in ("SUCCESS", "FAILURE") for call in calls))
+    go("compare")
+    expect(page.locator("#groups")).to_contain_text("celeriac 0.")
+    expect(page.locator("#groups")).to_contain_text("Celery 5.")
+    expect(row("name:invoices.sign").locator(".state")).to_have_text("worse")
+    page.get_by_label("New workers").fill("new@*")
+    page.get_by_label("Old workers").fill("old@*")
+    press("Compare")
+    expect(page.locator("#verdict")).to_contain_text("clearly worse for 1 task")
+    expect(page.locator("tbody .state")).to_have_text(["worse", "not run yet", "too few runs", "no difference"])
+    expect(row("name:invoices.sign")).to_contain_text("only new: FileNotFoundError")
+    audit("rollout")
+    follow("5 (100.0 %)")
+    assert listed() == {call.id for call in calls[80:85]}
+    for process in pair:
+        process.signal(signal.SIGTERM)
+        process.popen.wait(DEADLINE)
+
+
 def leaving(workers):
     go("cluster")
     press("Shut down legacy@web-2")
@@ -393,5 +419,6 @@ with sync_playwright() as playwright:
     pools()
     causes()
     full_pages()
+    comparison()
     leaving(workers)
     frame()

@@ -91,6 +91,14 @@ def hold(name):
     return name
 
 
+@app.task(name="spin")
+def spin():
+    """It never yields."""
+    note("hold", "spin")
+    while True:
+        sum(range(1000))
+
+
 @app.task(name="consume")
 def consume(items):
     raise KeyError(items.pop())
@@ -120,6 +128,13 @@ def render(seconds):
 @app.task(name="cache.warm")
 def leak():
     LEAKED.append(b"x" * 8_000_000)
+
+
+@app.task(name="invoices.sign")
+def sign():
+    """It needs a key that a worker with LACKS_KEY does not have."""
+    if "LACKS_KEY" in os.environ:
+        raise FileNotFoundError("signing.key")
 
 
 @app.task(name="garbage")

@@ -1,0 +1,154 @@
+//! Which runs are new and which old, and when both groups ran.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use rusqlite::Connection;
+
+use super::Group;
+use crate::history::runs::{self, Stored};
+use crate::history::timeline::Change;
+
+const NEW: usize = 0;
+const OLD: usize = 1;
+/// The most kinds of software in the name of the old group.
+const MAX_NAMED: usize = 3;
+/// A group that is back within so many seconds has only restarted. A worker that keeps crashing must not lose its runs.
+pub(super) const RESTART: f64 = 600.0;
+
+/// A start and an end, in seconds since 1970.
+type Span = (f64, f64);
+
+/// Each pattern matches the name or the software of a worker.
+#[derive(Debug, Clone, Default)]
+pub struct Choice {
+    /// Without it, the newest software.
+    pub new: Option<String>,
+    /// Without it, all other workers.
+    pub old: Option<String>,
+    /// Earlier runs do not count.
+    pub since: f64,
+}
+
+/// A worker with one software. A deploy may keep its name.
+struct Member {
+    group: Option<usize>,
+    first_run: f64,
+    last_run: f64,
+}
+
+pub(super) struct Groups {
+    /// By the labels of worker and software.
+    members: BTreeMap<(i32, i32), Member>,
+    names: [String; 2],
+}
+
+impl Groups {
+    pub fn choose(
+        db: &Connection,
+        choice: &Choice,
+        all: &[Stored],
+        labels: &HashMap<i32, String>,
+    ) -> rusqlite::Result<Self> {
+        let mut members = BTreeMap::new();
+        for (_, run) in all {
+            let first = Member { group: None, first_run: run.at, last_run: run.at };
+            let member = members.entry((run.worker, run.software)).or_insert(first);
+            (member.first_run, member.last_run) = (member.first_run.min(run.at), member.last_run.max(run.at));
+        }
+        let text = |label: &i32| labels.get(label).map_or("", String::as_str);
+        let newest = members.keys().map(|(_, software)| text(software)).max_by_key(|text| age(text));
+        let newest = newest.unwrap_or_default();
+        let [new, old] =
+            [&choice.new, &choice.old].map(|list| list.as_ref().map(|list| runs::matching(db, list)));
+        let (new, old) = (new.transpose()?, old.transpose()?);
+        let is_by_software =
+            new.as_ref().is_none_or(|ids| members.keys().any(|(_, software)| ids.contains(software)));
+        let mut others = BTreeSet::new();
+        for ((worker, software), member) in &mut members {
+            let matches = |ids: &HashSet<i32>| ids.contains(worker) || ids.contains(software);
+            let is_new = new.as_ref().map_or(text(software) == newest, matches);
+            // Before its first heartbeat, a worker may be of either version.
+            let is_unknown = is_by_software && text(software).is_empty()
+                || new.is_none() && text(software) == kind(newest);
+            let is_old = old.as_ref().map_or(!is_unknown, matches);
+            member.group = if is_new { Some(NEW) } else { is_old.then_some(OLD) };
+            others.extend((member.group == Some(OLD)).then(|| text(software)));
+        }
+        let versioned: BTreeSet<_> =
+            others.iter().filter(|text| text.contains(' ')).map(|text| kind(text)).collect();
+        others.retain(|text| !versioned.contains(text));
+        let others = match (&choice.new, others.len()) {
+            (None, ..=MAX_NAMED) => Vec::from_iter(others).join(", "),
+            _ => "all others".to_owned(),
+        };
+        let names =
+            [choice.new.as_deref().unwrap_or(newest).to_owned(), choice.old.clone().unwrap_or(others)];
+        Ok(Groups { members, names })
+    }
+
+    /// 0 for the new group, and 1 for the old one.
+    pub fn of(&self, worker: i32, software: i32) -> Option<usize> {
+        self.members.get(&(worker, software))?.group
+    }
+
+    /// The new group and the old one.
+    pub fn described(&self) -> [Group; 2] {
+        [NEW, OLD].map(|group| {
+            let workers: BTreeSet<_> = self.members_of(group).map(|(worker, _)| worker).collect();
+            Group { name: self.names[group].clone(), workers: workers.len(), runs: 0 }
+        })
+    }
+
+    /// The last time in which both groups had a worker. Earlier ones are other deploys. `changes` has the newest first.
+    pub fn shared_time(&self, changes: &[Change], labels: &HashMap<i32, String>, now: f64) -> Option<Span> {
+        let mut lives = HashMap::<&str, Vec<Span>>::new();
+        for change in changes.iter().rev() {
+            let lives = lives.entry(&change.worker).or_default();
+            lives.last_mut().into_iter().for_each(|last| last.1 = last.1.min(change.at));
+            lives.extend((change.kind == Change::JOINED).then_some((change.at, now)));
+        }
+        let spans = |(worker, member): (i32, &Member)| {
+            member.spans(labels.get(&worker).and_then(|name| lives.get(&**name)).map_or(&[], Vec::as_slice))
+        };
+        let [new, old] = [NEW, OLD].map(|group| joined(self.members_of(group).flat_map(spans).collect()));
+        let overlaps = new.iter().flat_map(|new| old.iter().map(|old| (new.0.max(old.0), new.1.min(old.1))));
+        overlaps.filter(|(since, until)| since <= until).max_by(|one, other| one.1.total_cmp(&other.1))
+    }
+
+    fn members_of(&self, group: usize) -> impl Iterator<Item = (i32, &Member)> {
+        let members = self.members.iter().filter(move |(_, member)| member.group == Some(group));
+        members.map(|((worker, _), member)| (*worker, member))
+    }
+}
+
+impl Member {
+    /// The lives of its worker in which it may have run. Between rare runs, it was there too.
+    fn spans(&self, lives: &[Span]) -> Vec<Span> {
+        let (first, last) = (self.first_run, self.last_run);
+        let own: Vec<_> = lives.iter().copied().filter(|life| life.0 <= last && first <= life.1).collect();
+        if own.is_empty() { vec![(first, last)] } else { [own, vec![(first, first), (last, last)]].concat() }
+    }
+}
+
+/// Joins spans that overlap, or that only a restart parts.
+fn joined(mut spans: Vec<Span>) -> Vec<Span> {
+    spans.sort_by(|one, other| one.0.total_cmp(&other.0));
+    spans.dedup_by(|next, last| {
+        let is_near = next.0 <= last.1 + RESTART;
+        last.1 = if is_near { last.1.max(next.1) } else { last.1 };
+        is_near
+    });
+    spans
+}
+
+/// A software without its version.
+fn kind(software: &str) -> &str {
+    software.split(' ').next().unwrap_or_default()
+}
+
+/// Greater for a newer software. celeriac replaces Celery.
+fn age(software: &str) -> (bool, bool, Vec<u64>) {
+    let numbers =
+        software.split(|letter: char| !letter.is_ascii_digit()).filter_map(|part| part.parse().ok());
+    (kind(software) == "celeriac", !software.is_empty(), numbers.collect())
+}

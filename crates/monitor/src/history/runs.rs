@@ -1,0 +1,113 @@
+//! How each run has ended, and on which worker. The table follows from the attempts of the tasks, and has only numbers.
+
+use std::collections::{HashMap, HashSet};
+
+use rusqlite::{Connection, Result, params_from_iter};
+
+use super::attempt::Attempt;
+use super::filter::patterns;
+use super::state::State;
+use super::task::{Task, WORKER_LOST, class_of};
+
+/// What can go wrong with a run. Its number is a bit in the column `marks`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Trouble {
+    /// Also if its worker has died.
+    Failures = 0,
+    Retries = 1,
+    /// Its task has started again, and not as a retry. The cause is usually with the first run.
+    Repeats = 2,
+}
+
+impl Trouble {
+    pub const ALL: [Trouble; 3] = [Trouble::Failures, Trouble::Retries, Trouble::Repeats];
+
+    pub fn bit(self) -> u8 {
+        1 << self as u8
+    }
+
+    /// The key of the filter that finds its tasks.
+    pub fn key(self) -> &'static str {
+        ["failed-on", "retried-on", "repeated-on"][self as usize]
+    }
+}
+
+/// A run, with texts or with their labels.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Run<Worker, Software, Error> {
+    /// When it has ended, by its worker's clock.
+    pub at: f64,
+    pub worker: Worker,
+    pub software: Software,
+    pub marks: u8,
+    /// The class of its exception.
+    pub error: Error,
+    pub seconds: Option<f64>,
+}
+
+/// A run with the label of its task's name.
+pub type Stored = (i32, Run<i32, i32, i32>);
+
+/// The attempts that have run. A revoke or a handover says nothing about the worker, and nor does an unknown outcome.
+pub(super) fn of(task: &Task) -> impl Iterator<Item = Run<&str, Option<&str>, Option<String>>> {
+    task.attempts.iter().enumerate().filter_map(|(index, attempt)| {
+        let is_lost = attempt.state == State::Unknown && attempt.is_lost;
+        let is_repeated = is_repeated(attempt, &task.attempts[index + 1..]);
+        let troubles =
+            [attempt.state == State::Failed || is_lost, attempt.state == State::Retrying, is_repeated];
+        let marks =
+            Trouble::ALL.iter().zip(troubles).map(|(trouble, has)| trouble.bit() * u8::from(has)).sum();
+        if attempt.worker.is_empty() || marks == 0 && attempt.state != State::Succeeded {
+            return None;
+        }
+        let is_last = index + 1 == task.attempts.len();
+        let measured = task.runtime.filter(|_| is_last && attempt.state == State::Succeeded);
+        Some(Run {
+            at: attempt.ended.or(attempt.started).unwrap_or(attempt.begin()).min(task.at),
+            worker: &*attempt.worker,
+            software: attempt.software.as_deref(),
+            marks,
+            error: attempt.exception.as_deref().or(is_lost.then_some(WORKER_LOST)).map(class_of),
+            seconds: measured
+                .or(attempt.ended.zip(attempt.started).map(|(end, start)| (end - start).max(0.0))),
+        })
+    })
+}
+
+fn is_repeated(attempt: &Attempt, later: &[Attempt]) -> bool {
+    let is_final =
+        matches!(attempt.state, State::Succeeded | State::Failed | State::Rejected | State::Unknown);
+    let repeats =
+        |other: &Attempt| other.started.is_some() && other.retries == attempt.retries && !other.replaces;
+    is_final && attempt.started.is_some() && later.iter().any(repeats)
+}
+
+/// The runs that have ended since a time. The file of an earlier release has none.
+pub fn since(db: &Connection, time: f64) -> Result<Vec<Stored>> {
+    if !db.table_exists(None, "run")? {
+        return Ok(Vec::new());
+    }
+    let sql = "SELECT name, at, worker, software, marks, error, seconds FROM run WHERE at >= ?1";
+    let read = |row: &rusqlite::Row<'_>| {
+        let (at, worker, software) = (row.get(1)?, row.get(2)?, row.get(3)?);
+        Ok((
+            row.get(0)?,
+            Run { at, worker, software, marks: row.get(4)?, error: row.get(5)?, seconds: row.get(6)? },
+        ))
+    };
+    db.prepare_cached(sql)?.query_map([time], read)?.collect()
+}
+
+pub fn labels(db: &Connection) -> Result<HashMap<i32, String>> {
+    db.prepare_cached("SELECT id, text FROM label")?
+        .query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?
+        .collect()
+}
+
+/// The labels that match a list of patterns, as the filter reads it.
+pub fn matching(db: &Connection, list: &str) -> Result<HashSet<i32>> {
+    let patterns = patterns(list);
+    let sql = format!("SELECT id FROM label WHERE {}", vec!["text GLOB ?"; patterns.len()].join(" OR "));
+    db.prepare(&sql)?.query_map(params_from_iter(patterns), |row| row.get(0))?.collect()
+}

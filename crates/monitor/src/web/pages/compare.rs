@@ -1,0 +1,98 @@
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::State;
+use celeriac_worker::wall::now;
+
+use super::frame::{Frame, Page, render};
+use super::show::{When, filter, tasks_path};
+use crate::answers::comparison::{Choice, Comparison, Finding, Row, Verdict};
+use crate::history::quoted;
+use crate::history::runs::Trouble;
+use crate::text::{count, counted, cut, duration, iso};
+use crate::web::request::Parameters;
+use crate::web::site::Site;
+
+const ROWS: usize = 200;
+const MAX_PATTERN: usize = 1000;
+const TROUBLES: [(Trouble, &str); 3] =
+    [(Trouble::Failures, "Failures"), (Trouble::Retries, "Retries"), (Trouble::Repeats, "Repeated")];
+
+#[derive(Template)]
+#[template(path = "compare.html")]
+struct ComparePage {
+    frame: Frame,
+    /// What the form has for the new workers, the old ones, and the time.
+    fields: [String; 3],
+    error: Option<String>,
+    found: Option<Arc<Comparison>>,
+}
+
+impl Comparison {
+    fn rows(&self) -> &[Row] {
+        &self.tasks[..self.tasks.len().min(ROWS)]
+    }
+
+    fn summary(&self) -> String {
+        let all = counted(self.tasks.len() as u64, "name");
+        if self.tasks.len() > ROWS { format!("The first {ROWS} of {all}") } else { all }
+    }
+
+    /// The path of the tasks of a row that had a trouble in the new group.
+    fn path(&self, row: &Row, trouble: &Trouble) -> String {
+        // The filter has only the time of a task's last event, which may be later than the run.
+        let since = self.since.map(|since| format!(" since:{}", iso(since))).unwrap_or_default();
+        tasks_path(&format!(
+            "{} {}:{}{since}",
+            filter([("name", &row.name)]),
+            trouble.key(),
+            quoted(&self.new.name)
+        ))
+    }
+
+    fn class(&self) -> &'static str {
+        match self.verdict {
+            Verdict::Worse => "error",
+            Verdict::NotWorse => "fine",
+            Verdict::Undecided => "warning",
+        }
+    }
+}
+
+impl Row {
+    fn class(&self) -> &'static str {
+        match self.finding {
+            Finding::Worse => "error",
+            Finding::MaybeWorse => "warning",
+            Finding::Better | Finding::NoDifference => "fine",
+            Finding::NotRunYet | Finding::TooFewRuns => "info",
+        }
+    }
+}
+
+pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters) -> Page {
+    let fields =
+        ["new", "old", "since"].map(|name| cut(query.get(name).unwrap_or_default().trim(), MAX_PATTERN));
+    let found = match choice(&fields) {
+        Ok(choice) => {
+            let monitor = site.monitor.clone();
+            let read = async move {
+                let found = monitor.history.read(move |db| Comparison::read(db, &choice, now())).await;
+                found.map(Arc::new).map_err(|error| format!("The history is not available: {error}"))
+            };
+            site.comparisons.get(&fields.join("\n"), read).await.transpose()
+        }
+        Err(reason) => Err(reason),
+    };
+    let (error, found) = (found.as_ref().err().cloned(), found.ok().flatten());
+    render(&ComparePage { frame: frame.titled("Compare", "/compare"), fields, error, found })
+}
+
+fn choice(fields: &[String; 3]) -> Result<Choice, String> {
+    let [new, old, since] = fields.clone().map(|text| Some(text).filter(|text| !text.is_empty()));
+    if new.is_none() && old.is_some() {
+        return Err("Name the new workers too.".to_owned());
+    }
+    let since = since.map(|text| duration(&text).map_err(|reason| format!("{reason}."))).transpose()?;
+    Ok(Choice { new, old, since: since.map_or(0.0, |time| now() - time.as_secs_f64()) })
+}
