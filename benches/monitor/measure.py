@@ -33,7 +33,7 @@ FLOWER_KEEPS = 100_000
 #: The events in one message: of idle workers, and of busy ones.
 BATCHES = (1, 30)
 WORKERS = 1000
-#: The deliveries a second for each worker of an idle fleet with linear gossip, and the seconds in which questions count.
+#: The deliveries a second for each worker of an idle fleet, and the seconds in which questions count.
 IDLE_TRAFFIC, WATCHED = 1.2, 150
 FILTERS = [
     "",

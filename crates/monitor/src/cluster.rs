@@ -1,13 +1,14 @@
-//! When workers join and go, and what they answer. [`state::Worker`] reads their heartbeats.
+//! When workers join and go, and what they answer. [`celeriac::state::Worker`] reads their heartbeats.
 //!
 //! No I/O: the caller passes the time, in seconds since 1970.
 
+mod worker;
+
 use std::collections::{BTreeMap, VecDeque};
 
-use celeriac::state;
 use celeriac_protocol::{Event, Value};
-use serde_json::value::RawValue;
 
+pub use self::worker::Worker;
 use crate::history::timeline::Change;
 use crate::history::{Gone, ONLY_QUEUE, SOFTWARE};
 use crate::text::{cut, masked};
@@ -30,99 +31,6 @@ const SMALL: usize = 100;
 const GRACE: f64 = 10.0;
 /// Seconds over which heartbeats are counted.
 const WINDOW: f64 = 20.0;
-
-#[derive(Debug, Default)]
-pub struct Worker {
-    /// The kind of its last [`Change`], and the time of that.
-    pub status: &'static str,
-    pub since: f64,
-    /// It is lost unless it is heard before this time.
-    pub expires: f64,
-    /// When it has left, by its own clock.
-    left: f64,
-    process: Option<i64>,
-    /// What its heartbeats state.
-    pub reported: state::Worker,
-    /// Whether it is known to have sent events of tasks, or to have agreed to.
-    pub has_events_on: bool,
-    last_task_event: Option<f64>,
-    /// Since when it has run tasks without an event of them.
-    pub silent_since: Option<f64>,
-    /// When it was last asked for its queues and statistics.
-    pub asked: Option<f64>,
-    pub times_asked: u32,
-    /// What its last `task-received` has shown it to be.
-    last_software: Option<String>,
-    /// Whether the history has its tasks: it has started since the monitor listens, or it was asked for them.
-    pub are_tasks_known: bool,
-    /// Whether it has refused the command `stacks`.
-    pub lacks_stacks: bool,
-    /// When any page last showed it, and when its own page did.
-    pub shown: f64,
-    pub opened: f64,
-    pub queues: Option<Vec<String>>,
-    /// The app that it has stated.
-    pub app: Option<String>,
-    /// Whether an action has found it in the monitor's deployment. It stays there when the action takes its queues away.
-    pub is_own: bool,
-    pub concurrency: Option<i64>,
-    /// Since when each of its heartbeats has shown a free slot.
-    pub free_since: Option<f64>,
-    /// The bytes that all its processes use together. Celery's workers do not state it.
-    pub memory: Option<u64>,
-    /// The most that its main process has used, with celeriac's messenger.
-    pub peak_memory: Option<u64>,
-    /// Its answers by command, as JSON without secrets, and when the last one came.
-    pub answers: BTreeMap<&'static str, Box<RawValue>>,
-    pub answered: f64,
-}
-
-impl Worker {
-    pub fn is_online(&self) -> bool {
-        self.status == Change::JOINED
-    }
-
-    /// The seconds between its heartbeats, if it sends any.
-    pub fn interval(&self) -> Option<f64> {
-        self.reported.active.map(|_| self.reported.freq)
-    }
-
-    /// Unknown without its heartbeats or its statistics.
-    pub fn has_free_slot(&self) -> Option<bool> {
-        Some(self.reported.active? < u64::try_from(self.concurrency?).ok()?)
-    }
-
-    pub fn is_celeriac(&self) -> bool {
-        self.reported.celeriac.is_some()
-    }
-
-    /// Such as `Celery 5.6.2`, if its heartbeats have stated that.
-    pub fn software(&self) -> Option<String> {
-        let name = self.reported.sw_ident.as_deref()?.replace("py-celery", "Celery");
-        Some(cut(format!("{name} {}", self.reported.sw_ver.as_deref().unwrap_or_default()).trim(), 60))
-    }
-
-    /// Whether it takes part in linear gossip.
-    pub fn is_linear(&self) -> bool {
-        let mut names = self.reported.celeriac.iter().flat_map(|own| own.iter()).map(|(name, _)| name);
-        names.any(|name| name == "node" || name.starts_with("node:"))
-    }
-
-    /// Its events of tasks were just switched on.
-    pub fn expect_task_events(&mut self) {
-        (self.has_events_on, self.silent_since, self.reported.processed) = (true, None, None);
-    }
-
-    /// Whether the monitor hears of each task that it takes, and from which queue.
-    pub fn reports_queues(&self) -> bool {
-        let names_them = self.is_celeriac() || self.queues.as_ref().is_some_and(|queues| queues.len() == 1);
-        names_them && self.interval().is_some() && self.silent_since.is_none()
-    }
-
-    pub fn consumes(&self, queue: &str) -> bool {
-        self.is_online() && self.queues.iter().flatten().any(|own| own == queue)
-    }
-}
 
 /// What the history has to store.
 #[derive(Debug, Default)]
@@ -269,6 +177,9 @@ impl Cluster {
         {
             return;
         }
+        if command == "stats" {
+            self.notice_restart(name, answer, now);
+        }
         let Some(worker) = self.heard(name, now) else { return };
         let number = |part: &str, name: &str| answer.as_map()?.get(part)?.as_map()?.get(name)?.as_i64();
         match command {
@@ -345,6 +256,23 @@ impl Cluster {
         let software = stated.or_else(|| Some(if is_celeriac { "celeriac" } else { "Celery" }.to_owned()));
         worker.into_iter().for_each(|worker| worker.last_software.clone_from(&software));
         software
+    }
+
+    /// Without heartbeats, only its uptime shows that another process has taken a worker's name.
+    fn notice_restart(&mut self, name: &str, stats: &Value, now: f64) {
+        let uptime = stats.as_map().and_then(|stats| stats.get("uptime")?.as_f64());
+        let Some((worker, uptime)) = self.heard(name, now).zip(uptime) else { return };
+        let earlier = worker.started.replace(now - uptime);
+        if worker.interval().is_none() && earlier.is_some_and(|earlier| now - uptime > earlier + GRACE) {
+            let slots = worker.concurrency.unwrap_or(0).unsigned_abs();
+            // The answer has taken some time, and the tasks of the new process must stay.
+            self.news.gone.push(Gone {
+                worker: name.to_owned(),
+                before: now - uptime - MARGIN,
+                has_died: true,
+                slots,
+            });
+        }
     }
 
     /// A sign of life that is no heartbeat.

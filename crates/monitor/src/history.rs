@@ -6,7 +6,7 @@
 //! | `filter` | the language of the filter field |
 //! | `file`, `schema` | opens the file, and runs reads and writes on threads |
 //! | `tasks`, `unfinished` | read tasks |
-//! | `runs` | how each run has ended, and on which worker |
+//! | `runs`, `trouble` | how each run has ended, and on which worker |
 //! | `writer` | changes and deletes tasks |
 //! | `timeline` | totals per minute, gaps, changes of the cluster, paused queues |
 //! | `timing`, `histogram` | counts and durations by name and queue |
@@ -27,6 +27,7 @@ pub mod tasks;
 mod tests;
 pub mod timeline;
 pub mod timing;
+mod trouble;
 pub mod unfinished;
 mod writer;
 
@@ -36,4 +37,5 @@ pub use self::filter::{Filter, Term, quoted};
 pub use self::schema::open_to_read;
 pub use self::state::State;
 pub use self::task::{ONLY_QUEUE, SOFTWARE, Step, Task, Unkept};
+pub use self::trouble::Trouble;
 pub use self::writer::{Gone, Limits, Writer};

@@ -32,6 +32,23 @@ fn a_suite_that_does_not_reach_celeriac_says_so() {
     assert!(pytest(&project, "--celeriac -k none").contains("no test started a worker"));
 }
 
+fn interrupted_summary(project: &Project, option: &str) -> String {
+    let line =
+        format!("run python -m pytest -q -p celery.contrib.pytest -p no:ddtrace --celeriac {option} proj.py");
+    project.run(Program::Celeriac, &line.split_whitespace().collect::<Vec<_>>()).stdout
+}
+
+#[test]
+fn interruptions_fail_ordinary_tests_until_their_jobs_are_mended() {
+    let project = Project::without_servers(include_str!("apps/suite/test_interrupted.py"));
+    let plain = interrupted_summary(&project, "");
+    assert!(plain.contains("\n24 passed"), "{plain}");
+    let interrupted = interrupted_summary(&project, "--celeriac-interrupt");
+    assert!(interrupted.contains("\n24 failed") && !interrupted.contains(" passed"), "{interrupted}");
+    let mended = interrupted_summary(&project.with("MENDED", "1"), "--celeriac-interrupt");
+    assert!(mended.contains("\n24 passed") && mended.contains("were interrupted"), "{mended}");
+}
+
 #[test]
 fn a_suite_may_patch_threads_and_processes_and_add_a_strategy() {
     let project = Project::without_servers(include_str!("apps/suite/test_patches.py"));

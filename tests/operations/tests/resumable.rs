@@ -1,6 +1,5 @@
 //! Resumable tasks of a Python app. `python/tests/test_resumable.py` has the rules of steps and loops.
 
-mod in_tests;
 mod operators;
 mod time_limits;
 

@@ -3,9 +3,11 @@
 //! | file | purpose |
 //! |---|---|
 //! | `groups` | which runs are new and which old, and when both groups ran |
+//! | `row` | the figures of one task name |
 //! | `verdict` | whether the counts differ by more than chance; no I/O |
 
 mod groups;
+mod row;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -16,12 +18,14 @@ use rusqlite::Connection;
 use serde::Serialize;
 
 pub use self::groups::Choice;
-use self::groups::Groups;
-pub use self::verdict::{Counts, Finding, Verdict};
+use self::groups::{Group, Groups};
+use self::row::Counts;
+pub use self::row::{Finding, Row, Side};
+pub use self::verdict::Verdict;
 use crate::history::histogram::Histogram;
-use crate::history::runs::{self, Stored, Trouble};
+use crate::history::runs::{self, Stored};
 use crate::history::timeline;
-use crate::text::{NONE, count, counted, seconds};
+use crate::text::seconds;
 
 /// The most classes of exceptions that a row names for one group.
 const MAX_EXCEPTIONS: usize = 5;
@@ -38,35 +42,6 @@ pub struct Comparison {
     pub until: Option<f64>,
     /// What is clearly worse comes first.
     pub tasks: Vec<Row>,
-}
-
-#[derive(Debug, Clone, Default, Serialize)]
-pub struct Group {
-    /// A pattern of names, or the software of its workers.
-    pub name: String,
-    pub workers: usize,
-    pub runs: u64,
-}
-
-#[derive(Debug, Clone, Serialize)]
-pub struct Row {
-    pub name: String,
-    pub finding: Finding,
-    /// What is clearly or possibly worse in the new group.
-    pub troubles: Vec<Trouble>,
-    pub new: Side,
-    pub old: Side,
-}
-
-/// The runs of one task name in one group. Times are seconds.
-#[derive(Debug, Clone, Default, Serialize)]
-pub struct Side {
-    #[serde(flatten)]
-    pub counts: Counts,
-    pub run_p50: Option<f64>,
-    pub run_p95: Option<f64>,
-    /// The classes that the other group does not have, the most frequent first.
-    pub own_exceptions: Vec<String>,
 }
 
 #[derive(Default)]
@@ -104,37 +79,6 @@ impl Comparison {
         };
         let (since, until) = shared.unzip();
         Ok(Comparison { verdict, reason, new, old, since, until, tasks })
-    }
-}
-
-impl Group {
-    /// `celeriac 0.5.0: 1 worker, 120 runs`.
-    pub fn summary(&self) -> String {
-        let name = if self.name.is_empty() { NONE } else { &self.name };
-        format!("{name}: {}, {}", counted(self.workers as u64, "worker"), counted(self.runs, "run"))
-    }
-}
-
-impl Row {
-    fn rank(&self) -> (Finding, std::cmp::Reverse<u64>, &str) {
-        let troubles: u64 = self.troubles.iter().map(|trouble| self.new.counts.of(*trouble)).sum();
-        let weight = if troubles > 0 { troubles } else { self.new.counts.runs + self.old.counts.runs };
-        (self.finding, std::cmp::Reverse(weight), &self.name)
-    }
-}
-
-impl Side {
-    /// `3 (12.5 %)`.
-    pub fn text(&self, trouble: Trouble) -> String {
-        match (self.counts.of(trouble), self.counts.runs) {
-            (_, 0) => NONE.to_owned(),
-            (0, _) => "0".to_owned(),
-            (some, runs) => format!("{} ({:.1} %)", count(some), some as f64 * 100.0 / runs as f64),
-        }
-    }
-
-    pub fn times(&self) -> [String; 2] {
-        [self.run_p50, self.run_p95].map(|time| time.map_or(NONE.to_owned(), seconds))
     }
 }
 

@@ -25,6 +25,15 @@ fn a_silent_worker_is_lost_and_then_forgotten() {
 }
 
 #[test]
+fn the_uptime_shows_the_restart_of_a_worker_without_heartbeats() {
+    let mut cluster = Cluster::default();
+    for (now, uptime, restarts) in [(1000.0, 500, 0), (1015.0, 514, 0), (1030.0, 5, 1), (1045.0, 20, 1)] {
+        cluster.on_answer("w", "stats", &Map::from_iter([("uptime", Value::from(uptime))]).into(), now);
+        assert_eq!(cluster.news.gone.len(), restarts, "{now}");
+    }
+}
+
+#[test]
 fn a_failure_that_another_worker_reports_is_no_sign_of_life() {
     let (mut cluster, mut failed) = (Cluster::default(), event("task-failed", 1, 100.0, 0));
     failed.fields.insert("celeriac", Map::from_iter([("reported_by", Value::from("judge"))]));

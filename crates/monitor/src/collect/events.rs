@@ -221,7 +221,7 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
         }
         live.cluster.sweep(now, keep);
         live.metrics.sweep(&live.cluster, now, keep);
-        !live.cluster.news.changes.is_empty()
+        !(live.cluster.news.changes.is_empty() && live.cluster.news.gone.is_empty())
     };
     if has_news {
         record(monitor, Vec::new()).await;

@@ -2,8 +2,8 @@
 
 use rusqlite::types::Value as Sql;
 
-use super::runs::Trouble;
 use super::state::State;
+use super::trouble::Trouble;
 use crate::text::duration;
 
 const MAX_LENGTH: usize = 2048;

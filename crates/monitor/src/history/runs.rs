@@ -8,30 +8,7 @@ use super::attempt::Attempt;
 use super::filter::patterns;
 use super::state::State;
 use super::task::{Task, WORKER_LOST, class_of};
-
-/// What can go wrong with a run. Its number is a bit in the column `marks`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Trouble {
-    /// Also if its worker has died.
-    Failures = 0,
-    Retries = 1,
-    /// Its task has started again, and not as a retry. The cause is usually with the first run.
-    Repeats = 2,
-}
-
-impl Trouble {
-    pub const ALL: [Trouble; 3] = [Trouble::Failures, Trouble::Retries, Trouble::Repeats];
-
-    pub fn bit(self) -> u8 {
-        1 << self as u8
-    }
-
-    /// The key of the filter that finds its tasks.
-    pub fn key(self) -> &'static str {
-        ["failed-on", "retried-on", "repeated-on"][self as usize]
-    }
-}
+use super::trouble::Trouble;
 
 /// A run, with texts or with their labels.
 #[derive(Debug, Clone, PartialEq)]
@@ -54,8 +31,9 @@ pub(super) fn of(task: &Task) -> impl Iterator<Item = Run<&str, Option<&str>, Op
     task.attempts.iter().enumerate().filter_map(|(index, attempt)| {
         let is_lost = attempt.state == State::Unknown && attempt.is_lost;
         let is_repeated = is_repeated(attempt, &task.attempts[index + 1..]);
-        let troubles =
-            [attempt.state == State::Failed || is_lost, attempt.state == State::Retrying, is_repeated];
+        let is_dropped = attempt.state == State::Rejected && attempt.started.is_some() && !is_repeated;
+        let has_failed = attempt.state == State::Failed || is_lost || is_dropped;
+        let troubles = [has_failed, attempt.state == State::Retrying, is_repeated];
         let marks =
             Trouble::ALL.iter().zip(troubles).map(|(trouble, has)| trouble.bit() * u8::from(has)).sum();
         if attempt.worker.is_empty() || marks == 0 && attempt.state != State::Succeeded {
@@ -68,7 +46,12 @@ pub(super) fn of(task: &Task) -> impl Iterator<Item = Run<&str, Option<&str>, Op
             worker: &*attempt.worker,
             software: attempt.software.as_deref(),
             marks,
-            error: attempt.exception.as_deref().or(is_lost.then_some(WORKER_LOST)).map(class_of),
+            error: attempt
+                .exception
+                .as_deref()
+                .or(is_lost.then_some(WORKER_LOST))
+                .or(is_dropped.then_some("Reject"))
+                .map(class_of),
             seconds: measured
                 .or(attempt.ended.zip(attempt.started).map(|(end, start)| (end - start).max(0.0))),
         })

@@ -240,7 +240,10 @@ impl Task {
             let retries = self.attempts.last().map_or(0, |attempt| attempt.retries);
             self.attempts.push(Attempt { retries, ended_by: Some(self.at), ..Attempt::default() });
         }
-        self.attempts.iter_mut().rev().take(1).for_each(|attempt| attempt.state = state);
+        if let Some(attempt) = self.attempts.last_mut() {
+            (attempt.state, attempt.exception) =
+                (state, (state == State::Failed).then(|| cut(text, MAX_NAME)));
+        }
         *(if state == State::Succeeded { &mut self.result } else { &mut self.exception }) =
             Some(cut(text, MAX_TEXT));
         self.traceback = traceback.filter(|text| !text.is_empty()).map(|text| tail(text, MAX_TRACEBACK));

@@ -10,7 +10,7 @@ use crate::answers::comparison::{Comparison, Side};
 use crate::answers::timing::{Column, Row};
 use crate::answers::waiting::{Next, Waiting};
 use crate::error::Error;
-use crate::history::runs::Trouble;
+use crate::history::Trouble;
 use crate::terminal::{printable, table};
 use crate::text::{NONE, bytes, count, iso, seconds};
 

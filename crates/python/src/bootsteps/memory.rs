@@ -13,8 +13,11 @@ const REUSED: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_millis(250);
 const MAX_PROCESSES: usize = 2000;
 
+/// When the memory was measured, and the bytes if that was possible.
+type Measurement = (Instant, Option<u64>);
+
 #[derive(Default)]
-pub(super) struct Memory(Arc<Mutex<Option<(Instant, Option<u64>)>>>);
+pub(super) struct Memory(Arc<Mutex<Option<Measurement>>>);
 
 impl Memory {
     /// The bytes of this process and its descendants. A measurement that takes long serves the next call.

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use rusqlite::Connection;
+use serde::Serialize;
 
-use super::Group;
 use crate::history::runs::{self, Stored};
 use crate::history::timeline::Change;
+use crate::text::{NONE, counted};
 
 const NEW: usize = 0;
 const OLD: usize = 1;
@@ -27,6 +28,22 @@ pub struct Choice {
     pub old: Option<String>,
     /// Earlier runs do not count.
     pub since: f64,
+}
+
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Group {
+    /// A pattern of names, or the software of its workers.
+    pub name: String,
+    pub workers: usize,
+    pub runs: u64,
+}
+
+impl Group {
+    /// `celeriac 0.5.0: 1 worker, 120 runs`.
+    pub fn summary(&self) -> String {
+        let name = if self.name.is_empty() { NONE } else { &self.name };
+        format!("{name}: {}, {}", counted(self.workers as u64, "worker"), counted(self.runs, "run"))
+    }
 }
 
 /// A worker with one software. A deploy may keep its name.

@@ -4,7 +4,7 @@ use celeriac_testkit::TempDir;
 use super::verdict::{chance_of_so_many, judge};
 use super::*;
 use crate::history::timeline::Change;
-use crate::history::{Filter, History, Limits, SOFTWARE, tasks};
+use crate::history::{Filter, History, Limits, SOFTWARE, Trouble, tasks};
 
 fn row(name: usize, [new, old]: [(u64, u64); 2]) -> Row {
     let side =
@@ -120,7 +120,7 @@ async fn each_run_counts_for_its_own_worker_while_both_groups_ran() {
         run("moved", old, 111, 1, "succeeded"),
         run("twice", new, 120, 0, "succeeded"),
         run("twice", old, 121, 0, "succeeded"),
-        run("first", old, 102, 0, "failed"),
+        run("first", old, 102, 0, "rejected"),
         run("late", new, 300, 0, "failed"),
     ];
     let changes =
@@ -142,7 +142,7 @@ async fn each_run_counts_for_its_own_worker_while_both_groups_ran() {
     let Row { new, old, .. } = &found.tasks[0];
     assert_eq!(new.counts, Counts { runs: 2, failures: 0, retries: 1, repeats: 1 });
     assert_eq!(old.counts, Counts { runs: 3, failures: 1, retries: 0, repeats: 0 });
-    assert_eq!([&new.own_exceptions, &old.own_exceptions], [&["retriedError"], &["failedError"]]);
+    assert_eq!([&new.own_exceptions, &old.own_exceptions], [&["retriedError"], &["rejectedError"]]);
 
     let by_name =
         compare(Choice { new: Some("b*".into()), old: Some("a".into()), since: 105.0 }).await.unwrap();

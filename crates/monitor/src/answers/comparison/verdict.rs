@@ -5,8 +5,8 @@
 
 use serde::Serialize;
 
-use super::Row;
-use crate::history::runs::Trouble;
+use super::row::{Counts, Finding, Row};
+use crate::history::Trouble;
 use crate::text::counted;
 
 /// The chance of a false alarm. It is low because a deploy asks again and again.
@@ -26,26 +26,6 @@ pub enum Verdict {
     Undecided,
 }
 
-/// What the runs of one name show about the new group, in the order of the rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Finding {
-    Worse,
-    MaybeWorse,
-    Better,
-    NotRunYet,
-    TooFewRuns,
-    NoDifference,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct Counts {
-    pub runs: u64,
-    pub failures: u64,
-    pub retries: u64,
-    pub repeats: u64,
-}
-
 impl Verdict {
     pub fn text(self) -> &'static str {
         ["worse", "not worse", "undecided"][self as usize]
@@ -53,26 +33,6 @@ impl Verdict {
 
     pub fn exit_code(self) -> u8 {
         [4, 0, 3][self as usize]
-    }
-}
-
-impl Finding {
-    pub fn text(self) -> &'static str {
-        ["worse", "maybe worse", "better", "not run yet", "too few runs", "no difference"][self as usize]
-    }
-}
-
-impl Counts {
-    pub fn of(&self, trouble: Trouble) -> u64 {
-        [self.failures, self.retries, self.repeats][trouble as usize]
-    }
-
-    pub(super) fn add(&mut self, marks: u8) {
-        let [failures, retries, repeats] = Trouble::ALL.map(|trouble| u64::from(marks & trouble.bit() != 0));
-        self.runs += 1;
-        self.failures += failures;
-        self.retries += retries;
-        self.repeats += repeats;
     }
 }
 

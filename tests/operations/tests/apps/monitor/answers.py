@@ -228,7 +228,8 @@ def compared():
     play(sign, old=20, new=3)
     assert verdict(4)["tasks"][0]["new"]["own_exceptions"] == ["FileNotFoundError"]
     assert verdict(0, "--new", "old@*")["tasks"][0]["finding"] == "better"
-    assert re.search(r"invoices.sign +worse +new +3 +3 \(100.0 %\)", run("-A", "proj", "show", "compare", code=4).stdout)
+    table = run("-A", "proj", "show", "compare", code=4).stdout
+    assert re.search(r"invoices.sign +worse +new +3 +3 \(100.0 %\)", table)
     until(lambda: re.search(r'"Memory" class="number">\d+ MB', monitor.page("cluster?q=new")))
     assert '"Memory" class="number">–' in monitor.page("cluster?q=old")
 

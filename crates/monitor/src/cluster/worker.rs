@@ -1,0 +1,104 @@
+//! What the monitor knows of one worker.
+
+use std::collections::BTreeMap;
+
+use celeriac::state;
+use serde_json::value::RawValue;
+
+use crate::history::timeline::Change;
+use crate::text::cut;
+
+#[derive(Debug, Default)]
+pub struct Worker {
+    /// The kind of its last [`Change`], and the time of that.
+    pub status: &'static str,
+    pub since: f64,
+    /// It is lost unless it is heard before this time.
+    pub expires: f64,
+    /// When it has left, by its own clock.
+    pub(super) left: f64,
+    pub(super) process: Option<i64>,
+    /// When it has started, by its statistics.
+    pub(super) started: Option<f64>,
+    /// What its heartbeats state.
+    pub reported: state::Worker,
+    /// Whether it is known to have sent events of tasks, or to have agreed to.
+    pub has_events_on: bool,
+    pub(super) last_task_event: Option<f64>,
+    /// Since when it has run tasks without an event of them.
+    pub silent_since: Option<f64>,
+    /// When it was last asked for its queues and statistics.
+    pub asked: Option<f64>,
+    pub times_asked: u32,
+    /// What its last `task-received` has shown it to be.
+    pub(super) last_software: Option<String>,
+    /// Whether the history has its tasks: it has started since the monitor listens, or it was asked for them.
+    pub are_tasks_known: bool,
+    /// Whether it has refused the command `stacks`.
+    pub lacks_stacks: bool,
+    /// When any page last showed it, and when its own page did.
+    pub shown: f64,
+    pub opened: f64,
+    pub queues: Option<Vec<String>>,
+    /// The app that it has stated.
+    pub app: Option<String>,
+    /// Whether an action has found it in the monitor's deployment. It stays there when the action takes its queues away.
+    pub is_own: bool,
+    pub concurrency: Option<i64>,
+    /// Since when each of its heartbeats has shown a free slot.
+    pub free_since: Option<f64>,
+    /// The bytes that all its processes use together. Celery's workers do not state it.
+    pub memory: Option<u64>,
+    /// The most that its main process has used, with celeriac's messenger.
+    pub peak_memory: Option<u64>,
+    /// Its answers by command, as JSON without secrets, and when the last one came.
+    pub answers: BTreeMap<&'static str, Box<RawValue>>,
+    pub answered: f64,
+}
+
+impl Worker {
+    pub fn is_online(&self) -> bool {
+        self.status == Change::JOINED
+    }
+
+    /// The seconds between its heartbeats, if it sends any.
+    pub fn interval(&self) -> Option<f64> {
+        self.reported.active.map(|_| self.reported.freq)
+    }
+
+    /// Unknown without its heartbeats or its statistics.
+    pub fn has_free_slot(&self) -> Option<bool> {
+        Some(self.reported.active? < u64::try_from(self.concurrency?).ok()?)
+    }
+
+    pub fn is_celeriac(&self) -> bool {
+        self.reported.celeriac.is_some()
+    }
+
+    /// Such as `Celery 5.6.2`, if its heartbeats have stated that.
+    pub fn software(&self) -> Option<String> {
+        let name = self.reported.sw_ident.as_deref()?.replace("py-celery", "Celery");
+        Some(cut(format!("{name} {}", self.reported.sw_ver.as_deref().unwrap_or_default()).trim(), 60))
+    }
+
+    /// Whether it takes part in linear gossip.
+    pub fn is_linear(&self) -> bool {
+        let mut names = self.reported.celeriac.iter().flat_map(|own| own.iter()).map(|(name, _)| name);
+        names.any(|name| name == "node" || name.starts_with("node:"))
+    }
+
+    /// Its events of tasks were just switched on.
+    pub fn expect_task_events(&mut self) {
+        (self.has_events_on, self.silent_since, self.reported.processed) = (true, None, None);
+    }
+
+    /// Whether the monitor hears of each task that it takes, and from which queue.
+    pub fn reports_queues(&self) -> bool {
+        let names_them = self.is_celeriac() || self.queues.as_ref().is_some_and(|queues| queues.len() == 1);
+        names_them && self.interval().is_some() && self.silent_since.is_none()
+    }
+
+    pub fn consumes(&self, queue: &str) -> bool {
+        self.is_online() && self.queues.iter().flatten().any(|own| own == queue)
+    }
+}
