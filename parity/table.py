@@ -17,7 +17,7 @@ PAGE = ROOT / "docs/reference/semantics.md"
 PAGE_INTRODUCTION = """\
 # Differences from Celery's worker
 
-`cargo xtask parity` plays {total} situations on Celery {celery} and on celeriac, with RabbitMQ {rabbitmq}.
+`cargo xtask parity` runs {total} situations on Celery {celery} and on celeriac, with RabbitMQ {rabbitmq}.
 In {same} of them, both have the same outcome, result and events. This generated page lists the others, and
 `parity/observed.md` lists all.
 

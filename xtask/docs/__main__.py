@@ -15,6 +15,7 @@ CHECKS = (
     checks.check_summary,
     checks.check_readme,
     checks.check_paths,
+    checks.check_words,
     checks.check_log_lines,
     check_commands,
     tutorial.check_example,

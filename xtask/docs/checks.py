@@ -1,4 +1,4 @@
-"""What must hold for the pages as text: links, paths, log lines, lengths."""
+"""What must hold for the pages as text: links, paths, log lines, words, lengths."""
 
 from __future__ import annotations
 
@@ -10,6 +10,24 @@ from .pages import DOCS, README, ROOT, anchors, pages, prose
 README_LINES = 120
 #: Paths of the repository in a page.
 PATH = re.compile(r"`((?:crates|python|xtask|testkit|parity|benches|fuzz|examples|docs)/[\w./-]+)`")
+#: The project's private words, and the field's. Quoted code and messages may have them.
+PRIVATE_WORDS = {
+    "prices?": "trade-off",
+    "plays?|played|playing": "run",
+    "rights": "permissions",
+    "stores? of limits": "limit store",
+    "patience": "timeout",
+    "95 % wait at most": "p95",
+}
+
+
+def check_words() -> Iterator[str]:
+    for page in pages():
+        text = re.sub(r"`[^`\n]*`", "", prose(page))
+        for private, usual in PRIVATE_WORDS.items():
+            for found in re.finditer(rf"\b({private})\b".replace(" ", r"\s+"), text, re.I):
+                line = text.count("\n", 0, found.start()) + 1
+                yield f"{page.relative_to(ROOT)}:{line}: write {usual!r} for {found[0]!r}"
 
 
 def check_links() -> Iterator[str]:
