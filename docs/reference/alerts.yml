@@ -78,7 +78,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The store of limits does not answer, so limited tasks wait.
+          summary: The limit store does not answer, so limited tasks wait.
 
       - alert: CeleriacLimitsStoreLostData
         expr: |
@@ -86,4 +86,4 @@ groups:
           or time() - (celeriac_limits_last_loss_timestamp_seconds > 0) < 3600
         labels: {severity: critical}
         annotations:
-          summary: The store of limits has lost data. Tasks that waited there may never run.
+          summary: The limit store has lost data. Tasks that waited there may never run.

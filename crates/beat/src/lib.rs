@@ -2,7 +2,7 @@
 //!
 //! Instances with the same entries elect a leader. The leaders of different versions of an app's schedule take turns at
 //! one [ledger](celeriac_broker::ledger), which has the last run of every entry. A run is claimed by changing its row,
-//! together with publishing its message. `docs/internals/scheduler.md` has the design.
+//! together with publishing its message. `crates/beat/README.md` has the design.
 //!
 //! Most programs need only `celeriac::Beat`.
 //!

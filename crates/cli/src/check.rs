@@ -7,7 +7,7 @@
 //! | `app` | what the worker's start says about the app |
 //! | `uses` | what the worker would do on a broker |
 //! | `broker`, `tls`, `rights`, `rabbitmq`, `limits` | whether the brokers allow that |
-//! | `cluster_limits` | the store of limits, and workers that do not obey them |
+//! | `cluster_limits` | the limit store, and workers that do not obey them |
 //! | `store` | the result store and the fast paths |
 //! | `defaults` | the mode of delivery, and its prices |
 //! | `findings`, `output` | the result, as text or as JSON |

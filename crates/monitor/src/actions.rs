@@ -31,7 +31,7 @@ pub enum Action {
     Pause(String),
     Resume(String),
     Purge(String),
-    /// Keys in the store of limits.
+    /// Keys in the limit store.
     FreeKey(String),
     CancelKey(String),
     Grow(String),

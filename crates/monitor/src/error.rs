@@ -46,6 +46,6 @@ pub enum Error {
 #[doc(hidden)]
 impl From<celeriac_limits::Error> for Error {
     fn from(error: celeriac_limits::Error) -> Self {
-        Error::Refused(format!("the store of limits is not available: {error}"))
+        Error::Refused(format!("the limit store is not available: {error}"))
     }
 }

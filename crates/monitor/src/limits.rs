@@ -1,4 +1,4 @@
-//! The command `limits`: the keys in the store of limits, with the tasks that run and wait.
+//! The command `limits`: the keys in the limit store, with the tasks that run and wait.
 
 pub mod keys;
 pub mod removal;

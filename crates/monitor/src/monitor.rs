@@ -45,7 +45,7 @@ pub struct Live {
     pub cluster: Cluster,
     pub queues: Queues,
     pub uneven: Vec<Uneven>,
-    /// What the store of limits has.
+    /// What the limit store has.
     pub limited: celeriac_limits::Listing,
     /// Why it cannot be read.
     pub limits_error: Option<String>,

@@ -16,7 +16,7 @@ const HANDSHAKE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_
 /// Longer times would overflow the clock, or the kernel's milliseconds.
 const LONGEST: Duration = Duration::from_secs(24 * 86_400);
 
-/// What the broker, the result store and the store of limits read alike.
+/// What the broker, the result store and the limit store read alike.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct SocketOptions {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  broker ─▶ delivery_loop ─▶ receive ─▶ dispatcher ─▶ delivery_loop/actions ─▶ announce ─▶ executor
-//!                 ▲           reads it    the machine      ├─▶ admission: the store of limits
+//!                 ▲           reads it    the machine      ├─▶ admission: the limit store
 //!                 │                                        ├─▶ suspects: the judge
 //!                 └── ends of tasks, remote control        └─▶ give_back: its queue
 //! ```

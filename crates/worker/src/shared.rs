@@ -7,7 +7,7 @@
 //! | `lifecycle` | whether the worker connects, consumes or drains |
 //! | `queues` | the queues that it consumes |
 //! | `cluster` | the other workers that it knows |
-//! | `limiter` | its permits, and its questions to the store of limits |
+//! | `limiter` | its permits, and its questions to the limit store |
 //! | `recovery_log` | its access to the log of running tasks |
 
 mod cluster;

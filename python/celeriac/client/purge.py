@@ -1,4 +1,4 @@
-"""Extends a purge to the tasks of those queues that wait in the store of limits."""
+"""Extends a purge to the tasks of those queues that wait in the limit store."""
 
 from __future__ import annotations
 

@@ -180,7 +180,7 @@ def replace_methods(cls: type, source: type) -> None:
 
 
 def replace_in(report: Any) -> None:
-    """Names the files to the messenger. An app without servers gets a store of limits, too."""
+    """Names the files to the messenger. An app without servers gets a limit store, too."""
     in_memory = [one for one in report["connection"].values() if one["url"].startswith("memory:")]
     for connection in in_memory:
         connection["url"] = f"sqlite:///{folder()}/broker.db"

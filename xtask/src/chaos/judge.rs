@@ -26,7 +26,7 @@ const PERMIT: f64 = 10.0;
 /// The seconds after a fault in which a worker connects again.
 pub const RECONNECT: f64 = 5.0;
 
-/// `docs/internals/fault-tests.md` defines them.
+/// `xtask/src/chaos/README.md` defines them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Harm {
     Lost,

@@ -54,7 +54,7 @@ fn heading(finding: &Finding) -> String {
         Area::Broker => "Broker",
         Area::WriteBroker => "Broker for sending",
         Area::ControlBroker => "Control broker",
-        Area::LimitStore => "Store of limits",
+        Area::LimitStore => "Limit store",
         Area::ResultStore => "Result store",
         Area::Defaults => "Guarantees",
     };

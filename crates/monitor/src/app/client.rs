@@ -46,7 +46,7 @@ impl Client {
         }
     }
 
-    /// Sets the store of limits.
+    /// Sets the limit store.
     #[doc(hidden)]
     #[must_use]
     pub fn with_limits(self, limits: Option<Store>) -> Self {
@@ -76,7 +76,7 @@ impl Client {
         known.chain(self.routed_queues.iter().map(String::as_str))
     }
 
-    /// Reads the store of limits, without the backlogs of other brokers. While this one is away, its other names are unknown.
+    /// Reads the limit store, without the backlogs of other brokers. While this one is away, its other names are unknown.
     pub(crate) async fn own_limited(&self, query: Query) -> Result<Listing, celeriac_limits::Error> {
         let Some(store) = &self.limits else { return Ok(Listing::default()) };
         let (mut listing, publisher) = (store.list(query).await?, self.producer().publisher());
@@ -92,7 +92,7 @@ impl Client {
         Ok(listing)
     }
 
-    /// The names in the store of limits that a key may mean.
+    /// The names in the limit store that a key may mean.
     pub(crate) async fn lanes_of(&self, key: &str) -> Result<Vec<String>, celeriac_limits::Error> {
         let brokers = self.own_limited(Query::default()).await?.brokers;
         let own =

@@ -1,4 +1,4 @@
-//! Asks the broker and the store of limits how many messages wait in each queue.
+//! Asks the broker and the limit store how many messages wait in each queue.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -132,7 +132,7 @@ async fn sample(monitor: &Monitor, name: &str) -> Result<u64, Error> {
     Ok(length.unwrap_or(0))
 }
 
-/// The numbers of tasks in the store of limits, which count for the depths of their queues. It has none while it is away.
+/// The numbers of tasks in the limit store, which count for the depths of their queues. It has none while it is away.
 pub async fn limited(client: &Client) -> Listing {
     client.own_limited(Query::default()).await.unwrap_or_default()
 }

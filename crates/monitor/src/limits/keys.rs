@@ -1,4 +1,4 @@
-//! The keys in the store of limits, for the command and the page. These types are the command's JSON.
+//! The keys in the limit store, for the command and the page. These types are the command's JSON.
 
 use std::collections::BTreeSet;
 

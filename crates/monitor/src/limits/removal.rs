@@ -1,4 +1,4 @@
-//! Takes waiting tasks out of the store of limits, in the order of each key.
+//! Takes waiting tasks out of the limit store, in the order of each key.
 //!
 //! It holds them as a worker does, and deletes them after the broker has confirmed them. If it is killed, they return to the
 //! store, and the last ones may be in their queues too.

@@ -1,4 +1,4 @@
-//! Moves limited tasks from their queues to the store of limits, and takes from there what may start.
+//! Moves limited tasks from their queues to the limit store, and takes from there what may start.
 //!
 //! It takes a task only for a free slot, so no permit waits in a worker, and a rate is charged at the start. The store and
 //! the queues take turns for the slots: other requests are held back while a task of the store needs the next one, and the
@@ -192,7 +192,7 @@ impl Admission {
 
     async fn finish(&mut self, flight: &Flight, answer: Answer, dispatcher: &mut Dispatcher) {
         if answer.verdicts.len() < flight.offered {
-            tracing::error!("The store of limits is full, so new limited tasks stay with the broker");
+            tracing::error!("The limit store is full, so new limited tasks stay with the broker");
             self.offers_at = Instant::now() + self.refusals.next();
         } else if flight.offered > 0 {
             self.refusals = refusals();

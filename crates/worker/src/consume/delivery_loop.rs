@@ -144,7 +144,7 @@ impl DeliveryLoop {
         self.dispatcher.end()
     }
 
-    /// Lets the machine and the store of limits do all that is due, and returns when more will be.
+    /// Lets the machine and the limit store do all that is due, and returns when more will be.
     async fn advance(&mut self) -> Result<Option<Instant>, Error> {
         let mut next = self.step().await?;
         if let Some(admission) = &mut self.admission

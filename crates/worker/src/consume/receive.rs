@@ -116,7 +116,7 @@ impl Receiver {
         let is_amqp = self.consumer.broker.transport.quirks().speaks_amqp;
         let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], is_amqp);
         let key = key.filter(|_| self.skips_repeats);
-        // The history knows only the connections to the broker. The judge examines what the store of limits gives out again.
+        // The history knows only the connections to the broker. The judge examines what the limit store gives out again.
         let is_from_broker = ack.is_from_broker();
         let mut ack = match self.settle_repeated(
             &message.headers,
@@ -151,7 +151,7 @@ impl Receiver {
             });
             return None;
         };
-        // The store of limits hands a task over with its first message.
+        // The limit store hands a task over with its first message.
         let continues = !is_from_broker && origin.redelivered && task.task.task.is_resumable();
         if continues && message.headers.other.get(celeriac_limits::CANCELLED).is_none() {
             message.headers.expires = None;

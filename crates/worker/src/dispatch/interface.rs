@@ -166,7 +166,7 @@ pub(crate) enum Input<T> {
     Repeated,
     Left(Report),
     RateChanged(String, Option<Rate>),
-    /// Whether the store of limits has a task that may start.
+    /// Whether the limit store has a task that may start.
     StoreIsDue(bool),
     StoreHadTurn,
     /// A worker has started.
@@ -186,7 +186,7 @@ pub(crate) enum Action<T: Task> {
     Start { task: T, is_ahead: bool },
     /// Take from the executor what has not started.
     Recall,
-    /// Move it to the store of limits.
+    /// Move it to the limit store.
     Offer(T),
     /// Ask the judge, for the first time or again.
     Ask { question: T::Question, is_first: bool },

@@ -35,7 +35,7 @@ pub(crate) struct Machine<T: Task> {
     rules: Rules,
     waiting: Waiting<T>,
     throttled: RateLimiter<T>,
-    /// The tasks of this connection, of earlier ones, and from the store of limits.
+    /// The tasks of this connection, of earlier ones, and from the limit store.
     session: Tally,
     orphans: Tally,
     stored: Tally,
@@ -174,7 +174,7 @@ impl<T: Task> Machine<T> {
         self.actions.clear();
     }
 
-    /// Counts a delivery: from a queue, by its current consumer or not, or else from the store of limits.
+    /// Counts a delivery: from a queue, by its current consumer or not, or else from the limit store.
     pub(crate) fn deliver(&mut self, from: Option<(QueueId, bool)>) -> Ticket {
         let mut ticket = Ticket { has_turn: from.is_none(), ..Ticket::default() };
         if let Some((id, is_current)) = from {

@@ -18,7 +18,7 @@ pub(crate) enum State {
     Scheduled,
     /// Its ETA has come, and it waits for a slot beside the prefetch count. Only adaptive delivery has this state.
     Due,
-    /// It is on its way to the store of limits.
+    /// It is on its way to the limit store.
     Offered,
     /// That store is unavailable or full.
     Unstored,
@@ -56,7 +56,7 @@ impl State {
 pub(crate) struct Ticket {
     pub(super) state: State,
     pub(super) queue: QueueId,
-    /// Counts up with each new consumer. It is 0 for the store of limits.
+    /// Counts up with each new consumer. It is 0 for the limit store.
     pub(super) consumer: u32,
     pub(super) was_scheduled: bool,
     /// Whether a limit has given it a turn, which it would lose in its queue.

@@ -24,7 +24,7 @@ impl QueueLengths {
         let lengths = tokio::time::timeout(TIMEOUT, self.ask(consumer)).await;
         out.gauge(
             "celeriac_queue_messages",
-            "Messages waiting in the broker and in the store of limits, excluding those that workers hold.",
+            "Messages waiting in the broker and in the limit store, excluding those that workers hold.",
         );
         for (queue, length) in lengths.ok().flatten().unwrap_or_default() {
             let limited = consumer.limiter.as_ref().map_or(0, |limiter| limiter.waiting_in(&queue));

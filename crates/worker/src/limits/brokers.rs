@@ -38,7 +38,7 @@ pub(super) async fn identify(consumer: &Consumer, limiter: &Limiter) -> Infallib
             .any(|name| told.insert(name.clone()))
         {
             tracing::warn!(
-                "The store of limits has tasks of another broker. They do not run here, but count for the limits of equal keys. \
+                "The limit store has tasks of another broker. They do not run here, but count for the limits of equal keys. \
                  If that broker is gone, run `celeriac limits return --all-brokers --force`."
             );
         }
@@ -67,7 +67,7 @@ async fn examine(
             Ok(()) | Err(Error::Unsupported { .. }) => {}
             Err(_) if labelled.is_some() => {}
             Err(error) => {
-                tracing::warn!("Cannot label the broker, so no other may use this store of limits: {error}")
+                tracing::warn!("Cannot label the broker, so no other may use this limit store: {error}")
             }
         }
         *labelled = Some((connection, Instant::now()));
@@ -79,8 +79,8 @@ async fn examine(
 async fn warn_of_risks(limiter: &Limiter) {
     match limiter.store.risks().await {
         Ok(risks) => {
-            risks.iter().for_each(|(risk, advice)| tracing::warn!("In the store of limits, {risk}. {advice}"))
+            risks.iter().for_each(|(risk, advice)| tracing::warn!("In the limit store, {risk}. {advice}"))
         }
-        Err(error) => tracing::warn!("Cannot tell whether the store of limits may lose tasks: {error}"),
+        Err(error) => tracing::warn!("Cannot tell whether the limit store may lose tasks: {error}"),
     }
 }

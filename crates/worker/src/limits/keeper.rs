@@ -1,4 +1,4 @@
-//! Talks to the store of limits: renews the lease, reports permits, and sends the rounds of the delivery loop.
+//! Talks to the limit store: renews the lease, reports permits, and sends the rounds of the delivery loop.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -63,9 +63,7 @@ pub(crate) async fn keep_during<T>(consumer: &Arc<Consumer>, life: impl Future<O
     };
     ended.notify_one();
     if timeout(END_TIMEOUT, keeping).await != Ok(true) {
-        tracing::warn!(
-            "The store of limits is not responding: the permits of this worker end with its lease"
-        );
+        tracing::warn!("The limit store is not responding: the permits of this worker end with its lease");
     }
     outcome
 }
@@ -189,7 +187,7 @@ impl Keeper<'_> {
         match reply {
             Ok(mut reply) => {
                 if was_away {
-                    tracing::info!("Connected to the store of limits again");
+                    tracing::info!("Connected to the limit store again");
                     self.takes_at = Instant::now() + CALM;
                 }
                 self.completed = self.completed.filter(|_| !is_complete).or(Some(now));
@@ -204,7 +202,7 @@ impl Keeper<'_> {
                 let is_recent = |at: Option<Instant>| at.is_some_and(|at| now < at + LOG_PAUSE);
                 // The first may only find that an idle connection is closed.
                 if is_recent(self.failed.replace(now)) && !is_recent(self.logged) {
-                    tracing::error!("Cannot use the store of limits, so limited tasks wait: {error}");
+                    tracing::error!("Cannot use the limit store, so limited tasks wait: {error}");
                     self.logged = Some(now);
                 }
                 self.completed = None;
@@ -234,7 +232,7 @@ impl Keeper<'_> {
         let (limiter, before) = (self.limiter, lock(&self.limiter.view).clone());
         if before.as_ref().is_some_and(|view| lost_at > view.lost_at) {
             tracing::error!(
-                "The store of limits at {} has lost data. Tasks that waited there may never run, and others may run twice.",
+                "The limit store at {} has lost data. Tasks that waited there may never run, and others may run twice.",
                 limiter.store.display_url()
             );
         }
@@ -264,7 +262,7 @@ impl Keeper<'_> {
             }
             Err(error) => {
                 tracing::error!(
-                    "Deleted an invalid message of {} from the store of limits: {error}",
+                    "Deleted an invalid message of {} from the limit store: {error}",
                     taken.source.task
                 );
                 permits.add(taken.hold, None).ack();

@@ -135,5 +135,5 @@ pub(super) async fn return_to_queue(consumer: &Consumer, queue: &str, message: M
         Err(SendError::Broker(error)) => error.to_string(),
         Err(error) => error.to_string(),
     };
-    tracing::error!("Cannot send a task from the store of limits to {queue}: {reason}");
+    tracing::error!("Cannot send a task from the limit store to {queue}: {reason}");
 }

@@ -35,7 +35,7 @@ pub(crate) enum Resend<'a> {
     Retry(&'a Origin, &'a TaskMessage),
     /// A call that Rust cannot decode, to this queue of the Python workers.
     ToPython(&'a str, &'a TaskMessage),
-    /// A message from the store of limits, to this queue. It is not announced as a new call.
+    /// A message from the limit store, to this queue. It is not announced as a new call.
     FromStore(&'a str, &'a Message),
     /// A copy that counts the deaths of its task, to the end of its queue.
     Counted(&'a Origin, &'a TaskMessage),

@@ -9,7 +9,7 @@
 //! 2. **The broker loses its acknowledgement**, early or late, and delivers the message again. Celery then always runs it.
 //!    [`redelivery`] says when this worker skips that run.
 //! 3. **Its message was sent twice**, because the sender got no confirmation. `resend.rs` says when a worker risks that.
-//! 4. **The store of limits returns a late task** whose permit has expired, or `limits/reruns.rs` sends it again.
+//! 4. **The limit store returns a late task** whose permit has expired, or `limits/reruns.rs` sends it again.
 //!
 //! Messages that never become a task here, such as invalid ones or those that move to the store, are settled in `consume/`.
 //!
@@ -65,7 +65,7 @@ pub enum Outcome {
     Unfit,
     /// Celery's tracer has raised an error, so its request reports no end. Celery runs a late task again after a restart.
     Untraced {
-        /// Whether this was its first delivery. The store of limits returns a task at once, so it does that only once.
+        /// Whether this was its first delivery. The limit store returns a task at once, so it does that only once.
         is_first: bool,
     },
     /// Rust cannot read its body or the keys of its limits, or its message is past a limit of Python's decoders.
@@ -151,7 +151,7 @@ pub(crate) struct FirstRun {
     pub may_have_sent: bool,
     /// Its message can be told from other calls: it has a random id, and `celeriac_skip_repeats` is on.
     pub is_recognizable: bool,
-    /// It has come from the store of limits, and not from the broker.
+    /// It has come from the limit store, and not from the broker.
     pub is_from_store: bool,
 }
 
@@ -189,7 +189,7 @@ pub(crate) fn redelivery(run: FirstRun, mode: AckMode, connection: ConnectionSta
     // A result that follows the fault cannot be undone by it.
     let may_have_written_before_fault = run.may_have_sent || !connection.is_lost;
 
-    // No redelivery repairs a task from the store of limits. `reruns.rs` sends a late one again if it may be spoiled.
+    // No redelivery repairs a task from the limit store. `reruns.rs` sends a late one again if it may be spoiled.
     let rerun_reason = if would_time_out_again || run.is_from_store {
         None
     } else if run.may_be_spoiled {

@@ -28,7 +28,7 @@ pub struct Progress {
     state: Mutex<State>,
     /// The start in seconds since 1970, as the bits of a float; zero before the start.
     started: AtomicU64,
-    /// The same for its arrival at a worker, if it has waited in the store of limits since.
+    /// The same for its arrival at a worker, if it has waited in the limit store since.
     arrived: AtomicU64,
     /// The same for the moment at which only the check of its earlier runs kept it from starting.
     held_up: AtomicU64,
@@ -96,7 +96,7 @@ impl Progress {
         Some(match *lock(&self.state) {
             State::Settling => "its settlement",
             State::Scheduled => "its ETA",
-            State::Offered | State::Unstored => "the store of limits",
+            State::Offered | State::Unstored => "the limit store",
             State::Throttled | State::Backlogged => "its rate limit",
             State::Checking => "a check of its earlier runs",
             State::Elsewhere => "its end on another worker",

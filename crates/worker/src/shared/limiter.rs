@@ -20,7 +20,7 @@ use crate::request::RequestInfo;
 /// The most retries that wait to be reported. The locks of further ones end after [`RETRY_GAP`].
 const MAX_RETRIES: usize = 50_000;
 
-/// A worker's access to the store of limits.
+/// A worker's access to the limit store.
 pub(crate) struct Limiter {
     pub(crate) store: Store,
     pub(crate) broker: Broker,
@@ -153,15 +153,15 @@ impl Limiter {
 
     pub(crate) fn write_metrics(&self, out: &mut Exposition) {
         let view = self.view();
-        out.gauge("celeriac_limits_store_up", "Whether the store of limits answers.")
+        out.gauge("celeriac_limits_store_up", "Whether the limit store answers.")
             .value(u8::from(view.is_some()));
         out.gauge(
             "celeriac_limits_last_loss_timestamp_seconds",
-            "When the store of limits last lost data, or 0.",
+            "When the limit store last lost data, or 0.",
         )
         .value(lock(&self.view).as_ref().and_then(|view| view.lost_at).unwrap_or(0.0));
         out.gauge("celeriac_limits_permits", "Permits that this worker holds.").value(self.permits.in_use());
-        out.gauge("celeriac_limits_waiting", "Tasks of the whole cluster that wait in the store of limits.");
+        out.gauge("celeriac_limits_waiting", "Tasks of the whole cluster that wait in the limit store.");
         for ((queue, task), waiting) in view.iter().flat_map(|view| Backlog::waiting_by_task(&view.backlogs))
         {
             out.sample(&[("queue", queue), ("task", task)], waiting);

@@ -215,7 +215,7 @@ impl Registry {
         self.limited().into_iter().map(check).collect()
     }
 
-    /// What a worker without a store of limits has to say.
+    /// What a worker without a limit store has to say.
     #[doc(hidden)]
     pub fn unenforced_limits(&self) -> Option<String> {
         let names = Some(self.limited().join(", ")).filter(|names| !names.is_empty())?;

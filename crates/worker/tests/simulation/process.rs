@@ -22,7 +22,7 @@ use super::journal::{Event, Stored, call_of, note};
 use super::link::Link;
 use super::plan::{Call, LOST_AFTER, Outcome, Plan};
 
-/// The folder of the store of limits.
+/// The folder of the limit store.
 pub const LIMITS: &str = "limits";
 
 pub fn worker(plan: &Plan, slots: usize, link: &Link, results: Arc<MemoryStore>) -> Worker {

@@ -102,7 +102,7 @@ fn limited_tasks_wait_while_the_store_is_down_and_others_run() {
                 store.kill();
                 project.send("for n in range(200): sync.delay(n)\nplain.delay('p')");
                 assert_eq!(project.started(2), "holder p");
-                worker.wait_for_line("Cannot use the store of limits", DEADLINE);
+                worker.wait_for_line("Cannot use the limit store", DEADLINE);
                 store.restart();
                 project.wait_for_store(1, 200);
                 project.release("holder");

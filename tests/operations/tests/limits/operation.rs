@@ -105,11 +105,11 @@ outcome(app.AsyncResult('second'))",
 
     store.cli(&["FLUSHALL"]);
     worker.wait_for_line("has lost data", DEADLINE);
-    project.wait_for_page(&web, "/", &["The store of limits lost data"]);
+    project.wait_for_page(&web, "/", &["The limit store lost data"]);
     project.release("0");
     stop(&worker);
     store.kill();
-    project.wait_for_page(&web, "/", &["The store of limits is down"]);
+    project.wait_for_page(&web, "/", &["The limit store is down"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Gives a generated deployment a store of limits, limited tasks, and failovers.
+//! Gives a generated deployment a limit store, limited tasks, and failovers.
 
 use super::{Call, Deployment, Fault, Kind, Limit, LimitStore, Target, generate};
 use crate::dice::Dice;

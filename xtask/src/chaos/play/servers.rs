@@ -1,4 +1,4 @@
-//! The broker, the result store and the store of limits of a deployment.
+//! The broker, the result store and the limit store of a deployment.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

@@ -1,4 +1,4 @@
-//! Workers of two versions share a store of limits, and then the first one leaves.
+//! Workers of two versions share a limit store, and then the first one leaves.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The store of limits: the permit of a killed worker, two tasks that wait behind it, and the unique keys of all three.
+//! The limit store: the permit of a killed worker, two tasks that wait behind it, and the unique keys of all three.
 
 use std::fs;
 

@@ -133,7 +133,7 @@ pub fn control_url(report: &Report) -> Option<String> {
     parts::control_url().or(of_app.map(str::to_owned))
 }
 
-/// The store of limits. Without one, the options of the tasks are not checked: an app may have its own of these names.
+/// The limit store. Without one, the options of the tasks are not checked: an app may have its own of these names.
 pub fn limit_store(report: &Report) -> anyhow::Result<Option<celeriac_limits::Store>> {
     let store = celeriac::connect::limit_store(report.extra_config()?.celeriac_limits_url.as_deref())?;
     if store.is_some() {

@@ -37,15 +37,15 @@ pub async fn metrics(State(site): Shared) -> impl IntoResponse {
     for name in live.queues.0.keys() {
         out.sample(&[("queue", name)], u8::from(live.paused.contains_key(name)));
     }
-    out.gauge("celeriac_monitor_limits_waiting", "Tasks that wait in the store of limits.");
+    out.gauge("celeriac_monitor_limits_waiting", "Tasks that wait in the limit store.");
     for ((queue, task), waiting) in celeriac_limits::Backlog::waiting_by_task(&live.limited.backlogs) {
         out.sample(&[("queue", queue), ("task", task)], waiting);
     }
-    out.gauge("celeriac_monitor_limits_store_up", "Whether the store of limits answers, if there is one.")
+    out.gauge("celeriac_monitor_limits_store_up", "Whether the limit store answers, if there is one.")
         .value(u8::from(live.limits_error.is_none()));
     out.gauge(
         "celeriac_monitor_limits_last_loss_timestamp_seconds",
-        "When the store of limits last lost data, or 0.",
+        "When the limit store last lost data, or 0.",
     )
     .value(live.limited.lost_at.unwrap_or(0.0));
     write_timings(&live.timings, &mut out);

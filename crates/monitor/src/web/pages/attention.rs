@@ -19,7 +19,7 @@ pub const OF_A_KIND: usize = 5;
 const BACKLOG: u64 = 100;
 /// Seconds for which a task may wait in its queue without notice.
 const LONG_WAIT: f64 = 300.0;
-/// Seconds for which a loss in the store of limits is shown.
+/// Seconds for which a loss in the limit store is shown.
 const LOSS_SHOWN: f64 = 86_400.0;
 
 pub struct Finding {
@@ -130,14 +130,14 @@ fn of_limits(live: &Live) -> Vec<Finding> {
     if let Some(reason) = &live.limits_error {
         return vec![finding(
             "error",
-            ["The store of limits is down, so limited tasks wait: ", reason, ""],
+            ["The limit store is down, so limited tasks wait: ", reason, ""],
             "/limits",
         )];
     }
     let loss =
         live.limited.lost_at.map(|at| (now() - at).max(0.0)).filter(|age| *age < LOSS_SHOWN).map(|age| {
             let text = format!(
-                "The store of limits lost data {} ago. Tasks that waited there may never run.",
+                "The limit store lost data {} ago. Tasks that waited there may never run.",
                 seconds(age)
             );
             finding("error", [&text, "", ""], "/limits")
@@ -146,7 +146,7 @@ fn of_limits(live: &Live) -> Vec<Finding> {
         live.limited.backlogs.iter().filter(|backlog| backlog.is_unserved && backlog.waiting > 0).map(
             |backlog| {
                 let text = format!(
-                    " from {}; the store of limits has {}.",
+                    " from {}; the limit store has {}.",
                     backlog.source.queue,
                     counted(backlog.waiting, "call")
                 );

@@ -51,7 +51,7 @@ pub(super) fn page(frame: Frame, search: &str, read: Option<Result<Keys, String>
     let (summary, found, note) = match read {
         Some(Ok(keys)) => (keys.summary(), keys, "No limited task runs or waits.".to_owned()),
         Some(Err(reason)) => (String::new(), Keys::default(), reason),
-        None => (String::new(), Keys::default(), "Reading the store of limits…".to_owned()),
+        None => (String::new(), Keys::default(), "Reading the limit store…".to_owned()),
     };
     render(&Limits { frame: frame.titled("Limits", "/limits"), search, summary, found, note: &note })
 }

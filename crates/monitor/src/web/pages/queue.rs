@@ -23,7 +23,7 @@ struct QueuePage {
     range: Range,
     row: Row,
     waiting: Waiting,
-    /// How many of its tasks wait in the store of limits.
+    /// How many of its tasks wait in the limit store.
     limited: u64,
     chart: Chart,
     table: Table,

@@ -35,7 +35,7 @@ struct TaskPage {
     retry: Option<Result<String, String>>,
     /// For a task that waits in a worker.
     reason: Option<String>,
-    /// For one in the store of limits.
+    /// For one in the limit store.
     limited: Option<String>,
     /// For a running task.
     process: Option<Process>,

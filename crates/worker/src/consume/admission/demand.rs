@@ -1,4 +1,4 @@
-//! What a worker wants from the store of limits, and when.
+//! What a worker wants from the limit store, and when.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl Demand {
                 if unknown.insert(source.clone()) {
                     let Source { queue, task, .. } = source;
                     tracing::warn!(
-                        "Calls of {task:?} from {queue} wait in the store of limits, but it is not registered here"
+                        "Calls of {task:?} from {queue} wait in the limit store, but it is not registered here"
                     );
                 }
                 continue;

@@ -1,6 +1,6 @@
 //! Keeps calls while it is open whether the holder of their unique key does their work. They stay with the broker meanwhile.
 //!
-//! The store of limits learns of a task's end after the result store. A caller that has seen the result may call again
+//! The limit store learns of a task's end after the result store. A caller that has seen the result may call again
 //! in between, and that call is no duplicate. So the result store is asked about a holder that runs.
 
 use std::collections::BTreeMap;

@@ -47,7 +47,7 @@ impl<T: Task> Machine<T> {
         self.slots().saturating_sub(self.busy())
     }
 
-    /// How many tasks of the store of limits would start at once. While the broker is silent, they could send nothing.
+    /// How many tasks of the limit store would start at once. While the broker is silent, they could send nothing.
     pub(crate) fn free_for_store(&self) -> usize {
         if !self.facts.has_claim {
             return 0;

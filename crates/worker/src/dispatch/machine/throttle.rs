@@ -1,6 +1,6 @@
 //! Holds tasks for Celery's `rate_limit`. Their messages stay with the broker.
 //!
-//! With a store of limits they block no others: a worker with a free slot takes them as a *backlog* beyond its prefetch count.
+//! With a limit store they block no others: a worker with a free slot takes them as a *backlog* beyond its prefetch count.
 //! From time to time it gives back the later ones. So other workers get their share, and no delivery
 //! reaches RabbitMQ's `consumer_timeout`.
 
@@ -13,7 +13,7 @@ use super::{Machine, Rotation};
 use crate::dispatch::{Action, Broker, Facts, NO_QUEUE, State, Task, Ticket};
 use crate::task::Rate;
 
-/// So long before its rate limit allows it, a task is taken from the store of limits.
+/// So long before its rate limit allows it, a task is taken from the limit store.
 const EARLY: Duration = Duration::from_millis(10);
 /// A backlog is given back after this part of the time that it needs, but within the longest time.
 const PART: u32 = 8;
@@ -81,7 +81,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// How many tasks from the store of limits are about to get their turn.
+    /// How many tasks from the limit store are about to get their turn.
     pub(super) fn stored_turns(&self) -> usize {
         self.throttled.due_by(self.facts.now + EARLY).min(self.stored[State::Throttled])
     }

@@ -148,7 +148,7 @@ impl Checks {
             let gap = lasts(&mut self.unconsumed, queue, is_served && load.consumers == 0, now);
             self.require(gap <= 600 * MS, || format!("queue {queue} has no consumer"));
         }
-        // Without a store of limits, and in quorum queues, tasks that wait for their rate fill the prefetch count, as in Celery.
+        // Without a limit store, and in quorum queues, tasks that wait for their rate fill the prefetch count, as in Celery.
         let waiting = || self.unstarted.iter().map(|(_, id)| plan.calls[*id]);
         let is_calm = self.last_fault.is_none_or(|at| now > at + 7 * SECOND);
         let is_idle =

@@ -134,7 +134,7 @@ tests:
             exp_annotations: {summary: The worker at w1 rejects unregistered tasks.}
       - {alertname: CeleriacMessagesRejected, eval_time: 25m, exp_alerts: []}
 
-  - name: a store of limits that is down, and comes back without its data
+  - name: a limit store that is down, and comes back without its data
     interval: 1m
     input_series:
       - {series: 'celeriac_limits_store_up{instance="worker"}', values: 0x4 1x70}
@@ -145,11 +145,11 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: critical, instance: worker}
-            exp_annotations: {summary: "The store of limits does not answer, so limited tasks wait."}
+            exp_annotations: {summary: "The limit store does not answer, so limited tasks wait."}
       - {alertname: CeleriacLimitsStoreLostData, eval_time: 3m, exp_alerts: []}
       - alertname: CeleriacLimitsStoreLostData
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: critical, instance: worker}
-            exp_annotations: {summary: The store of limits has lost data. Tasks that waited there may never run.}
+            exp_annotations: {summary: The limit store has lost data. Tasks that waited there may never run.}
       - {alertname: CeleriacLimitsStoreLostData, eval_time: 70m, exp_alerts: []}

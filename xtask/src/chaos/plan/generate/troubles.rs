@@ -29,7 +29,7 @@ impl Trouble {
         let trouble = match seed % 7 {
             _ if !["rabbitmq", "redis"].contains(&deployment.broker) => return None,
             0 => Trouble::StalledLog,
-            // The other troubles do not reach the store of limits.
+            // The other troubles do not reach the limit store.
             _ if deployment.limits.is_some() => return None,
             2 => Trouble::Names(Names::Slow),
             4 => Trouble::RefusedLogins,
