@@ -15,6 +15,7 @@ mod verdict;
 use std::collections::{BTreeMap, HashMap};
 
 use rusqlite::Connection;
+use rustc_hash::FxHashMap;
 use serde::Serialize;
 
 pub use self::groups::Choice;
@@ -104,7 +105,7 @@ fn rows(
     labels: &HashMap<i32, String>,
 ) -> Vec<Row> {
     let Some((since, until)) = shared else { return Vec::new() };
-    let mut by_name = BTreeMap::<i32, [Tally; 2]>::new();
+    let mut by_name = FxHashMap::<i32, [Tally; 2]>::default();
     for (name, run) in all.iter().filter(|(_, run)| (since..=until).contains(&run.at)) {
         let Some(group) = groups.of(run.worker, run.software) else { continue };
         let tally = &mut by_name.entry(*name).or_default()[group];

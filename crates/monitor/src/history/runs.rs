@@ -71,13 +71,13 @@ pub fn since(db: &Connection, time: f64) -> Result<Vec<Stored>> {
     if !db.table_exists(None, "run")? {
         return Ok(Vec::new());
     }
-    let sql = "SELECT name, at, worker, software, marks, error, seconds FROM run WHERE at >= ?1";
+    // To read a column costs more than to join two, and there may be a million rows.
+    let sql =
+        "SELECT at, name << 32 | error, worker << 32 | software, marks, seconds FROM run WHERE at >= ?1";
     let read = |row: &rusqlite::Row<'_>| {
-        let (at, worker, software) = (row.get(1)?, row.get(2)?, row.get(3)?);
-        Ok((
-            row.get(0)?,
-            Run { at, worker, software, marks: row.get(4)?, error: row.get(5)?, seconds: row.get(6)? },
-        ))
+        let halves = |column| row.get(column).map(|both: i64| ((both >> 32) as i32, both as i32));
+        let ((name, error), (worker, software)) = (halves(1)?, halves(2)?);
+        Ok((name, Run { at: row.get(0)?, worker, software, marks: row.get(3)?, error, seconds: row.get(4)? }))
     };
     db.prepare_cached(sql)?.query_map([time], read)?.collect()
 }

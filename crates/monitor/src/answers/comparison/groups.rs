@@ -1,8 +1,9 @@
 //! Which runs are new and which old, and when both groups ran.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use rusqlite::Connection;
+use rustc_hash::FxHashMap;
 use serde::Serialize;
 
 use crate::history::runs::{self, Stored};
@@ -55,7 +56,7 @@ struct Member {
 
 pub(super) struct Groups {
     /// By the labels of worker and software.
-    members: BTreeMap<(i32, i32), Member>,
+    members: FxHashMap<(i32, i32), Member>,
     names: [String; 2],
 }
 
@@ -66,7 +67,7 @@ impl Groups {
         all: &[Stored],
         labels: &HashMap<i32, String>,
     ) -> rusqlite::Result<Self> {
-        let mut members = BTreeMap::new();
+        let mut members = FxHashMap::default();
         for (_, run) in all {
             let first = Member { group: None, first_run: run.at, last_run: run.at };
             let member = members.entry((run.worker, run.software)).or_insert(first);
