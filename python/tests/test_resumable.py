@@ -318,7 +318,11 @@ class OnAWorker(Case):
         self.assertIn("could not stop for 30 s, up to 'a'", logs.output[0])
 
     def test_so_is_a_slow_start(self):
-        self.task(lambda: (self.note(0), step("a", int)))
+        def export():
+            self.note(0)
+            step("a", int)
+
+        self.export = self.task(export)
         with mock.patch.object(stored_run, "monotonic", lambda: 30 * len(self.notes)), self.assertLogs() as logs:
             self.deliver()
         self.assertIn("could not stop for 30 s, up to its first checkpoint", logs.output[0])
