@@ -213,7 +213,7 @@ class Twins(unittest.TestCase):
             await asyncio.Event().wait()
 
         async def waits_for_thread():
-            soon = asyncio.get_running_loop().call_soon_threadsafe
+            soon, ended = asyncio.get_running_loop().call_soon_threadsafe, threading.Event()
             try:
                 await sync_to_async(lambda: (soon(exceed), ended.wait()), thread_sensitive=False)()
             finally:
@@ -237,7 +237,6 @@ class Twins(unittest.TestCase):
         for name, handler in getmembers(Handlers, isfunction):
             expected = self.outcome(self.task(twin, bind=True), handler)
             for slow in waits, waits_for_thread, waits_for_children:
-                ended = threading.Event()
                 self.assertEqual(self.outcome(self.task(converted, bind=True), handler), expected, (name, slow))
 
     def test_celery_gets_the_outcome_and_any_other_caller_the_coroutine(self):
