@@ -87,7 +87,7 @@ fn try_all<'a>(options: &'a Options, programs: &Programs) -> Vec<(&'a Deployment
             let trial = trial.unwrap_or_else(|_| Err(anyhow!("a server has failed")));
             match &trial {
                 Ok(trial) => println!("{}", trial.report),
-                Err(error) => println!("{deployment}\n  FAILED to play: {error:#}"),
+                Err(error) => println!("{deployment}\n  FAILED to run: {error:#}"),
             }
             trials
                 .lock()
@@ -104,7 +104,7 @@ fn try_all<'a>(options: &'a Options, programs: &Programs) -> Vec<(&'a Deployment
 fn summarize(trials: &[(&Deployment, Result<Trial>)]) -> bool {
     let played = || trials.iter().filter_map(|(_, trial)| trial.as_ref().ok());
     println!(
-        "\n{} deployments, {} starts of tasks. {} were played again.",
+        "\n{} deployments, {} starts of tasks. {} were run again.",
         trials.len(),
         played().map(|trial| trial.starts).sum::<usize>(),
         played().filter(|trial| trial.is_replayed).count(),
@@ -113,7 +113,7 @@ fn summarize(trials: &[(&Deployment, Result<Trial>)]) -> bool {
     for (Deployment { name, .. }, trial) in trials {
         let faults: Vec<_> = match trial {
             Ok(trial) => trial.failures.iter().map(|harm| format!("{harm:?}")).collect(),
-            Err(_) => vec!["it could not be played".to_owned()],
+            Err(_) => vec!["it could not be run".to_owned()],
         };
         if !faults.is_empty() {
             println!("{name}: {}", faults.join("; "));

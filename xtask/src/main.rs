@@ -44,7 +44,7 @@ cargo xtask check          formatting, lint, ruff, mypy, the manual, clippy, lic
 cargo xtask lint           who may depend on whom, the length of files, and that every test has a tier
 cargo xtask snippets       runs the snippets of the manual
 cargo xtask browser        the monitor's pages in Chromium; --screenshots: also replaces the pictures of the manual
-cargo xtask chaos          plays generated deployments on celeriac and on Celery, and fails where celeriac does worse (--help)
+cargo xtask chaos          runs generated deployments on celeriac and on Celery, and fails where celeriac does worse (--help)
 cargo xtask chaos --beat   faults for three schedulers on each broker, and counts missing and repeated runs (--times N)
 cargo xtask fuzz           builds the fuzz targets, and runs each for 10 s (--seconds N, names of targets)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)

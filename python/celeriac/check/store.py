@@ -36,13 +36,13 @@ class Store:
 
     def add_rights(self, subject: str, missing: list[str], severity: str) -> None:
         if missing:
-            self.add(severity, subject, f"the user lacks these rights: {', '.join(missing)}", GRANT)
+            self.add(severity, subject, f"the user lacks these permissions: {', '.join(missing)}", GRANT)
         else:
-            self.add("ok", subject, "the rights suffice")
+            self.add("ok", subject, "the permissions suffice")
 
     def add_readable(self) -> None:
         self.add("ok", "connection", "connected, and results can be read")
-        self.add("not_checked", "results", "only storing a result would show the right to write")
+        self.add("not_checked", "results", "only storing a result would show the permission to write")
         self.add("not_checked", "TLS", "the store's own library decides on it")
 
 

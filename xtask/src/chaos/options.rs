@@ -13,12 +13,12 @@ usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT] [--broker NAME]   dep
        cargo xtask chaos --scenario all|NAME[,NAME...] [--broker NAME] [--tasks N] [--times N] [--idle SECONDS]
 options: --at-once N                so many deployments run at once
          --limits                   the seeds draw deployments with limited tasks
-         --delivery celery          plays the seeds with that preset, and allows no price of a cure
-         --replays N                how often both workers play a difference again; by default 3
-         --program PATH|COMMIT      the worker to judge, instead of a debug build; `celery` plays Celery against itself
+         --delivery celery          runs the seeds with that preset, and allows none of the cures' trade-offs
+         --replays N                how often both workers repeat a deployment in which they differ; by default 3
+         --program PATH|COMMIT      the worker to judge, instead of a debug build; `celery` compares Celery with itself
          --faults with|without      only that half of each seed
          --released COMMIT          the release that runs beside it in some scenarios
-         --list                     prints the deployments, and plays none";
+         --list                     prints the deployments, and runs none";
 
 pub struct Options<'a> {
     pub deployments: Vec<Deployment>,

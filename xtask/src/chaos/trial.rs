@@ -100,8 +100,7 @@ fn describe(
     let beyond = failure.ours.iter().position(|count| count.amount > failure.allowed);
     let play = beyond.or_else(|| failure.pairs().position(|pair| pair.is_worse())).unwrap_or(0);
     let Count { amount, example: call } = failure.ours[play];
-    let mut text =
-        format!("\n  {:?} is {amount} of at most {} in play {play}", failure.harm, failure.allowed);
+    let mut text = format!("\n  {:?} is {amount} of at most {} in run {play}", failure.harm, failure.allowed);
     call.iter().try_for_each(|call| write!(text, ", as for {call}: {:?}", deployment.calls[*call]))?;
     for (side, history) in [("ours  ", ours.get(play)), ("Celery", celery.get(play))] {
         for line in history.iter().flat_map(|history| history.timeline(call)) {

@@ -208,7 +208,7 @@ async fn examine_use(
             .add(
                 Status::NotChecked,
                 "rights",
-                "this service shows the rights to create, receive, delete and send only by doing so",
+                "this service shows the permissions to create, receive, delete and send only by doing so",
             )
             .advise("Compare the policy with the manual's page on security."),
     }

@@ -40,7 +40,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
     let obeying = match within(process, store.list(Query::default())).await {
         Ok(listing) => listing.workers,
         Err(error) => {
-            let advice = "Limited tasks wait until it works. Check the URL, and the rights of the user.";
+            let advice = "Limited tasks wait until it works. Check the URL, and the user's permissions.";
             return about.error("connection", error).advise(advice);
         }
     };

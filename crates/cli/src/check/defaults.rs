@@ -96,7 +96,7 @@ fn priorities(worker: &Worker, broker: &dyn Transport, can_adapt: bool, about: &
         .advise(format!("To start it sooner, set {remedy}."));
 }
 
-/// The cures that are on and apply to this app, each with its price.
+/// The cures that are on and apply to this app, each with its trade-off.
 fn cures(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about: &mut About<'_>) {
     let report = &worker.report;
     let control =
@@ -118,7 +118,7 @@ fn cures(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about: &
     };
     for (Cure { name, switch, scope, cures, hurts, .. }, is_on) in config.cures(|name| report.flag(name)) {
         if is_on && applies(*scope) {
-            let advice = format!("price: {hurts} {switch} = False turns it off.");
+            let advice = format!("trade-off: {hurts} {switch} = False turns it off.");
             about.add(Status::Ok, "gain", format!("{name}. {cures}")).advise(advice);
         }
     }

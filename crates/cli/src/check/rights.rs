@@ -66,9 +66,13 @@ pub async fn on_redis(role: &str, url: &str, uses: &[Use], process: &AppProcess,
         Err(reason) => return about.not_checked("rights", reason),
     };
     if !denied.basics.is_empty() {
-        about.error("rights", format!("the user lacks these rights: {}", denied.basics.join(", "))).advise(
-            format!("Grant them on the server: ACL SETUSER {} {}", denied.user, denied.basics.join(" ")),
-        );
+        about
+            .error("rights", format!("the user lacks these permissions: {}", denied.basics.join(", ")))
+            .advise(format!(
+                "Grant them on the server: ACL SETUSER {} {}",
+                denied.user,
+                denied.basics.join(" ")
+            ));
     }
     if !denied.has_tracking {
         about
@@ -114,10 +118,10 @@ fn for_redis(one: &Use) -> Value {
 
 fn report(one: &Use, missing: &[String], about: &mut About<'_>) {
     if missing.is_empty() {
-        about.ok(&one.subject, "the rights suffice");
+        about.ok(&one.subject, "the permissions suffice");
         return;
     }
-    let message = format!("the user lacks these rights: {}", missing.join(", ").replace(RANDOM, "UUID"));
+    let message = format!("the user lacks these permissions: {}", missing.join(", ").replace(RANDOM, "UUID"));
     about.add(one.severity, &one.subject, message).advise(one.advice);
 }
 

@@ -45,7 +45,8 @@ pub const CURES: &[Cure] = &[
         name: "verdicts",
         switch: "celeriac_recovery",
         scope: Scope::RecoveryLog,
-        cures: "The early tasks of a dead worker fail, so their errbacks run and their chords end.",
+        cures: "If a worker dies, the tasks that it had already acknowledged fail, so their errbacks run \
+                and their chords end.",
         hurts: "A worker that is frozen or cut off for longer than celeriac_lost_after counts as dead. Its tasks fail \
                 although they still run.",
     },
@@ -54,43 +55,47 @@ pub const CURES: &[Cure] = &[
         switch: "celeriac_early_return",
         scope: Scope::Leases,
         cures: "The messages of a dead worker return before the visibility timeout.",
-        hurts: "A late task can meet the lock of its killed run. It runs twice if its worker was only silent.",
+        hurts: "A late-acknowledged task can start again while a lock that its killed run took has not \
+                expired. It runs twice if its worker was only frozen or cut off.",
     },
     Cure {
         name: "renewed leases",
         switch: "celeriac_renew_leases",
         scope: Scope::Leases,
-        cures: "A late task or a countdown that outlasts the visibility timeout runs once.",
-        hurts: "A late task that hangs gets no second run.",
+        cures: "A late-acknowledged task or a countdown that lasts longer than the visibility timeout runs \
+                only once.",
+        hurts: "A late-acknowledged task that hangs is not delivered to another worker.",
     },
     Cure {
         name: "skipped repeats",
         switch: "celeriac_skip_repeats",
         scope: Scope::All,
-        cures: "A redelivery waits for the first run, and is skipped if that has succeeded. A countdown that is stored \
-                as revoked does not run.",
-        hurts: "It also waits for a run that hangs. A call that reuses a random UUID can be taken for a repeat.",
+        cures: "A redelivered task waits for its first run, and is skipped if that succeeds. A task with a \
+                countdown does not run if its stored state is REVOKED.",
+        hurts: "If the first run hangs, the redelivered task keeps waiting. A new call that reuses a random \
+                UUID as its id can be skipped by mistake.",
     },
     Cure {
         name: "fetching past countdowns",
         switch: "celeriac_fetch_past_countdowns",
         scope: Scope::RabbitMq,
-        cures: "Countdowns that fill a consumer do not block its queue.",
+        cures: "A worker still fetches other tasks when waiting countdowns fill its prefetch count.",
         hurts: "Each restart of a worker counts against the delivery limit of every countdown in a quorum queue.",
     },
     Cure {
         name: "shielded tasks",
         switch: "celeriac_shield_tasks",
         scope: Scope::Children,
-        cures: "A task finishes although all processes of its worker get SIGTERM.",
-        hurts: "A task that outlasts the grace period is killed before its cleanup, so its lock stays.",
+        cures: "A running task finishes even if SIGTERM goes to all processes of its worker.",
+        hurts: "A task that outlasts the grace period is killed without running its cleanup code, so it \
+                does not release its locks.",
     },
     Cure {
         name: "held results",
         switch: "celeriac_hold_results",
         scope: Scope::OwnPools,
-        cures: "A result outlasts an outage of the result store.",
-        hurts: "A late task that waits for the store runs again if its worker ends first.",
+        cures: "A result is kept in memory during an outage of the result store, and is stored afterwards.",
+        hurts: "A late-acknowledged task runs again if its worker ends before the result is stored.",
     },
     Cure {
         name: "fast paths",
@@ -104,7 +109,8 @@ pub const CURES: &[Cure] = &[
         switch: "celeriac_follow_sentinel",
         scope: Scope::Sentinel,
         cures: "A task does not wait forever for a silent master that Sentinel has replaced.",
-        hurts: "A command of the app fails there, although the old master might have answered it later.",
+        hurts: "The app's pending command to the old master fails, although that master might have answered \
+                later.",
     },
 ];
 

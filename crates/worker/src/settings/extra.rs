@@ -45,7 +45,8 @@ settings! {
         celeriac_handover_after: Duration = Duration::from_secs(900), Celeriac "see [resumable tasks](../guides/resumable-tasks.md#handovers)";
         /// URL of the Redis or the SQLite file in which limited tasks wait; none means that cluster-wide limits have no effect.
         celeriac_limits_url: Option<String> = None, Celeriac "see [limits](../guides/limits.md)";
-        /// Whether busy workers leave the tasks of quorum queues to idle ones. The crash of a cluster's node can then strand tasks.
+        /// Selects adaptive delivery on any broker, whatever `celeriac_delivery` says, and extends it to quorum queues.
+        /// The crash of a RabbitMQ cluster's node can then strand tasks.
         celeriac_rebalance_quorum: bool = false, Celeriac "see [RabbitMQ](../brokers/rabbitmq.md#quorum-queues-have-a-fixed-count)";
         /// Whether workers record their long tasks with the broker, so that others end or recover them after a death.
         /// Unless it is set, they do, but act only where they are sure.

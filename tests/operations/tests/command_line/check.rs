@@ -122,18 +122,18 @@ while message := channel.basic_get('celery', no_ack=True):
     let checked = app.check("", &list, "--strict --gossip stream");
     checked.expect(3, &["warning broker connection: "]);
     checked.has("ok broker queue celery: 3 messages waiting");
-    checked.has("ok broker remote control: the rights suffice");
+    checked.has("ok broker remote control: the permissions suffice");
 
     let limited = vhost.user("^(?!celeriac)", "^(?!celeryev$)", "^(?!other$)");
     app.check("app.conf.task_queue_max_priority = 5", &format!("-b {limited}"), "-Q celery,other").expect(
         1,
         &[
             "error broker queue celery: PRECONDITION_FAILED - inequivalent arg 'x-max-priority'",
-            "error broker queue other: the user lacks these rights: other (read)",
-            "warning broker sending tasks: the user lacks these rights: other (read)",
-            "warning broker dead workers: the user lacks these rights: celeriac.UUID (configure), ",
-            "error broker events: the user lacks these rights: celeryev (write)",
-            "warning broker cluster: the user lacks these rights: celeriac.UUID (configure), ",
+            "error broker queue other: the user lacks these permissions: other (read)",
+            "warning broker sending tasks: the user lacks these permissions: other (read)",
+            "warning broker dead workers: the user lacks these permissions: celeriac.UUID (configure), ",
+            "error broker events: the user lacks these permissions: celeryev (write)",
+            "warning broker cluster: the user lacks these permissions: celeriac.UUID (configure), ",
         ],
     );
     assert_eq!(state(), before);
@@ -328,10 +328,10 @@ mod ci {
         app.check("", &globals, "--without-mingle").expect(
             1,
             &[
-                "error broker rights: the user lacks these rights: +ltrim",
-                "error broker remote control: the user lacks these rights: +subscribe &/0.celery.pidbox",
+                "error broker rights: the user lacks these permissions: +ltrim",
+                "error broker remote control: the user lacks these permissions: +subscribe &/0.celery.pidbox",
                 "warning broker cluster: ",
-                "error result_store results: the user lacks these rights: +setex",
+                "error result_store results: the user lacks these permissions: +setex",
             ],
         );
         // The usual categories lack TIME. The advice is that of the migration guide, and it suffices.

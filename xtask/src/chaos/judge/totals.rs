@@ -74,7 +74,10 @@ impl fmt::Display for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|(harm, total @ Total { ours, celery, worse, better })| {
             let verdict = if total.has_failed() { ": FAILED" } else { "" };
-            writeln!(f, "{harm:?} in all: {ours}, Celery {celery}; worse in {worse} plays, better in {better}{verdict}")
+            writeln!(
+                f,
+                "{harm:?} in all: {ours}, Celery {celery}; worse in {worse} runs, better in {better}{verdict}"
+            )
         })
     }
 }

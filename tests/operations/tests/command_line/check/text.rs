@@ -57,7 +57,8 @@ fn only_the_prices_that_apply_are_listed() {
     ] {
         let out = printed(&url, settings);
         assert!(out.contains(text) && out.contains("known defects: "), "{settings}: {out}");
-        assert_eq!(out.matches("price: ").count(), prices, "{settings}: {out}");
+        let listed = out.matches("price: ").count() + out.matches("trade-off: ").count();
+        assert_eq!(listed, prices, "{settings}: {out}");
     }
 }
 
