@@ -28,8 +28,6 @@ pub struct JobSender {
 impl JobSender {
     /// Sends jobs to a child. Those that do not fit into its socket wait again.
     pub fn send(&self, state: &mut State, id: ChildId, tokens: Vec<Token>) {
-        // The line `received` precedes those of the child.
-        OUTPUT.catch_up();
         let calls: Vec<_> =
             tokens.into_iter().filter_map(|token| Some((token, self.prepare(state, id, token)?))).collect();
         let jobs: Vec<_> =
@@ -77,6 +75,8 @@ impl JobSender {
             forget(state); // it was cancelled
             return None;
         };
+        // The line `received` precedes those of the child.
+        OUTPUT.catch_up_to(held.logged);
         let info = held.request.info.clone();
         match held.request.check_start(&self.parts.revokes, Utc::now()) {
             Start::Allowed => {}

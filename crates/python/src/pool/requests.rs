@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value};
+use celeriac_worker::spool::{OUTPUT, Position};
 use celeriac_worker::{ExecutorContext, Request, RequestInfo, Stage};
 use tokio::sync::watch;
 
@@ -31,6 +32,8 @@ pub struct HeldRequest {
     pub timed_out: Option<Box<Value>>,
     /// What the event of its end has under `celeriac`: its `growth` of memory, and its `stack` at the hard limit.
     pub findings: Map,
+    /// The end of the log when the pool got it. That includes its line `received`.
+    pub logged: Position,
     _load: LoadGuard,
 }
 
@@ -52,6 +55,7 @@ impl Requests {
             revoked_by: None,
             timed_out: None,
             findings: Map::new(),
+            logged: OUTPUT.position(),
             _load: LoadGuard(self.load.clone()),
         }
     }

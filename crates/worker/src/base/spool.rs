@@ -62,6 +62,11 @@ pub struct Spool {
     written: Condvar,
 }
 
+/// A place in the text of a spool.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct Position(u64);
+
 struct State {
     queue: VecDeque<Piece>,
     /// The number of pieces so far, and of those that are written.
@@ -128,7 +133,19 @@ impl Spool {
 
     /// Waits for the texts so far, unless their destination is slow. It precedes what makes other code write or crash.
     pub fn catch_up(&self) {
-        if self.size() == 0 {
+        self.catch_up_to(self.position());
+    }
+
+    /// The end of the texts so far.
+    #[doc(hidden)]
+    pub fn position(&self) -> Position {
+        Position(if self.size() == 0 { 0 } else { lock(&self.state).added })
+    }
+
+    /// The same as [`catch_up`](Self::catch_up) for the texts before a position.
+    #[doc(hidden)]
+    pub fn catch_up_to(&self, Position(last): Position) {
+        if self.size() == 0 || lock(&self.state).written >= last {
             return;
         }
         self.added.notify_one();
@@ -136,7 +153,7 @@ impl Spool {
         if state.is_behind {
             return;
         }
-        let (last, patience) = (state.added, PATIENCE.saturating_sub(state.second().waited));
+        let patience = PATIENCE.saturating_sub(state.second().waited);
         let waited = self.written.wait_timeout_while(state, patience, |state| state.written < last);
         let (mut state, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
         state.is_behind |= outcome.timed_out();

@@ -36,6 +36,22 @@ fn a_stalled_destination_later_gets_the_first_lines_and_the_count_of_the_others(
 }
 
 #[test]
+fn a_caller_waits_only_for_the_text_before_its_position() {
+    static SPOOL: Spool = Spool::new("position");
+    let (first, second) = (Arc::<Page>::default(), Arc::<Page>::default());
+    let stalls = (lock(&first.0), lock(&second.0));
+    SPOOL.add(&first, "own\n".to_owned());
+    let own = SPOOL.position();
+    SPOOL.add(&second, "later\n".to_owned());
+    drop(stalls.0);
+    drop(SPOOL.written.wait_while(lock(&SPOOL.state), |state| state.written == 0));
+    SPOOL.catch_up_to(own);
+    assert!(!SPOOL.is_behind());
+    SPOOL.catch_up_to(SPOOL.position());
+    assert!(SPOOL.is_behind());
+}
+
+#[test]
 fn a_task_that_writes_faster_than_its_destination_loses_nothing() {
     struct Slow(Page);
     impl Destination for Slow {
