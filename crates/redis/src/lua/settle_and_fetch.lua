@@ -65,22 +65,38 @@ local function key(index, step)
     return KEYS[before_lists + (index - 1) * #STEPS + step]
 end
 
-for index, queue in ipairs(queues) do
+local function existing_keys(index)
     local last = before_lists + index * #STEPS
-    queue.is_empty = redis.call('EXISTS', unpack(KEYS, last - #STEPS + 1, last)) == 0
+    return redis.call('EXISTS', unpack(KEYS, last - #STEPS + 1, last))
 end
 
 -- A key that is not a list counts as empty, and its queue is reported.
 local function length(index, step)
-    local found = queues[index].is_empty and 0 or redis.pcall('LLEN', key(index, step))
+    local found = redis.pcall('LLEN', key(index, step))
     if type(found) == 'number' then
-        return found
+        return found, found > 0
     elseif not found.err:find('WRONGTYPE') then
         -- Fails in the same way, and ends the script.
         return redis.call('LLEN', key(index, step))
     end
     queues[index].invalid = true
-    return 0
+    return 0, true
+end
+
+-- Most queues use only their first list, so the search ends when all keys are found.
+local is_used = {}
+for index, queue in ipairs(queues) do
+    local unseen = existing_keys(index)
+    queue.lengths, queue.left = {}, 0
+    for step = 1, #STEPS do
+        if unseen == 0 then
+            break
+        end
+        local found, is_there = length(index, step)
+        queue.lengths[step], queue.left = found, queue.left + found
+        is_used[step] = is_used[step] or found > 0
+        unseen = is_there and unseen - 1 or unseen
+    end
 end
 
 -- Reads the next messages of a list. Redis serves nobody else while it copies them, and they may be large: so one is read
@@ -146,7 +162,7 @@ local function take(index, step, count)
             room = room - taken
         end
         redis.call('LTRIM', from, 0, -(taken + 1))
-        queue.room = queue.room - taken
+        queue.room, queue.left, queue.is_changed = queue.room - taken, queue.left - taken, true
         count = count - taken
         groups[#groups + 1] = group
     end
@@ -156,7 +172,7 @@ end
 local function shares(step)
     local waiting, share, left = {}, {}, room
     for index, queue in ipairs(queues) do
-        waiting[index] = queue.undeclared and 0 or math.min(length(index, step), queue.room)
+        waiting[index] = queue.undeclared and 0 or math.min(queue.lengths[step] or 0, queue.room)
         share[index] = 0
     end
     repeat
@@ -176,18 +192,19 @@ local function shares(step)
 end
 
 for step = 1, #STEPS do
-    for index, count in ipairs(shares(step)) do
-        take(index, step, count)
+    if is_used[step] then
+        for index, count in ipairs(shares(step)) do
+            take(index, step, count)
+        end
     end
 end
 
 local more, undeclared, invalid = 0, {}, {}
 for index, queue in ipairs(queues) do
-    local left = 0
-    for step = 1, #STEPS do
-        left = left + length(index, step)
+    if queue.is_changed then
+        existing_keys(index)
     end
-    if left > 0 then
+    if queue.left > 0 then
         more = 1
         for step = 1, #STEPS do
             if queue.expires then
