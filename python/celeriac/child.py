@@ -125,8 +125,9 @@ class Jobs:
 
     def confirm(self, wait: bool = False) -> None:
         """Adds the answers for results that the store has confirmed or refused."""
-        for answer in self.deferred.outcomes(self.flush, wait) if self.deferred else ():
-            self.answers.append(answer)
+        if self.deferred and self.deferred.is_due():
+            for answer in self.deferred.outcomes(self.flush, wait):
+                self.answers.append(answer)
 
     def take(self):
         """The next of the jobs that have been received, unless it is recalled."""

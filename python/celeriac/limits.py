@@ -15,7 +15,7 @@ from billiard.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from celery._state import _task_stack
 from celery.exceptions import Ignore
 
-#: The fields of the page that messenger and child share (`docs/internals/python-host.md`).
+#: The fields of the page that messenger and child share (`crates/python/README.md`).
 RUNNING, SINCE, BEGUN, SIGNALLED, RECALLED, HELD, SIGNAL, MAY_DEFER, MEASURES, UNACKNOWLEDGED = range(10)
 
 #: Signals that end a child, with the handler that billiard installs or without one.

@@ -60,7 +60,8 @@ class Pipeline(Generic[T]):
             return True
 
     def read_all(self) -> None:
-        self.read(len(self.unanswered))
+        if self.connection is not None:
+            self.read(len(self.unanswered))
 
     def read(self, at_least: int = 0) -> None:
         """Waits for so many replies, and reads those that have arrived."""

@@ -13,7 +13,7 @@ from ..compat import installed
 from ..compat.own_settings import has_cure, own_setting
 from ..compat.patch import replace_once
 from ..compat.private_names import HELD_RESULTS
-from .outage import OUTAGE, current
+from .outage import OUTAGE, has_current
 from .reachability import can_be_asked
 
 #: The states that the tracer stores. Any other comes from the task's own `update_state`.
@@ -36,7 +36,7 @@ def wrap(cls: type, name: str, guard: Callable[[Any, partial[Any]], Any]) -> Non
     """Within a task, the guard gets the backend and the original call."""
 
     def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
-        if current() is None:
+        if not has_current():
             return original(backend, *args, **kwargs)
         return guard(backend, partial(original, backend, *args, **kwargs))
 

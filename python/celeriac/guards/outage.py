@@ -62,22 +62,21 @@ class Outage:
 
         A held write calls `later` if that is given, and replaces a held one with the same `key`.
         """
-        if not self.may_hold():
-            return call()
-        if self.would_overtake() and not is_in_transaction(backend):
+        if self.held.writes and self.may_hold() and self.would_overtake() and not is_in_transaction(backend):
             is_held = self.hold(held_write(backend, later or call, value), key)
             return None if is_held else call()
         try:
             answer = self.try_as_often_as_celery(backend, call)
         except Exception as error:
-            if not is_outage(backend, error):
+            if not (self.may_hold() and is_outage(backend, error)):
                 raise
             is_held = self.hold(held_write(backend, later or call, value), key)
             if not is_held:
                 raise
             self.note_outage(error)
             return None
-        self.deadline = None
+        if self.deadline is not None and self.may_hold():
+            self.deadline = None
         return answer
 
     def write_once(self, backend: Any, call: Call) -> Any:
@@ -110,7 +109,7 @@ class Outage:
         return bool(self.messenger or SETTLED.get()) and not self.held.is_own_thread()
 
     def may_hold(self) -> bool:
-        return self.is_active() and current() is not None and not is_rejected_on_failure(_task_stack.top)
+        return self.is_active() and has_current() and not is_rejected_on_failure(_task_stack.top)
 
     def would_overtake(self) -> bool:
         """Whether the current task has a held write. Other tasks still try the store, because a kill loses memory."""
@@ -121,7 +120,7 @@ class Outage:
         try:
             return call()
         except Exception as error:
-            if SETTLED.get() or not is_outage(backend, error):
+            if SETTLED.get() or not (self.may_hold() and is_outage(backend, error)):
                 raise
         with self.pausing_time_limits():
             for attempt in range(2, ATTEMPTS + 1):
@@ -168,6 +167,10 @@ class Outage:
 OUTAGE = Outage()
 # A process that a task forks has neither the page nor the thread.
 os.register_at_fork(after_in_child=OUTAGE.reset)
+
+
+def has_current() -> bool:
+    return _task_stack.top is not None or SETTLED.get() is not None
 
 
 def current() -> Any:
