@@ -162,7 +162,8 @@ class Deferred:
 
     def is_due(self) -> bool:
         """Whether the messenger still awaits a second answer."""
-        return bool(self.pipeline.unanswered or self.replied)
+        with self.pipeline.lock:  # another thread may be moving a write from one to the other
+            return bool(self.pipeline.unanswered or self.replied)
 
     def wait(self, other: int) -> None:
         """Until a reply arrives or is overdue, or this descriptor is readable."""
