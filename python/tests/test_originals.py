@@ -75,7 +75,7 @@ def changed():
 
 
 def output_of(script):
-    return json.loads(subprocess.check_output([sys.executable, "-c", script], cwd=TABLE.parents[1]))
+    return json.loads(subprocess.check_output([sys.executable, "-c", script], cwd=TABLE.parents[1], timeout=60))
 
 
 class Originals(unittest.TestCase):

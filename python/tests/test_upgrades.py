@@ -10,7 +10,7 @@ from pathlib import Path
 
 from celeriac.compat import installed, private_names
 
-from .harness import Host, job
+from .harness import PATIENCE, Host, job
 
 
 class Changed(unittest.TestCase):
@@ -32,7 +32,7 @@ class Changed(unittest.TestCase):
             host.send_start()
             message = host.link.receive()
             self.assertNotEqual(message and message[0], "ready")
-            self.assertEqual(host.process.wait(), 1)
+            self.assertEqual(host.process.wait(PATIENCE), 1)
             self.assertIn("It works with Celery 5.3.6 to ", host.stderr())
             return host.stderr()
 

@@ -1,15 +1,20 @@
 //! The tests that may need servers: those in Rust by nextest, beside those of the Python package.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use celeriac_testkit::{BUILT, SKIPPED, SharedServers, WITH_CLOUDS, WITHOUT_CLOUDS, workspace_root};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::build::{build, build_with_clouds};
 use crate::cargo::{beside, output};
 use crate::setup::{nextest, setup};
+
+/// unittest has no timeout of its own.
+const DEADLINE: Duration = Duration::from_secs(30 * 60);
 
 /// Runs the tests of a profile of `.config/nextest.toml`, or those of them that the arguments select. Returns whether
 /// they have passed.
@@ -47,7 +52,8 @@ pub fn passes(profile: &str, args: &[&str], variables: &[(&str, PathBuf)]) -> Re
 /// The tests in a folder of the Python package. Those in `tests` leave out `tests/long`, which is no package.
 pub fn python_package(python: &Path, folder: &str) -> Command {
     let mut command = Command::new(python);
-    command.args(["-m", "unittest", "discover", "-s", folder]).current_dir(workspace_root().join("python"));
+    command.args(["-X", "faulthandler", "-m", "unittest", "discover", "-s", folder]);
+    command.current_dir(workspace_root().join("python"));
     if folder == "tests" {
         command.args(["-t", "."]);
     }
@@ -74,7 +80,17 @@ fn check_names(profile: &str, args: &[&str]) -> Result<()> {
 /// The output goes to a file, because a process that a test leaves behind would keep a pipe open.
 pub(super) fn passes_with_log(mut suite: Command, log: &Path) -> Result<bool> {
     let file = fs::File::create(log)?;
-    Ok(suite.stdout(file.try_clone()?).stderr(file).status()?.success())
+    let (mut process, start) = (suite.stdout(file.try_clone()?).stderr(file).spawn()?, Instant::now());
+    while process.try_wait()?.is_none() {
+        if start.elapsed() > DEADLINE {
+            eprintln!("{suite:?} still runs after {DEADLINE:?}");
+            // Python then prints the stack of each thread.
+            kill_process(Pid::from_child(&process), Signal::ABORT)?;
+            break;
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+    Ok(process.wait()?.success())
 }
 
 /// Reads and removes a file, which may be missing.

@@ -25,7 +25,7 @@ pub fn passes() -> Result<bool> {
     let servers = SharedServers::start();
     let variables = Vec::from_iter(servers.variables());
     let with_servers = || {
-        let mut app = rust("run", "default")?;
+        let mut app = rust("run", "ci")?;
         app.arg(APP).envs(variables.iter().cloned()).env(BUILT, "1");
         anyhow::Ok(app)
     };
