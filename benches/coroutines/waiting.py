@@ -1,6 +1,7 @@
 """One coroutine as a task of Celery or, with `TASKIQ` set, of Taskiq. As a script, it sends so many calls.
 
-Both acknowledge a message after its task, and store the result in the Redis that is their broker.
+Taskiq acknowledges a message after its task, and so does Celery with `ACKS_LATE` set. Both store the result in the Redis
+that is their broker.
 """
 
 import asyncio
@@ -54,7 +55,7 @@ else:
     from celery import Celery
 
     app = Celery(broker=BROKER, backend=BACKEND)
-    app.task(wait, name="wait", acks_late=True)
+    app.task(wait, name="wait", acks_late="ACKS_LATE" in os.environ)
 
     if __name__ == "__main__":
         # Without a result store, the sender subscribes to no results.

@@ -6,10 +6,10 @@ import sys
 from typing import Any
 
 from tally import ORDER, count
-from taskiq_redis import ListQueueBroker, RedisAsyncResultBackend
+from taskiq_redis import RedisAsyncResultBackend, RedisStreamBroker
 
 store = RedisAsyncResultBackend(os.environ["BACKEND"], result_ex_time=86400)
-broker = ListQueueBroker(os.environ["BROKER"], socket_timeout=None).with_result_backend(store)
+broker = RedisStreamBroker(os.environ["BROKER"]).with_result_backend(store)
 
 
 @broker.task(task_name="work")

@@ -32,6 +32,11 @@ impl Python {
         Self { path }
     }
 
+    /// Another interpreter.
+    pub fn at(path: PathBuf) -> Self {
+        Self { path }
+    }
+
     /// A command that runs the interpreter with [`PYAPP`] importable.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.path);

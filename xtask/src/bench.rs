@@ -45,9 +45,10 @@ const BENCHMARKS: [Benchmark; 23] = [
         "the README's table: a Python app with default settings, and with adaptive delivery"),
     ("resumable", "--count 100000 --rounds 3 --program -", resumable::resumable,
         "a task with so many items in a chord, under 20 deploys and under kills; what an item costs"),
-    ("workloads", "--count 6000 --rounds 3 --delay 0 --program -", workloads::workloads,
+    ("workloads", "--count 6000 --rounds 3 --delay 0 --program - --earlier -", workloads::workloads,
         "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq. \
-         Latency, and the memory of a large app. `--delay` adds microseconds to each round trip"),
+         Latency, and the memory of a large app. `--delay` adds microseconds to each round trip, and \
+         `--earlier` another build of celeriac"),
     ("fleet", "--rounds 1 --program -", fleet::fleet,
         "how long tasks of 0.1 s and 12 s wait among four workers, and how soon new workers help"),
     ("shapes", "--seed 160 --count 30 --program -", shapes::shapes,

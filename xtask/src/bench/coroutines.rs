@@ -18,19 +18,23 @@ const DEADLINE: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(20);
 const TASKIQ: &str = "-m taskiq worker waiting:broker --workers 1 --log-level WARNING --max-async-tasks";
 const CELERIAC: &str = "-A waiting worker -P asyncio -c";
+/// Each with the variable that chooses it in the app.
+const CONTENDERS: [(&str, Option<&str>); 3] =
+    [("Taskiq", Some("TASKIQ")), ("celeriac", None), ("with acks_late", Some("ACKS_LATE"))];
 
 pub fn coroutines(options: &Options) -> Result<()> {
     let (programs, count) = (&Programs::install(options)?, options.get::<u64>("--count")?);
     let row = |at_once: u64| {
-        Row::new(at_once.to_string(), [("Taskiq", true), ("celeriac", false)], move |is_taskiq| {
-            round(programs, *is_taskiq, at_once, at_once + count)
+        Row::new(at_once.to_string(), CONTENDERS, move |variable| {
+            round(programs, *variable, at_once, at_once + count)
         })
     };
     run(options, [1000, 10_000].map(row).into())
 }
 
 /// From the first start to the last result. Any part of that could have more starts than ends, or fewer.
-fn round(programs: &Programs, is_taskiq: bool, at_once: u64, count: u64) -> Result<Figures> {
+fn round(programs: &Programs, variable: Option<&str>, at_once: u64, count: u64) -> Result<Figures> {
+    let is_taskiq = variable == Some("TASKIQ");
     let (redis, files) = (Redis::start_without_fsync(), TempDir::new());
     let tally = files.write("tally", "");
     let command = |program: &Path, line: &str, number: u64| {
@@ -39,7 +43,7 @@ fn round(programs: &Programs, is_taskiq: bool, at_once: u64, count: u64) -> Resu
         command.current_dir(workspace_root().join("benches/coroutines"));
         command.env("BROKER", redis.url(0)).env("BACKEND", redis.url(1));
         command.env("TALLY", &tally).env("AT_ONCE", at_once.to_string());
-        command.env("CELERY_WORKER_EXECUTABLE", &programs.python).envs(is_taskiq.then_some(("TASKIQ", "1")));
+        command.env("CELERY_WORKER_EXECUTABLE", &programs.python).envs(variable.map(|name| (name, "1")));
         command
     };
     let (python, program, line) = if is_taskiq {

@@ -10,7 +10,7 @@ use celeriac_testkit::{Process, Python, RabbitMq, TempDir};
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{celery, chosen};
+use super::programs::{celery_of, chosen};
 use super::workloads::catalog::{Contender, WORKERS_OF_APPS};
 use crate::files::workspace_file;
 
@@ -21,7 +21,7 @@ pub fn fleet(options: &Options) -> Result<()> {
     let (celeriac, server) = (&chosen(options)?, &RabbitMq::start_plain());
     let row = |(scenario, first)| {
         Row::new(scenario, WORKERS_OF_APPS, move |contender| {
-            round(server, celeriac, *contender, scenario, first)
+            round(server, &Python::find(), celeriac, *contender, scenario, first)
         })
     };
     run(options, [("mixed", WORKERS), ("scale-up", 1)].map(row).into())
@@ -30,6 +30,7 @@ pub fn fleet(options: &Options) -> Result<()> {
 /// So many workers start before the tasks are sent, and the others after that.
 pub fn round(
     server: &RabbitMq,
+    python: &Python,
     celeriac: &Path,
     contender: Contender,
     scenario: &str,
@@ -45,15 +46,16 @@ pub fn round(
     };
     let workers = |numbers: std::ops::Range<usize>| {
         let options = ["-A", "fleetapp", "worker", "-l", "info", "-c", "2", "-n"];
-        let workers: Vec<_> =
-            numbers.map(|number| start(celery(program).args(options).arg(format!("w{number}@h")))).collect();
+        let workers: Vec<_> = numbers
+            .map(|number| start(celery_of(python, program).args(options).arg(format!("w{number}@h"))))
+            .collect();
         for worker in &workers {
             worker.wait_for_line(" ready.", DEADLINE);
         }
         workers
     };
     let _first = workers(0..first);
-    let client = start(Python::find().command().args(["fleetapp.py", scenario]));
+    let client = start(python.command().args(["fleetapp.py", scenario]));
     client.wait_for_line("sent", DEADLINE);
     let _others = workers(first..WORKERS);
     ensure!(client.wait(DEADLINE).success(), "the client failed:\n{}", client.log());

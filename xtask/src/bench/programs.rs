@@ -65,7 +65,12 @@ impl Worker {
 
 /// This build of the command `celeriac`, or else `celery`. Both have the Python of the tests, and find their app.
 pub fn celery(celeriac: Option<&Path>) -> Command {
-    let mut python = Python::find().command();
+    celery_of(&Python::find(), celeriac)
+}
+
+/// The same with another Python.
+pub fn celery_of(python: &Python, celeriac: Option<&Path>) -> Command {
+    let mut python = python.command();
     python.env("C_FORCE_ROOT", "1");
     let Some(celeriac) = celeriac else {
         python.args(["-m", "celery"]);

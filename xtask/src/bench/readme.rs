@@ -5,12 +5,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use celeriac_testkit::{Process, RabbitMq, TempDir};
+use celeriac_testkit::{Process, Python, RabbitMq, TempDir};
 
 use super::driver::{Figures, Row, run};
 use super::fleet;
 use super::options::Options;
-use super::programs::{both, celery};
+use super::programs::{both, celery_of};
 use super::workloads::catalog::{RESULTS, WORKERS_OF_APPS};
 use super::workloads::programs::Programs;
 use super::workloads::site::Site;
@@ -23,6 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(300);
 pub fn readme(options: &Options) -> Result<()> {
     let (count, programs) = (options.get("--count")?, &Programs::install(options)?);
     let (server, workers) = (&RabbitMq::start_plain(), both(&programs.celeriac));
+    let python = &Python::at(programs.python.clone());
     let site =
         |contender, delay| Site::new(&RESULTS, contender, programs, server, Duration::from_millis(delay));
     let contenders = WORKERS_OF_APPS;
@@ -34,20 +35,20 @@ pub fn readme(options: &Options) -> Result<()> {
         Row::new("speed", networks, move |(contender, delay)| site(*contender, *delay).drain(count)),
         Row::new("memory", contenders, move |contender| site(*contender, 0).memory()).once(),
         Row::new("waiting", contenders, |contender| {
-            fleet::round(server, &programs.celeriac, *contender, "mixed", fleet::WORKERS)
+            fleet::round(server, python, &programs.celeriac, *contender, "mixed", fleet::WORKERS)
         })
         .once(),
-        Row::new("gossip", workers, |program| Ok(gossip(*program))).once(),
+        Row::new("gossip", workers, |program| Ok(gossip(python, *program))).once(),
     ];
     run(options, rows)
 }
 
-fn gossip(program: Option<&Path>) -> Figures {
+fn gossip(python: &Python, program: Option<&Path>) -> Figures {
     let (server, dir) = (RabbitMq::start_counted(), TempDir::new());
     let start = |number| {
         let arguments =
             ["-b", &server.url(), "worker", "-c", "1", "-l", "info", "-n", &format!("w{number}@h")];
-        Process::start(celery(program).args(arguments).current_dir(dir.path()))
+        Process::start(celery_of(python, program).args(arguments).current_dir(dir.path()))
     };
     let workers: Vec<_> = (0..IDLE_WORKERS).map(start).collect();
     workers.iter().for_each(|worker| drop(worker.wait_for_line(" ready.", DEADLINE)));

@@ -19,7 +19,9 @@ pub fn workloads(options: &Options) -> Result<()> {
     let (count, delay) = (options.get("--count")?, Duration::from_micros(options.get("--delay")?));
     let (programs, rabbitmq) = (&Programs::install(options)?, &RabbitMq::start_plain());
     let row = |name: &str, workload: &'static Workload, measure: fn(&Site<'_>, u32) -> Result<Figures>| {
-        let contenders = workload.contenders.iter().map(|contender| (format!("{contender:?}"), *contender));
+        let earlier = programs.earlier.as_ref().map(|_| Contender::Earlier);
+        let contenders = workload.contenders.iter().copied().chain(earlier);
+        let contenders = contenders.map(|contender| (format!("{contender:?}"), contender));
         Row::new(name, contenders, move |contender: &Contender| {
             measure(&Site::new(workload, *contender, programs, rabbitmq, delay), count)
         })

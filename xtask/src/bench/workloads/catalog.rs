@@ -9,6 +9,8 @@ pub enum Contender {
     Celeriac,
     /// celeriac with adaptive delivery.
     Adaptive,
+    /// The build of celeriac that `--earlier` names.
+    Earlier,
     Taskiq,
     Dramatiq,
 }
@@ -47,6 +49,8 @@ pub struct Workload {
     pub options: &'static [&'static str],
     /// Celery is the first.
     pub contenders: &'static [Contender],
+    /// Whether a process of Taskiq or Dramatiq runs one task at a time, like one of Celery, and not 100 or 8.
+    pub has_serial_peers: bool,
 }
 
 pub const RESULTS: Workload = Workload {
@@ -59,6 +63,7 @@ pub const RESULTS: Workload = Workload {
     level: "warning",
     options: &["-c", "2"],
     contenders: &[Celery, Celeriac, Adaptive],
+    has_serial_peers: false,
 };
 
 pub const BARE: Workload = Workload { name: "bare", store: Store::None, ..RESULTS };
@@ -72,6 +77,15 @@ const PRODUCTION: Workload = Workload {
     variables: &[ACKS_LATE, DJANGO],
     level: "info",
     options: &["-c", "2", "-E"],
+    ..RESULTS
+};
+
+/// All contenders acknowledge a message after its task.
+const REDIS: Workload = Workload {
+    name: "redis",
+    is_on_redis: true,
+    variables: &[ACKS_LATE],
+    contenders: &[Celery, Celeriac, Adaptive, Taskiq, Dramatiq],
     ..RESULTS
 };
 
@@ -89,7 +103,7 @@ pub const LARGE: Workload = Workload {
 };
 
 /// Those that are measured on a full queue.
-pub const WORKLOADS: [Workload; 13] = [
+pub const WORKLOADS: [Workload; 15] = [
     BARE,
     Workload { name: "logged", store: Store::None, level: "info", ..RESULTS },
     RESULTS,
@@ -106,10 +120,7 @@ pub const WORKLOADS: [Workload; 13] = [
     Workload { name: "rpc", store: Store::Rpc, ..RESULTS },
     Workload { name: "threads", options: &["-P", "threads", "-c", "8"], ..RESULTS },
     Workload { name: "gevent", options: &["-P", "gevent", "-c", "100"], ..RESULTS },
-    Workload {
-        name: "redis",
-        is_on_redis: true,
-        contenders: &[Celery, Celeriac, Adaptive, Taskiq, Dramatiq],
-        ..RESULTS
-    },
+    Workload { name: "redis-early", is_on_redis: true, ..RESULTS },
+    REDIS,
+    Workload { name: "redis-serial", has_serial_peers: true, ..REDIS },
 ];
