@@ -1,7 +1,7 @@
 """One coroutine as a task of Celery or, with `TASKIQ` set, of Taskiq. As a script, it sends so many calls.
 
-Taskiq acknowledges a message after its task, and so does Celery with `ACKS_LATE` set. Both store the result in the Redis
-that is their broker.
+Taskiq acknowledges a message after its task, and so does Celery with `ACKS_LATE` set. Both store the result in the
+Redis that is their broker.
 """
 
 import asyncio
