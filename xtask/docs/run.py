@@ -53,7 +53,7 @@ class Runner:
                 self.shell(f"python - <<'END'\n{snippet.text}\nEND")
         elif snippet.language == "sh":
             text = snippet.text.replace(HELLO, '"$HELLO"').replace(CELERIAC, "celeriac")
-            lines = [line for line in text.splitlines() if not INSTALLS.match(line)]
+            lines = [line for line in text.replace("\\\n", "").splitlines() if not INSTALLS.match(line)]
             workers = [line for line in lines if re.search(r" worker\b", line)]
             for line in workers:
                 self.start(line)
