@@ -58,6 +58,12 @@ fn source(python: &Path) -> Result<PathBuf> {
         run(Command::new(python).args(download).arg(&folder).arg(format!("celery=={version}")))?;
         run(Command::new("tar").args(["xf", &format!("{name}.tar.gz")]).current_dir(&folder))?;
     }
+    // Without it, the first traceback in a child's log ends the thread that forwards that log to the tests. In the
+    // shared venv it would change the exceptions of all other tests.
+    if !folder.join(&name).join("tblib").exists() {
+        let install = "-m pip install --quiet --target . -r requirements/extras/tblib.txt".split(' ');
+        run(Command::new(python).args(install).current_dir(folder.join(&name)))?;
+    }
     // The tests block for longer than the default timeout of redis-py 8, and fail with any worker.
     let helpers = folder.join(&name).join("t/integration/tasks.py");
     fs::write(
