@@ -296,7 +296,7 @@ fn bad_events_are_counted_and_text_stays_text() {
 }
 
 #[test]
-fn a_thousand_workers_are_paged_and_asked_a_few_at_a_time() {
+fn a_thousand_workers_are_paged_and_asked_by_one_question() {
     check(on_rabbitmq(), "a_thousand_workers", "");
 }
 

@@ -39,7 +39,7 @@ fn they_know_each_other() {
     two.wait_for_line("py@test left", DEADLINE);
     two.signal(Signal::TERM);
     assert_eq!(two.wait(DEADLINE).code(), Some(0), "{}", two.log());
-    // The next worker removes what the dead one held. Declarations remain, and the mark until it expires.
+    // The next worker removes what the dead one held. Declarations remain, and some keys until they expire.
     let three = project.ours("three", &[]);
     eventually(DEADLINE, "only one is there", || {
         (redis_cli(&project.broker, &["ZCARD", "celeriac.owners"]) == "1").then_some(())
@@ -47,9 +47,11 @@ fn they_know_each_other() {
     three.signal(Signal::TERM);
     assert_eq!(three.wait(DEADLINE).code(), Some(0), "{}", three.log());
     let mut left: Vec<_> = redis_cli(&project.broker, &["KEYS", "*"]).lines().map(str::to_owned).collect();
-    left.retain(|key| {
-        !key.starts_with("_kombu.binding") && key != "celeriac.swept" && key != "celeriac.aired"
-    });
+    let expires = |key: &str| {
+        ["swept", "aired", "epoch", "reaped."].iter().any(|name| key.starts_with(&format!("celeriac.{name}")))
+            && redis_cli(&project.broker, &["TTL", key]) != "-1"
+    };
+    left.retain(|key| !key.starts_with("_kombu.binding") && !expires(key));
     left.sort();
     assert_eq!(left, ["celeriac.bound.celery", "celeriac.exchanges", "celeriac.queues"]);
     assert_eq!(redis_cli(&project.broker, &["HKEYS", "celeriac.queues"]), "celery");

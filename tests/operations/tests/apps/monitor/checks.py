@@ -1,6 +1,7 @@
 """Scenarios of the monitor and of kept tasks. `python checks.py NAME` runs one."""
 
 import base64
+import contextlib
 import json
 import os
 import re
@@ -9,6 +10,7 @@ import socket
 import sqlite3
 import subprocess
 import sys
+import time
 import urllib.parse
 from pathlib import Path
 
@@ -264,9 +266,16 @@ def a_thousand_workers():
             until(lambda: "1,000 workers, 1,000 online" in monitor.page("cluster"))
             assert monitor.page("cluster").count("<tr data-key") == 50
             assert "w0999@h" in monitor.page("cluster?page=19") and "10 workers" in monitor.page("cluster?q=w099")
-            while sum(question["method"] == "stats" for question in questions) < 2:
-                connection.drain_events(timeout=60)
-    assert all(0 < len(question["destination"]) <= 100 for question in questions if question["method"] != "ping")
+            while not any(question["method"] == "stats" and not question["destination"] for question in questions):
+                connection.drain_events(timeout=120)
+            # After 15 s their answers are overdue, but the allowance is used up for more than a minute.
+            asked, end = len(questions), time.monotonic() + 20
+            while time.monotonic() < end:
+                monitor.page("cluster")
+                with contextlib.suppress(socket.timeout):
+                    connection.drain_events(timeout=1)
+    assert not [question for question in questions[asked:] if question["method"] == "stats"]
+    assert all(len(question["destination"] or ()) <= 100 for question in questions)
 
 
 def access():
