@@ -267,7 +267,7 @@ def a_thousand_workers():
             assert monitor.page("cluster").count("<tr data-key") == 50
             assert "w0999@h" in monitor.page("cluster?page=19") and "10 workers" in monitor.page("cluster?q=w099")
             while not any(question["method"] == "stats" and not question["destination"] for question in questions):
-                connection.drain_events(timeout=120)
+                connection.drain_events(timeout=60)
             # After 15 s their answers are overdue, but the allowance is used up for more than a minute.
             asked, end = len(questions), time.monotonic() + 20
             while time.monotonic() < end:
