@@ -202,6 +202,7 @@ end
 local more, undeclared, invalid = 0, {}, {}
 for index, queue in ipairs(queues) do
     if queue.is_changed then
+        -- The read asks Redis for the next notification.
         existing_keys(index)
     end
     if queue.left > 0 then

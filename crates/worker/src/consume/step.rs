@@ -78,7 +78,7 @@ impl Step for ConsumeTasks {
             suspects: consumer.recovery.as_ref().map(|log| Suspects::new(consumer, log)),
             open: Default::default(),
         };
-        if let Err(error) = delivery_loop.subscribe(rules.shrinks).await {
+        if let Err(error) = delivery_loop.subscribe(&rules).await {
             self.dispatch = Some(delivery_loop.dispatcher.end());
             self.is_sharing_refused |= refuses_sharing(&error);
             return Err(error);

@@ -5,6 +5,14 @@ use celeriac_testkit::{Signal, eventually};
 
 use crate::project::{DEADLINE, Project, held_tasks, redis_cli};
 
+/// The results of `tasks.echo` in a worker's log.
+fn echoed(log: &str) -> Vec<u8> {
+    log.lines()
+        .filter(|line| line.contains("tasks.echo") && line.contains("succeeded"))
+        .filter_map(|line| line.rsplit(": ").next()?.trim().parse().ok())
+        .collect()
+}
+
 /// Python sends, and celeriac runs: results, errors, retries and priorities.
 #[test]
 fn python_sends_and_ours_runs() {
@@ -33,12 +41,7 @@ print(*[result.get(timeout=60) for result in order])
     assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
     let log = worker.log();
     // With kombu on Redis, the lowest number comes first.
-    let ran: Vec<_> = log
-        .lines()
-        .filter(|line| line.contains("tasks.echo") && line.contains("succeeded"))
-        .filter_map(|line| line.rsplit(": ").next()?.trim().parse::<u8>().ok())
-        .collect();
-    assert_eq!(ran, [0, 3, 6, 9], "{log}");
+    assert_eq!(echoed(&log), [0, 3, 6, 9], "{log}");
     for key in ["unacked", "unacked_index", "celery"] {
         assert_eq!(redis_cli(&project.broker, &["EXISTS", key]), "0", "{key}");
     }
@@ -92,6 +95,24 @@ fn without_prefetch_nothing_is_taken_ahead() {
 
 mod ci {
     use super::*;
+
+    /// The urgent tasks are in the middle, so that neither the first queue nor the last may fill the prefetch count.
+    #[test]
+    fn a_worker_starts_with_the_urgent_tasks_of_all_its_queues() {
+        let project = Project::on_redis("");
+        project.client(
+            "
+for queue, priority, count in [('a', 9, 10), ('b', 0, 3), ('c', 9, 10)]:
+    for _ in range(count):
+        app.send_task('tasks.echo', (priority,), queue=queue, priority=priority)
+",
+        );
+        let worker = project.ours("rs", &["-c", "1", "-Q", "a,b,c"]);
+        let ran = eventually(DEADLINE, "all have run", || {
+            Some(echoed(&worker.log())).filter(|ran| ran.len() == 23)
+        });
+        assert_eq!(ran, [[0; 3].as_slice(), &[9; 20]].concat(), "{}", worker.log());
+    }
 
     /// celeriac sends, and Python runs.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

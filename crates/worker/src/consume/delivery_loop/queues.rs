@@ -12,13 +12,13 @@ use crate::broker::topology::TaskQueue;
 use crate::consume::dispatcher::Dispatcher;
 use crate::consume::rescue::is_deleted;
 use crate::consume::{delayed_delivery, sessions};
-use crate::dispatch::Input;
+use crate::dispatch::{Broker, Input, Rules};
 use crate::request::{RequestInfo, Stage};
 use crate::shared::Change;
 
 impl DeliveryLoop {
     /// Subscribes to all queues.
-    pub(in crate::consume) async fn subscribe(&mut self, measures: bool) -> Result<(), Error> {
+    pub(in crate::consume) async fn subscribe(&mut self, rules: &Rules) -> Result<(), Error> {
         let (connection, queues) = (&*self.subscriber.connection, self.consumer.queues.all());
         self.dispatcher.rescue.examine(connection, &self.consumer).await?;
         for queue in &queues {
@@ -26,21 +26,30 @@ impl DeliveryLoop {
         }
         let limit = self.begin_session(&queues);
         self.session.keep_consumers(self.open.sharing != SharedPrefetch::No).await;
-        self.acks.set_limit(limit, 1);
-        self.acks.send(&*self.session, 0).await?;
+        // Where the queues share the limit, the first one would use all of it, ahead of more urgent tasks in the others.
+        let waits_for_all = rules.broker == Broker::Exact && queues.len() > 1;
+        self.apply_limit(if waits_for_all { Prefetch::Nothing } else { limit }).await?;
         for queue in &queues {
             if self.subscriber.subscribe_or_forget(&*self.session, queue).await? {
                 self.subscribed(queue);
             }
         }
-        if measures || self.session.can_renew() {
+        if waits_for_all {
+            self.apply_limit(limit).await?;
+        }
+        if rules.shrinks || self.session.can_renew() {
             // Only a prefetch count that follows this time needs it exactly.
-            let samples = if measures { 2 } else { 1 };
+            let samples = if rules.shrinks { 2 } else { 1 };
             self.dispatcher.machine.facts.round_trip = self.subscriber.round_trip(samples).await;
         }
         self.consumer.queues.set_prefetching(self.dispatcher.machine.prefetching());
         self.sessions.add(self.session.clone(), self.acks.clone(), self.reporter.clone());
         Ok(())
+    }
+
+    async fn apply_limit(&mut self, limit: Prefetch) -> Result<(), Error> {
+        self.acks.set_limit(limit, 1);
+        self.acks.send(&*self.session, 0).await
     }
 
     /// Returns the limit of a new session for these queues.
