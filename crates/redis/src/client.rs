@@ -6,8 +6,8 @@ mod marks;
 mod permissions;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::Error;
@@ -16,11 +16,13 @@ use futures_util::stream::BoxStream;
 use redis::aio::PubSubSink;
 use redis::{AsyncConnectionConfig, Cmd, Msg, PushInfo, RedisError, RedisResult, Value};
 use tokio::sync::{OnceCell, mpsc};
+use tokio::time::Instant;
 
 use self::connect::{Socket, connect};
 use crate::endpoint::{Endpoint, Logged};
 use crate::error::{connect_error, denial, error, is_denied};
 use crate::keys::Keys;
+use crate::lock::lock;
 use crate::scripts::Scripts;
 
 /// A client with one open socket.
@@ -38,6 +40,8 @@ pub(crate) struct RedisClient {
     logged: Arc<Logged>,
     /// A call has ended with [`Error::Lost`]. The socket may still be open, as to a server that has become a replica.
     is_lost: AtomicBool,
+    /// When a call has last timed out.
+    timed_out: Mutex<Option<Instant>>,
 }
 
 impl RedisClient {
@@ -58,6 +62,7 @@ impl RedisClient {
             tracking_refusal: OnceCell::new(),
             logged: endpoint.logged.clone(),
             is_lost: AtomicBool::new(false),
+            timed_out: Mutex::default(),
         };
         // A server that still loads its data refuses this.
         client.send(&redis::cmd("PING")).await.map_err(refused)?;
@@ -88,6 +93,7 @@ impl RedisClient {
             tracking_refusal: OnceCell::new(),
             logged: self.logged.clone(),
             is_lost: AtomicBool::new(false),
+            timed_out: Mutex::default(),
         })
     }
 
@@ -177,7 +183,21 @@ impl RedisClient {
 
     /// Converts an error to the one that all transports use.
     pub fn error(&self, failed: &RedisError) -> Error {
-        self.noted(error(&self.display_url, failed))
+        self.converted(failed, error)
+    }
+
+    fn converted(&self, failed: &RedisError, convert: fn(&str, &RedisError) -> Error) -> Error {
+        if failed.is_timeout() {
+            *lock(&self.timed_out) = Some(Instant::now());
+        }
+        self.noted(convert(&self.display_url, failed))
+    }
+
+    /// Whether nothing has arrived for this long, or since a timeout. A call can time out after a shorter silence,
+    /// because the answers to earlier calls arrive while it waits.
+    pub fn is_silent(&self, patience: Duration) -> bool {
+        let since = Instant::now().checked_sub(patience).max(*lock(&self.timed_out));
+        since.is_some_and(|since| !self.socket.has_heard_since(since))
     }
 
     pub fn noted(&self, error: Error) -> Error {

@@ -83,7 +83,7 @@ pub(crate) struct ConnectionState {
     pub renews: bool,
     /// See [`LeaseTerms`](celeriac_broker::LeaseTerms).
     pub blocks_at: Option<u64>,
-    /// The least silence for which it ends, and whether it has.
+    /// The silence for which it ends, and whether it has.
     patience: Duration,
     pub was_silent: AtomicBool,
     /// For a worker, the mark of its server (`client/marks.rs`).
@@ -213,9 +213,7 @@ impl ConnectionState {
     /// Open or Registered → Lost. All sessions learn of it.
     pub fn lose(&self, error: Error) {
         let Some(last) = self.end(Phase::Lost(error.clone())) else { return };
-        let since = Instant::now().checked_sub(self.patience);
-        let was_silent = since.is_some_and(|since| !self.client.socket().has_heard_since(since));
-        self.was_silent.store(was_silent, Ordering::Relaxed);
+        self.was_silent.store(self.client.is_silent(self.patience), Ordering::Relaxed);
         if matches!(last, Phase::Registered) {
             self.note_lost();
         }

@@ -20,6 +20,8 @@ async fn a_pause_ends_nothing() {
 }
 
 mod long {
+    use std::time::Duration;
+
     use celeriac_broker::{Binding, ConnectionState, Exchange, ExchangeKind, Queue, Topology, Transport};
     use celeriac_testkit::{Proxy, eventually};
     use tokio::time::timeout;
@@ -90,25 +92,43 @@ mod long {
         }
     }
 
+    /// A late answer arrives while a call already waits, so the call times out after a shorter silence.
+    fn fall_silent_after_a_late_byte(proxy: &Proxy) {
+        let mut is_first = true;
+        proxy.edit_answers(move |_| {
+            if !std::mem::take(&mut is_first) {
+                return Some(Vec::new());
+            }
+            std::thread::sleep(Duration::from_secs(1));
+            Some(b"$".to_vec())
+        });
+    }
+
     /// Celery's worker would have waited for a silent Redis, and then have acknowledged the task.
     #[tokio::test]
     async fn a_task_that_has_failed_returns_after_a_cut_but_not_after_a_silence() {
-        for (is_silent, first) in [(true, "waiting"), (false, "failed")] {
+        for (fault, first) in [("freeze", "waiting"), ("late byte", "waiting"), ("cut", "failed")] {
             let server = Redis::start();
-            let transport = transport(&(named(&server.url(0), "victim") + "&socket_timeout=3"));
+            let proxy = Proxy::start(server.port());
+            let url = format!("redis://127.0.0.1:{}/0", proxy.port());
+            let transport = transport(&(named(&url, "victim") + "&socket_timeout=3"));
             let connection = transport.connect_for_tasks(DEADLINE.into()).await.unwrap();
             declare(&connection, "q").await;
             send(&connection, "q", "failed").await;
             send(&connection, "q", "waiting").await;
             let (session, mut inbox) = consume(&connection, Prefetch::Session(2), &["q"]).await;
-            let [failed, _] = [next(&mut inbox).await.tag, next(&mut inbox).await.tag];
-            if is_silent {
-                server.signal(Signal::STOP);
-            } else {
-                cut_off(&server, "victim");
+            let [failed, waiting] = [next(&mut inbox).await.tag, next(&mut inbox).await.tag];
+            match fault {
+                "freeze" => server.signal(Signal::STOP),
+                "cut" => cut_off(&server, "victim"),
+                _ => {
+                    fall_silent_after_a_late_byte(&proxy);
+                    session.settle(&[Settlement::Requeue(waiting)]).await.unwrap_err();
+                }
             }
             connection.closed().await;
             server.signal(Signal::CONT);
+            proxy.edit_answers(|answer| Some(answer.to_vec()));
             session.hand_over(std::sync::Arc::new(move || {
                 let mut unsettled = celeriac_broker::Unsettled::default();
                 unsettled.failed.push(failed);
@@ -116,7 +136,7 @@ mod long {
             }));
             let connection = transport.connect_for_tasks(DEADLINE.into()).await.unwrap();
             let (_session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
-            assert_eq!(body(&next(&mut inbox).await), first);
+            assert_eq!(body(&next(&mut inbox).await), first, "{fault}");
         }
     }
 

@@ -64,7 +64,7 @@ impl RedisClient {
             Err(failed) if is_denied(&failed) => {
                 Err(Box::pin(self.script_denial(script, keys, &failed)).await)
             }
-            Err(failed) => Err(self.noted(convert(&self.display_url, &failed))),
+            Err(failed) => Err(self.converted(&failed, convert)),
         }
     }
 
