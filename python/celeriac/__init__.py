@@ -3,7 +3,7 @@
 PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the package of a plugin.
 """
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
 # To import `typing` would slow the start of every interpreter under `celeriac run`.

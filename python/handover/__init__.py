@@ -1,6 +1,6 @@
 """The package `celeriac` of the pure Python wheel, for systems without a build. Celery's own worker runs there."""
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
 # The build adds `aio`, `coroutines` and `resumable` from the full package.

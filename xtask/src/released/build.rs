@@ -11,9 +11,9 @@ use celeriac_testkit::workspace_root;
 use crate::cargo::{cargo, run};
 
 /// The last commit that counts as released.
-pub const LATEST: &str = "42498b9b";
+pub const LATEST: &str = "4c1c1fc7";
 /// All commits that count as released, oldest first.
-pub const COMMITS: [&str; 6] = ["65e53c0", "e0cd147", "961b953", "57bf8830", "2d779294", LATEST];
+pub const COMMITS: [&str; 7] = ["65e53c0", "e0cd147", "961b953", "57bf8830", "2d779294", "42498b9b", LATEST];
 /// Those whose data is in `tests/released/stored`.
 pub const STORED: [&str; 2] = ["961b953", "57bf8830"];
 

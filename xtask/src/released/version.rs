@@ -6,7 +6,7 @@ use super::build::COMMITS;
 
 /// The version of each of [`COMMITS`] in the changelog. Some call themselves by an earlier one. A shallow clone could not
 /// read them from git.
-const VERSIONS: [&str; COMMITS.len()] = ["0.1.0", "0.1.4", "0.2.0", "0.3.0", "0.4.0", "0.4.1"];
+const VERSIONS: [&str; COMMITS.len()] = ["0.1.0", "0.1.4", "0.2.0", "0.3.0", "0.4.0", "0.4.1", "0.5.0"];
 
 /// Fails unless `version` is later than that of every release.
 pub fn check(version: &str) -> Result<()> {
