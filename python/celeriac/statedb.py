@@ -52,7 +52,12 @@ def make_room(path):
 def keep(path, ids):
     """Leaves these there, and no others."""
     kept = LimitedSet(maxlen=state.revoked.maxlen, expires=state.revoked.expires)
-    file = state.Persistent(SimpleNamespace(revoked=kept), path)
-    kept.clear()
     kept.update(ids)
-    file.save()
+    Replacing(SimpleNamespace(revoked=kept), path).save()
+
+
+class Replacing(state.Persistent):
+    """Does not read the file, so `revoked` is all that it needs of the worker's state."""
+
+    def merge(self):
+        pass

@@ -9,6 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 import celery
+from celeriac import statedb
 from tests.harness import APPS, PATIENCE, Host, job
 
 
@@ -212,6 +213,16 @@ class Newer(unittest.TestCase):
         code, text, _ = failed(self, concurrency="auto")
         self.assertEqual(code, 2)
         self.assertIn("'auto' is not a valid integer", text)
+
+
+class CelerysStateDb(unittest.TestCase):
+    def test_each_stop_replaces_what_the_next_start_reads(self):
+        with tempfile.TemporaryDirectory() as folder:
+            path = f"{folder}/test.state"
+            statedb.keep(path, ["forgotten", "first"])
+            statedb.keep(path, ["first", "second"])
+            with Host(statedb=path) as host:
+                self.assertEqual(sorted(host.report["worker"]["revoked"]), ["first", "second"])
 
 
 class StateDb(unittest.TestCase):

@@ -181,6 +181,7 @@ print(*sorted(app.control.inspect(['w1@box'], timeout=30, limit=1).revoked()['w1
     worker.wait_for_line(" ready.", DEADLINE);
     assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
     assert_eq!(stamps(), before);
+    assert!(!worker.log().contains("ERROR"), "{}", worker.log());
 }
 
 /// Records the runs of the embedded beat, and has a task that waits for a file.
