@@ -1,6 +1,7 @@
 """Where what Celery does depends on its version."""
 
 import sys
+from typing import Any
 
 import celery
 
@@ -13,3 +14,9 @@ if celery.VERSION[:2] < (5, 3):
 #: Celery's parent stores a `Reject` that does not come again, takes a `SystemExit` for a lost worker, calls a task's
 #: handlers after its hard limit, and names its host in `worker_process_init`.
 IS_5_7 = celery.VERSION[:2] >= (5, 7)
+
+
+def ignores_result(task: Any, request: Any) -> bool:
+    """Since 5.7, a call that says `ignore_result=False` gets the result of a task that ignores it."""
+    said = request.get("ignore_result")
+    return bool(said if IS_5_7 and said is not None else said or getattr(task, "ignore_result", False))

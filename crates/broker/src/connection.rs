@@ -57,7 +57,8 @@ pub trait Connection: Send + Sync {
 
     /// Declares [native delayed delivery](crate::delayed), by which the broker holds messages until their
     /// ETA. `kind` is the type of its queues, unless they exist already. `queues` has queues that exist, with
-    /// their exchanges and bindings: each of them receives delayed messages from then on.
+    /// their exchanges and bindings: each of them receives delayed messages from then on. A binding to a
+    /// fanout exchange whose queue is not among them stops delayed messages with its key from reaching that exchange.
     ///
     /// # Errors
     /// [`Error::Unsupported`] where the broker cannot do this, which is the default; otherwise those of

@@ -34,6 +34,7 @@ mod error;
 mod extra;
 mod gossip;
 mod host;
+mod installed;
 #[cfg(test)]
 mod page;
 pub(crate) mod producer;
@@ -54,5 +55,7 @@ pub use error::{ConfigError, SettingError};
 pub use extra::ExtraConfig;
 pub use gossip::GossipMode;
 pub use host::{host, origin};
+#[doc(hidden)]
+pub use installed::InstalledCelery;
 pub use route::Route;
 pub use worker::Settings;

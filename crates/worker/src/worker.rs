@@ -36,7 +36,7 @@ use crate::metrics::counters::Counters;
 use crate::observe::events::Observer;
 use crate::publish::Producer;
 use crate::recovery::{judge_when_needed, report_during, take_referrals};
-use crate::settings::Settings;
+use crate::settings::{InstalledCelery, Settings};
 use crate::shared::{Consumer, Step};
 use crate::task::Registry;
 
@@ -65,6 +65,7 @@ impl Worker {
         let assembly = Assembly {
             reconnects: true,
             keeps_rejected: false,
+            installed: InstalledCelery::default(),
             settings,
             transport,
             store,
@@ -192,6 +193,14 @@ impl Worker {
     #[must_use]
     pub fn keeps_rejected(mut self, keeps_rejected: bool) -> Self {
         self.assembly.keeps_rejected = keeps_rejected;
+        self
+    }
+
+    /// Follows the Celery of a Python app.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn installed(mut self, installed: InstalledCelery) -> Self {
+        self.assembly.installed = installed;
         self
     }
 

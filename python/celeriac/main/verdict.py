@@ -16,7 +16,7 @@ from celery.exceptions import WorkerLostError
 from celery.utils.log import get_logger
 from kombu.exceptions import KombuError, OperationalError
 
-from .. import lost
+from .. import lost, versions
 from ..guards import chords, held, reachability
 
 #: The action that says that the task has failed now.
@@ -34,7 +34,7 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
         if isinstance(error, OperationalError):  # the broker
             raise
         if reachability.can_be_asked(backend):
-            stores = not (call[0].get("ignore_result") or getattr(task, "ignore_result", False))
+            stores = not versions.ignores_result(task, call[0])
             if not reachability.can_read(backend) or (
                 stores and stored(backend, task_id)["status"] not in states.READY_STATES
             ):

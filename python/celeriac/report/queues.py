@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kombu import Queue
+from kombu.common import Broadcast
 
 from .values import PRIORITY, TIME_LIMIT, Notes, Quantity, Reader, normalised, simple, text
 
@@ -38,6 +39,8 @@ def queue_facts(app: Any, notes: Notes) -> dict[str, Any]:
     return {
         "consume": [described(queue, notes) for queue in known.consume_from.values()],
         "known": [described(queue, []) for queue in known.values()],
+        "broadcasts": [str(queue.name) for queue in known.values() if isinstance(queue, Broadcast)],
+        "aliases": {str(alias): str(queue.name) for alias, queue in known.aliases.items()},
     }
 
 

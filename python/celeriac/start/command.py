@@ -12,7 +12,7 @@ import click
 from celery.bin.base import CLIContext
 from celery.bin.worker import worker as command
 
-from .. import application, process
+from .. import application, process, versions
 from ..messenger import link
 from ..report.values import path
 
@@ -67,6 +67,9 @@ def adjust(values: dict[str, Any], conf: Any, given: dict[str, Any]) -> None:
         values[name] = values[name] or conf.get(f"worker_{name}")
     for name in ("logfile", "pidfile", "statedb"):
         values[name] = path(name, values[name], [])
+    # Celery's command expands these names, and so does the worker.
+    for name in ("pidfile", "statedb") if versions.IS_5_7 else ():
+        values[name] = values[name] and values[name].replace("%%", "%%%%")
     # The command `celeriac` has detached already. It applies the umask in the foreground, too.
     process.become(values["uid"], values["gid"], values["umask"])
     values.update(detach=False, uid=None, gid=None)

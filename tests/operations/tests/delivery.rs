@@ -1,6 +1,7 @@
 //! By default, a worker holds the messages that Celery's would.
 
 mod countdowns;
+mod installed;
 mod pools;
 mod prefetched;
 mod quorum;
@@ -42,6 +43,20 @@ held = [len(tasks) for answer in (asked.reserved(), asked.scheduled()) for tasks
 with app.connection() as used:
     print(*held, sum(length(used.default_channel, queue) for queue in {queues:?}.split(',')))"
     ))
+}
+
+fn is_celery_5_7(project: &Project) -> bool {
+    project.python("import celery; print(celery.VERSION >= (5, 7))") == "True"
+}
+
+/// Two tasks of a lost connection keep both slots of this worker. Celery 5.7 lowers only a count that RabbitMQ shares.
+fn assert_count_after_loss(project: &Project, busy: &Process, is_shared: bool) {
+    let reserved = if is_shared || !is_celery_5_7(project) { 4 } else { 8 };
+    project.send("for number in range(20): quick.delay(number)");
+    wait_until_received(busy, 2 + reserved);
+    assert_eq!(places(project, "celery"), format!("{reserved} 0 {}", 20 - reserved));
+    project.release("long");
+    project.wait_for_notes("quick", 20);
 }
 
 fn on_both_brokers(test: impl Fn(&Project)) {
@@ -105,18 +120,17 @@ fn tasks_that_expire_or_are_revoked_behind_busy_slots_end_as_revoked() {
 }
 
 #[test]
-fn the_count_is_lower_while_the_tasks_of_a_lost_connection_run() {
-    let project = Project::on_redis(APP);
-    let (busy, network) = distant_worker(&project, "-c 2");
-    project.send("long.delay('a'); long.delay('b')");
-    project.wait_for_notes("long", 2);
-    network.cut();
-    busy.wait_for_line("Connection to broker lost", DEADLINE);
-    project.send("for number in range(20): quick.delay(number)");
-    wait_until_received(&busy, 6);
-    assert_eq!(places(&project, "celery"), "4 0 16");
-    project.release("long");
-    project.wait_for_notes("quick", 20);
+fn the_tasks_of_a_lost_connection_lower_the_count_as_with_celery() {
+    on_both_brokers(|project| {
+        let (busy, network) = distant_worker(project, "-c 2");
+        project.send("long.delay('a'); long.delay('b')");
+        project.wait_for_notes("long", 2);
+        assert_eq!(places(project, "celery"), "0 0 0");
+        network.cut();
+        busy.wait_for_line("Connection to broker lost", DEADLINE);
+        let is_shared = project.in_app("print(app.connection().qos_semantics_matches_spec)") == "False";
+        assert_count_after_loss(project, &busy, is_shared);
+    });
 }
 
 #[test]

@@ -6,6 +6,7 @@ use celeriac_broker::delayed::{EXCHANGE, LEVELS, LONGEST_KEY, level, pattern, qu
 use celeriac_broker::{Binding, Error, Exchange, ExchangeKind, Queue, QueueKind, Topology};
 
 use super::channel_pool::ChannelPool;
+use crate::wire::method::Method;
 
 /// The declarations of so many levels wait for one answer. For all levels, a busy broker would exceed the timeout.
 const TOGETHER: usize = 4;
@@ -30,7 +31,28 @@ pub(super) async fn declare_delayed(
             bound => bound?,
         }
     }
-    refused.map_or(Ok(()), Err)
+    let unbound = unbind_fanouts(channels, queues).await;
+    refused.map_or(unbound, Err)
+}
+
+/// Stops delayed messages from reaching the fanout exchanges of the bindings that have no queue here.
+async fn unbind_fanouts(channels: &ChannelPool, queues: &Topology) -> Result<(), Error> {
+    for Binding { queue, exchange, routing_key } in &queues.bindings {
+        let is_fanout = |known: &Exchange| known.name == *exchange && known.kind == ExchangeKind::Fanout;
+        if queues.queues.iter().any(|known| known.name == *queue) || !queues.exchanges.iter().any(is_fanout) {
+            continue;
+        }
+        // With `no-wait`, because the id of its answer is irregular. The next command reports a refusal.
+        let unbind =
+            Method::new("exchange.unbind", (40, 40)).u16(0).short("the exchange's name", exchange)?;
+        let unbind = unbind.short("the exchange's name", EXCHANGE)?;
+        let unbind = unbind.short("the binding's key", &pattern(routing_key))?.bytes(&[1]).long(&[]);
+        let channel = channels.take().await?;
+        channel.channel.send([unbind])?;
+        channel.find_exchange(&Exchange::new(EXCHANGE, ExchangeKind::Topic)).await?;
+        channels.keep(channel);
+    }
+    Ok(())
 }
 
 /// Binds a queue to the exchanges that deliver its delayed messages.

@@ -8,10 +8,12 @@
 //! | `setup` | combines the command line with the app's settings |
 //! | `log`, `control` | connect the worker with the app's logging and remote control commands |
 //! | `signals`, `shutdown` | end the worker: by signals, or because the main process hangs or has ended |
+//! | `purge` | the step of `--purge` |
 //! | `user` | the user of `--uid` |
 
 mod control;
 mod log;
+mod purge;
 pub mod setup;
 mod shutdown;
 mod signals;

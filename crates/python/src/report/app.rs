@@ -6,6 +6,7 @@ use std::time::Duration;
 use celeriac_broker::Transport;
 use celeriac_broker::description::kombu;
 use celeriac_protocol::{Map, Value};
+use celeriac_worker::settings::InstalledCelery;
 use celeriac_worker::{Registry, TaskOptions, TaskQueue};
 
 use super::broker::Broker;
@@ -37,6 +38,8 @@ pub struct Report {
     pub consume: Vec<TaskQueue>,
     /// The queues that the app knows.
     pub known: Vec<TaskQueue>,
+    broadcasts: HashSet<String>,
+    aliases: HashMap<String, String>,
     /// The broker that tasks come from.
     pub read: Broker,
     /// The broker that everything is sent to.
@@ -96,6 +99,8 @@ impl Report {
             floats: FloatLimits::read(&tasks, &worker)?,
             consume,
             known,
+            broadcasts: queues.texts("broadcasts").into_iter().collect(),
+            aliases: queues.part("aliases").map(Fields::into_texts).unwrap_or_default(),
             read,
             write: Broker::read(&connection.part("write")?, &conf)?,
             signals: report.texts("signals").into_iter().collect(),
@@ -171,6 +176,17 @@ impl Report {
     pub fn is_celery_5_7(&self) -> bool {
         let mut numbers = self.version("celery").split('.').map_while(|number| number.parse::<u32>().ok());
         (numbers.next(), numbers.next()) >= (Some(5), Some(7))
+    }
+
+    /// What the worker does by the app's Celery.
+    #[doc(hidden)]
+    pub fn installed(&self) -> InstalledCelery {
+        InstalledCelery {
+            exists: true,
+            is_5_7: self.is_celery_5_7(),
+            broadcasts: self.broadcasts.clone(),
+            aliases: self.aliases.clone(),
+        }
     }
 
     /// Whether a send by a task returns only when this broker has the message, and the worker learns so (`sends.py`).

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::{Connection, Error, QueueKind, Topology};
+use celeriac_broker::delayed::pattern;
+use celeriac_broker::{Binding, Connection, Error, ExchangeKind, QueueKind, Topology};
 
 use crate::broker::topology::TaskQueue;
 use crate::shared::{Consumer, Include, Step};
@@ -52,16 +53,68 @@ pub(super) async fn bind(
     if !is_needed(consumer) {
         return Ok(());
     }
-    let mut bound = Topology::default();
-    for queue in queues {
-        // Queues with `no_declare` need this binding as well.
-        bound.merge(TaskQueue { no_declare: false, ..queue.clone() }.topology());
-    }
+    let is_left_out = |queue: &&TaskQueue| consumer.installed.is_never_delayed(queue.name());
+    let mut bound = routes(queues.iter().filter(|queue| !is_left_out(queue)));
+    let consumed = consumer.queues.all();
+    let known = || consumer.settings.queues.known.iter().chain(&consumed);
+    let others = routes(known().filter(|queue| !is_left_out(queue)));
+    bound.merge(repeating(routes(known().filter(is_left_out)), &others));
     match connection.declare_delayed(consumer.settings.delayed_queue_kind, &bound).await {
         Err(error) if !error.is_recoverable() => {
             tracing::error!("Cannot set up native delayed delivery for clients: {error}");
             Ok(())
         }
         declared => declared,
+    }
+}
+
+/// The queues with their bindings. Those with `no_declare` get delayed tasks as well.
+fn routes<'a>(queues: impl Iterator<Item = &'a TaskQueue>) -> Topology {
+    let mut routes = Topology::default();
+    queues.for_each(|queue| routes.merge(TaskQueue { no_declare: false, ..queue.clone() }.topology()));
+    routes
+}
+
+/// The bindings by which `broadcasts` would also get the delayed tasks of `others`, without their queues. Celery before 5.7
+/// and earlier releases have left them in the broker. Any other one only delivers delayed broadcasts, so it stays.
+fn repeating(mut broadcasts: Topology, others: &Topology) -> Topology {
+    let takes = |one: &Binding, other: &Binding| {
+        ExchangeKind::Topic.matches(&pattern(&one.routing_key), &other.routing_key)
+    };
+    let is_delayed = |binding: &&Binding| {
+        let exchange = others.exchanges.iter().find(|exchange| exchange.name == binding.exchange);
+        exchange.is_some_and(|exchange| exchange.kind != ExchangeKind::Direct)
+    };
+    broadcasts.bindings.retain(|own| {
+        let is_needed = others.bindings.iter().any(|other| {
+            other.exchange == own.exchange && pattern(&other.routing_key) == pattern(&own.routing_key)
+        });
+        let mut delayed = others.bindings.iter().filter(is_delayed);
+        !is_needed && delayed.any(|other| takes(own, other) || takes(other, own))
+    });
+    Topology { queues: Vec::new(), ..broadcasts }
+}
+
+#[cfg(test)]
+mod tests {
+    use celeriac_broker::{Exchange, Queue};
+
+    use super::*;
+
+    fn bound(exchange: &str, kind: ExchangeKind, key: &str) -> Topology {
+        let (exchange, routing_key) = (Exchange::new(exchange, kind), key.to_owned());
+        TaskQueue { exchange, routing_key, ..Queue::new("queue").into() }.topology()
+    }
+
+    #[test]
+    fn only_a_binding_that_repeats_the_tasks_of_another_queue_is_removed() {
+        use ExchangeKind::{Direct, Fanout, Topic};
+        let removes = |key, other| !repeating(bound("all", Fanout, key), &other).bindings.is_empty();
+        assert!(removes("work", bound("work", Topic, "work")));
+        assert!(removes("work", bound("work", Topic, "slow.work")));
+        assert!(removes("task.default", bound("work", Topic, "task.#")));
+        assert!(!removes("all", bound("work", Topic, "work")), "it delivers only delayed broadcasts");
+        assert!(!removes("work", bound("work", Direct, "work")), "those tasks are not delayed");
+        assert!(!removes("work", bound("all", Fanout, "work")), "the other queue needs it");
     }
 }

@@ -62,6 +62,7 @@ pub(super) fn cancel_consumer(
     let name = arguments.text("queue")?;
     tracing::info!("Canceling queue {}", cut(&name));
     let answer = ok(format!("no longer consuming from {}", cut(&name)));
+    let name = consumer.installed.queue_to_cancel(&name);
     let mut queues = consumer.queues.lock();
     let known = queues.len();
     queues.retain(|queue| queue.name() != name);

@@ -24,7 +24,7 @@ pub(crate) struct Autoscaler {
 /// Decides when to resize and to which size. A pure state machine.
 struct Scale {
     bounds: Autoscale,
-    /// When all slots were last in use.
+    /// When all slots were last in use, or a task has [kept them](Autoscaler::keep).
     needed: Instant,
 }
 
@@ -71,6 +71,11 @@ impl Autoscaler {
             (bounds.max, bounds.min) = (max, min);
         }
         self.turn();
+    }
+
+    /// Starts the keepalive anew.
+    pub(crate) fn keep(&self) {
+        lock(&self.scale).needed = Instant::now();
     }
 
     /// Ends the regular checks.

@@ -126,6 +126,8 @@ fn postpone(label: &str, hostname: &str, reason: &str) -> Outcome {
 /// asks for verdicts gets them without one.
 fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders) -> bool {
     let ignores_result = match consumer.tasks.get(&headers.task) {
+        // In Celery 5.7, a call can also ask for the result of a task that ignores it.
+        _ if consumer.installed.is_5_7 && !headers.ignore_result_unsaid => headers.ignore_result,
         Some(task) => Policy::new(headers, &task, &consumer.settings).ignore_result,
         None => headers.ignore_result,
     };

@@ -25,7 +25,7 @@ use crate::observe::events::{Dispatcher, Observer};
 use crate::publish::Producer;
 use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{Handovers, HeldRequests, TaskEntries};
-use crate::settings::Settings;
+use crate::settings::{InstalledCelery, Settings};
 use crate::task::{Registry, Stop, TaskOptions};
 
 /// A running worker, as its steps and its remote control commands see it (Celery's `Consumer`).
@@ -48,6 +48,7 @@ pub struct Consumer {
     /// `broker_connection_retry`.
     pub(crate) reconnects: bool,
     pub(crate) keeps_rejected: bool,
+    pub(crate) installed: InstalledCelery,
     /// The queues that [`declare_task_queues`](Self::declare_task_queues) has not found, with the broker's answers.
     pub(crate) missing_queues: Mutex<Vec<(String, Error)>>,
     pub(crate) producer: Arc<Producer>,

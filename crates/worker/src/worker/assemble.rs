@@ -23,7 +23,7 @@ use crate::publish::Producer;
 use crate::publish::canvas::{Accumulate, Chords, Unlock};
 use crate::request::revokes::{RevokedResults, Revokes};
 use crate::request::{Handovers, HeldRequests, TaskEntries};
-use crate::settings::{GossipMode, Settings};
+use crate::settings::{GossipMode, InstalledCelery, Settings};
 use crate::shared::lifecycle::Lifecycle;
 use crate::shared::limiter::Limiter;
 use crate::shared::recovery_log::RecoveryLog;
@@ -34,6 +34,7 @@ use crate::task::{NativeTask, Registry};
 pub(super) struct Assembly {
     pub reconnects: bool,
     pub keeps_rejected: bool,
+    pub installed: InstalledCelery,
     pub(super) settings: Settings,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) store: Arc<dyn ResultStore>,
@@ -136,6 +137,7 @@ impl Assembly {
             handovers,
             reconnects: self.reconnects,
             keeps_rejected: self.keeps_rejected,
+            installed: self.installed,
             missing_queues: std::sync::Mutex::default(),
             revoked_results: RevokedResults::default(),
             producer: self.producer,

@@ -30,6 +30,20 @@ fn the_next_worker_fails_the_tasks_of_a_killed_one_and_their_workflows() {
 }
 
 #[test]
+fn with_celery_5_7_a_call_that_asks_for_an_ignored_result_gets_the_failure() {
+    let project = Project::on_redis(APP);
+    if project.python("import celery; print(celery.VERSION < (5, 7))") == "True" {
+        return celeriac_testkit::skip("needs Celery 5.7");
+    }
+    let killed = project.twin("1");
+    let id = project.in_app("print(quiet.apply_async(['task'], ignore_result=False).id)");
+    wait_for_records(&killed, 1);
+    killed.kill();
+    let line = project.twin("1").wait_for_line(&format!("[{id}] is "), DEADLINE);
+    assert!(line.contains("is lost"), "{line}");
+}
+
+#[test]
 fn silence_fails_a_task_and_a_worker_that_returns_stores_its_result() {
     on_each_server(|project| {
         let project = project.with("CELERIAC_LOST_AFTER", "8");

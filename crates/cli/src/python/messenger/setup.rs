@@ -59,7 +59,7 @@ impl Setup {
             settings.concurrency = report.worker.concurrency;
         }
         let file = |name: Option<&str>| {
-            let expanded = name.map(|name| parts::file_name(name, &settings.hostname));
+            let expanded = name.map(|name| file_name(name, &settings.hostname, report));
             expanded.transpose().map_err(Stop::Usage)
         };
         let celery_statedb = file(report.worker.statedb.as_deref())?;
@@ -86,6 +86,13 @@ impl Setup {
             };
         Ok(installed.map_err(anyhow::Error::from)?)
     }
+}
+
+/// Since Celery 5.7, `%%` stands for a percent sign (`celery/utils/text.py`, `simple_format`).
+fn file_name(name: &str, node: &str, report: &Report) -> Result<String, String> {
+    let pieces = if report.is_celery_5_7() { name.split("%%").collect() } else { vec![name] };
+    let pieces = pieces.into_iter().map(|piece| parts::file_name(piece, node));
+    Ok(pieces.collect::<Result<Vec<_>, _>>()?.join("%"))
 }
 
 /// The pool of the app; `None` for a class of its own.

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use celeriac::cli::parts::{self, Console, Health, Pidfile, ShutdownProgress};
-use celeriac_broker::Transport;
 use celeriac_protocol::Value;
 use celeriac_python::bootsteps::Bootsteps;
 use celeriac_python::celery_pool::CeleryPool;
@@ -21,8 +20,9 @@ use celeriac_python::pool::{Pool, PoolSettings};
 use celeriac_python::report::Report;
 use celeriac_python::signals::Signals as AppSignals;
 use celeriac_results::DisabledStore;
-use celeriac_worker::{Settings, Shutdown, Worker};
+use celeriac_worker::{Shutdown, Worker};
 
+use super::purge::Purge;
 use super::setup::{Setup, limit_store, notes, pool_kind, producer};
 use super::signals::{OwnSignals, Signals};
 use super::user::become_user;
@@ -58,9 +58,8 @@ pub async fn run(
     health.announce(&setup.settings.hostname)?;
     announce(given, &report)?;
     let transport = failover::transport(&report.read, &credentials(&main)).map_err(anyhow::Error::from)?;
-    if report.purges() {
-        purge(&*transport, &setup.settings).await?;
-    }
+    let purged = if report.purges() { setup.settings.consumed() } else { Vec::new() };
+    let purge = Purge::now_or_later(transport.clone(), purged).await.map_err(parts::Error::from)?;
     let soft_timeout = report.seconds("worker_soft_shutdown_timeout").ok().flatten().unwrap_or_default();
     let producer = Arc::new(producer(&report, &credentials(&main))?);
     let exceptions = producer.extra_config().exceptions_to_preset(|name| report.flag(name));
@@ -77,7 +76,9 @@ pub async fn run(
     let worker = with_pool(worker.limits(limits), &report, main.clone(), events)?
         .reconnects(report.flag("broker_connection_retry") != Some(false))
         .keeps_rejected(keeps_rejected)
+        .installed(report.installed())
         .revoked(report.worker.revoked.clone());
+    let worker = purge.into_iter().fold(worker, Worker::step);
     let facts = &report.worker;
     let worker = AppCodec::attach(worker, &setup.settings, &report, &main).await;
     drop(setup.settings);
@@ -186,17 +187,4 @@ fn credentials(main: &Arc<MainProcess>) -> failover::AskApp {
         let main = main.clone();
         Box::pin(async move { main.credentials(&name).await.map_err(|error| error.to_string()) })
     })
-}
-
-/// Deletes the waiting messages of the worker's queues (`--purge`).
-async fn purge(transport: &dyn Transport, settings: &Settings) -> Result<(), Stop> {
-    let connection = transport.connect().await.map_err(parts::Error::from)?;
-    let erased = parts::purge(&*connection, settings.consumed()).await;
-    connection.close().await;
-    let erased = erased.map_err(parts::Error::from)?;
-    if erased > 0 {
-        let messages = parts::plural(erased, "message");
-        Console::new(true, false).say(&format!("purge: Erased {erased} {messages} from the queue.\n"));
-    }
-    Ok(())
 }

@@ -55,6 +55,10 @@ impl DeliveryLoop {
                 Action::Start { task, is_ahead } => {
                     self.dispatcher.receiver.announcer.announce(&task.info, is_ahead).await;
                     self.consumer.pool.executor.submit(task);
+                    // Celery 5.7 shrinks a pool only after a time without any task.
+                    if self.consumer.installed.is_5_7 {
+                        self.consumer.pool.autoscaler.iter().for_each(|autoscaler| autoscaler.keep());
+                    }
                     self.consumer.recovery.iter().for_each(|log| log.has_tasks.notify_one());
                 }
                 Action::Recall => {

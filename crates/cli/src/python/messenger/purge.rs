@@ -1,0 +1,63 @@
+//! `--purge` (`celery/apps/worker.py`, `purge_messages`).
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use celeriac::cli::parts::{self, Console};
+use celeriac_broker::{Error, Transport};
+use celeriac_worker::{Consumer, Step};
+
+/// Deletes the waiting messages of the worker's queues, once.
+pub(super) struct Purge {
+    transport: Arc<dyn Transport>,
+    /// The queues, until they are purged.
+    queues: Vec<String>,
+}
+
+impl Purge {
+    /// Purges before the pool starts, whose processes may send tasks at once. If the broker is away, this returns a step,
+    /// which waits for it as long as the worker would.
+    pub(super) async fn now_or_later(
+        transport: Arc<dyn Transport>,
+        queues: Vec<String>,
+    ) -> Result<Option<Self>, Error> {
+        let mut purge = Purge { transport, queues };
+        match purge.run().await {
+            Err(error) if error.is_recoverable() => Ok(Some(purge)),
+            purged => purged.map(|()| None),
+        }
+    }
+
+    async fn run(&mut self) -> Result<(), Error> {
+        if self.queues.is_empty() {
+            return Ok(());
+        }
+        let connection = self.transport.connect().await?;
+        let erased = parts::purge(&*connection, &self.queues).await;
+        connection.close().await;
+        let erased = erased?;
+        self.queues.clear();
+        if erased > 0 {
+            let messages = parts::plural(erased, "message");
+            Console::new(true, false).say(&format!("purge: Erased {erased} {messages} from the queue.\n"));
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Step for Purge {
+    fn label(&self) -> &'static str {
+        "Purge"
+    }
+
+    fn precedes(&self) -> Option<&'static str> {
+        Some("Connection")
+    }
+
+    async fn start(&mut self, _: &Arc<Consumer>) -> Result<(), Error> {
+        self.run().await
+    }
+
+    async fn stop(&mut self) {}
+}

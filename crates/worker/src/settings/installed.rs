@@ -1,0 +1,28 @@
+//! Where a worker follows the Celery of a Python app.
+
+use std::collections::{HashMap, HashSet};
+
+/// What depends on the Celery that a Python app has. A Rust program has the default.
+#[derive(Debug, Clone, Default)]
+pub struct InstalledCelery {
+    /// Whether the worker runs a Python app.
+    pub exists: bool,
+    /// Whether it is 5.7 or newer.
+    pub is_5_7: bool,
+    /// The names of the queues that are a `kombu.common.Broadcast`.
+    pub broadcasts: HashSet<String>,
+    /// The names of queues, by their aliases.
+    pub aliases: HashMap<String, String>,
+}
+
+impl InstalledCelery {
+    /// Whether delayed delivery leaves this queue out.
+    pub(crate) fn is_never_delayed(&self, queue: &str) -> bool {
+        self.is_5_7 && self.broadcasts.contains(queue)
+    }
+
+    /// The queue that `cancel_consumer` means by this name.
+    pub(crate) fn queue_to_cancel(&self, name: &str) -> String {
+        self.aliases.get(name).filter(|_| self.is_5_7).map_or(name, String::as_str).to_owned()
+    }
+}
