@@ -114,6 +114,8 @@ impl AppSender {
     async fn prepare_one(&self, id: String, mut call: Call) -> Result<Prepared, SendError> {
         let id = call.options.task_id.take().unwrap_or(id);
         call.options.ignore_result.get_or_insert(self.app.ignores_result(&call.task));
+        // As in Celery 5.7 (`celery/beat.py`, `Scheduler.apply_async`).
+        call.options.headers.insert("celery_beat_task", true);
         let producer = self.app.producer();
         if self.publishes {
             return producer.send(id, call).await.map(|()| Prepared::Ready(None, None));

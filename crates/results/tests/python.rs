@@ -255,7 +255,7 @@ app = Celery(broker=os.environ['BROKER'], backend='rpc://')
 sent = [app.send_task('tasks.add', (2, 2)), app.send_task('tasks.fail', ())]
 done = sent[0].get(timeout=60)
 error = sent[1].get(timeout=60, propagate=False)
-print(json.dumps([done, sent[0].state, type(error).__name__, list(error.args), sent[1].traceback]))
+print(json.dumps([done, sent[0].state, type(error).__name__, list(error.args), sent[1].traceback, sent[0].date_done.year]))
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -281,7 +281,9 @@ async fn python_gets_our_rpc_results() {
         let id = task.headers.id;
         stores.worker.store(&TaskMeta::started(&id, 7, "w1@host"), Some(&reply_to)).await.unwrap();
         let meta = match task.headers.task.as_str() {
-            "tasks.add" => TaskMeta::success(&id, 4),
+            "tasks.add" => {
+                TaskMeta { date_done: Some("2026-01-02T03:04:05+00:00".into()), ..TaskMeta::success(&id, 4) }
+            }
             _ => {
                 let error = Exception::new("KeyError", "builtins", "boom");
                 TaskMeta::failure(&id, error, Some("Traceback".to_owned()))
@@ -291,7 +293,7 @@ async fn python_gets_our_rpc_results() {
         session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
     }
     let seen = tokio::time::timeout(2 * DEADLINE, sending).await.expect("Python ends").unwrap();
-    assert_eq!(seen, json!([4, "SUCCESS", "KeyError", ["boom"], "Traceback"]));
+    assert_eq!(seen, json!([4, "SUCCESS", "KeyError", ["boom"], "Traceback", 2026]));
     stores.close().await;
     tokio::time::timeout(Duration::from_secs(30), connection.close()).await.expect("closed");
 }

@@ -168,6 +168,30 @@ async fn autoretry_retries_until_the_limit() {
 }
 
 #[tokio::test]
+async fn a_retry_has_no_traces_of_dead_lettering() {
+    let options = TaskOptions {
+        autoretry: true,
+        retry_backoff: Some(Duration::from_millis(1)),
+        ..TaskOptions::default()
+    };
+    let again = task("again", options, |task, _| async move {
+        let has = |name| task.request().headers.other.get(name).is_some();
+        match task.retries() {
+            0 => Err(TaskError::new("ValueError", "once")),
+            _ => Ok(Value::from(has("own") && !has("x-death"))),
+        }
+    });
+    let rig = Rig::new().with(again);
+    let worker = rig.start();
+    let mut call = Call::new("again", Vec::new());
+    call.options.headers =
+        [("own", Value::Int(1)), ("x-death", Value::List(Vec::new()))].into_iter().collect();
+    rig.send("a", call).await;
+    assert_eq!(rig.result("a").await.result, Value::Bool(true));
+    worker.end(Shutdown::Warm).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_rejected_message_is_requeued_or_dead_lettered() {
     let options = TaskOptions { acks_late: Some(true), ..TaskOptions::default() };
     let reject = task("reject", options, |task, _| async move {

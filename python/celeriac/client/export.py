@@ -10,6 +10,7 @@ from typing import Any
 
 from celery.utils.log import get_logger
 
+from .. import versions
 from ..plain import plain
 from ..report.connection import connection_facts
 from ..report.settings import setting_facts
@@ -88,6 +89,9 @@ def settings_of(app: Any, notes: Notes) -> dict[str, Any]:
         notes.append("task_protocol: a Rust program sends version 2")
     if app.conf.result_chord_retry_interval != 1 and conf["result_backend"].startswith("db+"):
         notes.append("result_chord_retry_interval: a Rust worker looks at a chord every second")
+    for name in ("result_chord_expires", "result_failure_expires") if versions.IS_5_7 else ():
+        if app.conf.get(name) is not None:
+            notes.append(f"{name}: a Rust worker uses result_expires instead")
     if conf["task_serializer"] == "pickle":
         notes.append('task_serializer: Rust reads no pickle, so give each task that moves serializer="json"')
     if conf["result_serializer"] == "pickle":

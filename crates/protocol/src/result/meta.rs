@@ -127,7 +127,7 @@ impl TaskMeta {
         fields.into_iter().collect::<Map>().into()
     }
 
-    /// The dict in a reply of the rpc store, with the keys in Celery's order (`celery/backends/rpc.py`,
+    /// The dict in an rpc reply of Celery before 5.7, with the keys in its order (`celery/backends/rpc.py`,
     /// `_to_result`). It has no date, no group and no extended fields.
     pub fn to_reply(&self) -> Value {
         let mut fields = Map::with_capacity(5);

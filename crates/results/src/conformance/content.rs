@@ -69,7 +69,7 @@ pub async fn exceptions_survive(fixture: &dyn Fixture) {
 }
 
 /// Children, group, parent, date, the fields of `result_extended` and unknown fields are kept. Replies only
-/// have the children.
+/// have the children, except those of `rpc://`.
 pub async fn every_field_survives(fixture: &dyn Fixture) {
     let stores = fixture.open(Settings::default()).await;
     let child = Value::List(vec![Value::List(vec!["child".into(), Value::Null]), Value::Null]);
@@ -91,9 +91,10 @@ pub async fn every_field_survives(fixture: &dyn Fixture) {
     };
     stores.caller.expect(&meta.id).await.unwrap();
     stores.store(&meta).await.unwrap();
+    let is_short = stores.replies() && stores.caller.name() != "rpc";
     assert_eq!(
         stores.wait(&meta.id).await,
-        if stores.replies() { base } else { stores.comparable(fixture.kept(meta)) }
+        if is_short { base } else { stores.comparable(fixture.kept(meta)) }
     );
     stores.close().await;
 }

@@ -55,7 +55,8 @@ impl RpcStore {
     }
 
     async fn reply(&self, meta: &TaskMeta, reply_to: &ReplyTo) -> Result<(), Error> {
-        let body = codec::encode(&meta.to_reply(), self.settings.serializer, None)
+        // As in Celery 5.7, a reply has all that the other stores keep.
+        let body = codec::encode(&meta.to_value(), self.settings.serializer, None)
             .map_err(|error| Error::Encode { id: meta.id.clone(), reason: error.to_string() })?;
         let correlation_id =
             if reply_to.correlation_id.is_empty() { &meta.id } else { &reply_to.correlation_id };

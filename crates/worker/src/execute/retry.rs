@@ -11,7 +11,7 @@ use super::time_limits::seconds;
 use super::tracer::Tracer;
 use crate::metrics::counters::TaskState;
 use crate::publish::{Resend, expiration, resend};
-use crate::request::Outcome;
+use crate::request::{Outcome, forget_delay};
 use crate::task::{Failure, RetryOptions};
 
 impl Running {
@@ -40,6 +40,7 @@ impl Running {
         let mut message = self.info.message();
         message.headers.retries = message.headers.retries.saturating_add(1);
         message.headers.eta = Some(eta);
+        forget_delay(&mut message.headers.other);
         if self.checkpoints().is_some() {
             message.headers.expires = None; // a resumable task would expire when it is half done
         }

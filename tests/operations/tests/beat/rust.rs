@@ -39,6 +39,19 @@ fn a_rust_program_shares_its_schedule_between_beat_and_workers() {
     }
 }
 
+#[test]
+fn a_periodic_task_has_the_header_of_celery_s_beat() {
+    let project = on_redis("");
+    let beat = start(project.any_command(example_bin("periodic")).args(["beat", "-l", "info"]), LEADING);
+    project.wait_for_runs("periodic.poll", 1);
+    stop(&beat);
+    let header = project.python(
+        "import os, kombu
+print(kombu.Connection(os.environ['BROKER']).SimpleQueue('celery').get(timeout=100).headers['celery_beat_task'])",
+    );
+    assert_eq!(header, "True");
+}
+
 mod ci {
     use super::*;
 

@@ -112,7 +112,7 @@ impl Chords {
     }
 
     /// Ends the steps that never run after a failure: a client may wait for them, or a chord count them
-    /// (`celery/backends/base.py`, `mark_as_failure`, which does not look into groups and chords).
+    /// (`celery/backends/base.py`, `mark_as_failure`, which does not look into groups).
     pub(crate) async fn abandon(&self, ended: Ended<'_>, steps: Vec<Signature>, failure: &TaskMeta) -> bool {
         let (tasks, failure) = (Unreached::new(Embed::unpack(steps)), failure.clone());
         let abandoned = Abandoned { tasks, failure, stores_errors: ended.stores_errors, chord: None };
