@@ -1,4 +1,4 @@
-//! The settings of Celery 5.6.2 and 5.7.0 (`celery/app/defaults.py`) that [`Config`](super::Config) does not have.
+//! The settings of Celery 5.7 (`celery/app/defaults.py`) that [`Config`](super::Config) does not have.
 
 use super::declare::HonouredBy::{self, App, Celeriac, Clients, Nobody};
 

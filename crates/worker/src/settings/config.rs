@@ -139,6 +139,7 @@ settings! {
         /// How long these queues may be unused before the broker deletes them, in seconds.
         control_queue_expires: Duration = Duration::from_secs(10), Celeriac;
         /// Allow only the connection that declares these queues to use them. Exclusive queues cannot be durable.
+        /// In a Python app with Celery 5.7, the default is true.
         control_queue_exclusive: bool = false, Celeriac;
         /// Let these queues survive a restart of the broker.
         control_queue_durable: bool = false, Celeriac;
@@ -152,6 +153,7 @@ settings! {
         /// How long these queues may be unused before the broker deletes them, in seconds.
         event_queue_expires: Duration = Duration::from_secs(60), Celeriac;
         /// Allow only the connection that declares these queues to use them. Exclusive queues cannot be durable.
+        /// In a Python app with Celery 5.7, the default is true.
         event_queue_exclusive: bool = false, Celeriac;
         /// Let these queues survive a restart of the broker.
         event_queue_durable: bool = false, Celeriac;

@@ -13,7 +13,8 @@ const ABOUT: &str = "\
 
 This page is generated from `crates/worker/src/settings`.
 
-Settings have the names and defaults of Celery 5.6.2 and 5.7.0. A Python app has them in `app.conf`, a Rust program in
+Settings have the names of Celery 5.7. A Python app has the defaults of its own Celery, and the tables show those of a Rust program.
+A Python app has its settings in `app.conf`, a Rust program in
 `celeriac::Config` and `celeriac::ExtraConfig`. Both take them from the worker's command line too, as
 `worker_prefetch_multiplier=1`; a Rust program also from the environment, as `CELERIAC_WORKER_PREFETCH_MULTIPLIER=1`. The
 command line takes precedence over the environment, that over an [exported file](../guides/move-a-task.md), and that over
