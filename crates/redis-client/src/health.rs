@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::stream::{BoxStream, StreamExt};
 use redis::aio::{MultiplexedConnection, PubSubSink};
-use redis::{AsyncConnectionConfig, Msg, RedisResult};
+use redis::{AsyncConnectionConfig, Msg, RedisError, RedisResult};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::backoff::Backoff;
@@ -163,11 +163,37 @@ impl HealthCheck {
         if current.is_ok_and(|current| current.address != self.server.address) {
             return false;
         }
-        // The redis crate drops the code `BUSY` from the answer to `SELECT`.
-        asking.await.is_err_and(|error| error.is_timeout() || error.to_string().contains("Redis is busy"))
+        asking.await.is_err_and(|error| error.is_timeout() || is_busy(&error))
     }
+}
+
+/// The redis crate drops the code from the answer to `SELECT`, and each server begins the text with its own name.
+fn is_busy(error: &RedisError) -> bool {
+    error.code() == Some("BUSY") || error.to_string().contains(" is busy running ")
 }
 
 fn fail(traffic: &Traffic, reason: &str) {
     traffic.record().failure.get_or_insert_with(|| reason.to_owned());
+}
+
+#[cfg(test)]
+mod tests {
+    use redis::{ErrorKind, ServerErrorKind};
+
+    use super::*;
+
+    #[test]
+    fn a_server_of_any_name_can_be_busy() {
+        let answer = |text: &str| {
+            redis::parse_redis_value(format!("-{text}\r\n").as_bytes()).unwrap().extract_error().unwrap_err()
+        };
+        for name in ["Redis", "Valkey"] {
+            let text =
+                format!("{name} is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.");
+            assert!(is_busy(&answer(&format!("BUSY {text}"))), "{name}");
+            let kind = ErrorKind::Server(ServerErrorKind::ResponseError);
+            assert!(is_busy(&(kind, "Redis server refused to switch database", text).into()), "{name}");
+        }
+        assert!(!is_busy(&answer("NOSCRIPT No matching script. Please use EVAL.")));
+    }
 }
