@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use celeriac_broker::{Connection, Prefetch, Settlement};
+use celeriac_broker::{Address, Connection, Prefetch, Settlement, Transport};
 use celeriac_redis::doctor::Doctor;
 use celeriac_testkit::{Process, Python, Redis, Signal, eventually};
 
@@ -123,6 +123,30 @@ async fn in_a_crowd_a_message_for_another_consumer_causes_no_fetch() {
         until_in_line(&server, 1);
         server.cli(&["LPUSH", list, text]);
         assert_eq!(body(&next(&mut inbox).await), text);
+    }
+}
+
+#[tokio::test]
+async fn the_lists_of_another_database_soon_cause_no_request() {
+    for (query, queues) in [("", &["q"][..]), ("?polling_interval=200", &["a", "b", "c", "d", "q"])] {
+        let (server, sender) = server().await;
+        let worker = transport(&(server.url(0) + query)).connect_for_tasks(DEADLINE.into()).await.unwrap();
+        for queue in queues {
+            declare(&worker, queue).await;
+        }
+        let (_session, mut inbox) = consume(&worker, Prefetch::Session(9), queues).await;
+        eventually(DEADLINE, "foreign messages without a request", || {
+            let traffic = server.record(|| {
+                for queue in queues.iter().cycle().take(20) {
+                    ask(&server, "5", &["LPUSH", queue, "foreign"]);
+                }
+            });
+            (traffic.requests(0) == 0 && blocked(&server, "brpoplpush").len() == queues.len()).then_some(())
+        });
+        for (text, priority) in [("first", None), ("of another list", Some(9)), ("second", None)] {
+            sender.publish(&Address::queue("q"), message(text, priority)).await.unwrap();
+            assert_eq!(body(&next(&mut inbox).await), text);
+        }
     }
 }
 

@@ -142,7 +142,7 @@ impl Consumer {
     /// Reads which lists have changed.
     pub fn read_notifications(&mut self) {
         let lists = self.signals.take_changed_lists().unwrap_or_default();
-        self.polling.is_due |= self.line.lists_changed(&lists);
+        self.polling.is_due |= self.line.lists_changed(&lists) && !self.polling.look_first(&lists);
     }
 
     pub async fn poll(&mut self) -> Result<(), Error> {
@@ -150,7 +150,9 @@ impl Consumer {
             self.queues.with_lists().filter(|queue| self.held.has_room(queue)).cloned().collect();
         self.polling.has_skipped |= queues.len() < self.queues.with_lists().count();
         self.polling.is_due |= self.line.is_muted() && self.polling.is_last_fetch_old();
-        self.polling.poll(&self.connection.client, &queues).await
+        self.polling.poll(&self.connection.client, &queues).await?;
+        queues.iter().filter(|_| !self.polling.is_due).for_each(|queue| self.line.emptied(queue));
+        Ok(())
     }
 
     /// Whether the session waits in line at all its lists.

@@ -9,6 +9,9 @@
 //!
 //! A notification makes every idle session fetch, and only one gets the message. So in a *crowd* a session gets in line
 //! after a few misses, stays there, and ignores the notifications of that list. A message then wakes one session.
+//!
+//! Redis tracks the names of keys, whatever their database, so a notification may concern another app's list. A session
+//! that keeps missing messages while it is in line therefore ignores the notifications too. Its wait gets any real message.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -32,10 +35,12 @@ const MAX_WAITS_EVERYWHERE: usize = 8;
 const MAX_WAITS_DOZING: usize = 32;
 /// So many consumers of a queue are a crowd.
 const CROWD: usize = 32;
-/// A wait for a list that has been quiet for this long gives way to another. In a crowd, a session hears of a busy list
-/// only once after each poll.
+/// So many misses beyond those that earn a turn show that the notifications of a list are of no use.
+const NOISE: usize = 2;
+/// A wait for a list that has been quiet for this long gives way to another. A session hears of a noisy list only once
+/// after each poll.
 const QUIET: Duration = Duration::from_secs(2);
-const QUIET_IN_CROWD: Duration = Duration::from_secs(30);
+const QUIET_IF_NOISY: Duration = Duration::from_secs(30);
 /// How long Redis may take to notice that a socket is closed.
 const CLOSING_TIME: Duration = Duration::from_secs(30);
 /// A wait lasts this long for each of them, so that more lists cause no more requests.
@@ -93,6 +98,11 @@ impl Place {
         self.consumers >= CROWD
     }
 
+    /// Whether a wait replaces the notifications.
+    fn is_noisy(&self) -> bool {
+        self.is_crowded() || self.misses >= self.consumers + NOISE
+    }
+
     /// Whether the session has missed enough messages. Those of a crowd differ, so that they do not all connect at once.
     fn is_starved(&self) -> bool {
         self.misses >= if self.is_crowded() { 2 + self.consumers % 4 } else { self.consumers }
@@ -147,20 +157,22 @@ impl Line {
         let (mut ignored, mut is_deaf) = (0, false);
         for place in &mut self.places {
             let is_changed = lists.contains(place.claim.list.as_bytes());
-            if is_changed && place.is_crowded() && place.wait.is_some() {
+            if is_changed && place.is_noisy() && place.wait.is_some() {
                 (place.is_muted, place.turn) = (true, place.turn.map(|_| Instant::now()));
                 ignored += 1;
             } else {
                 place.is_changed |= is_changed;
             }
-            is_deaf |= place.wait.is_none() && std::mem::take(&mut place.is_muted);
+            let stays_in_line = place.wait.is_some() || place.turn.is_some() && !self.is_denied;
+            is_deaf |= !stays_in_line && std::mem::take(&mut place.is_muted);
         }
         is_deaf || ignored < lists.len()
     }
 
     /// Whether it has ignored a notification since the last fetch. A wait whose socket is dead may have claimed that message.
+    /// With `polling_interval`, the session finds that out when the wait ends, as it does without notifications.
     pub fn is_muted(&self) -> bool {
-        self.places.iter().any(|place| place.is_muted)
+        self.connection.pulse.doze.is_none() && self.places.iter().any(|place| place.is_muted)
     }
 
     /// Records that a fetch has taken messages of a queue.
@@ -194,10 +206,13 @@ impl Line {
     ) -> Result<(), Error> {
         let now = Instant::now();
         self.spare_sockets.retain(|(_, since)| now < *since + SPARE_TIME);
-        self.limit_turns(now);
         let may_doze = self.connection.pulse.doze.is_some();
+        // Without a socket, a noisy list would cost a fetch for each notification.
+        let noisy = self.places.iter().filter(|place| may_doze && place.turn.is_some() && place.is_noisy());
+        let turns = MAX_WAITS_DOZING.min(MAX_WAITS + noisy.count());
+        self.limit_turns(turns, now);
         let most = if may_doze { MAX_WAITS_DOZING } else { MAX_WAITS_EVERYWHERE };
-        let (waits, limit) = (self.waits(), if everywhere { most } else { MAX_WAITS });
+        let (waits, limit) = (self.waits(), if everywhere { most } else { turns });
         let free = if self.is_denied { 0 } else { limit.saturating_sub(waits) };
         let is_due = |place: &&mut Place| {
             let is_starved = everywhere || place.turn.is_some();
@@ -225,11 +240,11 @@ impl Line {
     }
 
     /// Gives up the turns for which there is no socket: those of quiet lists, else the newest.
-    fn limit_turns(&mut self, now: Instant) {
+    fn limit_turns(&mut self, most: usize, now: Instant) {
         let mut turns: Vec<_> = self.places.iter_mut().filter(|place| place.turn.is_some()).collect();
         turns.sort_by_key(|place| place.turn);
-        while turns.len() > MAX_WAITS {
-            let quiet = if turns[0].is_crowded() { QUIET_IN_CROWD } else { QUIET };
+        while turns.len() > most {
+            let quiet = if turns[0].is_noisy() { QUIET_IF_NOISY } else { QUIET };
             let is_quiet = turns[0].turn.is_some_and(|since| since + quiet <= now);
             let place = turns.remove(if is_quiet { 0 } else { turns.len() - 1 });
             place.turn = None;

@@ -1,5 +1,6 @@
 //! Decides when a session reads the lists of its queues.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub(super) struct Polling {
     pub is_refused: bool,
     /// Whether Redis notifies of changes of all these lists.
     pub has_notifications: bool,
+    /// A notification waits for a poll.
+    is_notified: bool,
     pulse: Arc<Pulse>,
     fetched: Instant,
     polled: Instant,
@@ -43,6 +46,7 @@ impl Polling {
             has_skipped: false,
             is_refused: false,
             has_notifications: true,
+            is_notified: false,
             pulse,
             fetched: now,
             polled: now,
@@ -50,8 +54,20 @@ impl Polling {
         }
     }
 
+    /// Answers a notification with a poll, if a fetch would end a doze. That costs many commands, and the message is often
+    /// another worker's or in another database. Returns false if the session has to fetch.
+    pub fn look_first(&mut self, lists: &HashSet<Vec<u8>>) -> bool {
+        // The empty name does not come from a list.
+        self.is_notified =
+            self.pulse.doze.is_some() && !self.pulse.is_stirred() && !lists.contains(&Vec::new());
+        self.is_notified
+    }
+
     /// Waits until the next poll. `is_in_line` says whether the session waits in line at all its lists.
     pub async fn interval_elapsed(&self, is_in_line: bool) {
+        if self.is_notified {
+            return;
+        }
         let interval = (self.polled - self.fetched).clamp(MIN_INTERVAL, MAX_INTERVAL);
         let factor = if self.has_notifications || is_in_line { 1 } else { UNWATCHED_FACTOR };
         if factor > 1 || interval < MAX_INTERVAL {
@@ -71,12 +87,13 @@ impl Polling {
     /// Finds out with one command whether to fetch from these queues.
     pub async fn poll(&mut self, client: &RedisClient, queues: &[ConsumedQueue]) -> Result<(), Error> {
         (self.polled, self.is_refused) = (Instant::now(), false);
+        let is_notified = std::mem::take(&mut self.is_notified);
         if self.is_due || queues.is_empty() {
             self.is_due = true;
             return Ok(());
         }
         // A new list and a deleted queue cancel out in one count, so only every second poll counts the queues.
-        self.counted_queues = !self.counted_queues;
+        self.counted_queues = is_notified || !self.counted_queues;
         let counted = if self.counted_queues { queues } else { &[] };
         let lists = queues.iter().flat_map(|queue| client.keys.lists(&queue.name));
         let keys: Vec<_> =
