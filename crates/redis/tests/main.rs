@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
 mod conformance;
+mod expiry;
 mod faults;
 mod fleet;
 mod leases;

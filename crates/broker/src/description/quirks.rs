@@ -41,6 +41,9 @@ pub struct Quirks {
     pub kombu_sends_in_background: bool,
     /// Every version of kombu leaves a rejected message with the broker, which delivers it again.
     pub kombu_keeps_rejected: bool,
+    /// kombu does not tell it when a queue for replies expires, so each reply has to.
+    #[doc(hidden)]
+    pub kombu_hides_expiry: bool,
 }
 
 impl Quirks {
@@ -63,6 +66,7 @@ impl Quirks {
                 celery_has_event_loop: true,
                 celery_confirms_sends: true,
                 celery_can_disable_prefetch: true,
+                kombu_hides_expiry: true,
                 ..Quirks::default()
             },
             "sqlite" => Quirks { is_file: true, suits_disabled_prefetch: true, ..Quirks::default() },

@@ -13,6 +13,10 @@ use crate::keys::Keys;
 use crate::lock::lock;
 use crate::owner;
 
+/// How the names of the recovery logs begin. Redis may evict a list that has a lifetime, and a judge would then miss the
+/// end of a task whose record it has. A log is empty while no task runs.
+const RECOVERY_LOG: &str = "celeriac.recovery.";
+
 /// What this connection has declared, with the arguments as JSON.
 #[derive(Default)]
 pub(super) struct Declarations {
@@ -121,7 +125,8 @@ fn entries(keys: &Keys, declared: &Declarations, topology: &Topology) -> Result<
         // The arguments keep it in any case, or they would conflict with those of a worker that lets the queue expire.
         let is_own = queue.name.starts_with("celeriac.");
         let is_temporary = is_own || queue.exclusive || queue.auto_delete && !queue.durable;
-        let expires = queue.expires.filter(|_| keys.has_queue_expiry || is_temporary);
+        let may_expire = (keys.has_queue_expiry || is_temporary) && !queue.name.starts_with(RECOVERY_LOG);
+        let expires = queue.expires.filter(|_| may_expire);
         let expires = expires.map(|expires| expires.as_millis().max(1).to_string());
         let flags = [(queue.exclusive, 'e'), (queue.auto_delete, 'a')];
         let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();

@@ -81,6 +81,7 @@ impl Publisher {
         let kind = lock(&self.declarations).exchange_kind(exchange);
         let channels = &client.keys.channels;
         let step = client.keys.step(message.properties.priority);
+        let lifetime = lifetime_of_reply(exchange, &message).map(|millis| millis.to_string());
         let payload = encode(exchange, routing_key, message)?;
         let channel = channels.name(exchange, routing_key);
         let route = (exchange.clone(), routing_key.clone(), step, more_keys.to_vec());
@@ -97,7 +98,8 @@ impl Publisher {
         let call = client.call_with(script, &mut keys, |call| {
             call.arg(exchange).arg(routing_key).arg(&payload).arg(step);
             call.arg(kind.map_or("", ExchangeKind::as_str)).arg(&channel).arg(u8::from(*mandatory));
-            call.arg(channels.old_name(&channel).unwrap_or_default()).arg(more_arguments)
+            call.arg(channels.old_name(&channel).unwrap_or_default());
+            call.arg(lifetime.as_deref().unwrap_or_default()).arg(more_arguments)
         });
         let answer = match call.await {
             Ok(answer) => number(&answer).unwrap_or(0),
@@ -124,6 +126,15 @@ impl Publisher {
         }
         routes.insert(route, keys);
     }
+}
+
+/// The `expiration` of a reply of remote control, in ms. kombu keeps the expiry of its queue in the caller's memory, so the
+/// list of a caller that has died would stay for good.
+fn lifetime_of_reply(exchange: &str, message: &Message) -> Option<u32> {
+    let is_reply = exchange.starts_with("reply.") && exchange.ends_with(".pidbox");
+    let millis: u64 = message.properties.expiration.as_ref().filter(|_| is_reply)?.parse().ok()?;
+    // Redis deletes a list with the lifetime 0 before it serves a waiting caller, and refuses a huge one.
+    Some(u32::try_from(millis.max(1)).unwrap_or(u32::MAX))
 }
 
 /// Redis does not name the channel that it denies.

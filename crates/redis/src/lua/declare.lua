@@ -7,7 +7,7 @@ local me = ARGV[1]
 local kinds, known, binding_kinds, deletions = {}, {}, {}, {}
 -- The queues that no longer expire.
 local lasting = {}
--- Ten years in milliseconds. PERSIST would need another permission.
+-- Ten years in milliseconds, for a user who lacks PERSIST.
 local FOREVER = '315360000000'
 local entries = {}
 for at = 2, #ARGV, 5 do
@@ -29,6 +29,12 @@ end
 -- An owner that dozes may have died long ago, and its successor needs the mailbox of the same name.
 local function keeps(row)
     return is_alive(row.owner) and not (row.exclusive and row.fanout and select(2, is_registered(row.owner)) > millis())
+end
+
+-- Whether a queue expires, serves one process, and does not go with it. Celery's workers may use any other one unseen.
+local function outlives_its_process(entry)
+    local name = entry[2]
+    return entry[3] ~= '' and entry[4] == '' and (name:find('^celeriac%.') or name:find('^celeryev%.') or name:find('%.pidbox$'))
 end
 
 for _, entry in ipairs(entries) do
@@ -57,6 +63,8 @@ for _, entry in ipairs(entries) do
                 return { 'reaped' }
             end
             need(OWNED .. me)
+        elseif outlives_its_process(entry) then
+            need(EXPIRING)
         end
         -- A dead owner's exclusive queue is deleted with its messages.
         if row and row.exclusive and row.owner ~= me then
@@ -92,7 +100,10 @@ end
 -- Nobody renews the lifetimes of their lists from now on.
 for _, name in ipairs(lasting) do
     for _, step in ipairs(STEPS) do
-        redis.call('PEXPIRE', list(name, step), FOREVER)
+        local key = list(name, step)
+        if redis.call('EXISTS', key) == 1 and type(redis.pcall('PERSIST', key)) ~= 'number' then
+            redis.call('PEXPIRE', key, FOREVER)
+        end
     end
 end
 for _, entry in ipairs(entries) do
@@ -108,6 +119,8 @@ for _, entry in ipairs(entries) do
         redis.call('HSET', QUEUES, name, entry[3] .. '|' .. flags .. '|' .. owner .. '|' .. entry[5])
         if entry[4] ~= '' then
             redis.call('SADD', OWNED .. me, name)
+        elseif outlives_its_process(entry) then
+            redis.call('ZADD', EXPIRING, millis() + entry[3], name)
         end
     elseif kind_of(entry[3]) ~= 'fanout' then
         bind(name, entry[3], entry[4] .. SEP .. entry[5] .. SEP .. name)

@@ -1,6 +1,7 @@
 -- Publishes a message. `kind` is that of the exchange or '', `mandatory` is '1' or '0', `old` is the channel's old name or
--- ''. Returns how many queues or subscribers got it; -1 when there is no such exchange.
-local function publish(exchange, key, payload, step, kind, channel, mandatory, old)
+-- ''. `lifetime` is '', or for how many ms a list lasts if its queue has no expiry of its own.
+-- Returns how many queues or subscribers got it; -1 when there is no such exchange.
+local function publish(exchange, key, payload, step, kind, channel, mandatory, old, lifetime)
     step = tonumber(step)
     if exchange == '' then
         local expires, has_row = plan_push(key, step)
@@ -33,6 +34,9 @@ local function publish(exchange, key, payload, step, kind, channel, mandatory, o
     end
     for index, queue in ipairs(queues) do
         push(queue, step, payload, expiries[index], false)
+        if lifetime ~= '' and not expiries[index] then
+            redis.call('PEXPIRE', list(queue, step), lifetime)
+        end
     end
     return #queues
 end

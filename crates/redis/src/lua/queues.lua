@@ -1,5 +1,8 @@
 -- Functions for the scripts that declare, bind and delete queues.
 
+-- A sorted set of the durable queues that serve one process, each with the time in ms from which it may have expired.
+local EXPIRING = OWN .. 'expiring'
+
 -- The flags are 'e' for exclusive, 'a' for auto-delete, 'f' for a queue of a fan-out exchange, which has no lists, and 's' for an
 -- auto-delete queue that no other registered owner has declared. A declaration of an earlier release removes the 's'.
 local function queue_row(queue)

@@ -1,5 +1,6 @@
 //! Removes what clients that are gone have left in queues that others use too: a message in a handover list
 //! (`session/claim.rs`), and the memory in which Redis tracks them (`forget_empty_lists.lua`, `untrack_bindings.lua`).
+//! The sweep also deletes their durable queues that have expired (`expire_queues.lua`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -50,6 +51,7 @@ async fn sweep_all(connection: &ConnectionState) -> Result<(), Error> {
     for queue in &queues {
         if_permitted(client.call(&client.scripts.untrack_bindings, |call| call.arg(queue)).await)?;
     }
+    while if_permitted(client.call(&client.scripts.expire_queues, |call| call).await)? == Value::Int(1) {}
     Ok(())
 }
 

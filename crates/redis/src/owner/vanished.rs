@@ -1,9 +1,9 @@
 //! Tells a worker which of its leases Redis has lost, so that it runs those tasks from memory.
 //!
 //! A lease is also gone when somebody has requeued its message, or when Redis is back at a time before the fetch. So the
-//! *epoch*, a random value that the first worker leaves, must be gone too. That key can also expire or be evicted, so the
-//! owner's registration must be gone as well, and whoever reaps an owner leaves a note. Another address may be another
-//! server, so it proves nothing.
+//! *epoch*, a random value that the first worker leaves, must be gone too. It has no lifetime, so the policies
+//! `volatile-*` never evict it. The others can, so the owner's registration must be gone as well, and whoever reaps an owner
+//! leaves a note. Another address may be another server, so it proves nothing.
 
 use celeriac_broker::Error;
 use futures_util::future::try_join_all;
@@ -20,16 +20,11 @@ use crate::reply::text;
 const BATCH: usize = 100;
 /// For how many seconds a note waits for its worker.
 const NOTE_KEPT: u64 = 86_400;
-/// For how many seconds an epoch lasts.
-const EPOCH_KEPT: u64 = 30 * 86_400;
 
 /// The current epoch, which begins now if there is none.
 pub(crate) async fn epoch(client: &RedisClient) -> Option<String> {
-    let (key, mut set, mut get) = (client.keys.own("epoch"), cmd("SET"), cmd("GET"));
-    set.arg(&key).arg(Uuid::new_v4().simple().to_string()).arg("NX").arg("EX").arg(EPOCH_KEPT);
-    // A full Redis refuses the write.
-    let _ = client.query(&set).await;
-    text(client.query(get.arg(&key)).await.ok()?)
+    let new = Uuid::new_v4().simple().to_string();
+    text(client.call(&client.scripts.epoch, |call| call.arg(&new)).await.ok()?)
 }
 
 /// Call it before the leases of an owner are requeued.

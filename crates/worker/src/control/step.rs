@@ -259,12 +259,15 @@ async fn reply(
         Ok(message) => encode(consumer.codec.as_deref(), message, &settings.accept, foreign).await,
         Err(error) => Err(error.to_string()),
     };
-    let message = match encoded {
+    let mut message = match encoded {
         Ok(message) => message,
         Err(error) => return tracing::error!("cannot encode a remote control reply: {error}"),
     };
     let address = Address::exchange(&reply_to.exchange, &reply_to.routing_key);
     let publisher = consumer.producer.control_publisher();
+    if publisher.transport().quirks().kombu_hides_expiry {
+        message.properties.expiration = Some(settings.reply_lifetime().as_millis().to_string());
+    }
     match publisher.within(REPLY_TIMEOUT, publisher.publish_to(&exchange, &address, message)).await {
         Some(Ok(_)) => consumer.traffic.sent("reply"),
         Some(Err(error)) => tracing::debug!("nobody waits for a remote control answer: {error}"),

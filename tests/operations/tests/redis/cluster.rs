@@ -48,13 +48,30 @@ fn they_know_each_other() {
     assert_eq!(three.wait(DEADLINE).code(), Some(0), "{}", three.log());
     let mut left: Vec<_> = redis_cli(&project.broker, &["KEYS", "*"]).lines().map(str::to_owned).collect();
     let expires = |key: &str| {
-        ["swept", "aired", "epoch", "reaped."].iter().any(|name| key.starts_with(&format!("celeriac.{name}")))
+        ["swept", "aired", "reaped."].iter().any(|name| key.starts_with(&format!("celeriac.{name}")))
             && redis_cli(&project.broker, &["TTL", key]) != "-1"
     };
     left.retain(|key| !key.starts_with("_kombu.binding") && !expires(key));
     left.sort();
-    assert_eq!(left, ["celeriac.bound.celery", "celeriac.exchanges", "celeriac.queues"]);
+    assert_eq!(left, ["celeriac.bound.celery", "celeriac.epoch", "celeriac.exchanges", "celeriac.queues"]);
     assert_eq!(redis_cli(&project.broker, &["HKEYS", "celeriac.queues"]), "celery");
+}
+
+#[test]
+fn the_reply_to_a_caller_that_has_died_expires() {
+    let project = Project::on_redis("");
+    let _worker = project.ours("one", &["--without-mingle"]);
+    project.client(
+        "import os, kombu.pidbox
+kombu.pidbox.Mailbox._collect = lambda *_, **__: os._exit(0)
+app.control.ping(timeout=60)",
+    );
+    let list = eventually(DEADLINE, "the reply", || {
+        let keys = redis_cli(&project.broker, &["KEYS", "*-*.reply.celery.pidbox"]);
+        keys.lines().next().map(str::to_owned)
+    });
+    let seconds: i64 = redis_cli(&project.broker, &["TTL", &list]).parse().unwrap();
+    assert!((1..=300).contains(&seconds), "{seconds}");
 }
 
 /// A worker with all features uses two sockets.

@@ -11,6 +11,9 @@ use celeriac_protocol::{LamportClock, Map, Message, Value};
 use super::declare::{exchange, of_listener, transient};
 use crate::base::wall::now;
 
+/// The default of `control_queue_ttl`.
+const TTL: Duration = Duration::from_secs(300);
+
 /// The configuration of remote control.
 #[derive(Debug, Clone)]
 pub struct ControlSettings {
@@ -30,11 +33,7 @@ impl Default for ControlSettings {
     fn default() -> Self {
         ControlSettings {
             namespace: "celery".to_owned(),
-            queue: Queue {
-                expires: Some(Duration::from_secs(10)),
-                message_ttl: Some(Duration::from_secs(300)),
-                ..transient("")
-            },
+            queue: Queue { expires: Some(Duration::from_secs(10)), message_ttl: Some(TTL), ..transient("") },
             serializer: Serializer::Json,
             accept: Accept::default(),
             clock: Arc::default(),
@@ -67,6 +66,11 @@ impl ControlSettings {
     /// The queue of the answers to the client with this id.
     pub fn reply_box(&self, oid: &str) -> Topology {
         self.bound(self.replies(), control::reply_queue(oid, &self.namespace), oid)
+    }
+
+    /// For how long an answer waits on a broker that cannot tell whether its caller still listens.
+    pub(crate) fn reply_lifetime(&self) -> Duration {
+        self.queue.message_ttl.unwrap_or(TTL).max(self.queue.expires.unwrap_or_default())
     }
 
     fn bound(&self, exchange: Topology, name: String, oid: &str) -> Topology {

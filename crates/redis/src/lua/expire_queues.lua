@@ -1,0 +1,42 @@
+-- Deletes the queues of EXPIRING that nobody uses any more. Returns whether more may be due.
+local BATCH, now = 20, millis()
+local due, deadlines, deletions = redis.call('ZRANGEBYSCORE', EXPIRING, '-inf', now, 'LIMIT', 0, BATCH), {}, {}
+
+-- Lists expire by themselves.
+local function is_used(queue, row)
+    if is_registered(row.owner) or not need(CONSUMERS .. queue) or redis.call('EXISTS', CONSUMERS .. queue) == 1 then
+        return true
+    end
+    for _, step in ipairs(row.fanout and {} or STEPS) do
+        if need(list(queue, step)) and redis.call('EXISTS', list(queue, step)) == 1 then
+            return true
+        end
+    end
+    return false
+end
+
+for _, queue in ipairs(due) do
+    local row = queue_row(queue)
+    if row and row.expires and is_used(queue, row) then
+        -- Even a short lifetime must not be due again in this sweep.
+        deadlines[queue] = now + math.max(row.expires, 60000)
+    elseif row and row.expires then
+        deletions[#deletions + 1] = plan_deletion(queue)
+    end
+end
+if is_incomplete then
+    return needed
+end
+
+for _, delete in ipairs(deletions) do
+    delete()
+end
+for _, queue in ipairs(due) do
+    if deadlines[queue] then
+        redis.call('ZADD', EXPIRING, deadlines[queue], queue)
+    else
+        redis.call('ZREM', EXPIRING, queue)
+    end
+end
+untrack()
+return #due == BATCH and 1 or 0
