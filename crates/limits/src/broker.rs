@@ -3,7 +3,8 @@
 //! A broker's name is a hash of its address. A worker leaves that name on the broker as a *label*, so a client with another
 //! address for the same broker finds it there. Where no label can be left, the name omits the host, which may change.
 //!
-//! Each machine has its own `localhost`, so the name of such a broker includes that of the machine.
+//! Each machine has its own `localhost`, so the name of such a broker includes that of the machine. Behind a sidecar,
+//! every new pod would thus leave another label, so it takes a name that the store already has for its broker.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -21,12 +22,18 @@ const FOREIGN: Duration = Duration::from_secs(300);
 pub struct Broker {
     with_host: String,
     without_host: String,
+    /// For a broker at `localhost`, the name without the machine. Releases up to 0.4.1 have stored tasks under it.
+    without_machine: Option<String>,
     found: Mutex<Found>,
 }
 
 #[derive(Default)]
 struct Found {
-    has_label: bool,
+    /// The name for new entries, once the broker has its label.
+    labelled: Option<String>,
+    /// Whether the store has the name with the host.
+    is_stored: bool,
+    /// The other names whose labels the broker has, the oldest first.
     own: Vec<String>,
     foreign: HashMap<String, Instant>,
 }
@@ -50,9 +57,8 @@ impl Broker {
         let name =
             |host: &str| format!("{:016x}", xxh3_64(format!("{kind}\n{host}\n{path}\n{prefix}").as_bytes()));
         let with_host = if is_local { name(&format!("{host} on {machine}")) } else { name(&host) };
-        // Releases up to 0.4.1 have stored tasks under the name without the machine.
-        let found = Found { own: Vec::from_iter(is_local.then(|| name(&host))), ..Found::default() };
-        Broker { with_host, without_host: name(""), found: found.into() }
+        let without_machine = is_local.then(|| name(&host));
+        Broker { with_host, without_host: name(""), without_machine, found: Mutex::default() }
     }
 
     fn found(&self) -> MutexGuard<'_, Found> {
@@ -61,18 +67,20 @@ impl Broker {
 
     /// All its names. The first is for new entries.
     pub fn names(&self) -> Vec<String> {
-        let (found, mut given) = (self.found(), [&self.without_host, &self.with_host]);
-        if found.has_label {
-            given.reverse();
-        }
-        given.into_iter().chain(&found.own).cloned().collect()
+        let found = self.found();
+        let first = found.labelled.as_ref().unwrap_or(&self.without_host);
+        let others = self.given().chain(&found.own).filter(|name| *name != first);
+        [first].into_iter().chain(others).cloned().collect()
+    }
+
+    /// The names that follow from the address.
+    fn given(&self) -> impl Iterator<Item = &String> {
+        [&self.with_host, &self.without_host].into_iter().chain(&self.without_machine)
     }
 
     /// Whether entries with this name, or without one, are known to be its own.
     pub fn has(&self, name: Option<&String>) -> bool {
-        name.is_none_or(|name| {
-            [&self.with_host, &self.without_host].contains(&name) || self.found().own.contains(name)
-        })
+        name.is_none_or(|name| self.given().any(|given| given == name) || self.found().own.contains(name))
     }
 
     /// Whether [`examine`](Self::examine) would ask for this name.
@@ -80,19 +88,29 @@ impl Broker {
         !self.has(Some(name)) && self.found().foreign.get(name).is_none_or(|at| at.elapsed() > FOREIGN)
     }
 
-    /// Leaves its labels, which a broker loses with its data.
+    /// Leaves its labels, which a broker loses with its data. [`examine`](Self::examine) the store's names first.
     ///
     /// # Errors
     /// When the broker fails, refuses them, or has no labels.
     pub async fn label(&self, publisher: &PublisherConnection) -> Result<(), Error> {
         let connection = publisher.connection().await?;
-        for name in self.names().iter().filter(|name| **name != self.without_host) {
+        let (first, others) = self.labels();
+        for name in [&first].into_iter().chain(&others) {
             let outcome = connection.set_label(name).await;
             publisher.notice(&connection, &outcome).await;
             outcome?;
         }
-        self.found().has_label = true;
+        self.found().labelled = Some(first);
         Ok(())
+    }
+
+    /// The name for new entries, and the others that need a label.
+    fn labels(&self) -> (String, Vec<String>) {
+        let found = self.found();
+        let adopted = found.own.first().filter(|_| self.without_machine.is_some() && !found.is_stored);
+        let first = found.labelled.as_ref().or(adopted).unwrap_or(&self.with_host);
+        let others = found.own.iter().chain(&self.without_machine).filter(|name| *name != first);
+        (first.clone(), others.cloned().collect())
     }
 
     /// Asks the broker which of these names are its own.
@@ -101,6 +119,7 @@ impl Broker {
     /// When it fails for now.
     pub async fn examine(&self, publisher: &PublisherConnection, names: &[String]) -> Result<(), Error> {
         self.found().foreign.retain(|_, at| at.elapsed() <= FOREIGN);
+        self.found().is_stored |= names.contains(&self.with_host);
         for name in names {
             if self.is_unknown(name) {
                 let connection = publisher.connection().await?;
@@ -133,12 +152,28 @@ mod tests {
         {
             let on = |machine| Broker::at(&format!("redis://{host}:6379/0"), "redis", "", machine);
             let production = on("production");
-            production.found().has_label = true;
+            let (first, _) = production.labels();
+            production.found().labelled = Some(first);
             let name = production.names().remove(0);
             assert_eq!(
                 [on("staging").has(Some(&name)), on("production").has(Some(&name))],
                 [is_shared, true]
             );
+        }
+    }
+
+    /// After a loss of the broker's data, only the name that follows from the address is certain to get its label back.
+    #[test]
+    fn only_a_new_machine_takes_the_name_of_another() {
+        for (host, is_stored, adopts) in
+            [("localhost", false, true), ("localhost", true, false), ("cache", false, false)]
+        {
+            let broker = Broker::at(&format!("redis://{host}:6379/0"), "redis", "", "pod");
+            let own = vec!["oldest".to_owned(), "later".to_owned()];
+            *broker.found() = Found { is_stored, own, ..Found::default() };
+            let (first, others) = broker.labels();
+            assert_eq!(first, if adopts { "oldest" } else { &broker.with_host }, "{host}");
+            assert!(others.contains(&"later".to_owned()) && !others.contains(&broker.with_host));
         }
     }
 }

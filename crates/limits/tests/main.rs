@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod brokers;
+mod eviction;
 mod faults;
 mod passing;
 mod rules;

@@ -90,9 +90,10 @@ async fn redis_keeps_nothing_of_a_lane_that_has_run_empty() {
     assert_eq!([worker.run_next().await, worker.run_next().await], ["a2", "a4"]);
     worker.ask(Exchange { leaves: true, ..Exchange::default() }).await;
     let keys = redis.cli(&["KEYS", "*"]);
-    let mut lasting: Vec<_> = keys.lines().filter(|key| redis.cli(&["TTL", key]).trim() == "-1").collect();
+    let has_deadline = |key| !redis.cli(&["ZSCORE", "celeriac.limits.deadlines", key]).trim().is_empty();
+    let mut lasting: Vec<_> = keys.lines().filter(|key| !has_deadline(key)).collect();
     lasting.sort();
-    assert_eq!(lasting, ["celeriac.limits.clock", "celeriac.limits.stored"]);
+    assert_eq!(lasting, ["celeriac.limits.clock", "celeriac.limits.deadlines", "celeriac.limits.stored"]);
 }
 
 mod long {

@@ -23,6 +23,7 @@ static EXCHANGE: LazyLock<Script> = LazyLock::new(|| {
     Script::new(concat!(
         include_str!("redis/keys.lua"),
         include_str!("redis/sources.lua"),
+        include_str!("redis/deadlines.lua"),
         include_str!("redis/rates.lua"),
         include_str!("redis/passing.lua"),
         include_str!("redis/lanes.lua"),
@@ -205,13 +206,13 @@ impl Backend for Redis {
             let risk = "WAIT is refused, so a failover may lose or repeat tasks";
             risks.push((risk.to_owned(), "Allow the command WAIT."));
         }
-        if let Some(policy) = info.get::<String>("maxmemory_policy").filter(|policy| policy != "noeviction")
+        // No key has a lifetime (`redis/deadlines.lua`), so the policies `volatile-*` spare them.
+        if let Some(policy) =
+            info.get::<String>("maxmemory_policy").filter(|policy| policy.starts_with("allkeys"))
             && info.get::<u64>("maxmemory") != Some(0)
         {
-            // The keys of waiting tasks never expire, so the policies `volatile-*` spare them.
-            let lost =
-                if policy.starts_with("volatile") { "the times of the last starts" } else { "waiting tasks" };
-            let risk = format!("maxmemory-policy is {policy}, so Redis deletes {lost} when it is full");
+            let risk =
+                format!("maxmemory-policy is {policy}, so Redis deletes waiting tasks when it is full");
             risks.push((risk, "Set maxmemory-policy to noeviction."));
         }
         if info.get::<u8>("aof_enabled") == Some(0) {

@@ -60,6 +60,8 @@ async fn examine(
 ) -> Result<(), Error> {
     let (publisher, connection) =
         (consumer.producer.publisher(), consumer.requests.acknowledged.connection());
+    let names = lock(&limiter.view).as_ref().map(|view| [&view.brokers[..], &view.strangers].concat());
+    limiter.broker.examine(publisher, &names.unwrap_or_default()).await?;
     if labelled.is_none_or(|(earlier, at)| earlier != connection || at.elapsed() > RELABEL) {
         match limiter.broker.label(publisher).await {
             // A Redis that is full must still get rid of its tasks.
@@ -72,8 +74,7 @@ async fn examine(
         }
         *labelled = Some((connection, Instant::now()));
     }
-    let names = lock(&limiter.view).as_ref().map(|view| [&view.brokers[..], &view.strangers].concat());
-    limiter.broker.examine(publisher, &names.unwrap_or_default()).await
+    Ok(())
 }
 
 async fn warn_of_risks(limiter: &Limiter) {

@@ -1,9 +1,9 @@
 //! What operators see and do.
 
-use celeriac_testkit::{Process, Redis, eventually, free_port};
+use celeriac_testkit::{Process, Redis, eventually, free_port, redis};
 
 use super::{APP, URL, on_each, on_rabbitmq};
-use crate::project::{DEADLINE, Program, Project, output, start, stop};
+use crate::project::{DEADLINE, Program, Project, output, redis_cli, start, stop};
 
 fn run(project: &Project, line: &str) -> (Option<i32>, String) {
     let process = Process::start(&project.line(Program::Celeriac, line));
@@ -143,6 +143,23 @@ fn waiting_tasks_return_to_their_queue_for_celerys_worker() {
         let numbers: Vec<_> = (0..251).map(|number| number.to_string()).collect();
         assert_eq!(project.wait_for_notes("started", 251), numbers);
     });
+}
+
+/// Another loopback address gives the broker another name, as another host name does.
+#[test]
+fn a_new_name_of_a_local_broker_leaves_nothing_behind() {
+    let store = redis().fresh_url();
+    let mut project = Project::on_redis(APP).with(URL, &store);
+    for (count, host) in [(1, "127.0.0.1"), (2, "localhost")] {
+        project.broker = project.broker.replace("127.0.0.1", host);
+        let worker = project.limited_worker("only", "1");
+        project.send(&format!("sync.delay('{host}')"));
+        project.started(count);
+        stop(&worker);
+        assert_eq!(redis_cli(&store, &["ZCARD", "celeriac.limits.brokers"]), "1");
+        // Each address has one label that all machines share, for the tasks of old releases.
+        assert_eq!(redis_cli(&project.broker, &["HLEN", "celeriac.labels"]), (1 + count).to_string());
+    }
 }
 
 #[test]

@@ -115,7 +115,7 @@ local function store(offer, message)
   if offer.period > 0 then call('HSET', key, 'period', offer.period) end
   if expires then call('HSET', key, 'expires', expires) end
   call('ZADD', P .. 'stored', now, id, now, offer.delivery)
-  call('SET', P .. 'task:' .. offer.task_id, id, 'EX', C.lock_lifetime)
+  call('SET', P .. 'task:' .. offer.task_id, id)
   enqueue({ id = id, lane = offer.lane, source = offer.source, rate = offer.rate, position = position })
   count(offer, 1, 0)
   return 'stored'

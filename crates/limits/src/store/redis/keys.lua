@@ -27,6 +27,7 @@
 --   held:TASK_ID    string  the client that has its retry, and that one's term
 --   runner:UNIQUE   string  the entry that got a permit last
 --   memo:UNIQUE     hash    task_id and the end of the period of the last success
+--   deadlines       zset    key -> when it is deleted. See `deadlines.lua`.
 
 local call = redis.call
 local CLOCK = KEYS[1]

@@ -21,14 +21,14 @@ end
 
 local function note_start(starts, interval, time)
   call('HSET', starts, interval, time)
-  call('EXPIRE', starts, lifetime(math.max(unpack(call('HKEYS', starts)))))
+  keep_for(starts, lifetime(math.max(unpack(call('HKEYS', starts)))))
 end
 
 local function charge(entry, due)
   local key, starts, interval = P .. 'entry:' .. entry.id, P .. 'starts:' .. entry.rate, interval_of(entry.source)
   if interval == 0 then return end
   local last, before = math.max(due, now - C.catch_up, entry.since), call('GET', P .. entry.rate)
-  call('SET', P .. entry.rate, last, 'EX', lifetime(interval))
+  set_for(P .. entry.rate, last, lifetime(interval))
   note_start(starts, interval, last)
   call('HSET', key, 'charged', last)
   if before then call('HSET', key, 'before', before) end
@@ -39,7 +39,7 @@ local function refund(entry)
   local key, starts, interval = P .. entry.rate, P .. 'starts:' .. entry.rate, interval_of(entry.source)
   if call('HGET', starts, interval) == entry.charged then call('HDEL', starts, interval) end
   if call('GET', key) == entry.charged then
-    if entry.before then call('SET', key, entry.before, 'EX', lifetime(interval)) else call('DEL', key) end
+    if entry.before then set_for(key, entry.before, lifetime(interval)) else discard(key) end
     -- A start that no rate claims would count for the slowest.
     local is_claimed = not entry.before
     for _, start in ipairs(call('HVALS', starts)) do is_claimed = is_claimed or start == entry.before end

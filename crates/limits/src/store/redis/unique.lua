@@ -13,7 +13,7 @@ local function has_lock(entry)
 end
 
 local function note_runner(entry)
-  call('SET', P .. 'runner:' .. entry.unique, entry.id, 'EX', C.lock_lifetime)
+  set_for(P .. 'runner:' .. entry.unique, entry.id, C.lock_lifetime)
 end
 
 -- Whether a client has been heard since the offer reached its worker. A longer time may span an outage of the store.
@@ -67,7 +67,7 @@ local function judge(offer)
 end
 
 local function lock(offer, id, expires)
-  call('DEL', P .. offer.unique, P .. 'retry:' .. offer.task_id, P .. 'held:' .. offer.task_id)
+  discard(P .. offer.unique, P .. 'retry:' .. offer.task_id, P .. 'held:' .. offer.task_id)
   call('HSET', P .. offer.unique, 'task_id', offer.task_id, 'entry', id)
   if expires then call('HSET', P .. offer.unique, 'expires', expires) end
   call('ZADD', P .. 'uniques', now + C.lock_lifetime, offer.unique)
@@ -75,18 +75,18 @@ end
 
 local function note_retry(task_id, seconds)
   local time = seconds > 0 and math.ceil(seconds) or C.retry_gap
-  call('SET', P .. 'retry:' .. task_id, seconds > 0 and 1 or 0, 'EX', time)
-  call('SET', P .. 'held:' .. task_id, sender.id .. ' ' .. request.term, 'EX', time)
+  set_for(P .. 'retry:' .. task_id, seconds > 0 and 1 or 0, time)
+  set_for(P .. 'held:' .. task_id, sender.id .. ' ' .. request.term, time)
 end
 
 -- An entry has ended.
 local function unlock(entry, state)
   local memo, runner = P .. 'memo:' .. entry.unique, P .. 'runner:' .. entry.unique
   if call('GET', runner) == entry.id then
-    call('DEL', runner)
+    discard(runner)
     if state == 'succeeded' and (entry.period or entry.followed) then
       call('HSET', memo, 'task_id', entry.task_id, 'ends', entry.period and entry.started + entry.period or 0)
-      call('EXPIRE', memo, math.ceil((entry.period or 0) + C.memo))
+      keep_for(memo, math.ceil((entry.period or 0) + C.memo))
     end
   end
   if state ~= 'retried' then
@@ -95,8 +95,9 @@ local function unlock(entry, state)
     if has_lock(entry) then call('DEL', P .. entry.unique) end
   elseif has_lock(entry) then
     -- The worker that has received the retry may have been faster.
-    call('SET', P .. 'retry:' .. entry.task_id, 1, 'NX', 'EX', C.retry_gap)
-    call('EXPIRE', P .. entry.unique, C.lock_lifetime)
+    local retry = P .. 'retry:' .. entry.task_id
+    if call('EXISTS', retry) == 0 then set_for(retry, 1, C.retry_gap) end
+    keep_for(P .. entry.unique, C.lock_lifetime)
   end
   if call('EXISTS', P .. entry.unique, runner) == 0 then
     call('ZADD', P .. 'uniques', call('HGET', memo, 'ends') or 0, entry.unique)
@@ -104,7 +105,7 @@ local function unlock(entry, state)
 end
 
 local function free(unique)
-  call('DEL', P .. unique, P .. 'memo:' .. unique, P .. 'runner:' .. unique)
+  discard(P .. unique, P .. 'memo:' .. unique, P .. 'runner:' .. unique)
   call('ZREM', P .. 'uniques', unique)
   place(unique)
 end
