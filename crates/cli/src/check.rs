@@ -16,6 +16,7 @@ mod app;
 mod broker;
 mod cluster_limits;
 mod defaults;
+mod eviction;
 mod findings;
 mod limits;
 pub mod options;

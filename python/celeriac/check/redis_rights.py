@@ -77,20 +77,35 @@ def broker_rights(app: Any, role: str, url: str, host: str, port: int | None, us
     connection.transport_options = {**connection.transport_options, **limits}
     # Unlike `connection.channel()`, this tries once.
     channel = connection.transport.create_channel(connection.transport)
+    eviction = eviction_policy(channel.client)
     redis = Rehearsal(channel.pool)
     # A provider names its user only when it is asked.
     login = channel.pool.connection_kwargs
     user = login.get("username") or ("USER" if login.get("credential_provider") else "default")
+    server = {"user": user, "eviction": eviction}
     topics = partial(channel_names, channel, "sentinel_fanout_compat=true" in url)
     if redis.denies("EVAL", "return 0", 0):
-        return {"user": user, "basics": ["+eval"], "has_tracking": True, "may_block": True, "uses": []}
+        return {**server, "basics": ["+eval"], "has_tracking": True, "may_block": True, "uses": []}
     return {
-        "user": user,
+        **server,
         "basics": list(denied_basics(redis, channel)),
         "has_tracking": not redis.denies("CLIENT", "TRACKING", "OFF"),
         "may_block": not redis.denies("BRPOPLPUSH", *[channel.global_keyprefix + channel.unacked_key] * 2, 1),
         "uses": [list(dict.fromkeys(denied_steps(redis, channel, topics, steps))) for steps in uses],
     }
+
+
+def eviction_policy(client: Any) -> str | None:
+    """The policy in force, or `None` if the server does not tell. Hosted servers refuse `CONFIG`, but seldom `INFO`."""
+    from redis import ResponseError
+
+    questions = (partial(client.info, "memory"), partial(client.config_get, "maxmemory*"))
+    for ask in questions:
+        with suppress(ResponseError):
+            facts = {name.replace("-", "_"): str(value) for name, value in ask().items()}
+            if policy := facts.get("maxmemory_policy"):
+                return "noeviction" if facts.get("maxmemory") == "0" else policy
+    return None
 
 
 def address(connect: Any, host: str, port: int | None) -> Any:

@@ -20,6 +20,9 @@ LONGEST_ERROR = 300
 ORDERED_CHORDS = {"ZADD": 2, "ZCOUNT": 2, "ZRANGE": 2}
 UNORDERED_CHORDS = {"RPUSH": 1, "LLEN": 0, "LRANGE": 2}
 ALL_CHORDS = {"GET": 0, "SET": 1, "INCRBY": 1, "EXPIRE": 1, "DEL": 0}
+#: Since 5.7, Celery counts the parts in scripts.
+SCRIPTED_CHORDS = {"SISMEMBER": 1, "SADD": 1, "EXISTS": 0}
+SCRIPTING = {"+evalsha": ("EVALSHA", "0" * 40, 0), "+script|load": ("SCRIPT", "LOAD", "return 0")}
 
 
 class Store:
@@ -87,9 +90,18 @@ def examine_redis(backend: Any, store: Store, timeout: float) -> None:
         store.add("error", "results", f"Redis stores nothing: {refusal}", "Use a master that has free memory.")
         return
     store.add_rights("results", missing, "error")
-    counting = {**(ORDERED_CHORDS if backend._chord_zset else UNORDERED_CHORDS), **ALL_CHORDS}
-    store.add_rights("chords", denied(redis, counting, group, backend.group_keyprefix), "warning")
+    store.add_rights("chords", denied_for_chords(redis, backend, group), "warning")
     store.refuses_scripts = redis.denies_key(key)
+
+
+def denied_for_chords(redis: Any, backend: Any, group: bytes) -> list[str]:
+    from celery.backends import redis as module
+
+    counting = {**(ORDERED_CHORDS if backend._chord_zset else UNORDERED_CHORDS), **ALL_CHORDS}
+    if not hasattr(module, "CHORD_PART_RETURN_LUA"):
+        return denied(redis, counting, group, backend.group_keyprefix)
+    missing = denied(redis, {**counting, **SCRIPTED_CHORDS}, group, backend.group_keyprefix)
+    return missing + [rule for rule, words in SCRIPTING.items() if redis.denies(*words)]
 
 
 def denied(redis: Any, commands: dict[str, int], key: bytes, prefix: bytes) -> list[str]:

@@ -76,12 +76,7 @@ fn the_documented_users_suffice() {
         let (server, mut project) = (Redis::start(), Project::on_redis(APP));
         log_in(&mut project, &server, "worker", &documented("worker"));
         let worker = Monitored::start(&project, language, &["-E"]);
-        log_in(
-            &mut project,
-            &server,
-            "operator",
-            &(documented("worker") + " +brpop +rpop +script|exists +script|load"),
-        );
+        log_in(&mut project, &server, "operator", &(documented("worker") + " +brpop +rpop +script|exists"));
         ping(&project);
         project.python("from proj import app\nassert app.control.ping(['w1@box'], timeout=100)");
 

@@ -203,7 +203,7 @@ async fn examine_use(
     };
     match check_of(transport) {
         Check::AmqpRights => rights::on_rabbitmq(connection, &role.uses, process, about).await,
-        Check::RedisAcl => rights::on_redis(name, url, &role.uses, process, about).await,
+        Check::RedisAcl => rights::on_redis(name, url, &role.uses, &role.queues, process, about).await,
         _ => about
             .add(
                 Status::NotChecked,

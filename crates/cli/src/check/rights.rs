@@ -2,8 +2,10 @@
 
 use celeriac_broker::{BrokerUrl, Connection, Error, ExchangeKind};
 use celeriac_protocol::{Map, Value};
+use celeriac_worker::TaskQueue;
 use serde::Deserialize;
 
+use super::eviction;
 use super::findings::About;
 use super::limits;
 use super::process::AppProcess;
@@ -14,6 +16,8 @@ use super::uses::{RANDOM, Use};
 #[derive(Deserialize)]
 struct Denied {
     user: String,
+    /// The server's `maxmemory-policy`.
+    eviction: Option<String>,
     /// What every worker needs.
     basics: Vec<String>,
     has_tracking: bool,
@@ -52,7 +56,14 @@ pub async fn on_rabbitmq(
 
 /// Python asks, since it has kombu's names of keys and channels, and needs the same means for the result store.
 /// `role` is `read`, `write` or `control`.
-pub async fn on_redis(role: &str, url: &str, uses: &[Use], process: &AppProcess, about: &mut About<'_>) {
+pub async fn on_redis(
+    role: &str,
+    url: &str,
+    uses: &[Use],
+    queues: &[TaskQueue],
+    process: &AppProcess,
+    about: &mut About<'_>,
+) {
     let first = url.split(';').next().and_then(|url| BrokerUrl::parse(url).ok());
     let arguments = Map::from_iter([
         ("role", Value::from(role)),
@@ -65,6 +76,7 @@ pub async fn on_redis(role: &str, url: &str, uses: &[Use], process: &AppProcess,
         Ok(denied) => denied,
         Err(reason) => return about.not_checked("rights", reason),
     };
+    eviction::report(denied.eviction.as_deref(), url, queues, about);
     if !denied.basics.is_empty() {
         about
             .error("rights", format!("the user lacks these permissions: {}", denied.basics.join(", ")))
@@ -130,7 +142,7 @@ mod tests {
     use std::fs;
 
     /// The scripts only try these, and do without them. The check must not ask a user for them.
-    const OPTIONAL: [&str; 2] = ["redis.pcall('SCARD'", "redis.pcall('SISMEMBER'"];
+    const OPTIONAL: [&str; 3] = ["redis.pcall('PERSIST'", "redis.pcall('SCARD'", "redis.pcall('SISMEMBER'"];
 
     /// `redis_rights.py` has the commands and the namespaces of the transport a second time.
     #[test]

@@ -257,6 +257,36 @@ tempfile.tempdir, tempfile._candidate_tempdir_list = None, list
 }
 
 #[test]
+fn a_policy_that_can_evict_queues_is_reported() {
+    let (app, server) = (App::new(), Redis::start_with(&["--maxmemory", "100mb"]));
+    let expiring = "import kombu; app.conf.task_queues = [kombu.Queue('brief', expires=60)]
+app.conf.broker_transport_options = {'queue_expiry': True}";
+    let all = "warning broker eviction: maxmemory-policy is allkeys-lfu, so Redis deletes queues with their";
+    for (policy, denied, setup, expected) in [
+        ("allkeys-lfu", "config", "", &[all][..]),
+        ("allkeys-lfu", "info", "", &[all]),
+        ("allkeys-lfu", "@dangerous", "", &["not_checked broker eviction: "]),
+        ("volatile-lru", "config", "", &[]),
+        ("volatile-lru", "config", expiring, &["that expire when it is full: brief"]),
+    ] {
+        server.cli(&["CONFIG", "SET", "maxmemory-policy", policy]);
+        server.cli(&[
+            "ACL",
+            "SETUSER",
+            "hosted",
+            "on",
+            ">s3cret",
+            "~*",
+            "&*",
+            "+@all",
+            &format!("-{denied}"),
+        ]);
+        let url = server.url(0).replace("//", "//hosted:s3cret@");
+        app.check(setup, &format!("-b {url} --result-backend {url}"), "").expect(0, expected);
+    }
+}
+
+#[test]
 fn a_file_celeryconfig_is_an_app() {
     let app = App::new();
     let (code, check) = app.run_unnamed("", "check");
