@@ -42,6 +42,25 @@ impl Vhost {
         format!("amqp://guest:guest@127.0.0.1:{}/{}", self.amqp, self.name)
     }
 
+    /// Has a policy send the unroutable messages of all exchanges to one queue, so that the broker returns none.
+    ///
+    /// # Panics
+    /// When the management API does not answer or refuses.
+    pub fn keep_unroutable(&self) {
+        let (name, exchange) = (&self.name, json!({"type": "fanout", "durable": true}));
+        let policy = json!({
+            "pattern": "^(?!unrouted$)", "apply-to": "exchanges", "definition": {"alternate-exchange": "unrouted"}
+        });
+        for (method, path, body) in [
+            ("PUT", format!("exchanges/{name}/unrouted"), exchange),
+            ("PUT", format!("queues/{name}/unrouted"), json!({"durable": true})),
+            ("POST", format!("bindings/{name}/e/unrouted/q/unrouted"), json!({})),
+            ("PUT", format!("policies/{name}/unrouted"), policy),
+        ] {
+            request(self.management, method, &path, Some(&body));
+        }
+    }
+
     /// The broker URL of a new user, who may configure, write and read what these regular expressions match: of names of
     /// exchanges and queues.
     ///

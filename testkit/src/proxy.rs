@@ -79,7 +79,8 @@ struct Network {
     /// The server's port; 0 when the proxy is closed.
     target: AtomicU16,
     connections: Mutex<Vec<Weak<ProxyConnection>>>,
-    edit: Mutex<Option<Box<Edit>>>,
+    /// For requests, and for answers.
+    edits: [Mutex<Option<Box<Edit>>>; 2],
     is_stalled: AtomicBool,
     is_off: AtomicBool,
     /// How long answers are on their way.
@@ -91,8 +92,8 @@ impl Network {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn edit(&self) -> MutexGuard<'_, Option<Box<Edit>>> {
-        self.edit.lock().unwrap_or_else(PoisonError::into_inner)
+    fn edit(&self, is_answer: bool) -> MutexGuard<'_, Option<Box<Edit>>> {
+        self.edits[usize::from(is_answer)].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Passes on what one side says, until either side ends.
@@ -107,7 +108,7 @@ impl Network {
                 thread::sleep(LOOK);
             }
             let bytes = buffer.get(..count).unwrap_or_default();
-            let edited = self.edit().as_mut().filter(|_| is_answer).map(|edit| edit(bytes));
+            let edited = self.edit(is_answer).as_mut().map(|edit| edit(bytes));
             let bytes = match &edited {
                 None => bytes,
                 Some(Some(edited)) => edited,
@@ -248,7 +249,12 @@ impl Proxy {
 
     /// Replaces the server's bytes by what `edit` returns for them. `None` breaks that connection.
     pub fn edit_answers(&self, edit: impl FnMut(&[u8]) -> Option<Vec<u8>> + Send + 'static) {
-        *self.network.edit() = Some(Box::new(edit));
+        *self.network.edit(true) = Some(Box::new(edit));
+    }
+
+    /// The same for the client's bytes.
+    pub fn edit_requests(&self, edit: impl FnMut(&[u8]) -> Option<Vec<u8>> + Send + 'static) {
+        *self.network.edit(false) = Some(Box::new(edit));
     }
 
     /// Holds back what either side says, or lets it pass again.

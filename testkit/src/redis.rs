@@ -97,6 +97,32 @@ impl Redis {
         server
     }
 
+    /// Starts a client that listens to all channels, as a monitoring tool does, and waits until it does.
+    ///
+    /// # Panics
+    /// When it does not subscribe within a minute.
+    pub fn listen_to_all(&self) -> Process {
+        let listener = self.start_cli(&["PSUBSCRIBE", "*"]);
+        listener.wait_for_line("psubscribe", Duration::from_secs(60));
+        listener
+    }
+
+    /// Sets `volatile-lru`, as hosts do, and starts a cache in database 15 that fills all memory every two seconds.
+    pub fn start_busy_cache(&self) -> Process {
+        const FILL: &str = "local now = table.concat(redis.call('TIME'), '.')
+            for number = 1, 20 do
+                redis.call('SETRANGE', now .. number, 16000, 'x')
+                redis.call('EXPIRE', now .. number, 3600)
+            end";
+        self.cli(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]);
+        self.cli(&["CONFIG", "SET", "maxmemory", "10mb"]);
+        self.start_cli(&["-n", "15", "-r", "-1", "-i", "0.1", "EVAL", FILL, "0"])
+    }
+
+    fn start_cli(&self, words: &[&str]) -> Process {
+        Process::start(Command::new("redis-cli").args(["-p", &self.port.to_string()]).args(words))
+    }
+
     /// Its socket in the file system.
     ///
     /// # Panics
