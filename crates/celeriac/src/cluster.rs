@@ -122,8 +122,8 @@ impl Cluster {
         node: NodeId,
     ) -> Result<Answer, Error> {
         let question = exchange.encode(&Message::Ask { node }).await.map_err(Error::NotAccepted)?;
-        let address = Address::exchange(exchange.name(), Key::Lead.to_string()).mandatory();
-        if mailbox.connection.publish(&address, question).await? == Published::Returned {
+        let address = |key: Key| Address::exchange(exchange.name(), key.to_string()).mandatory();
+        if mailbox.connection.publish(&address(Key::Lead), question.clone()).await? == Published::Returned {
             return Ok(Answer::NoLeader);
         }
         let deadline = Instant::now() + self.timeout;
@@ -136,13 +136,17 @@ impl Cluster {
                 Err(error) => tracing::debug!("ignored on the cluster's exchange: {error}"),
             }
         }
-        Ok(Answer::Timeout)
+        // Only a broker that returns this has shown that a leader has received the question.
+        Ok(match mailbox.connection.publish(&address(Key::Node(node.nobody())), question).await? {
+            Published::Returned => Answer::Timeout,
+            Published::Accepted => Answer::NoLeader,
+        })
     }
 }
 
 enum Answer {
     Roster(Roster),
-    /// No queue is bound to the leader's key.
+    /// No queue is known to be bound to the leader's key.
     NoLeader,
     Timeout,
 }

@@ -9,6 +9,14 @@ impl NodeId {
         let is_valid = text.len() == 16 && text.bytes().all(is_hex);
         is_valid.then(|| u64::from_str_radix(text, 16).ok().map(NodeId)).flatten()
     }
+
+    /// A name that no worker has. A broker that accepts a mandatory message for it has another receiver, such as an
+    /// alternate exchange or a client that listens to all channels. Its receipts then prove no leader.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn nobody(self) -> Self {
+        NodeId(!self.0)
+    }
 }
 
 impl std::fmt::Display for NodeId {

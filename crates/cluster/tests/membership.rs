@@ -22,6 +22,7 @@ mod overload;
 mod process;
 mod python;
 mod random;
+mod receipts;
 mod reign;
 mod revokes;
 mod runs;

@@ -5,6 +5,7 @@ mod elections;
 mod flower;
 mod hostile;
 mod mixed;
+mod receipts;
 mod remote;
 mod watch;
 mod watch_hostile;

@@ -151,6 +151,13 @@ async fn a_lead_that_says_nothing_useful_is_not_waited_for_longer() {
     assert_eq!(start.elapsed(), Duration::from_secs(5));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_gets_all_messages_is_no_silent_leader() {
+    let connection = MemoryTransport::named("cluster-traced").connect().await.unwrap();
+    connection.declare(&EventSettings::default().cluster_box("all", &["#"])).await.unwrap();
+    assert_eq!(app("traced").cluster().members().await, Ok(None));
+}
+
 #[tokio::test]
 async fn workers_are_told_by_the_one_that_leads() {
     let app = app("workers");

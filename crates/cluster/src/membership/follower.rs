@@ -103,6 +103,7 @@ impl Follower {
     /// Goes on after a stall.
     pub(super) fn resume(&mut self, now: f64, is_first: bool) {
         self.lag.on_stall();
+        self.search.on_stall();
         self.restart(now, is_first);
     }
 
@@ -142,6 +143,8 @@ impl Follower {
             Step::Probing(until) => until + self.lag.extension(),
             Step::Waiting(until)
             | Step::Unanswered(until)
+            | Step::Doubting(until)
+            | Step::Listening(until)
             | Step::Backoff(until)
             | Step::ProbingAgain(until) => until,
         }

@@ -270,10 +270,11 @@ impl Leadership {
         self.role.is_leader()
     }
 
-    /// A probe was delivered to a leader.
+    /// A probe had a receiver.
     pub(super) fn on_accepted(&mut self, now: Time) {
         if let Role::Follower(follower) = &mut self.role {
-            follower.on_accepted(now.steady);
+            let is_alone = self.is_quiet_start && follower.is_broker_idle(now.steady);
+            follower.on_accepted(is_alone, &mut self.random, now.steady);
         }
     }
 

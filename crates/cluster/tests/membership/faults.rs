@@ -19,6 +19,8 @@ pub struct Faults {
     pub stalls: f64,
     /// Seconds until the broker says that it has taken a message, at most.
     pub taken: f64,
+    /// Whether somebody else receives all messages, so that the broker returns none.
+    pub accepts_all: bool,
 }
 
 impl Faults {
@@ -32,6 +34,7 @@ impl Faults {
         latency: 0.0,
         stalls: 0.0,
         taken: 0.0,
+        accepts_all: false,
     };
 
     /// Nothing is lost, but much is slow, comes twice or out of order.

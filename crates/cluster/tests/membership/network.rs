@@ -89,7 +89,10 @@ impl Sim {
         }
         if mandatory {
             delay += self.faults.delay(&mut self.random);
-            self.later(delay, What::Confirm { to, session, returned: readers == 0 });
+            self.later(
+                delay,
+                What::Confirm { to, session, returned: readers == 0 && !self.faults.accepts_all },
+            );
         }
         // The driver does not time the heartbeats.
         if delay > LATE && matches!(parcel, Parcel::Message(..)) {

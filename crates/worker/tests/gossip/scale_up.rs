@@ -274,3 +274,16 @@ async fn without_watchers_a_reconnecting_worker_asks_a_member_and_greets_nobody(
     assert_eq!(known(others[1]), 1);
     assert_eq!(node.hello().await, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_gets_all_messages_is_not_taken_for_a_leader() {
+    let (log, party, began) = (Log::record(), Party::new(), Instant::now());
+    let _tracer =
+        Hand::open(&party, celeriac_worker::EventSettings::default().cluster_box("all", &["#"])).await;
+    let first = party.join_with("first@test", mingles).await;
+    assert!(began.elapsed() < 4 * SECOND && log.count("WARN mingle") == 0, "{:?}: {log}", began.elapsed());
+    assert!(first.sees(1).await.leads && began.elapsed() < 6 * SECOND, "{:?}", began.elapsed());
+    revoke(&first, 3);
+    assert_eq!(party.join_with("second@test", mingles).await.revokes_at_start, 3);
+    assert!(first.sees(2).await.leads);
+}

@@ -11,12 +11,13 @@ const COSTS: [Cost; 6] = [Requests, Deliveries, Kilobytes, News, Connections, Wa
 
 /// What a worker may cost on average in the minute of a storm. The news are bytes for each worker of the fleet.
 #[rustfmt::skip]
-const BUDGETS: [(Storm, [f64; 6]); 10] = [
+const BUDGETS: [(Storm, [f64; 6]); 11] = [
     //                  requests  deliveries  kB       news    connections  wake-ups
     (Storm::Rest,      [40.0,     80.0,       35.0,    0.0,    0.0,         200.0]),
     (Storm::LongTasks, [90.0,     95.0,       40.0,    0.0,    0.0,         620.0]),
     (Storm::Crowd,     [7.0,      3.5,        2.1,     0.0,    0.05,        8.0]),
     (Storm::Start,     [60.0,     75.0,       30.0,    300.0,  2.0,         170.0]),
+    (Storm::NoReturns, [60.0,     75.0,       30.0,    300.0,  2.0,         170.0]),
     (Storm::Revokes,   [115.0,    150.0,      6600.0,  480.0,  2.0,         330.0]),
     (Storm::Deploy,    [95.0,     130.0,      42.0,    700.0,  2.0,         290.0]),
     (Storm::Kill,      [70.0,     65.0,       23.0,    160.0,  0.3,         580.0]),
@@ -101,6 +102,7 @@ macro_rules! storms {
             a_fleet_at_rest: Rest,
             long_tasks: LongTasks,
             a_joint_start: Start,
+            a_joint_start_without_returns: NoReturns,
             a_joint_start_with_revokes: Revokes,
             a_rolling_deploy: Deploy,
             half_the_fleet_killed: Kill,

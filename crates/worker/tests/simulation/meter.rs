@@ -54,6 +54,7 @@ struct State {
     /// The factor of all times. Without one, the capacity has no limit.
     slowness: f64,
     lag: Duration,
+    accepts_all: bool,
     busy_until: Option<Instant>,
     /// When each process was last awake.
     awake: HashMap<usize, Time>,
@@ -73,6 +74,15 @@ impl Meter {
     /// From now on, each request waits so much longer.
     pub fn lag(&self, lag: Duration) {
         self.state().lag = lag;
+    }
+
+    /// From now on, the broker returns no message, as with an alternate exchange.
+    pub fn accept_all(&self) {
+        self.state().accepts_all = true;
+    }
+
+    pub fn accepts_all(&self) -> bool {
+        self.state().accepts_all
     }
 
     pub fn freeze(&self, length: Duration) {

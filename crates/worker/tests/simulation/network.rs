@@ -122,7 +122,8 @@ impl Wire {
             if let Some(call) = call_in(&message) {
                 note(Event::Published { process: self.link.process, call });
             }
-            Ok(published)
+            let accepts_all = self.link.meter.as_ref().is_some_and(|meter| meter.accepts_all());
+            Ok(if accepts_all { Published::Accepted } else { published })
         };
         self.ask(Request::Publish(&message), publishing).await
     }

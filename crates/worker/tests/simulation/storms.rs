@@ -33,6 +33,8 @@ pub enum Storm {
     /// Its size is the number of slots of one worker, and its costs are those of a task.
     Crowd,
     Start,
+    /// A start on a broker that returns no message.
+    NoReturns,
     Revokes,
     Deploy,
     Kill,
@@ -64,6 +66,10 @@ pub async fn play(storm: Storm, size: usize) -> Report {
         Storm::LongTasks => play.long_tasks().await,
         Storm::Crowd => play.crowd().await,
         Storm::Start => play.start().await,
+        Storm::NoReturns => {
+            play.fleet.meter.accept_all();
+            play.start().await;
+        }
         Storm::Revokes => play.revokes().await,
         Storm::Deploy => play.deploy().await,
         Storm::Kill => play.kill().await,

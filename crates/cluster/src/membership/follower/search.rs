@@ -6,12 +6,17 @@
 //! | idle | the leader's successor hears no heartbeats of it | probing |
 //! | waiting | it is this worker's turn | probing |
 //! | probing | nobody receives the probe | claim; backoff if there has never been a leader and the broker is busy |
-//! | probing | a leader receives the probe and does not answer | unanswered; idle if there has never been a leader |
+//! | probing | somebody receives the probe and does not answer | unanswered; doubting if there has never been a leader |
 //! | unanswered | the leader counts as failed (`takeover.rs`) | claim |
 //! | unanswered | the silence has doubled | probing |
 //! | backoff | the random delay is over | probing again |
 //! | probing again | nobody receives the probe | claim |
-//! | probing again | a leader receives it and does not answer | idle |
+//! | probing again | somebody receives it and does not answer | doubting |
+//! | doubting | the broker returns a probe for nobody, so the receiver was a leader | idle |
+//! | doubting | the broker accepts that too, so its receipts prove nothing | listening |
+//! | listening | a leader would have sent a beat by now | claim |
+//!
+//! A worker that has never had a leader also claims when its probes have had no answer for nine beats.
 //!
 //! A beat leads back to idle from everywhere. To claim means to begin a new term as the leader. Workers that
 //! cannot lead go back to idle instead.
@@ -39,6 +44,8 @@ pub(super) struct Search {
     probed: f64,
     /// The broker has delivered the last probe.
     is_delivered: bool,
+    /// When the first of the probes was sent that have had a receiver, and no answer.
+    unanswered_since: Option<f64>,
 }
 
 /// A step of the search, with the time when it ends.
@@ -52,6 +59,10 @@ pub(super) enum Step {
     Probing(f64),
     /// The leader is connected, and has not answered. It may only be overloaded.
     Unanswered(f64),
+    /// We have never had a leader, and ask whether the broker accepts a probe for nobody too.
+    Doubting(f64),
+    /// It does, so only a beat can show a leader.
+    Listening(f64),
     /// There was no leader when we started. We ask again later, so that of a thousand workers that start
     /// together only a few lead.
     Backoff(f64),
@@ -61,7 +72,7 @@ pub(super) enum Step {
 
 impl Search {
     pub(super) fn new(now: f64) -> Self {
-        Search { step: Step::Idle, probed: now, is_delivered: false }
+        Search { step: Step::Idle, probed: now, is_delivered: false, unanswered_since: None }
     }
 
     pub(super) fn step(&self) -> Step {
@@ -78,9 +89,30 @@ impl Search {
         let until = now + PUBLISH_TIMEOUT;
         let is_second = matches!(self.step, Step::Backoff(_));
         self.step = if is_second { Step::ProbingAgain(until) } else { Step::Probing(until) };
-        (self.probed, self.is_delivered) = (now, false);
+        self.send(Key::Lead, cx);
+    }
+
+    /// Asks what the broker's receipt for an unanswered probe is worth.
+    pub(super) fn doubt(&mut self, cx: &mut Context<'_>) {
+        self.unanswered_since.get_or_insert(self.probed);
+        self.step = Step::Doubting(cx.now.steady + PUBLISH_TIMEOUT);
+        self.send(Key::Node(cx.local.id().nobody()), cx);
+    }
+
+    fn send(&mut self, key: Key, cx: &mut Context<'_>) {
+        (self.probed, self.is_delivered) = (cx.now.steady, false);
         let message = Arc::new(Message::Probe { node: cx.local.id() });
-        cx.act(Action::Send { key: Key::Lead, message, mandatory: true });
+        cx.act(Action::Send { key, message, mandatory: true });
+    }
+
+    /// The seconds for which probes have had a receiver, and no answer.
+    pub(super) fn unanswered_for(&self, now: f64) -> f64 {
+        self.unanswered_since.map_or(0.0, |since| now - since)
+    }
+
+    /// This worker has stalled, and may have missed the answers.
+    pub(super) fn on_stall(&mut self) {
+        self.unanswered_since = None;
     }
 
     /// The broker has delivered the probe.
@@ -88,7 +120,7 @@ impl Search {
         let answered = now + ANSWER_TIMEOUT.max(ANSWER_FACTOR * (now - self.probed));
         match &mut self.step {
             Step::Probing(until) | Step::ProbingAgain(until) => *until = answered,
-            Step::Idle | Step::Waiting(_) | Step::Unanswered(_) | Step::Backoff(_) => return,
+            _ => return,
         }
         self.is_delivered = true;
     }

@@ -41,9 +41,17 @@ impl Follower {
         self.search.probe(cx);
     }
 
-    /// The broker has delivered a probe.
-    pub(in crate::membership) fn on_accepted(&mut self, now: f64) {
-        self.search.on_accepted(now);
+    /// The broker has delivered a probe. If that was for nobody, a worker that `is_alone` leads at once. Others wait until
+    /// a beat is overdue, each for another time.
+    pub(in crate::membership) fn on_accepted(&mut self, is_alone: bool, random: &mut Random, now: f64) {
+        match self.search.step() {
+            Step::Doubting(_) if is_alone => self.search.set(Step::Listening(now)),
+            Step::Doubting(_) => {
+                let until = now + self.leader_timeout() + random.below(MAX_BACKOFF);
+                self.search.set(Step::Listening(until));
+            }
+            _ => self.search.on_accepted(now),
+        }
     }
 
     /// A probe had no receiver: there is no leader. Returns whether to claim the leadership. A worker that
@@ -58,17 +66,14 @@ impl Follower {
     ) -> bool {
         let now = cx.now.steady;
         match self.search.step() {
-            Step::Idle | Step::Waiting(_) | Step::Unanswered(_) | Step::Backoff(_) => false,
-            _ if !members.can_watch(cx) => {
-                self.restart(now, false);
-                false
-            }
-            Step::Probing(_) if terms.is_first() && !is_alone => {
+            Step::Probing(_) if members.can_watch(cx) && terms.is_first() && !is_alone => {
                 self.search.set(Step::Backoff(now + random.below(MAX_BACKOFF)));
-                false
             }
-            Step::Probing(_) | Step::ProbingAgain(_) => true,
+            Step::Probing(_) | Step::ProbingAgain(_) if members.can_watch(cx) => return true,
+            Step::Probing(_) | Step::ProbingAgain(_) | Step::Doubting(_) => self.restart(now, false),
+            Step::Idle | Step::Waiting(_) | Step::Unanswered(_) | Step::Listening(_) | Step::Backoff(_) => {}
         }
+        false
     }
 
     /// A watcher receives its leader's heartbeats, which are more frequent than its beats. When they stop, the
@@ -126,6 +131,7 @@ impl Follower {
         if self.search_timeout() > now {
             return false;
         }
+        let is_unanswered = members.can_watch(cx) && self.search.is_delivered();
         match self.search.step() {
             Step::Idle => {
                 let factor = if self.lag.is_probing() { UNANSWERED } else { 1.0 };
@@ -134,13 +140,20 @@ impl Follower {
                 return self.look_for_leader(members, terms, random, cx);
             }
             Step::Waiting(_) | Step::Unanswered(_) | Step::Backoff(_) => self.search.probe(cx),
-            Step::Probing(_) if !terms.is_first() && members.can_watch(cx) && self.search.is_delivered() => {
+            Step::Probing(_) if is_unanswered && !terms.is_first() => {
                 let pause = if members.detector.is_listening() { 0.0 } else { now - self.last_beat };
                 self.search.set(Step::Unanswered(now + pause.max(self.interval)));
                 return self.has_leader_failed(now);
             }
-            // Workers that know the term of a silent leader replace it before we do.
-            Step::Probing(_) | Step::ProbingAgain(_) => self.restart(now, false),
+            Step::Probing(_) | Step::ProbingAgain(_) if is_unanswered => {
+                // Workers that know the term of a silent leader have replaced it by then, if there are any.
+                if self.search.unanswered_for(now) > MAX_MISSING_BEATS * self.interval {
+                    return true;
+                }
+                self.search.doubt(cx);
+            }
+            Step::Listening(_) => return true,
+            Step::Probing(_) | Step::ProbingAgain(_) | Step::Doubting(_) => self.restart(now, false),
         }
         false
     }

@@ -44,6 +44,15 @@ pub(super) struct Answer {
     pub(super) is_doubtful: bool,
 }
 
+/// Who has received the questions so far.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Nobody,
+    /// The broker accepts all messages, and no leader or watcher has been heard.
+    Unknown,
+    Somebody,
+}
+
 pub(super) struct Talk<'a> {
     consumer: &'a Consumer,
     mailbox: Mailbox,
@@ -51,11 +60,12 @@ pub(super) struct Talk<'a> {
     reconciliation: Reconciliation,
     /// The last beat that has arrived.
     beat: Option<Beat>,
-    /// Whether any question had a receiver, and the leaders that were asked by their own keys.
-    is_asked: bool,
+    reach: Reach,
+    /// The leaders that were asked by their own keys.
     asked: HashSet<NodeId>,
     /// Whether a leader has confirmed the question with a beat.
     is_confirmed: bool,
+    has_page: bool,
     has_greeter: bool,
     /// Whether a beat has arrived since the last look.
     has_beat: bool,
@@ -72,9 +82,10 @@ impl<'a> Talk<'a> {
             patience,
             reconciliation: begin(consumer).0,
             beat: None,
-            is_asked: false,
+            reach: Reach::Nobody,
             asked: HashSet::new(),
             is_confirmed: false,
+            has_page: false,
             has_greeter: false,
             has_beat: false,
             is_overdue: false,
@@ -86,16 +97,32 @@ impl<'a> Talk<'a> {
         ClusterMailbox { mailbox: self.mailbox, beat: self.beat }
     }
 
-    /// Whether any question had a receiver.
+    pub(super) fn reach(&self) -> Reach {
+        self.reach
+    }
+
+    /// Whether a worker has received any question.
     pub(super) fn is_asked(&self) -> bool {
-        self.is_asked
+        self.reach == Reach::Somebody
     }
 
     /// Asks for the revokes that this worker lacks. Returns whether the question has a receiver.
     pub(super) async fn ask(&mut self, key: Key) -> Result<bool, Obstacle> {
         let has_receiver = self.send(key, &begin(self.consumer).1).await?;
-        self.is_asked |= has_receiver;
+        if has_receiver && (self.reach == Reach::Nobody || self.beat.is_some()) {
+            self.reach = Reach::Somebody;
+        }
         Ok(has_receiver)
+    }
+
+    /// After a silence, finds out what the broker's receipts are worth.
+    pub(super) async fn doubt(&mut self) -> Result<(), Obstacle> {
+        let node = self.consumer.cluster.node;
+        let has_sign_of_life = self.beat.is_some() || self.has_page;
+        if !has_sign_of_life && self.send(Key::Node(node.nobody()), &Message::Probe { node }).await? {
+            self.reach = Reach::Unknown;
+        }
+        Ok(())
     }
 
     /// Tells the other starting workers that this one greets all workers, and will then lead.
@@ -115,14 +142,15 @@ impl<'a> Talk<'a> {
                 Some((Message::Beat(beat), true)) => {
                     self.asked.extend((self.asked.len() < MAX_MEMBERS).then_some(beat.node));
                     (self.beat, self.is_confirmed, self.has_beat) = (Some(beat), true, true);
+                    self.reach = Reach::Somebody;
                     Some(SILENCE)
                 }
                 Some((Message::Beat(beat), false)) => {
                     (self.beat, self.has_beat) = (Some(beat), true);
                     // An earlier question may have reached it.
-                    ((!self.is_asked || self.is_overdue) && self.ask_new_leader().await?).then_some(SILENCE)
+                    ((!self.is_asked() || self.is_overdue) && self.ask_new_leader().await?).then_some(SILENCE)
                 }
-                Some((Message::Probe { .. }, _)) if !self.is_asked => {
+                Some((Message::Probe { .. }, _)) if !self.is_asked() => {
                     self.has_greeter = true;
                     Some(GREETER)
                 }
@@ -197,6 +225,7 @@ impl<'a> Talk<'a> {
     /// Adds the ids of a page. After the last one, it sends the leader those that it lacks.
     async fn on_page(&mut self, page: &Revokes) -> Option<Answer> {
         let consumer = self.consumer;
+        (self.reach, self.has_page) = (Reach::Somebody, true);
         consumer.clock().adjust(page.clock);
         let deltas = consumer.revokes.change_ids(|ids| self.reconciliation.on_page(page, ids, now()))?;
         let (mut news, mut is_taken) = (Revoked::default(), true);

@@ -20,7 +20,7 @@ use celeriac_cluster::membership::message::Key;
 use tokio::time::{Instant, sleep};
 
 use super::patience::{Occasion, Patience, TIMEOUT};
-use super::talk::{Answer, Obstacle, SILENCE, Talk};
+use super::talk::{Answer, Obstacle, Reach, SILENCE, Talk};
 use crate::base::backoff::{Backoff, late_share};
 use crate::cluster::exchange::is_refused;
 use crate::shared::Consumer;
@@ -42,7 +42,7 @@ const SILENT_RETRIES: usize = 2;
 /// The outcome of the search.
 pub(super) enum Found {
     Answer(Answer),
-    /// Nobody has received the question.
+    /// Nobody has received the question, as far as the broker tells.
     Nobody,
     /// Somebody has, and has not answered.
     Silence,
@@ -82,11 +82,16 @@ async fn search(consumer: &Consumer, talk: &mut Talk<'_>, patience: Patience) ->
     let (short, is_busy) = (patience.for_answer(), consumer.cluster.is_broker_busy());
     let long =
         if patience.occasion == Occasion::Outage { short } else { patience.stretch(SILENCE - TIMEOUT) };
-    for (key, silence) in [(Key::Lead, short), (Key::Watchers, long)] {
-        talk.ask(key).await?;
-        if talk.is_asked()
-            && let Some(answer) = checked_answer(talk, silence, patience, key == Key::Watchers).await?
-        {
+    if talk.ask(Key::Lead).await? {
+        match checked_answer(talk, short, patience, false).await? {
+            Some(answer) => return Ok(Found::Answer(answer)),
+            None => talk.doubt().await?,
+        }
+    }
+    talk.ask(Key::Watchers).await?;
+    if talk.reach() != Reach::Nobody {
+        let silence = if talk.is_asked() { long } else { short };
+        if let Some(answer) = checked_answer(talk, silence, patience, true).await? {
             return Ok(Found::Answer(answer));
         }
     }
