@@ -35,8 +35,9 @@ const HAS_LEDGERS: (u32, u32) = (3, 8);
 /// The first version of RabbitMQ with the policy `delayed-retry-type`.
 const DELAYS_RETURNS: (u32, u32) = (4, 3);
 
-/// The first version of RabbitMQ that denies a limit for a whole channel, unless its operator permits that.
-const DENIES_GLOBAL_QOS: (u32, u32) = (4, 3);
+/// The first version of RabbitMQ that kombu asks for no limit for a whole channel (`kombu/transport/pyamqp.py`,
+/// `qos_semantics_matches_spec`).
+const WITHOUT_GLOBAL_QOS: (u32, u32) = (4, 0);
 
 /// A handle to a connection, which closes when the handle is dropped.
 pub(crate) struct AmqpConnection(Arc<Inner>);
@@ -47,10 +48,11 @@ struct Inner {
     channels: ChannelPool,
     publishers: Arc<Publishers>,
     declared: DeclaredQueues,
+    global_qos: Option<bool>,
 }
 
 impl AmqpConnection {
-    pub fn new(client: Client, max_message_size: Arc<AtomicUsize>) -> Self {
+    pub fn new(client: Client, max_message_size: Arc<AtomicUsize>, global_qos: Option<bool>) -> Self {
         let link = Link::new(client.clone());
         let channels = ChannelPool::new(link.clone());
         let publishers = Arc::new(Publishers::new(link.clone(), max_message_size));
@@ -60,6 +62,7 @@ impl AmqpConnection {
             channels,
             publishers,
             declared: DeclaredQueues::default(),
+            global_qos,
         }))
     }
 }
@@ -77,13 +80,11 @@ impl Connection for AmqpConnection {
         !server.is_rabbitmq() || version(&server.version) < DENIES_TRANSIENT
     }
 
+    /// The version decides only whether to ask. Any server may be set up to refuse the request, or to ignore it.
     fn shares_prefetch(&self) -> SharedPrefetch {
         let server = self.0.client.terms();
-        if server.is_rabbitmq() && version(&server.version) < DENIES_GLOBAL_QOS {
-            SharedPrefetch::Yes
-        } else {
-            SharedPrefetch::Perhaps
-        }
+        let asks = self.0.global_qos.unwrap_or(version(&server.version) < WITHOUT_GLOBAL_QOS);
+        if asks || !server.is_rabbitmq() { SharedPrefetch::Perhaps } else { SharedPrefetch::No }
     }
 
     fn keeps_consumer_limits(&self) -> bool {

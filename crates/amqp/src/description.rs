@@ -3,6 +3,7 @@
 use celeriac_broker::description::Extra::{
     DeadLetters, Durable, Expiry, FanoutQueues, Ledgers, Priorities, QueueLimits, QuorumQueues, Streams,
 };
+use celeriac_broker::description::kombu::GLOBAL_QOS;
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters};
 use celeriac_broker::dial::TcpOptions;
 use celeriac_protocol::Value;
@@ -83,6 +84,10 @@ fn heartbeat(app: &dyn AppSettings) -> Result<u64, InvalidSetting> {
 fn read_options(options: &Value, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     let mut ignored = Vec::new();
     for (name, value) in Parameters::entries(options).filter(|(name, _)| !OBEYED.contains(name)) {
+        if name == GLOBAL_QOS {
+            parameters.add(name, value.is_true());
+            continue;
+        }
         if !matches!((name, value), ("socket_settings" | "client_properties", Value::Map(_))) {
             ignored.push(name.to_owned());
             continue;

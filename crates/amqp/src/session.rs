@@ -98,6 +98,10 @@ impl Session for AmqpSession {
         self.0.settle(settlements).await
     }
 
+    fn mark_failed(&self, tags: &[u64]) {
+        self.0.mark_failed(tags);
+    }
+
     fn settles_without_round_trip(&self) -> bool {
         true
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
+use celeriac_broker::description::kombu::GLOBAL_QOS;
 use celeriac_broker::dial::{Dialer, TcpOptions};
 use celeriac_broker::url::UrlError;
 use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
@@ -25,8 +26,8 @@ const MAX_MESSAGE_SIZE: usize = 16 << 20;
 const HEARTBEAT: u16 = 60;
 /// RabbitMQ closes a silent connection after two to three intervals, which frees its ledgers.
 const LEDGER_HEARTBEAT: u16 = 2;
-const PARAMETERS: [&str; 5] =
-    ["auth_mechanism", "connection_timeout", "heartbeat", "no_heartbeat", "python_credentials"];
+const PARAMETERS: [&str; 6] =
+    ["auth_mechanism", "connection_timeout", GLOBAL_QOS, "heartbeat", "no_heartbeat", "python_credentials"];
 
 /// A RabbitMQ server, and how to reach it.
 ///
@@ -39,6 +40,7 @@ pub struct AmqpTransport {
     url: BrokerUrl,
     dialer: Dialer,
     heartbeat: u16,
+    global_qos: Option<bool>,
     warning: Arc<Once>,
     password: Option<Arc<PasswordProvider>>,
     /// The size in bytes up to which the broker is expected to accept messages. Once it has refused a message, this
@@ -77,6 +79,8 @@ impl AmqpTransport {
             Some("true") => 0,
             Some(_) => return Err(fail("no_heartbeat must be true or false")),
         };
+        let global_qos = url.parameter(GLOBAL_QOS).map(str::parse).transpose();
+        let global_qos = global_qos.map_err(|_| fail("global_qos must be true or false"))?;
         let tcp = TcpOptions::default().read(&url.query).map_err(|reason| fail(&reason))?;
         credentials(&url).map_err(|reason| fail(&reason))?;
         if url.host.len() > 255 || url.path.len() > 255 {
@@ -93,6 +97,7 @@ impl AmqpTransport {
             warning: Arc::new(Once::new()),
             password: None,
             heartbeat,
+            global_qos,
             max_message_size: Arc::new(MAX_MESSAGE_SIZE.into()),
             #[cfg(feature = "tls")]
             tls: tls.transpose()?,
@@ -186,7 +191,9 @@ impl Transport for AmqpTransport {
         if let Some(provider) = &self.password {
             this.url.password = Some(provider.ask().await.map_err(failed)?);
         }
-        let opening = async move { Ok(AmqpConnection::new(this.open().await?, this.max_message_size)) };
+        let opening = async move {
+            Ok(AmqpConnection::new(this.open().await?, this.max_message_size, this.global_qos))
+        };
         let reason = match io::run(opening).await {
             Ok(connection) => return Ok(Arc::new(connection)),
             Err(Error::Lost(reason)) => reason,

@@ -62,7 +62,7 @@ pub use io_runtime::IoRuntime;
 pub use lease_terms::{DEAD_LETTER_REASON, LeaseTerms};
 pub use memory::MemoryTransport;
 pub use old_names::*;
-pub use prefetch::{Prefetch, QueueLoad, SharedPrefetch};
+pub use prefetch::{PREFETCH_REFUSED, Prefetch, QueueLoad, SharedPrefetch};
 pub use publisher_connection::PublisherConnection;
 pub use session::Session;
 #[doc(hidden)]

@@ -39,6 +39,10 @@ pub struct QueueLoad {
     pub consumers: usize,
 }
 
+/// What the reason of a lost session contains if the broker has refused its limit.
+#[doc(hidden)]
+pub const PREFETCH_REFUSED: &str = "the broker refuses the prefetch count";
+
 /// Whether the queues of a session share one limit, on a broker that usually limits each consumer.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -48,5 +52,6 @@ pub enum SharedPrefetch {
     No,
     /// The broker may apply the limit to each new consumer instead, and does not say so.
     Perhaps,
+    /// Its deliveries have shown that.
     Yes,
 }

@@ -118,6 +118,10 @@ pub trait Session: Send + Sync {
         false
     }
 
+    /// Has the requeueing of these deliveries count towards the delivery limit of their queues, because their tasks have failed.
+    #[doc(hidden)]
+    fn mark_failed(&self, _tags: &[u64]) {}
+
     /// The id that its sender has given the message of a recent delivery. A broker that [may roll back](Self::may_roll_back)
     /// delivers a message again without marking it, and only this tells it from an equal one.
     #[doc(hidden)]

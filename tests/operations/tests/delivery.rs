@@ -8,7 +8,7 @@ mod quorum;
 
 use std::time::Duration;
 
-use celeriac_testkit::{Process, Proxy, Signal, eventually};
+use celeriac_testkit::{Process, Proxy, Signal, eventually, rabbitmq_root};
 
 use crate::project::{DEADLINE, Program, Project, behind_proxy, start, stop};
 
@@ -164,8 +164,11 @@ for number in range(1, 20): long.delay(number)",
             );
             let busy = worker(project, Program::Celeriac, "busy", "-c 1");
             project.wait_for_notes("long", 1);
-            wait_until_received(&busy, 305);
-            assert_eq!(places(project, "celery"), "4 100 15");
+            // RabbitMQ 4.3 limits each consumer, so countdowns fill the count of a busy worker, as with Celery.
+            let has_own_count = project.broker.starts_with("amqp") && rabbitmq_root().is_some();
+            let (received, held) = if has_own_count { (205, "0 4 115") } else { (305, "4 100 15") };
+            wait_until_received(&busy, received);
+            assert_eq!(places(project, "celery"), held);
             project.release("long");
             let expected: Vec<_> = (0..20).map(|number| format!("{number} busy@h False")).collect();
             assert_eq!(project.wait_for_notes("long", 20), expected);

@@ -36,6 +36,7 @@ mod process_state;
 mod project;
 mod properties;
 mod rabbitmq_access;
+mod rabbitmq_limits;
 mod rabbitmq_policies;
 mod redis;
 mod redis_access;

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
 use super::handshake::Terms;
-use super::state::State;
+use super::state::{State, read_close};
 use crate::lock::lock;
 use crate::wire::frame::{Frame, HEARTBEAT, METHOD, Reader, invalid};
 use crate::wire::method::{
@@ -176,8 +176,8 @@ fn is_last(shared: &Shared, mut method: Reader<'_>) -> Option<bool> {
     let id = (method.u16()?, method.u16()?);
     match id {
         CONNECTION_CLOSE => {
-            let text = method.u16().and(method.short())?;
-            shared.end(Error::Lost(text.into()), Some(Method::answer_to(id)));
+            let (_, text) = read_close(&mut method)?;
+            shared.end(Error::Lost(text), Some(Method::answer_to(id)));
         }
         CONNECTION_BLOCKED if !shared.is_blocked.send_replace(true) => {
             let reason = method.short()?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use celeriac_broker::Error;
+use celeriac_broker::{Error, PREFETCH_REFUSED};
 use celeriac_protocol::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -173,8 +173,9 @@ impl State {
                 self.send(number, &Method::answer_to(id).bytes(input.0))
             }
             method::CHANNEL_CLOSE => {
-                let (code, text) = (input.u16()?, String::from(input.short()?));
-                let error = refusal(code, text.clone());
+                let (code, text) = read_close(&mut input)?;
+                let error =
+                    code.map_or_else(|| Error::Lost(text.clone()), |code| refusal(code, text.clone()));
                 // If both sides close it at once, the number stays in use until the broker's answer.
                 if channel.closed.set(error.clone()).is_ok() {
                     (channel.report)(Notice::Closed(error, text));
@@ -189,6 +190,16 @@ impl State {
     }
 }
 
+/// The code and the text with which the broker closes a channel or a connection. Servers refuse a prefetch count with
+/// any code and text, so that gets a text of its own, and no code.
+pub(super) fn read_close(input: &mut Reader<'_>) -> Option<(Option<u16>, String)> {
+    let (code, text) = (input.u16()?, String::from(input.short()?));
+    Some(match input.u16().zip(input.u16()) {
+        Some(method::QOS) => (None, format!("{PREFETCH_REFUSED}: {text}")),
+        _ => (Some(code), text),
+    })
+}
+
 /// The meaning of a reply code.
 fn refusal(code: u16, reason: String) -> Error {
     match code {
@@ -196,5 +207,17 @@ fn refusal(code: u16, reason: String) -> Error {
         406 => Error::Precondition(reason),
         403 | 405 => Error::AccessRefused { broker: "this queue or exchange".to_owned(), reason },
         _ => Error::Lost(reason),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_prefetch_count_is_known_by_its_method_whatever_its_code() {
+        let close = |method: u8| read_close(&mut Reader(&[1, 150, 2, b'n', b'o', 0, 60, 0, method])).unwrap();
+        assert_eq!(close(10), (None, format!("{PREFETCH_REFUSED}: no")));
+        assert_eq!(close(20), (Some(406), "no".to_owned()));
     }
 }

@@ -1,5 +1,6 @@
 mod renew;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -38,6 +39,8 @@ pub(super) struct ConsumingChannel {
     /// Held while consumers start or end.
     limits: Mutex<Limits>,
     next_consumer: AtomicU64,
+    /// The deliveries that are about to be requeued after a failure.
+    failed: std::sync::Mutex<HashSet<u64>>,
 }
 
 /// Prefetch limits; 0 is no limit.
@@ -83,6 +86,7 @@ impl ConsumingChannel {
                 is_shared: false,
             }),
             next_consumer: AtomicU64::new(1),
+            failed: std::sync::Mutex::default(),
         })
     }
 
@@ -216,7 +220,8 @@ impl ConsumingChannel {
     pub async fn set_limit(&self, wanted: u16) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         limits.wanted = wanted;
-        if limits.is_shared && limits.next.replace(wanted) != Some(wanted) {
+        // The first consumer asks for the limit, and waits for the answer, which may be a refusal.
+        if limits.is_shared && limits.next.is_some() && limits.next.replace(wanted) != Some(wanted) {
             // The broker keeps the order, so the settlements that follow need not wait for its answer.
             return self.channel.read().await.as_ref().ok_or_else(closed)?.send([self.shared_qos(wanted)]);
         }
@@ -244,12 +249,17 @@ impl ConsumingChannel {
         Ok(())
     }
 
+    pub fn mark_failed(&self, tags: &[u64]) {
+        lock(&self.failed).extend(tags);
+    }
+
     pub async fn settle(self: &Arc<Self>, settlements: &[Settlement]) -> Result<(), Error> {
         let _settling = self.settling.lock().await;
         for consumer in self.queues.lock().values().flat_map(Consumers::all) {
             consumer.credit.settle(settlements);
         }
-        self.channel.read().await.as_ref().ok_or_else(closed)?.send(settlements.iter().map(method_for))?;
+        let methods = settlements.iter().map(|settlement| self.method_for(*settlement));
+        self.channel.read().await.as_ref().ok_or_else(closed)?.send(methods)?;
         if self.queues.have_ended.load(Ordering::Relaxed) {
             for settlement in settlements {
                 if let Settlement::AckThrough(tag) = *settlement {
@@ -259,6 +269,17 @@ impl ConsumingChannel {
             }
         }
         Ok(())
+    }
+
+    fn method_for(&self, settlement: Settlement) -> Method {
+        match settlement {
+            // `kept_places` is false, so the caller must not use `Keep`.
+            Settlement::Ack(tag) | Settlement::Keep(tag) => method::ack(tag, false),
+            Settlement::AckThrough(tag) => method::ack(tag, true),
+            Settlement::Requeue(tag) if lock(&self.failed).remove(&tag) => method::reject(tag, true),
+            Settlement::Requeue(tag) => method::requeue(tag, false),
+            Settlement::Reject(tag) => method::reject(tag, false),
+        }
     }
 
     /// Cancels the consumers that the broker has ended and whose deliveries are all settled.
@@ -298,16 +319,6 @@ impl ConsumingChannel {
         }
         channel.send([method::requeue(0, true)])?;
         channel.close().await
-    }
-}
-
-fn method_for(settlement: &Settlement) -> Method {
-    match *settlement {
-        // `kept_places` is false, so the caller must not use `Keep`.
-        Settlement::Ack(tag) | Settlement::Keep(tag) => method::ack(tag, false),
-        Settlement::AckThrough(tag) => method::ack(tag, true),
-        Settlement::Requeue(tag) => method::requeue(tag, false),
-        Settlement::Reject(tag) => method::reject(tag, false),
     }
 }
 

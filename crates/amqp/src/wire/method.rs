@@ -21,6 +21,7 @@ pub(crate) const CONNECTION_UNBLOCKED: Id = (10, 61);
 pub(crate) const CHANNEL_FLOW: Id = (20, 20);
 pub(crate) const CHANNEL_CLOSE: Id = (20, 40);
 pub(crate) const CHANNEL_CLOSE_OK: Id = ok(CHANNEL_CLOSE);
+pub(crate) const QOS: Id = (60, 10);
 pub(crate) const CANCEL: Id = (60, 30);
 pub(crate) const CANCEL_OK: Id = ok(CANCEL);
 pub(crate) const RETURN: Id = (60, 50);
@@ -134,12 +135,12 @@ pub(crate) fn delete_queue(queue: &str) -> Result<Method, Error> {
 
 /// On RabbitMQ, the limit of each further consumer of the channel.
 pub(crate) fn qos(count: u16) -> Method {
-    Method::new("basic.qos", (60, 10)).bytes(&[0; 4]).u16(count).flags(&[])
+    Method::new("basic.qos", QOS).bytes(&[0; 4]).u16(count).flags(&[])
 }
 
 /// The limit of all consumers of the channel together.
 pub(crate) fn global_qos(count: u16) -> Method {
-    Method::new("basic.qos", (60, 10)).bytes(&[0; 4]).u16(count).flags(&[true])
+    Method::new("basic.qos", QOS).bytes(&[0; 4]).u16(count).flags(&[true])
 }
 
 pub(crate) fn get(queue: &str) -> Result<Method, Error> {
@@ -178,11 +179,12 @@ pub(crate) fn ack(tag: u64, multiple: bool) -> Method {
     Method::new("basic.ack", ACK).bytes(&tag.to_be_bytes()).flags(&[multiple])
 }
 
+/// A quorum queue counts it towards its delivery limit.
 pub(crate) fn reject(tag: u64, requeue: bool) -> Method {
     Method::new("basic.reject", (60, 90)).bytes(&tag.to_be_bytes()).flags(&[requeue])
 }
 
-/// With `multiple`, the tag 0 means all. A quorum queue would count `basic.reject` towards its delivery limit.
+/// With `multiple`, the tag 0 means all. Since RabbitMQ 4.3, it does not count towards a delivery limit.
 pub(crate) fn requeue(tag: u64, multiple: bool) -> Method {
     Method::new("basic.nack", NACK).bytes(&tag.to_be_bytes()).flags(&[multiple, true])
 }

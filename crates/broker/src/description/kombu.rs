@@ -15,6 +15,8 @@ pub const QUEUE_EXPIRY: &str = "queue_expiry";
 pub const WIDE_WILDCARDS: &str = "wide_wildcards";
 /// Whether options also change Pub/Sub's existing subscriptions. Only celeriac has this option.
 pub const UPDATE_SUBSCRIPTIONS: &str = "update_subscriptions";
+/// Whether a worker asks RabbitMQ for a prefetch count for its whole channel. Only celeriac has this option.
+pub const GLOBAL_QOS: &str = "global_qos";
 
 /// A release of kombu.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +67,7 @@ const CHANGES: &[Change] = {
         row(Version(5, 6, 1), "redis", "`credential_provider` is new.", Same),
         row(Version(5, 6, 2), "sentinel", "The master gets the user's name.", Same),
         row(V5_7, "amqp", "The password can be a function.", Same),
-        row(V5_7, "amqp", "On RabbitMQ 4, the prefetch count is no longer global.", Same),
+        row(V5_7, "amqp", "On RabbitMQ 4, the prefetch count is no longer global.", Sets(GLOBAL_QOS, true)),
         row(V5_7, "redis", "A queue with `expires` loses its messages and bindings.", Sets(QUEUE_EXPIRY, false)),
         row(V5_7, "redis", "`*` in a topic matches one word, and no longer several.", Sets(WIDE_WILDCARDS, true)),
         row(V5_7, "redis", "The strategy `priority` keeps the order of the queues.", Same),

@@ -2,7 +2,7 @@
 //! released versions warn of them or refuse them, and `--check` would fail for files that are right.
 
 use celeriac_broker::ExchangeKind;
-use celeriac_broker::description::kombu::{QUEUE_EXPIRY, UPDATE_SUBSCRIPTIONS, WIDE_WILDCARDS};
+use celeriac_broker::description::kombu::{GLOBAL_QOS, QUEUE_EXPIRY, UPDATE_SUBSCRIPTIONS, WIDE_WILDCARDS};
 use celeriac_worker::TaskQueue;
 
 /// The names of those to leave out.
@@ -13,7 +13,12 @@ pub fn unneeded(queues: &[TaskQueue]) -> Vec<&'static str> {
         let mut bindings = others.chain([(&queue.exchange, &queue.routing_key)]);
         bindings.any(|(exchange, key)| exchange.kind == ExchangeKind::Topic && key.contains('*'))
     });
-    let all = [(QUEUE_EXPIRY, expires), (WIDE_WILDCARDS, has_wildcard), (UPDATE_SUBSCRIPTIONS, false)];
+    let all = [
+        (QUEUE_EXPIRY, expires),
+        (WIDE_WILDCARDS, has_wildcard),
+        (UPDATE_SUBSCRIPTIONS, false),
+        (GLOBAL_QOS, false),
+    ];
     all.into_iter().filter_map(|(name, is_needed)| (!is_needed).then_some(name)).collect()
 }
 

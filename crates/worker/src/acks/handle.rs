@@ -159,15 +159,24 @@ impl AckHandle {
         }
     }
 
-    /// Returns the delivery to its queue, or rejects it, which sends it to a dead-letter exchange if there is
-    /// one.
+    /// Celery's `reject`. With `requeue`, the delivery returns to its queue, and counts towards its delivery limit. Otherwise
+    /// it goes to a dead-letter exchange if there is one.
     pub(crate) fn refuse(&mut self, requeue: bool) {
         match &mut self.kind {
-            Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.refuse(tagged.tag, requeue)),
+            Kind::Session(tagged) if requeue => tagged.settle(|tags, tagged| tags.fail(tagged.tag)),
+            Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.refuse(tagged.tag, false)),
             Kind::Other(receipt) => receipt.refuse(requeue),
             Kind::Detached => {}
         }
         self.report_settlement();
+    }
+
+    /// Returns the delivery to its queue, through no fault of its task.
+    pub(crate) fn put_back(&mut self) {
+        if let Kind::Session(tagged) = &mut self.kind {
+            tagged.put_back();
+        }
+        self.refuse(true);
     }
 
     fn report_settlement(&mut self) {
@@ -181,13 +190,17 @@ impl AckHandle {
 impl Drop for AckHandle {
     fn drop(&mut self) {
         if let Kind::Session(tagged) = &mut self.kind {
-            tagged.settle(|tags, tagged| tags.refuse(tagged.tag, true));
+            tagged.put_back();
         }
         self.reports.iter().for_each(|reports| reports.push(self.ticket.end()));
     }
 }
 
 impl Tagged {
+    fn put_back(&mut self) {
+        self.settle(|tags, tagged| tags.refuse(tagged.tag, true));
+    }
+
     fn settle(&mut self, how: impl FnOnce(&mut DeliveryTags, &Self)) {
         if !std::mem::replace(&mut self.is_settled, true) {
             self.acks.with_tags(|tags| how(tags, self));
@@ -210,5 +223,15 @@ mod tests {
         second.refuse(true);
         drop(second);
         assert_eq!(acks.tags().flush(0), [Settlement::Requeue(1), Settlement::AckThrough(2)]);
+    }
+
+    #[test]
+    fn only_a_refused_delivery_counts_as_failed() {
+        let acks = Arc::<SessionAcks>::default();
+        drop(acks.deliver(1));
+        acks.deliver(2).refuse(true);
+        acks.deliver(3).put_back();
+        assert_eq!(acks.tags().flush(0), [1, 2, 3].map(Settlement::Requeue));
+        assert_eq!(acks.tags().failed, [2]);
     }
 }

@@ -164,10 +164,13 @@ impl SessionAcks {
 
     /// Sends a new limit and the settlements.
     pub(crate) async fn send(&self, session: &dyn Session, scattered: usize) -> Result<(), Error> {
-        let (settlements, number) = {
+        let (settlements, failed, number) = {
             let mut tags = self.tags();
-            (tags.flush(scattered), tags.flushes)
+            (tags.flush(scattered), std::mem::take(&mut tags.failed), tags.flushes)
         };
+        if !failed.is_empty() {
+            session.mark_failed(&failed);
+        }
         let is_new = |(limit, is_applied): &mut (Prefetch, bool)| {
             (!std::mem::replace(is_applied, true)).then_some(*limit)
         };

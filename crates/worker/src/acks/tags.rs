@@ -24,6 +24,8 @@ pub(super) struct DeliveryTags {
     flushed: Vec<(u64, Option<RerunReason>)>,
     /// Rejections and requeues for the next flush.
     refused: Vec<Settlement>,
+    /// The requeued tags whose tasks have failed, until the session knows them.
+    pub failed: Vec<u64>,
     /// The number of flushes so far, and whether a task waits for the next one.
     pub flushes: u64,
     pub is_urgent: bool,
@@ -63,6 +65,12 @@ impl DeliveryTags {
         if self.held.remove(&tag) {
             self.refused.push(if requeue { Settlement::Requeue(tag) } else { Settlement::Reject(tag) });
         }
+    }
+
+    /// Requeues a delivery so that it counts towards a delivery limit.
+    pub(super) fn fail(&mut self, tag: u64) {
+        self.failed.extend(self.held.contains(&tag).then_some(tag));
+        self.refuse(tag, true);
     }
 
     /// The number of deliveries that nobody has settled yet.

@@ -76,6 +76,7 @@ pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &
         } else {
             0
         },
+        reduces_only_shared: consumer.installed.is_5_7,
         grows,
         shrinks: grows && is_exact && !drops && transport.supports(StandardFeature::Order),
         is_disabled: is_disabled && is_exact,

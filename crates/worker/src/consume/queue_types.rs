@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use celeriac_broker::{Connection, Error, QueueKind, SharedPrefetch};
+use celeriac_broker::{Connection, Error, PREFETCH_REFUSED, QueueKind, SharedPrefetch};
 
 use crate::broker::topology::TaskQueue;
 use crate::dispatch::{Broker, QueueRules, Rules};
@@ -77,7 +77,9 @@ pub(super) fn drops_messages(queue: &TaskQueue) -> bool {
     queue.has_ttl() || queue.has_max_length() || limit.is_some_and(|limit| (0..3).contains(&limit))
 }
 
-/// Whether RabbitMQ has closed the connection for a quorum queue that the worker may not declare, and took for a classic one.
+/// Whether the broker has refused a shared limit: as such, or for a quorum queue that the worker may not declare, and
+/// took for a classic one.
 pub(super) fn refuses_sharing(error: &Error) -> bool {
-    matches!(error, Error::Lost(reason) if reason.contains("does not support global qos"))
+    let Error::Lost(reason) = error else { return false };
+    [PREFETCH_REFUSED, "does not support global qos"].iter().any(|text| reason.contains(text))
 }

@@ -241,12 +241,13 @@ impl Receiver {
     }
 
     /// Returns a request to its queue whose arguments could not be decoded for its keys.
-    pub(super) async fn requeue_undecoded(&self, request: Box<Request>) {
+    pub(super) async fn requeue_undecoded(&self, mut request: Box<Request>) {
         tracing::warn!(
             "The process that decodes task {} has failed: the message is requeued",
             request.info.label()
         );
         tokio::time::sleep(REQUEUE_DELAY).await;
+        request.ack.refuse(true);
     }
 
     /// Undoes a compression that only the program has. Returns whether the message can be read now.

@@ -80,7 +80,10 @@ impl Step for ConsumeTasks {
         };
         if let Err(error) = delivery_loop.subscribe(&rules).await {
             self.dispatch = Some(delivery_loop.dispatcher.end());
-            self.is_sharing_refused |= refuses_sharing(&error);
+            if sharing != SharedPrefetch::No && refuses_sharing(&error) {
+                tracing::warn!("The broker refuses a global prefetch count: each queue gets its own");
+                self.is_sharing_refused = true;
+            }
             return Err(error);
         }
         let delivery_loop = Some(tokio::spawn(delivery_loop.run(inbox, changes, is_quiet)));

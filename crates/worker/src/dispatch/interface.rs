@@ -55,6 +55,8 @@ pub(crate) struct Rules {
     pub is_adaptive: bool,
     /// How far each task of an earlier connection lowers Celery's count (`worker_enable_prefetch_count_reduction`).
     pub reduction: usize,
+    /// Whether they lower only a count that RabbitMQ is asked to share among the queues, as in Celery 5.7.
+    pub reduces_only_shared: bool,
     /// Whether short tasks raise the prefetch count, and whether long ones also lower it.
     pub grows: bool,
     pub shrinks: bool,

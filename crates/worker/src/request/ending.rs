@@ -85,8 +85,10 @@ pub enum Settlement {
     Ack,
     /// The same, sent at once.
     AckNow,
-    /// The message returns to its queue, so its task runs again.
+    /// The message returns to its queue, so its task runs again. That counts towards the queue's delivery limit.
     Requeue,
+    /// The same for a task that has not failed, which does not count if the broker can tell the two apart.
+    PutBack,
     /// The message is dropped, or goes to a dead-letter exchange.
     Reject,
 }
@@ -111,7 +113,7 @@ pub(crate) struct Ending {
 
 /// Decides what happens to a task's message (`celery/worker/request.py`, `on_success`, `on_retry` and `on_failure`).
 pub(crate) fn ending(outcome: Outcome, mode: AckMode) -> Ending {
-    use Settlement::{Ack, AckNow, Reject, Requeue};
+    use Settlement::{Ack, AckNow, PutBack, Reject, Requeue};
 
     let late_ack = if mode == AckMode::Early { None } else { Some(Ack) };
     let finished = |event| Ending { settlement: late_ack, reports_rejection: false, event: Some(event) };
@@ -134,7 +136,7 @@ pub(crate) fn ending(outcome: Outcome, mode: AckMode) -> Ending {
         (Outcome::Untraced { .. }, _) => silent(Ack),
         // Until the acknowledgement arrives, the broker has two messages of this task.
         (Outcome::HandedOver, _) => silent(AckNow),
-        (Outcome::HandedOverWithoutCopy, _) => silent(Requeue),
+        (Outcome::HandedOverWithoutCopy, _) => silent(PutBack),
         (Outcome::Unreadable, _) => silent(Reject),
         (Outcome::Invalid, _) => refused(Reject, None),
         (Outcome::DecidedByCelery(settlement), _) => silent(settlement),

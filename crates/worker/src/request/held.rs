@@ -175,7 +175,7 @@ impl Listing {
         let Some(mut second) = self.info.redelivered.settle() else { return };
         if rerun_reason.is_some() {
             tracing::info!("Task {} runs again: a fault may have spoiled its first run", self.info.label());
-            second.refuse(true);
+            second.put_back();
         } else {
             second.ack();
         }

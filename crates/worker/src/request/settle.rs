@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::Request;
 use super::ending::{Ending, Outcome, Settlement, ending};
+use crate::acks::AckHandle;
 
 impl Request {
     /// Acknowledges its delivery.
@@ -54,14 +55,18 @@ impl Request {
                 }
                 if settlement == Settlement::AckNow { self.ack.ack_now() } else { self.ack.ack() }
             }
-            Settlement::Requeue | Settlement::Reject => {
-                let requeue = settlement == Settlement::Requeue;
+            Settlement::Requeue | Settlement::PutBack | Settlement::Reject => {
+                let requeue = settlement != Settlement::Reject;
                 if is_first && requeue {
                     self.listing.returned();
                 }
-                self.ack.refuse(requeue);
+                let refuse = |ack: &mut AckHandle| match settlement {
+                    Settlement::PutBack => ack.put_back(),
+                    _ => ack.refuse(requeue),
+                };
+                refuse(&mut self.ack);
                 if is_first && let Some(mut second) = self.info.redelivered.settle() {
-                    second.refuse(requeue);
+                    refuse(&mut second);
                 }
             }
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use celeriac_testkit::RabbitMqCluster;
 
-use super::{APP, behind_proxy, places, wait_until_received, worker, worker_at};
+use super::{APP, assert_count_after_loss, behind_proxy, places, wait_until_received, worker, worker_at};
 use crate::prefetching::QUORUM;
 use crate::project::{DEADLINE, Program, Project, stop};
 
@@ -92,7 +92,7 @@ fn a_busy_worker_leaves_the_place_of_a_countdown_empty_as_with_celery() {
 }
 
 #[test]
-fn the_count_is_lower_after_a_lost_connection_as_with_celery() {
+fn the_count_after_a_lost_connection_is_as_with_celery() {
     for program in [Program::Celery, Program::Celeriac] {
         let project = without_delayed_delivery();
         let (broker, network) = behind_proxy(&project.broker, Duration::ZERO);
@@ -102,11 +102,7 @@ fn the_count_is_lower_after_a_lost_connection_as_with_celery() {
         assert_eq!(places(&project, "celery"), "0 0 0");
         network.cut();
         busy.wait_for_line("Connection to broker lost", DEADLINE);
-        project.send("for number in range(20): quick.delay(number)");
-        wait_until_received(&busy, 6);
-        assert_eq!(places(&project, "celery"), "4 0 16");
-        project.release("long");
-        project.wait_for_notes("quick", 20);
+        assert_count_after_loss(&project, &busy, false);
     }
 }
 

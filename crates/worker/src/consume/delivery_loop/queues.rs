@@ -132,7 +132,8 @@ impl DeliveryLoop {
 
     /// Whether the session has too many unsettled deliveries, and its consumers may end.
     pub(super) fn is_session_full(&self) -> bool {
-        let may_strand = |queue: &TaskQueue| self.types.rules(queue, self.open.sharing).may_strand;
+        let sharing = self.dispatcher.machine.sharing();
+        let may_strand = |queue: &TaskQueue| self.types.rules(queue, sharing).may_strand;
         self.session.counts_by_queue()
             && self.acks.held() >= sessions::MAX_UNSETTLED
             && !self.consumer.queues.lock().iter().any(may_strand)

@@ -63,7 +63,8 @@ impl<T: Task> Machine<T> {
 
     /// Celery holds fewer tasks while those of a lost connection keep their slots (`celery/worker/consumer/consumer.py`).
     fn reduced(&self, celery_count: usize) -> usize {
-        if !self.rules.is_standard() {
+        let is_shared = self.link.channel.sharing != SharedPrefetch::No;
+        if !self.rules.is_standard() || self.rules.reduces_only_shared && !is_shared {
             return celery_count;
         }
         let step = self.rules.reduction;

@@ -18,9 +18,14 @@ const PAUSE: Duration = Duration::from_millis(250);
 const BATCH: usize = 256;
 
 impl<T: Task> Machine<T> {
+    /// Whether the queues share their limit, as far as the deliveries have shown that.
+    pub(crate) fn sharing(&self) -> SharedPrefetch {
+        self.link.channel.sharing
+    }
+
     /// Returns when the next fetch is due.
     pub(super) fn refill(&mut self) -> Option<Instant> {
-        let sharing = self.link.channel.sharing;
+        let sharing = self.sharing();
         if self.rules.broker != Broker::Credit || sharing == SharedPrefetch::Yes {
             return None;
         }
@@ -34,7 +39,9 @@ impl<T: Task> Machine<T> {
         let free = self.free();
         for (id, queue) in &mut self.queues {
             let may_fetch = (self.rules.is_standard() || queue.rules.may_strand) && !queue.rules.is_ordered;
-            let mut missing = count.saturating_sub(queue.all.counted());
+            // If the limit is shared, the tasks of the other queues count too.
+            let held = if is_unsure { self.session.counted() } else { queue.all.counted() };
+            let mut missing = count.saturating_sub(held);
             if !self.rules.fetches_past_countdowns {
                 missing = missing.saturating_sub(queue.all[State::Scheduled]);
             } else if self.rules.is_standard() {

@@ -191,6 +191,7 @@ impl World {
             broker: if is_redis { dispatch::Broker::Exact } else { dispatch::Broker::Credit },
             is_adaptive,
             reduction: 0,
+            reduces_only_shared: false,
             grows: is_adaptive && settings.multiplier.is_none(),
             shrinks: is_adaptive && settings.multiplier.is_none(),
             is_disabled: settings.is_disabled,
@@ -201,8 +202,7 @@ impl World {
             has_store: settings.has_store,
         });
         worker.machine.handle(Input::Opened(match settings.kind {
-            Kind::Classic if settings.shares => SharedPrefetch::Yes,
-            Kind::Classic if !is_adaptive => SharedPrefetch::Perhaps,
+            Kind::Classic if settings.shares || !is_adaptive => SharedPrefetch::Perhaps,
             _ => SharedPrefetch::No,
         }));
         let may_strand = counts_deliveries && !is_adaptive;

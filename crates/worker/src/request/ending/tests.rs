@@ -44,7 +44,7 @@ fn what_an_outcome_does_to_the_message() {
         (Unstored,                    at_end,              Some(Requeue), "task-rejected"),
         (Rejected { requeue: true },  late,                Some(Requeue), "task-rejected"),
         (Untraced { is_first: true }, late,                Some(Requeue), ""),
-        (HandedOverWithoutCopy,       at_end,              Some(Requeue), ""),
+        (HandedOverWithoutCopy,       at_end,              Some(Settlement::PutBack), ""),
         (DecidedByCelery(Requeue),    at_end,              Some(Requeue), ""),
     ];
     for (outcome, modes, settlement, events) in table {
