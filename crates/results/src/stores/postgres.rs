@@ -2,7 +2,8 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `address`, `encryption` | read the URL |
+//! | `parameters`, `address`, `encryption` | read the URL and libpq's environment |
+//! | `passwords`, `methods` | the password file, and `require_auth` |
 //! | `session`, `pool` | connect, and give each operation a connection and a time limit |
 //! | `tables`, `rows`, `results` | find the tables, and read and write their rows |
 //! | `django`, `celery`, `pickle` | the content of the columns |
@@ -20,6 +21,9 @@ mod encryption;
 mod fault;
 mod hosts;
 mod link;
+mod methods;
+mod parameters;
+mod passwords;
 mod pickle;
 mod poller;
 mod pool;
@@ -60,6 +64,9 @@ impl PostgresStore {
     pub(super) fn open(url: &BrokerUrl, settings: Settings) -> Result<Self, Error> {
         let address = Address::read(url, &|name| std::env::var(name).ok())
             .map_err(|reason| Error::Url { url: url.to_string(), reason })?;
+        for setting in &address.ignored {
+            tracing::warn!("The result store {url} ignores {setting}");
+        }
         let results = Arc::new(Results::new(Pool::new(address, url.to_string()), settings));
         let (poller, chords) = (Poller::new(Arc::clone(&results)), Chords::new(Arc::clone(&results)));
         Ok(PostgresStore { results, poller, chords, delayed: AtomicUsize::new(0) })

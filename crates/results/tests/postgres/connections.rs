@@ -1,5 +1,9 @@
 //! URLs, TLS, and a server that is away.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use celeriac_broker::BrokerUrl;
 use celeriac_protocol::{State, TaskMeta};
 use celeriac_results::conformance::DEADLINE;
 use celeriac_results::{Error, Settings};
@@ -25,12 +29,32 @@ async fn mistakes_are_explained_without_the_password() {
         (format!("db+{url}?password=not-secret"), "password authentication failed"),
         (format!("db+{url}?sslmode=require"), "does not offer TLS"),
         (format!("db+{url}?channel_binding=require"), "channel binding"),
+        (format!("db+{url}?require_auth=md5,none"), "method of login, scram-sha-256"),
+        (format!("db+{url}?require_auth=!scram-sha-256"), "method of login, scram-sha-256"),
         (format!("db+{url}?target_session_attrs=standby"), "does not meet target_session_attrs"),
         (format!("db+{url}?task_schema=missing"), "cannot create \"missing\".\"celery_taskmeta\""),
     ] {
         let error = refusal(&url).await;
         assert!(error.contains(explanation) && !error.contains("secret"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_private_file_has_the_password_for_the_name_of_the_host() {
+    let (database, port) = (postgres().fresh_database(), postgres().port());
+    let url = BrokerUrl::parse(&postgres().url(&database)).unwrap();
+    let (user, password) = (url.user.unwrap(), url.password.unwrap());
+    let file = std::env::temp_dir().join(format!("pgpass-{}", uuid::Uuid::new_v4()));
+    fs::write(&file, format!("127.0.0.1:*:*:*:wrong\nlocalhost:{port}:{database}:{user}:{password}\n"))
+        .unwrap();
+    let parameters = format!("hostaddr=127.0.0.1&require_auth=scram-sha-256&passfile={}", file.display());
+    for (mode, is_read) in [(0o600, true), (0o640, false)] {
+        fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
+        let error =
+            refusal(&format!("db+postgresql://{user}@localhost:{port}/{database}?{parameters}")).await;
+        assert_eq!(error.is_empty(), is_read, "{error}");
+    }
+    fs::remove_file(file).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -93,14 +117,65 @@ mod long {
         assert!(error.contains("role \"no one\" does not exist"), "{error}");
     }
 
+    /// Those from before and after the server's certificate is revoked.
+    fn revocation_lists(tls: &Tls) -> [std::path::PathBuf; 2] {
+        let settings = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\ndefault_md=sha256\ndefault_crl_days=2";
+        fs::write(tls.path("revoking.cnf"), settings).unwrap();
+        fs::write(tls.path("index"), "").unwrap();
+        let ca = "ca -config revoking.cnf -cert ca.pem -keyfile ca.key";
+        for line in [
+            // The same authority, which may sign such lists too.
+            "req -x509 -key ca.key -out ca.pem -subj /CN=celeriac-test-authority".to_owned(),
+            format!("{ca} -gencrl -out before.crl"),
+            format!("{ca} -revoke server.pem"),
+            format!("{ca} -gencrl -out after.crl"),
+        ] {
+            let mut openssl = std::process::Command::new("openssl");
+            let ended = openssl.args(line.split(' ')).current_dir(tls.path("")).output().unwrap();
+            assert!(ended.status.success(), "{ended:?}");
+        }
+        ["before.crl", "after.crl"].map(|name| tls.path(name))
+    }
+
+    #[tokio::test]
+    async fn a_result_waits_while_transaction_ids_are_used_up() {
+        let server = Postgres::start();
+        let store = open(&format!("db+{}", server.url("postgres")));
+        // Random digits, because an index compresses its entries.
+        let long_id: String = (0..200).map(|_| uuid::Uuid::new_v4().to_string()).collect();
+        store.fetch("id").await.unwrap();
+        server.sql("postgres", "ALTER TABLE celery_taskmeta ALTER task_id TYPE text");
+        let error = store.store(&TaskMeta::success(long_id, 1), None).await.unwrap_err();
+        assert!(!error.is_recoverable() && error.to_string().contains("index row"), "{error}");
+
+        // One database seems that old, and has a wrong version, so that no vacuum can mend it.
+        let ageing = "DO $$ BEGIN
+            EXECUTE (SELECT format('COPY (SELECT 1) TO %L', current_setting('data_directory') || '/base/' || oid
+                || '/PG_VERSION') FROM pg_database WHERE datname = 'template0');
+            UPDATE pg_database SET datfrozenxid = (txid_current() + 2148483648)::text::xid WHERE datname = 'template0';
+            END $$";
+        server.sql("postgres", ageing);
+        server.sql("postgres", "VACUUM FREEZE");
+        let error = store.store(&TaskMeta::success("id", 1), None).await.unwrap_err();
+        assert!(error.is_recoverable() && error.to_string().contains("wraparound"), "{error}");
+    }
+
     #[tokio::test]
     async fn tls_follows_sslmode() {
         let (tls, stranger) = (Tls::generate(), Tls::generate());
         tls.issue("server", "rsa:2048", "subjectAltName=DNS:localhost");
         let server = Postgres::start_with_tls(&tls);
         let [own, other] = [&tls, &stranger].map(|tls| format!("sslrootcert={}", tls.authority().display()));
+        let [before, after] = revocation_lists(&tls).map(|list| format!("sslcrl={}", list.display()));
+        let socket = format!("host={}", server.socket_dir().display());
         for (parameters, expected) in [
             (String::new(), ""),
+            (format!("{own}&{before}"), ""),
+            (format!("{own}&{after}"), "revoked"),
+            (format!("sslmode=verify-full&{own}&host=localhost&hostaddr=127.0.0.1"), ""),
+            ("sslmode=require&sslnegotiation=direct&ssl_min_protocol_version=TLSv1.3".to_owned(), ""),
+            (format!("{socket}&require_auth=none"), ""),
+            (format!("{socket}&require_auth=scram-sha-256"), "method of login, none"),
             ("sslmode=allow".to_owned(), ""),
             ("sslmode=require".to_owned(), ""),
             ("sslmode=require&channel_binding=require".to_owned(), ""),

@@ -9,32 +9,9 @@ use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 
 use super::encryption::Encryption;
 use super::hosts::Hosts;
+use super::methods::Methods;
+use super::parameters::{self, Environment};
 use super::tables::{Layout, Name};
-
-/// libpq's parameters, and the variables that apply where a URL lacks them.
-const LIBPQ: [(&str, &str); 18] = [
-    ("host", "PGHOST"),
-    ("port", "PGPORT"),
-    ("dbname", "PGDATABASE"),
-    ("user", "PGUSER"),
-    ("password", "PGPASSWORD"),
-    ("options", "PGOPTIONS"),
-    ("application_name", "PGAPPNAME"),
-    ("connect_timeout", "PGCONNECT_TIMEOUT"),
-    ("sslmode", "PGSSLMODE"),
-    ("sslrootcert", "PGSSLROOTCERT"),
-    ("sslcert", "PGSSLCERT"),
-    ("sslkey", "PGSSLKEY"),
-    ("sslpassword", ""),
-    ("channel_binding", "PGCHANNELBINDING"),
-    ("gssencmode", "PGGSSENCMODE"),
-    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
-    ("load_balance_hosts", "PGLOADBALANCEHOSTS"),
-    ("client_encoding", ""),
-];
-const OWN: [&str; 3] = ["query_timeout", "pool_size", "cleanup"];
-/// `database_table_names` and `database_table_schemas`.
-const TABLES: [&str; 4] = ["task_table", "task_schema", "group_table", "group_schema"];
 
 /// All that a URL says.
 pub(super) struct Address {
@@ -42,6 +19,11 @@ pub(super) struct Address {
     pub(super) login: Config,
     /// The role that `options` end with, and the login without it.
     pub(super) role: Option<(String, Config)>,
+    /// The file that is asked for a password if `login` has none.
+    pub(super) password_file: Option<String>,
+    /// The user for which it is asked.
+    pub(super) user: String,
+    pub(super) methods: Methods,
     pub(super) encryption: Encryption,
     pub(super) layout: Layout,
     pub(super) connect_timeout: Duration,
@@ -50,13 +32,16 @@ pub(super) struct Address {
     /// Whether the store deletes expired results. They are the app's, which may keep them by not running
     /// `celery.backend_cleanup`.
     pub(super) cleanup: bool,
+    /// libpq's settings that have no effect, each with the reason.
+    pub(super) ignored: Vec<String>,
 }
 
 impl Address {
     /// `variable` reads the environment. The error says what is wrong with the URL.
-    pub(super) fn read(url: &BrokerUrl, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
+    pub(super) fn read(url: &BrokerUrl, variable: Environment<'_>) -> Result<Self, String> {
         let is_django = url.scheme.starts_with("django-db");
-        let given = parameters(url, is_django, variable)?;
+        let (home, mut ignored) = (variable("HOME"), Vec::new());
+        let given = parameters::gather(url, is_django, variable, &mut ignored)?;
         let text = |name: &str| given.get(name).map(String::as_str);
         let number = |name: &str, default: u16| match text(name) {
             None => Ok(default),
@@ -79,7 +64,12 @@ impl Address {
             hosts: Hosts::read(&given)?,
             login: login(&given)?,
             role: role(&given),
-            encryption: Encryption::read(&given, variable("HOME").as_deref())?,
+            password_file: (given.get("passfile").cloned())
+                .or_else(|| Some(format!("{}/.pgpass", home.as_ref()?)))
+                .filter(|_| text("password").is_none()),
+            user: given.get("user").cloned().or_else(|| variable("USER")).unwrap_or_default(),
+            methods: text("require_auth").map(Methods::read).transpose()?.unwrap_or_default(),
+            encryption: Encryption::read(&given, home.as_deref(), &mut ignored)?,
             layout,
             connect_timeout: Duration::from_secs(number("connect_timeout", 10)?.into()),
             query_timeout: Duration::from_secs(number("query_timeout", 30)?.into()),
@@ -89,40 +79,9 @@ impl Address {
                 Some("true") => true,
                 Some(other) => return Err(format!("cleanup must be true or false, not {other:?}")),
             },
+            ignored,
         })
     }
-}
-
-/// The parameters override the other parts of the URL, and these the environment.
-fn parameters(
-    url: &BrokerUrl,
-    is_django: bool,
-    variable: &dyn Fn(&str) -> Option<String>,
-) -> Result<HashMap<String, String>, String> {
-    let tables = TABLES.into_iter().filter(|_| !is_django);
-    let known: Vec<_> = LIBPQ.iter().map(|(name, _)| *name).chain(OWN).chain(tables).collect();
-    // The store's time limits find a dead connection.
-    let is_needless = |name: &str| name.starts_with("keepalives") || name == "tcp_user_timeout";
-    if let Some((name, _)) =
-        url.query.iter().find(|(name, _)| !known.contains(&&**name) && !is_needless(name))
-    {
-        return Err(format!("it has the unknown parameter {name:?}; use {}", known.join(", ")));
-    }
-    let variables = LIBPQ.iter().filter(|(_, name)| !name.is_empty());
-    let variables = variables.map(|(parameter, name)| (*parameter, variable(name)));
-    let parts = [
-        ("host", Some(url.host.clone())),
-        ("port", url.port.map(|port| port.to_string())),
-        ("dbname", Some(url.path.clone())),
-        ("user", url.user.clone()),
-        ("password", url.password.clone()),
-    ];
-    let all = variables.chain(parts).filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    // SQLAlchemy repeats the parameter for each host.
-    let hosts: Vec<_> =
-        url.query.iter().filter(|(name, _)| name == "host").map(|(_, host)| &**host).collect();
-    let query = url.query.iter().cloned().chain([("host".to_owned(), hosts.join(","))]);
-    Ok(all.chain(query).filter(|(_, value)| !value.is_empty()).collect())
 }
 
 /// `export-config` writes Django's `assume_role` in this way.
@@ -162,12 +121,18 @@ fn login(given: &HashMap<String, String>) -> Result<Config, String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::encryption::Attempt;
     use super::super::hosts::{Endpoint, with_hosts_as_parameter};
     use super::*;
 
     fn read(url: &str) -> Result<Address, String> {
         let variable = |name: &str| (name == "PGPASSWORD").then(|| "from the environment".to_owned());
         Address::read(&BrokerUrl::parse(&with_hosts_as_parameter(url)).unwrap(), &variable)
+    }
+
+    fn read_with(url: &str, variables: &[(&str, &str)]) -> Address {
+        let variable = |name: &str| variables.iter().find(|one| one.0 == name).map(|one| one.1.to_owned());
+        Address::read(&BrokerUrl::parse(url).unwrap(), &variable).unwrap()
     }
 
     #[test]
@@ -182,6 +147,38 @@ mod tests {
         let address = read("db+postgresql+psycopg://shop:p%40ss@[::1]/orders").unwrap();
         assert_eq!(address.hosts.endpoints, [Endpoint::Tcp("::1".to_owned(), 5432)]);
         assert_eq!(address.login.get_password(), Some(&b"p@ss"[..]));
+    }
+
+    #[test]
+    fn a_service_comes_between_the_url_and_the_environment() {
+        let path = std::env::temp_dir().join(uuid::Uuid::new_v4().to_string());
+        let text =
+            "[other]\nport=1\n[shop]\n#port=2\nport=3\nport=4\nuser=ann\nsslsni=0\n[last]\ndbname=last";
+        std::fs::write(&path, text).unwrap();
+        let file = path.to_str().unwrap();
+        let variables =
+            [("PGSERVICEFILE", file), ("PGSERVICE", "shop"), ("PGPORT", "5"), ("PGDATABASE", "orders")];
+        let address = read_with("db+postgresql://bob@server", &variables);
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(address.hosts.endpoints, [Endpoint::Tcp("server".to_owned(), 3)]);
+        assert_eq!((address.login.get_user(), address.login.get_dbname()), (Some("bob"), Some("orders")));
+        assert_eq!(address.ignored, ["sslsni of the service \"shop\", which it does not support"]);
+    }
+
+    #[test]
+    fn a_variable_applies_or_is_named() {
+        let with = |name, value| read_with("db+postgresql://server/shop", &[(name, value)]);
+        assert_eq!(with("PGREQUIRESSL", "1").encryption.first, Attempt::Required);
+        assert_eq!(with("PGHOSTADDR", "::1").hosts.endpoints, [Endpoint::Tcp("::1".to_owned(), 5432)]);
+        assert!(with("PGSSLNEGOTIATION", "postgres").ignored.is_empty());
+        for (name, value, named) in [
+            ("PGREQUIREPEER", "postgres", "PGREQUIREPEER"),
+            ("PGSERVICE", "missing", "missing"),
+            ("PGSSLNEGOTIATION", "direct", "sslnegotiation"),
+            ("PGSSLCRL", "/", "sslcrl"),
+        ] {
+            assert!(with(name, value).ignored.concat().contains(named), "{name}");
+        }
     }
 
     #[test]
@@ -208,6 +205,14 @@ mod tests {
             "cleanup=1",
             "port=1,2",
             "task_table=results",
+            "require_auth=md5,!none",
+            "require_auth=!md5,none",
+            "hostaddr=localhost",
+            "hostaddr=127.0.0.1,::1",
+            "service=missing",
+            "sslnegotiation=yes",
+            "ssl_min_protocol_version=3",
+            "requirepeer=postgres",
         ] {
             let error = read(&format!("django-db+postgresql://localhost/shop?{parameter}")).err().unwrap();
             assert!(error.contains(parameter.split('=').next().unwrap()), "{parameter}: {error}");

@@ -5,6 +5,9 @@ use std::path::Path;
 
 use celeriac_tls::Tls;
 
+/// OpenSSL's `TRUSTED_FIRST` and `PARTIAL_CHAIN`, which are the default, with `CRL_CHECK` and `CRL_CHECK_ALL`.
+const REVOCATION_FLAGS: u32 = 0x8000 | 0x8_0000 | 0x4 | 0x8;
+
 /// Whether one attempt to connect asks for TLS.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Attempt {
@@ -22,7 +25,11 @@ pub(super) struct Encryption {
 
 impl Encryption {
     /// Reads libpq's parameters. Files that they do not name are looked for in `home`, as by libpq.
-    pub(super) fn read(given: &HashMap<String, String>, home: Option<&str>) -> Result<Self, String> {
+    pub(super) fn read(
+        given: &HashMap<String, String>,
+        home: Option<&str>,
+        ignored: &mut Vec<String>,
+    ) -> Result<Self, String> {
         let file = |parameter: &str, usual: &str| {
             let usual = home.map(|home| format!("{home}/.postgresql/{usual}"));
             given.get(parameter).cloned().or(usual.filter(|path| Path::new(path).exists()))
@@ -48,12 +55,45 @@ impl Encryption {
         if authorities.is_none() && mode == "verify-ca" {
             return Err("sslmode=verify-ca needs sslrootcert".to_owned());
         }
+        match given.get("sslnegotiation").map(String::as_str) {
+            None | Some("postgres") => {}
+            Some("direct") => {
+                ignored.push("sslnegotiation=direct, and asks the server for TLS first".to_owned())
+            }
+            Some(other) => return Err(format!("sslnegotiation must be postgres or direct, not {other:?}")),
+        }
+        let folder = given.get("sslcrldir").cloned();
+        let list = if folder.is_some() { given.get("sslcrl").cloned() } else { file("sslcrl", "root.crl") };
+        let [list, folder] = [("sslcrl", list), ("sslcrldir", folder)].map(|(name, path)| {
+            // libpq goes on without it too.
+            let reason = match &path {
+                Some(_) if authorities.is_none() || trusts_system => "needs a file in sslrootcert",
+                Some(path) if !Path::new(path).exists() => "does not exist",
+                _ => return path,
+            };
+            ignored.push(format!("{name}, which {reason}"));
+            None
+        });
+        let checks_revocation = list.is_some() || folder.is_some();
+        let version = |name: &str| match given.get(name).map(|text| text.replace('.', "_")) {
+            None => Ok(None),
+            Some(text) => (["TLSv1", "TLSv1_1", "TLSv1_2", "TLSv1_3"].into_iter())
+                .find(|known| known.eq_ignore_ascii_case(&text))
+                .map(|known| Some(known.to_owned()))
+                .ok_or_else(|| format!("{name} must be one of TLSv1 to TLSv1.3")),
+        };
         let verifies = authorities.is_some() || mode == "verify-full";
         let certificate = file("sslcert", "postgresql.crt");
         let parameters = [
             ("ssl_cert_reqs", (!verifies).then(|| "none".to_owned())),
             ("ssl_check_hostname", Some((mode == "verify-full").to_string())),
             ("ssl_ca_certs", authorities.filter(|_| !trusts_system)),
+            // OpenSSL loads revocation lists in the same way as authorities.
+            ("ssl_ca_certs", list),
+            ("ssl_ca_path", folder),
+            ("ssl_verify_flags", checks_revocation.then(|| REVOCATION_FLAGS.to_string())),
+            ("ssl_min_version", version("ssl_min_protocol_version")?),
+            ("ssl_max_version", version("ssl_max_protocol_version")?),
             ("ssl_keyfile", file("sslkey", "postgresql.key").filter(|_| certificate.is_some())),
             ("ssl_certfile", certificate),
             ("ssl_password", given.get("sslpassword").cloned()),

@@ -5,6 +5,11 @@ use std::io;
 
 use tokio_postgres::error::SqlState;
 
+/// The server's source files in which an exceeded limit is about its own state: it stops writing before its transaction
+/// ids or multixacts wrap around, or a table is full. The code is that of a value that is too large, and the text may be
+/// translated.
+const SERVER_LIMITS: [&str; 4] = ["varsup.c", "multixact.c", "md.c", "bufmgr.c"];
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Fault {
     /// The server has refused the connection by `pg_hba.conf`.
@@ -30,12 +35,20 @@ impl From<tokio_postgres::Error> for Fault {
         let (code, message) = (answer.code(), answer.message().to_owned());
         if *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION {
             Fault::NotAdmitted(message)
-        } else if matches!(code.code().get(..2), Some("22" | "54")) {
-            // Data exceptions and exceeded limits, such as an id that is too long for its column or index.
+        } else if is_about_data(code, answer.file()) {
             Fault::Unfit(message)
         } else {
             Fault::Unavailable(message)
         }
+    }
+}
+
+/// Data exceptions and exceeded limits, such as an id that is too long for its column or index.
+fn is_about_data(code: &SqlState, file: Option<&str>) -> bool {
+    match code.code().get(..2) {
+        Some("22") => true,
+        Some("54") => !file.is_some_and(|file| SERVER_LIMITS.contains(&file)),
+        _ => false,
     }
 }
 

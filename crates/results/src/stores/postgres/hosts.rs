@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use uuid::Uuid;
@@ -25,8 +26,18 @@ pub(super) enum Endpoint {
     Socket(PathBuf),
 }
 
+/// An endpoint, and what TLS and the password file call it.
+#[derive(Clone, Copy)]
+pub(super) struct Server<'a> {
+    pub(super) endpoint: &'a Endpoint,
+    pub(super) name: &'a str,
+    pub(super) port: u16,
+}
+
 pub(super) struct Hosts {
     pub(super) endpoints: Vec<Endpoint>,
+    /// The host and port of each. With `hostaddr`, that host is not dialled.
+    names: Vec<(String, u16)>,
     /// One for each pass over the endpoints.
     conditions: &'static [Option<&'static str>],
     is_shuffled: bool,
@@ -35,11 +46,21 @@ pub(super) struct Hosts {
 impl Hosts {
     pub(super) fn read(given: &HashMap<String, String>) -> Result<Self, String> {
         let text = |name: &str, default| given.get(name).map_or(default, String::as_str);
-        let [hosts, ports] = ["host", "port"].map(|name| text(name, "").split(',').collect::<Vec<_>>());
+        let [mut hosts, mut addresses, ports] =
+            ["host", "hostaddr", "port"].map(|name| text(name, "").split(',').collect::<Vec<_>>());
+        if !given.contains_key("host") {
+            hosts.resize(addresses.len(), "");
+        } else if !given.contains_key("hostaddr") {
+            addresses.resize(hosts.len(), "");
+        } else if addresses.len() != hosts.len() {
+            return Err(format!("it has {} values of hostaddr for {} hosts", addresses.len(), hosts.len()));
+        }
         if ports.len() != 1 && ports.len() != hosts.len() {
             return Err(format!("it has {} ports for {} hosts", ports.len(), hosts.len()));
         }
-        let endpoints = hosts.iter().zip(ports.iter().cycle()).map(|(host, port)| endpoint(host, port));
+        let servers = hosts.iter().zip(addresses).zip(ports.iter().cycle());
+        let servers = servers.map(|((host, address), port)| server(host, address, port));
+        let (endpoints, names) = servers.collect::<Result<_, _>>()?;
         let target = text("target_session_attrs", "any");
         let (_, conditions) = TARGETS.into_iter().find(|(name, _)| *name == target).ok_or_else(|| {
             format!(
@@ -52,29 +73,36 @@ impl Hosts {
             "random" => true,
             other => return Err(format!("load_balance_hosts must be disable or random, not {other:?}")),
         };
-        Ok(Hosts { endpoints: endpoints.collect::<Result<_, _>>()?, conditions, is_shuffled })
+        Ok(Hosts { endpoints, names, conditions, is_shuffled })
     }
 
     /// The servers in the order in which they are tried, each with the condition that it has to meet.
-    pub(super) fn candidates(&self) -> Vec<(&Endpoint, Option<&str>)> {
-        let mut endpoints: Vec<_> = self.endpoints.iter().collect();
-        endpoints.sort_by_cached_key(|_| self.is_shuffled.then(Uuid::new_v4));
-        self.conditions.iter().flat_map(|condition| endpoints.iter().map(|one| (*one, *condition))).collect()
+    pub(super) fn candidates(&self) -> Vec<(Server<'_>, Option<&str>)> {
+        let servers = self.endpoints.iter().zip(&self.names);
+        let mut servers: Vec<_> =
+            servers.map(|(endpoint, (name, port))| Server { endpoint, name, port: *port }).collect();
+        servers.sort_by_cached_key(|_| self.is_shuffled.then(Uuid::new_v4));
+        self.conditions.iter().flat_map(|condition| servers.iter().map(|one| (*one, *condition))).collect()
     }
 }
 
 /// As in SQLAlchemy, a host may have its own port.
-fn endpoint(host: &str, port: &str) -> Result<Endpoint, String> {
+fn server(host: &str, address: &str, port: &str) -> Result<(Endpoint, (String, u16)), String> {
     let own = host.rsplit_once(':').filter(|(name, _)| name.ends_with(']') || !name.contains([':', '/']));
     let (host, port) = own.unwrap_or((host, port));
     let number = if port.is_empty() { Some(5432) } else { port.parse().ok().filter(|number| *number > 0) };
     let port = number.ok_or_else(|| format!("port must be a number from 1 to 65535, not {port:?}"))?;
-    let host = if host.is_empty() { DEFAULT_HOST } else { host };
-    Ok(if host.starts_with('/') {
-        Endpoint::Socket(PathBuf::from(host).join(format!(".s.PGSQL.{port}")))
-    } else {
-        Endpoint::Tcp(host.trim_matches(['[', ']']).to_owned(), port)
-    })
+    if !address.is_empty() && address.parse::<IpAddr>().is_err() {
+        return Err(format!("hostaddr must be an IP address, not {address:?}"));
+    }
+    let host = [host.trim_matches(['[', ']']), address].into_iter().find(|one| !one.is_empty());
+    let host = host.unwrap_or(DEFAULT_HOST);
+    let endpoint = match address {
+        "" if host.starts_with('/') => Endpoint::Socket(PathBuf::from(host).join(format!(".s.PGSQL.{port}"))),
+        "" => Endpoint::Tcp(host.to_owned(), port),
+        _ => Endpoint::Tcp(address.to_owned(), port),
+    };
+    Ok((endpoint, (if host == DEFAULT_HOST { "localhost" } else { host }.to_owned(), port)))
 }
 
 /// Rewrites `//a:1,b:2/shop`, which is no URL for others than libpq.

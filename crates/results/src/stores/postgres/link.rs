@@ -10,8 +10,11 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-/// The hash of the server's certificate, if there is one.
-pub(super) struct Binding(pub(super) Option<Vec<u8>>);
+use super::methods::Methods;
+
+/// The hash of the server's certificate, if there is one, and the logins that the server may ask for.
+#[derive(Default)]
+pub(super) struct Binding(pub(super) Option<Vec<u8>>, pub(super) Methods);
 
 pub(super) struct Link<S>(S, Binding);
 
@@ -37,7 +40,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Link<S> {
         cx: &mut Context<'_>,
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, to)
+        let before = to.filled().len();
+        std::task::ready!(Pin::new(&mut self.0).poll_read(cx, to))?;
+        Poll::Ready(self.1.1.check(to.filled().get(before..).unwrap_or_default()))
     }
 }
 

@@ -14,8 +14,9 @@ use tokio_postgres::{CancelToken, Client, Config};
 use super::address::Address;
 use super::encryption::Attempt;
 use super::fault::Fault;
-use super::hosts::Endpoint;
+use super::hosts::{Endpoint, Server};
 use super::link::Binding;
+use super::passwords;
 use super::tables::Tables;
 
 /// The message `SSLRequest`: its length, and the code 1234 5679.
@@ -40,13 +41,13 @@ impl Session {
     /// Connects to the first server that will do. The error says why none does.
     pub(super) async fn connect(address: &Address) -> Result<Self, String> {
         let mut reasons = Vec::new();
-        for (endpoint, condition) in address.hosts.candidates() {
-            let reason = match Self::connect_to(address, endpoint, condition).await {
+        for (server, condition) in address.hosts.candidates() {
+            let reason = match Self::connect_to(address, server, condition).await {
                 Ok(session) => return Ok(session),
                 Err(fault) => fault.to_string(),
             };
             reasons.push(if address.hosts.endpoints.len() > 1 {
-                format!("{endpoint}: {reason}")
+                format!("{}: {reason}", server.endpoint)
             } else {
                 reason
             });
@@ -56,15 +57,15 @@ impl Session {
 
     async fn connect_to(
         address: &Address,
-        endpoint: &Endpoint,
+        server: Server<'_>,
         condition: Option<&str>,
     ) -> Result<Self, Fault> {
-        let ((client, in_use), role) = match (open(address, endpoint, &address.login).await, &address.role) {
+        let ((client, in_use), role) = match (open(address, server, &address.login).await, &address.role) {
             // PgBouncer refuses the option, so the role is set as by Django.
             (Err(Fault::Unavailable(reason)), Some((role, login)))
                 if reason.contains("startup parameter") =>
             {
-                (open(address, endpoint, login).await?, Some(role))
+                (open(address, server, login).await?, Some(role))
             }
             (opened, _) => (opened?, None),
         };
@@ -91,8 +92,16 @@ fn dialer(timeout: Duration) -> Dialer {
     Dialer::new(timeout, tcp)
 }
 
-async fn open(address: &Address, endpoint: &Endpoint, login: &Config) -> Result<LoggedIn, Fault> {
-    let attempt = |kind| attempt(address, endpoint, login, kind);
+async fn open(address: &Address, server: Server<'_>, login: &Config) -> Result<LoggedIn, Fault> {
+    let mut login = login.clone();
+    if let Some(file) = address.password_file.clone() {
+        let database = login.get_dbname().unwrap_or(&address.user);
+        let wanted = [server.name, &server.port.to_string(), database, &address.user].map(str::to_owned);
+        if let Some(password) = passwords::look_up(file, wanted).await {
+            login.password(password);
+        }
+    }
+    let attempt = |kind| attempt(address, server, &login, kind);
     match (attempt(address.encryption.first).await, address.encryption.second) {
         (Err(first @ Fault::NotAdmitted(_)), Some(second)) => attempt(second).await.or(Err(first)),
         (connected, _) => connected,
@@ -101,7 +110,7 @@ async fn open(address: &Address, endpoint: &Endpoint, login: &Config) -> Result<
 
 async fn attempt(
     address: &Address,
-    endpoint: &Endpoint,
+    Server { endpoint, name, .. }: Server<'_>,
     login: &Config,
     attempt: Attempt,
 ) -> Result<LoggedIn, Fault> {
@@ -110,7 +119,7 @@ async fn attempt(
         // libpq ignores `sslmode` here too.
         Endpoint::Socket(path) => {
             let socket = dialer.step(UnixStream::connect(path)).await?;
-            return dialer.step(log_in(endpoint, login, (socket, None))).await;
+            return dialer.step(log_in(address, endpoint, login, (socket, None))).await;
         }
         Endpoint::Tcp(host, port) => (host.as_str(), *port),
     };
@@ -122,9 +131,10 @@ async fn attempt(
             match socket.read_u8().await? {
                 b'S' => {
                     return log_in(
+                        address,
                         endpoint,
                         login,
-                        address.encryption.tls.connect_bound(host, socket).await?,
+                        address.encryption.tls.connect_bound(name, socket).await?,
                     )
                     .await;
                 }
@@ -132,17 +142,18 @@ async fn attempt(
                 _ => return Err(Fault::Unavailable("the server does not offer TLS".to_owned())),
             }
         }
-        log_in(endpoint, login, (socket, None)).await
+        log_in(address, endpoint, login, (socket, None)).await
     };
     dialer.step(handshake).await
 }
 
 async fn log_in(
+    address: &Address,
     endpoint: &Endpoint,
     login: &Config,
     (stream, binding): (impl AsyncRead + AsyncWrite + Send + Unpin + 'static, Option<Vec<u8>>),
 ) -> Result<LoggedIn, Fault> {
-    let (client, connection) = login.connect_raw(stream, Binding(binding)).await?;
+    let (client, connection) = login.connect_raw(stream, Binding(binding, address.methods.clone())).await?;
     let (in_use, dropped) = oneshot::channel();
     let (token, endpoint) = (client.cancel_token(), endpoint.clone());
     tokio::spawn(async move {
@@ -166,10 +177,12 @@ async fn log_in(
 async fn cancel(endpoint: &Endpoint, token: CancelToken) -> Result<(), Fault> {
     match endpoint {
         Endpoint::Socket(path) => {
-            token.cancel_query_raw(UnixStream::connect(path).await?, Binding(None)).await?
+            token.cancel_query_raw(UnixStream::connect(path).await?, Binding::default()).await?
         }
         Endpoint::Tcp(host, port) => {
-            token.cancel_query_raw(dialer(CANCEL_TIMEOUT).connect(host, *port).await?, Binding(None)).await?;
+            token
+                .cancel_query_raw(dialer(CANCEL_TIMEOUT).connect(host, *port).await?, Binding::default())
+                .await?;
         }
     }
     Ok(())

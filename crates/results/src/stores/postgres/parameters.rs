@@ -1,0 +1,147 @@
+//! Gathers libpq's parameters from a URL, a service file and the environment (libpq's manual, "Parameter Key Words",
+//! "The Connection Service File" and "Environment Variables").
+
+use std::collections::HashMap;
+use std::fs;
+
+use celeriac_broker::BrokerUrl;
+
+/// Reads an environment variable.
+pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// libpq's parameters, and the variables that apply where a URL lacks them.
+const LIBPQ: [(&str, &str); 27] = [
+    ("host", "PGHOST"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("port", "PGPORT"),
+    ("dbname", "PGDATABASE"),
+    ("user", "PGUSER"),
+    ("password", "PGPASSWORD"),
+    ("passfile", "PGPASSFILE"),
+    ("service", "PGSERVICE"),
+    ("require_auth", "PGREQUIREAUTH"),
+    ("options", "PGOPTIONS"),
+    ("application_name", "PGAPPNAME"),
+    ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("sslmode", "PGSSLMODE"),
+    ("sslrootcert", "PGSSLROOTCERT"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslkey", "PGSSLKEY"),
+    ("sslpassword", ""),
+    ("sslcrl", "PGSSLCRL"),
+    ("sslcrldir", "PGSSLCRLDIR"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
+    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
+    ("load_balance_hosts", "PGLOADBALANCEHOSTS"),
+    // It is that of the driver's own strings, and changes nothing that is stored.
+    ("client_encoding", ""),
+];
+/// libpq's other variables.
+const UNSUPPORTED: [&str; 12] = [
+    "PGREQUIREPEER",
+    "PGSSLCERTMODE",
+    "PGSSLSNI",
+    "PGSSLCOMPRESSION",
+    "PGKRBSRVNAME",
+    "PGGSSLIB",
+    "PGGSSDELEGATION",
+    "PGMINPROTOCOLVERSION",
+    "PGMAXPROTOCOLVERSION",
+    "PGDATESTYLE",
+    "PGTZ",
+    "PGGEQO",
+];
+const OWN: [&str; 3] = ["query_timeout", "pool_size", "cleanup"];
+/// `database_table_names` and `database_table_schemas`.
+const TABLES: [&str; 4] = ["task_table", "task_schema", "group_table", "group_schema"];
+/// Where Debian's libpq looks for the services of all users.
+const SYSTEM_FOLDER: &str = "/etc/postgresql-common";
+
+/// The parameters override the other parts of the URL, these its service, and that the environment.
+///
+/// The URL has to be valid. The rest also serves other programs, so what does not apply is only added to `ignored`.
+pub(super) fn gather(
+    url: &BrokerUrl,
+    is_django: bool,
+    variable: Environment<'_>,
+    ignored: &mut Vec<String>,
+) -> Result<HashMap<String, String>, String> {
+    let own = of_url(url, is_django)?;
+    let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
+    let unsupported = UNSUPPORTED.iter().filter(|name| variable(name).is_some());
+    ignored.extend(unsupported.map(|name| format!("{name}, which it does not support")));
+
+    let mut given = HashMap::new();
+    if variable("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
+        given.insert("sslmode".to_owned(), "require".to_owned());
+    }
+    let variables = LIBPQ.iter().filter(|(_, name)| !name.is_empty());
+    given.extend(variables.filter_map(|(parameter, name)| Some(((*parameter).to_owned(), variable(name)?))));
+    if let Some(name) = own.get("service").or(given.get("service")).cloned() {
+        let service = service(&name, &variable);
+        if service.is_none() {
+            let reason = format!("the service {name:?}, which no service file defines");
+            if own.contains_key("service") {
+                return Err(format!("it names {reason}"));
+            }
+            ignored.push(reason);
+        }
+        for (parameter, value) in service.unwrap_or_default() {
+            if !is_of_libpq(&parameter) {
+                ignored.push(format!("{parameter} of the service {name:?}, which it does not support"));
+            } else if !value.is_empty() {
+                given.insert(parameter, value);
+            }
+        }
+    }
+    given.extend(own);
+    Ok(given)
+}
+
+fn of_url(url: &BrokerUrl, is_django: bool) -> Result<HashMap<String, String>, String> {
+    let own: Vec<_> = OWN.into_iter().chain(TABLES.into_iter().filter(|_| !is_django)).collect();
+    if let Some((name, _)) = url.query.iter().find(|(name, _)| !is_of_libpq(name) && !own.contains(&&**name))
+    {
+        let known: Vec<_> = LIBPQ.iter().map(|(name, _)| *name).chain(own).collect();
+        return Err(format!("it has the unknown parameter {name:?}; use {}", known.join(", ")));
+    }
+    let parts = [
+        ("host", Some(url.host.clone())),
+        ("port", url.port.map(|port| port.to_string())),
+        ("dbname", Some(url.path.clone())),
+        ("user", url.user.clone()),
+        ("password", url.password.clone()),
+    ];
+    let parts = parts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+    // SQLAlchemy repeats the parameter for each host.
+    let hosts: Vec<_> =
+        url.query.iter().filter(|(name, _)| name == "host").map(|(_, host)| &**host).collect();
+    let query = url.query.iter().cloned().chain([("host".to_owned(), hosts.join(","))]);
+    Ok(parts.chain(query).filter(|(_, value)| !value.is_empty()).collect())
+}
+
+fn is_of_libpq(name: &str) -> bool {
+    // The store's time limits find a dead connection.
+    let is_needless = name.starts_with("keepalives") || name == "tcp_user_timeout";
+    is_needless || LIBPQ.iter().any(|(known, _)| *known == name)
+}
+
+/// Its lines in the first file that has it, in reverse, because libpq takes the first of two equal keys.
+fn service(name: &str, variable: Environment<'_>) -> Option<Vec<(String, String)>> {
+    let of_user = variable("PGSERVICEFILE").or_else(|| Some(variable("HOME")? + "/.pg_service.conf"));
+    let of_system = variable("PGSYSCONFDIR").unwrap_or_else(|| SYSTEM_FOLDER.to_owned()) + "/pg_service.conf";
+    let heading = format!("[{name}]");
+    of_user.into_iter().chain([of_system]).find_map(|path| {
+        fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
+        let text = fs::read_to_string(path).ok()?;
+        let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+        lines.find(|line| line.starts_with(&heading))?;
+        let pairs = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
+        let pairs: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        Some(pairs.into_iter().rev().collect())
+    })
+}
