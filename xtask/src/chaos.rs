@@ -31,8 +31,7 @@ use self::play::{Programs, shared_rabbitmq};
 use self::trial::{Trial, try_out};
 use crate::cloud::Cloud;
 use crate::released::command_of;
-use crate::setup::python::with_newest_celery;
-use crate::setup::setup;
+use crate::setup::{setup, setup_for_releases};
 use crate::test::{build, build_with_clouds};
 
 /// Fails if a deployment does more harm than with Celery, or cannot be played.
@@ -41,7 +40,7 @@ use crate::test::{build, build_with_clouds};
 /// When the arguments are wrong, or something does not compile.
 pub fn chaos(args: &[&str]) -> Result<ExitCode> {
     let has_passed = if let ["--beat", args @ ..] = args {
-        let python = setup()?;
+        let python = setup_for_releases()?;
         build()?;
         beat::play(args, &python)?
     } else {
@@ -55,10 +54,10 @@ pub fn chaos(args: &[&str]) -> Result<ExitCode> {
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn programs(Options { deployments, program, released, has_seeds, .. }: &Options) -> Result<Programs> {
-    let pinned = setup()?;
-    // Scenarios run beside releases that know only older versions.
-    let python = if *has_seeds { with_newest_celery()? } else { pinned };
+fn programs(Options { deployments, program, released, .. }: &Options) -> Result<Programs> {
+    let mut workers = deployments.iter().flat_map(|deployment| &deployment.workers);
+    let has_release = workers.any(|worker| worker.program == Program::Released);
+    let python = if has_release { setup_for_releases()? } else { setup()? };
     let tested = match program {
         Some("celery") => python.with_file_name("celery"),
         Some(path) if Path::new(path).is_file() => Path::new(path).canonicalize()?,
@@ -69,8 +68,7 @@ fn programs(Options { deployments, program, released, has_seeds, .. }: &Options)
             env::current_exe()?.with_file_name("celeriac")
         }
     };
-    let mut workers = deployments.iter().flat_map(|deployment| &deployment.workers);
-    let released = match workers.any(|worker| worker.program == Program::Released) {
+    let released = match has_release {
         true => command_of(released)?,
         false => tested.clone(),
     };

@@ -22,6 +22,8 @@ PLAN = json.loads(Path("plan.json").read_text())
 BROKER = os.environ["BROKER"]
 NOTES = os.open("notes", os.O_CREAT | os.O_WRONLY | os.O_APPEND)
 HAS_HOLDERS = any(".holds" in name for name in PLAN["tasks"])
+#: A play has to end even if the delivery limit does not hold.
+REFUSALS = 50
 ONE_AT_ONCE = {"concurrency_limit": 1, "concurrency_key": "key:{key}"}
 #: What the words in the name of a task mean.
 OPTIONS: dict[str, dict[str, Any]] = {
@@ -106,6 +108,8 @@ def noted_run(task: Any, number: int, retries: int) -> Iterator[tuple[Any, ...]]
             note("pause", *run)
         raise
     note("end", *run)
+    if number in PLAN["refusing"] and Path("notes").read_text().count(f"start {number} ") <= REFUSALS:
+        raise Reject(requeue=True)
     if task.request.retries < retries:
         # With delayed delivery, Celery would send it to the default queue.
         task.retry(countdown=PLAN["retry_after"], queue=task.name.split(".")[0].removeprefix("on_"))
@@ -192,7 +196,8 @@ def make_app(store: int, queues: list[str]) -> Celery:
         app.conf.task_queues = [Queue(name, Exchange(name), name, auto_delete=name == fleeting) for name in queues]
     if PLAN["has_quorum_queues"]:
         app.conf.update(task_default_queue_type="quorum", task_default_exchange_type="topic")
-        quorum = {"x-queue-type": "quorum"}
+        limit = {"x-delivery-limit": PLAN["delivery_limit"]} if PLAN["delivery_limit"] else {}
+        quorum = {"x-queue-type": "quorum", **limit}
         app.conf.task_queues = [Queue(name, Exchange(name, "topic"), name, queue_arguments=quorum) for name in queues]
         app.conf.task_create_missing_queue_type = "quorum"
         app.conf.task_create_missing_queue_exchange_type = "topic"

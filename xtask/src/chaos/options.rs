@@ -27,7 +27,6 @@ pub struct Options<'a> {
     pub program: Option<&'a str>,
     pub released: &'a str,
     pub only_lists: bool,
-    pub has_seeds: bool,
 }
 
 impl<'a> Options<'a> {
@@ -47,7 +46,6 @@ impl<'a> Options<'a> {
             program: None,
             released: LATEST,
             only_lists: false,
-            has_seeds: false,
         };
         let (mut seeds, mut count, mut names, mut size) = (None, None, None, Size::default());
         let (mut has_limits, mut half, mut has_preset) = (false, None, false);
@@ -82,8 +80,7 @@ impl<'a> Options<'a> {
             }
             args = rest;
         }
-        options.has_seeds = names.is_none();
-        ensure!(!has_preset || options.has_seeds && !has_limits, "only seeds without limits take --delivery");
+        ensure!(!has_preset || names.is_none() && !has_limits, "only seeds without limits take --delivery");
         if let Some(names) = names {
             for name in names.split(',') {
                 let mut chosen = SCENARIOS.iter().filter(|one| ["all", one.0].contains(&name)).peekable();

@@ -32,6 +32,12 @@ pub struct Deployment {
     pub has_quorum_queues: bool,
     /// The definition of a policy for the first queue on RabbitMQ.
     pub policy: Option<Value>,
+    /// That of the quorum queues.
+    pub delivery_limit: Option<usize>,
+    /// Whether the broker has a receiver for every message: an alternate exchange, or a client that listens to all channels.
+    pub has_catch_all: bool,
+    /// Whether the broker is a full Redis that evicts the keys of a busy cache, and any other that expires.
+    pub has_cache: bool,
     /// A queue that RabbitMQ deletes when its consumer goes.
     pub fleeting_queue: Option<usize>,
     /// Whether the app waits for the broker's confirmations, and retries its sends without end.
@@ -147,6 +153,8 @@ pub struct Call {
     pub hangs: bool,
     /// Whether its first run never ends, as on a socket without a timeout.
     pub sticks: bool,
+    /// Whether it asks to be requeued, more often than the delivery limit allows.
+    pub refuses: bool,
     /// Whether it takes a lock as in Celery's cookbook, and sends a message at its end. A run that meets the lock does nothing.
     pub locks: bool,
     /// If it is resumable, the number of items that it works through.
@@ -221,6 +229,8 @@ pub enum Kind {
     Restart,
     /// A replica of Redis takes over.
     Failover,
+    /// The same, but the old primary keeps its connections as a replica.
+    Switchover,
     /// Redis comes back without its last seconds.
     Rollback,
     /// The broker has no memory left.
@@ -282,6 +292,11 @@ impl Deployment {
 
     pub fn has_fault(&self, kind: Kind) -> bool {
         self.faults().any(|fault| fault.kind == kind)
+    }
+
+    /// Whether a fault needs a broker of its own.
+    pub fn hits_broker(&self) -> bool {
+        self.faults().any(|fault| fault.target == Target::Broker && fault.kind != Kind::RefuseLogins)
     }
 
     /// Each fault with each worker whose processes or connections it can break.

@@ -151,6 +151,18 @@ fn only_a_silence_beyond_lost_after_may_fail_a_healthy_task() {
 }
 
 #[test]
+fn a_call_that_meets_its_lock_is_excused_only_by_the_death_of_its_own_run() {
+    let mut killed = Deployment { broker: "redis", ..deployment(Some((Kind::Kill, 0.0))) };
+    (killed.calls[0].is_late, killed.calls[0].locks) = (true, true);
+    let is_open = |life: usize| {
+        let mut history = history(&killed, &format!("{}start 0 0 {life} 8 1;locked 0 20", runs(1..CALLS)));
+        history.lives.push(Life { worker: 0, ready: 0.0, stopped: NEVER, ended: FAULT, is_killed: true });
+        Judge { deployment: &killed, history: &history }.open_calls().eq([0])
+    };
+    assert_eq!([is_open(0), is_open(1)], [true, false]);
+}
+
+#[test]
 fn a_slot_idles_only_as_with_celery_or_during_an_outage() {
     let slow = [runs(1..CALLS) + "start 0 0 0 7 60;end 0 0 0 7 61"];
     assert_eq!(harms(&cut(), &slow, &[all()]), [Wait]);

@@ -2,6 +2,7 @@
 
 mod calls;
 mod faults;
+mod hosting;
 mod timing;
 mod troubles;
 
@@ -21,15 +22,19 @@ pub fn generate(seed: u64, broker: Option<&'static str>, limits: Option<LimitSto
     let broker = broker.unwrap_or(drawn);
     let mut deployment = Deployment { name: format!("seed {seed} on {broker}"), limits, ..app(dice, broker) };
     add_settings(dice, &mut deployment);
+    hosting::add_delivery_limit(seed, &mut deployment);
     let trouble = Trouble::of(seed, &deployment);
     trouble.inspect(|trouble| trouble.prepare(&mut deployment));
     let has_witness = trouble.is_some_and(Trouble::has_witness);
     add_workers(dice, &mut deployment, has_witness);
-    let faults = match trouble {
-        Some(trouble) => vec![trouble.fault(dice, &deployment)],
-        None => faults::draw(dice, &deployment),
+    let faults = match (trouble, hosting::switchover(seed, dice, &deployment)) {
+        (Some(trouble), _) => vec![trouble.fault(dice, &deployment)],
+        (None, Some(switchover)) => vec![switchover],
+        (None, None) => faults::draw(dice, &deployment),
     };
     calls::add(dice, &mut deployment, faults);
+    hosting::add_neighbours(seed, &mut deployment);
+    hosting::add_poison(&mut deployment);
     if has_witness {
         add_witness(&mut deployment);
     } else if trouble.is_none() && limits.is_none() {
@@ -130,6 +135,22 @@ mod tests {
         let all: Vec<_> = (0..100).map(|seed| generate(seed, Some("redis"), None)).collect();
         for has_trouble in troubles {
             assert!(all.windows(20).all(|sample| sample.iter().filter(|one| has_trouble(one)).count() >= 2));
+        }
+    }
+
+    #[test]
+    fn twenty_seeds_in_a_row_meet_what_hosts_and_operators_set_up() {
+        type Has = fn(&Deployment) -> bool;
+        let all: [(_, Has); 5] = [
+            ("redis", |one| one.has_fault(Kind::Switchover)),
+            ("redis", |one| one.has_cache),
+            ("redis", |one| one.has_catch_all),
+            ("rabbitmq", |one| one.has_catch_all),
+            ("rabbitmq", |one| one.calls.iter().any(|call| call.refuses)),
+        ];
+        for (broker, has) in all {
+            let drawn: Vec<_> = (0..100).map(|seed| generate(seed, Some(broker), None)).collect();
+            assert!(drawn.windows(20).all(|sample| sample.iter().filter(|one| has(one)).count() >= 2));
         }
     }
 

@@ -24,6 +24,9 @@ impl fmt::Display for Deployment {
         let flags = [
             (self.broker == "rabbitmq-cluster", "three nodes"),
             (self.has_quorum_queues, "quorum queues"),
+            (self.delivery_limit.is_some(), "a delivery limit"),
+            (self.has_catch_all, "a receiver for all messages"),
+            (self.has_cache, "a busy cache"),
             (self.fleeting_queue.is_some(), "an auto-delete queue"),
             (self.confirms, "confirms"),
             (!self.spares_store, "one network for broker and store"),
@@ -65,6 +68,7 @@ fn traits(call: &Call) -> impl Iterator<Item = &'static str> {
         (call.result == Kept::Forgotten, "forgotten"),
         (call.hangs, "hang"),
         (call.sticks, "hang once"),
+        (call.refuses, "poison"),
         (call.locks, "locks"),
     ];
     all.into_iter().filter_map(|(applies, name)| applies.then_some(name))

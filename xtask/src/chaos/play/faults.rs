@@ -147,8 +147,12 @@ fn on_server(site: &Site, Fault { kind, target, seconds }: Fault) -> Result<()> 
             sleep(seconds);
             server.restart();
         }
-        (Kind::Failover | Kind::Rollback, Broker::Redis(redis)) => {
-            *redis = fail_over(redis, if kind == Kind::Rollback { ROLLED_BACK } else { 0.0 });
+        (Kind::Failover | Kind::Switchover | Kind::Rollback, Broker::Redis(redis)) => {
+            match kind {
+                Kind::Switchover => site.servers.switch_over(redis),
+                Kind::Rollback => *redis = fail_over(redis, ROLLED_BACK),
+                _ => *redis = fail_over(redis, 0.0),
+            }
             sleep(seconds);
             for network in &site.networks {
                 let proxy =

@@ -19,6 +19,7 @@ pub fn write(deployment: &Deployment) -> TempDir {
         "tasks": calls.iter().map(|call| call["task"].as_str()).collect::<BTreeSet<_>>(),
         "queues": (0..deployment.queues).map(queue_name).collect::<Value>(),
         "has_quorum_queues": deployment.has_quorum_queues,
+        "delivery_limit": deployment.delivery_limit,
         "has_exclusive_queues": deployment.has_quorum_queues || rabbitmq_root().is_some(),
         "fleeting_queue": deployment.fleeting_queue.map(queue_name),
         "confirms": deployment.confirms,
@@ -30,6 +31,7 @@ pub fn write(deployment: &Deployment) -> TempDir {
         "retry_after": RETRY_AFTER,
         "visibility_timeout": deployment.visibility_timeout,
         "locking": numbers(|call| call.locks),
+        "refusing": numbers(|call| call.refuses),
         "sticking": numbers(|call| call.sticks),
         "package": workspace_root().join("python"),
     });

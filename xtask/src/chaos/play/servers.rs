@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use celeriac_testkit::{RabbitMq, RabbitMqCluster, Redis, Sentinels, Vhost, eventually, unique_name};
+use celeriac_testkit::{
+    Process, RabbitMq, RabbitMqCluster, Redis, Sentinels, Vhost, eventually, unique_name,
+};
 use serde_json::json;
 
 use super::names::LIVE;
@@ -14,10 +16,15 @@ use crate::chaos::plan::{Deployment, Kind, LimitStore, Store, Target};
 
 /// Nodes notice a partition within 10 s instead of 75 s, and the one that is alone closes its connections.
 const CLUSTER: &str = "net_ticktime = 8\ncluster_partition_handling = pause_minority\n";
+const PATIENCE: Duration = Duration::from_secs(60);
 const PASSWORD: &str = "secret";
 
 /// A broker that is a file has no server.
 pub struct Servers {
+    /// Other clients of a Redis that is the broker.
+    _neighbours: Vec<Process>,
+    /// Former primaries that still have connections.
+    demoted: Mutex<Vec<Redis>>,
     pub cluster: Option<RabbitMqCluster>,
     vhost: Option<(Vhost, Arc<RabbitMq>)>,
     broker: Mutex<Option<Broker>>,
@@ -61,7 +68,15 @@ impl Servers {
             let policy = json!({"pattern": "^celery$", "apply-to": "queues", "definition": policy});
             server.put(&format!("policies/{vhost}/tasks"), &policy);
         }
+        vhost.iter().filter(|_| deployment.has_catch_all).for_each(|(vhost, _)| vhost.keep_unroutable());
+        let mut neighbours = Vec::new();
+        if let Some(Broker::Redis(server)) = &broker {
+            neighbours.extend(deployment.has_catch_all.then(|| server.listen_to_all()));
+            neighbours.extend(deployment.has_cache.then(|| server.start_busy_cache()));
+        }
         let servers = Servers {
+            _neighbours: neighbours,
+            demoted: Mutex::default(),
             cluster,
             vhost,
             broker: broker.into(),
@@ -102,6 +117,18 @@ impl Servers {
                 "+@all",
             ]);
         }
+    }
+
+    /// Has a replica take the place of a Redis, which becomes its replica and keeps its connections.
+    pub fn switch_over(&self, primary: &mut Redis) {
+        let replica = replica_of(primary);
+        primary.cli(&["FAILOVER"]);
+        eventually(PATIENCE, "the replica is the primary", || {
+            let is_over = primary.cli(&["INFO"]).contains("master_failover_state:no-failover");
+            (is_over && replica.cli(&["INFO"]).contains("role:master")).then_some(())
+        });
+        replica.cli(&["DEL", "replicated"]);
+        self.demoted.lock().unwrap_or_else(PoisonError::into_inner).push(std::mem::replace(primary, replica));
     }
 
     /// A fault holds the lock of its server.
@@ -155,9 +182,7 @@ impl Servers {
 /// The one RabbitMQ for all deployments whose faults spare it. It runs as long as anybody has it.
 pub fn shared_rabbitmq(deployment: &Deployment) -> Option<Arc<RabbitMq>> {
     static SHARED: Mutex<Weak<RabbitMq>> = Mutex::new(Weak::new());
-    let is_hit =
-        deployment.faults().any(|fault| fault.target == Target::Broker && fault.kind != Kind::RefuseLogins);
-    if deployment.broker != "rabbitmq" || is_hit {
+    if deployment.broker != "rabbitmq" || deployment.hits_broker() {
         return None;
     }
     let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -171,27 +196,33 @@ fn redis() -> Broker {
     Broker::Redis(Redis::start_without_fsync())
 }
 
-/// Kills a Redis, and returns a replica that lacks its last seconds.
-pub fn fail_over(master: &Redis, lost_seconds: f64) -> Redis {
+/// Starts a replica, and waits until it gets the changes. Both then have the key `replicated`.
+fn replica_of(master: &Redis) -> Redis {
     let replica = Redis::start_without_fsync();
     master.cli(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     replica.cli(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]);
-    eventually(Duration::from_secs(60), "the replica has the data", || {
+    eventually(PATIENCE, "the replica has the data", || {
         let info = replica.cli(&["INFO"]);
         let signs = ["master_link_status:up", "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"];
         signs.iter().all(|sign| info.contains(sign)).then_some(())
     });
     // The link is up before the master sends the changes since its snapshot, by up to a second.
     master.cli(&["SET", "replicated", "yes"]);
-    eventually(Duration::from_secs(60), "the replica gets changes", || {
+    eventually(PATIENCE, "the replica gets changes", || {
         replica.cli(&["GET", "replicated"]).contains("yes").then_some(())
     });
+    replica
+}
+
+/// Kills a Redis, and returns a replica that lacks its last seconds.
+pub fn fail_over(master: &Redis, lost_seconds: f64) -> Redis {
+    let replica = replica_of(master);
     if lost_seconds > 0.0 {
         replica.cli(&["REPLICAOF", "NO", "ONE"]);
         sleep(lost_seconds);
     }
     master.kill();
-    eventually(Duration::from_secs(60), "the replica has read all that was sent", || {
+    eventually(PATIENCE, "the replica has read all that was sent", || {
         (!replica.cli(&["INFO"]).contains("master_link_status:up")).then_some(())
     });
     replica.cli(&["REPLICAOF", "NO", "ONE"]);
