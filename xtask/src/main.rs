@@ -61,7 +61,7 @@ cargo xtask neighbours     the crate resolves beside sqlx, diesel and others tha
 cargo xtask advisories     looks for dependencies that are vulnerable or yanked; needs the network
 cargo xtask workflows      checks the GitHub workflows with actionlint, if it is installed
 
-CELERIAC_TEST_CELERY=5.7.0 tests with that Celery instead of the pinned one, in a venv of its own.
+CELERIAC_TEST_CELERY=5.6.2 tests with that Celery instead of the newest, in a venv of its own.
 CELERIAC_TEST_RABBITMQ=4   tests on RabbitMQ 4 instead of the machine's own; root only.
 CELERIAC_TEST_PYTHON=...   tests with that interpreter, which has Celery already.";
 

@@ -23,7 +23,7 @@ use self::build::{COMMITS, HELLO, STORED, has_ledgers};
 pub use self::build::{LATEST, command_of, optimized};
 use self::deployment::in_parallel;
 use crate::cargo::run;
-use crate::setup::setup;
+use crate::setup::{setup, setup_for_releases};
 use crate::test;
 
 const USAGE: &str = "\
@@ -45,7 +45,7 @@ pub fn released(args: &[&str]) -> Result<ExitCode> {
         _ => bail!("{USAGE}"),
     };
     let cluster = |commit: &str, folder: &[&str]| {
-        let (released, python, current) = (programs(commit, folder)?, setup()?, current()?);
+        let (released, python, current) = (programs(commit, folder)?, setup_for_releases()?, current()?);
         println!("with {commit}:");
         if has_ledgers(commit) {
             schedulers::check(&released, &current, &python)?;
@@ -67,7 +67,7 @@ pub fn released(args: &[&str]) -> Result<ExitCode> {
             let programs = programs(commit, folder)?;
             files::write(&programs.join(HELLO), &workspace_root().join("tests/released/files").join(commit))?;
             if has_ledgers(commit) {
-                stored::write(commit, &programs, &setup()?)?;
+                stored::write(commit, &programs, &setup_for_releases()?)?;
             }
         }
         ["--help"] => println!("{USAGE}"),

@@ -46,6 +46,15 @@ pub fn setup() -> Result<PathBuf> {
     python::for_tests()
 }
 
+/// The same with a Celery that the released versions know.
+///
+/// # Errors
+/// As [`setup`].
+pub fn setup_for_releases() -> Result<PathBuf> {
+    setup()?;
+    python::for_releases()
+}
+
 /// Installs those of some Debian packages whose programs are missing.
 ///
 /// # Errors

@@ -22,7 +22,8 @@ wheel=$(echo debian/usr/share/python-wheels/pip-*.whl)
 bin/python "$wheel/pip" install --quiet --no-index "$wheel"
 "#;
 
-pub const NEWEST_CELERY: &str = "5.7.0";
+/// The newest Celery that all released versions know.
+const OF_RELEASES: &str = "5.6.2";
 /// What the demo and the quick tests install of `testkit/requirements.txt`. All of it would take minutes.
 const CELERY: [&str; 2] = ["celery[", "backports.zstd"];
 
@@ -54,12 +55,12 @@ pub fn for_tests() -> Result<PathBuf> {
     }
 }
 
-/// The same with the newest Celery, unless a variable chooses another.
+/// The same with a Celery that all released versions know, unless a variable chooses another.
 ///
 /// # Errors
 /// As [`celery`].
-pub fn with_newest_celery() -> Result<PathBuf> {
-    if is_chosen() { for_tests() } else { with_version(NEWEST_CELERY) }
+pub(super) fn for_releases() -> Result<PathBuf> {
+    if is_chosen() { for_tests() } else { with_version(OF_RELEASES) }
 }
 
 fn is_chosen() -> bool {
@@ -156,7 +157,9 @@ pub fn has_ensurepip(python: &Path) -> bool {
 /// The requirements with another Celery, and everything else as new as that allows: of the kombu and billiard that an
 /// older one brings with it, those of its time.
 fn with_celery(requirements: &str, version: &str) -> String {
-    let pinned = requirements.lines().filter(|line| !line.contains(';'));
+    let is_newest =
+        |line: &str| ["celery[", "kombu"].iter().any(|name| line.starts_with(name)) && line.contains(">=");
+    let pinned = requirements.lines().filter(|line| !line.contains(';') || is_newest(line));
     let pinned: Vec<_> = pinned.filter_map(|line| line.split_once("==")).collect();
     let own = pinned.iter().find(|(name, _)| name.starts_with("celery")).map(|(_, version)| minor(version));
     let is_older = own.is_some_and(|own| minor(version) < own);
@@ -203,7 +206,8 @@ mod tests {
 
     #[test]
     fn an_older_celery_has_the_kombu_of_its_time() {
-        let pinned = "# Ours.\ncelery[redis]==5.6.2\nkombu==5.7.0\nflask==3.1.3\nvine==5.1.0; python_version >= '3.11'\n";
+        let pinned = "# Ours.\ncelery[redis]==5.7.0; python_version >= '3.10'\ncelery[redis]==5.6.2; python_version < '3.10'\n\
+                      kombu==5.7.0; python_version >= '3.10'\nflask==3.1.3\nvine==5.1.0; python_version >= '3.11'\n";
         let list =
             |version: &str| with_celery(pinned, version).lines().map(str::to_owned).collect::<Vec<_>>();
         assert_eq!(

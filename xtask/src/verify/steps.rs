@@ -59,17 +59,16 @@ pub const SAMPLES: &[Step] = &[
 pub const LONG: &[Step] = &[
     Step::new("tests", "the tests of the tier long", &["test --long"]),
     Step::new(
-        "newest-versions",
-        "clusters and unchanged apps with the newest Celery and RabbitMQ",
+        "rabbitmq-4",
+        "clusters and unchanged apps on RabbitMQ 4",
         &[
             "test -E package(celeriac-amqp)&kind(test)",
-            "test --python",
             "test cluster:: countdown:: hosted::features hosted::frameworks redis::chords report:: check:: \
              nodes_and_their_options results_messages_and_log_lines messages_are_those_of_celery \
              versions_and_apps_silence a_class_with_a_file",
         ],
     )
-    .with(&[("CELERIAC_TEST_CELERY", crate::setup::python::NEWEST_CELERY), ("CELERIAC_TEST_RABBITMQ", "4")]),
+    .with(&[("CELERIAC_TEST_RABBITMQ", "4")]),
     Step::new(
         "tutorial",
         "the Rust tutorial in a new project that depends on the last commit",

@@ -8,7 +8,6 @@ use anyhow::Result;
 use super::catalog::{Contender, Workload};
 use crate::bench::options::Options;
 use crate::bench::programs::chosen;
-use crate::setup::python::with_newest_celery;
 use crate::setup::{setup, tools};
 
 const TASKIQ: &str = "-m taskiq worker taskiq_app:broker --workers 2 --log-level WARNING";
@@ -29,10 +28,10 @@ impl Programs {
     /// Builds celeriac as `pip install` does, and installs the others.
     pub fn install(options: &Options) -> Result<Self> {
         let celeriac = chosen(options)?;
-        setup()?;
+        let python = setup()?;
         let earlier = options.get::<PathBuf>("--earlier").ok().filter(|path| path != Path::new("-"));
         Ok(Programs {
-            python: with_newest_celery()?,
+            python,
             earlier: earlier.map(|path| path.canonicalize()).transpose()?,
             peers: tools("peers", "benches/workloads/requirements.txt")?,
             celeriac,
