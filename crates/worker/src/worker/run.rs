@@ -29,15 +29,22 @@ const COLD_SILENCE: Duration = Duration::from_secs(30);
 /// Celery's pauses between attempts to connect grow by this step, up to this limit (`ensure_connection` in kombu).
 const RETRY_STEP: Duration = Duration::from_secs(2);
 const RETRY_LIMIT: Duration = Duration::from_secs(32);
+/// For so long RabbitMQ may refuse the login of a Python app, as a node does that has not imported its users yet.
+/// Celery's worker exits at once, and its restart reads a password that has changed.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Consumes until a shutdown is requested or an error makes a retry useless, then drains and stops. Logs
 /// states that take long.
 pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<(), WorkerError> {
     let running = async {
         let outcome = consume(consumer, blueprint).await;
-        if outcome.is_err() {
-            // Tasks that wait for the broker would wait forever. Where the app has chosen to give up, they finish as in Celery.
-            consumer.shutdown.request(if consumer.reconnects { Shutdown::Cold } else { Shutdown::Warm });
+        if let Err(error) = &outcome {
+            // Native tasks that wait for the broker would wait forever. Those of a Python app finish, as in Celery.
+            let may_finish = consumer.installed.exists || !consumer.reconnects;
+            consumer.shutdown.request(if may_finish { Shutdown::Warm } else { Shutdown::Cold });
+            if may_finish && consumer.requests.count(Stage::Active) > 0 {
+                tracing::error!("The worker exits when its running tasks have ended: {error}");
+            }
         }
         consumer.lifecycle.enter(State::Draining);
         let waits_on_idle = outcome.is_ok() && consumer.settings.soft_shutdown_on_idle;
@@ -121,6 +128,7 @@ async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: b
     let settings = &consumer.settings;
     let mut reconnect = Reconnect::new(consumer.broker.transport.clone());
     let (mut tries, mut next_counted) = (0, Instant::now());
+    let mut first_refusal = None;
     consumer.broker.set_broker_was_down(false);
     if was_ready {
         backoff::spread().await;
@@ -136,7 +144,10 @@ async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: b
         discard_undelivered(consumer);
         let may_retry = was_ready || settings.connection_retry_on_startup;
         let left = !counts || settings.connection_max_retries.is_none_or(|limit| tries < limit);
-        if !error.is_recoverable() || !may_retry || !left {
+        first_refusal = is_refused_login(&error).then(|| first_refusal.unwrap_or_else(Instant::now));
+        let needs_restart =
+            consumer.installed.exists && first_refusal.is_some_and(|at| at.elapsed() >= REFUSAL_TIMEOUT);
+        if !error.is_recoverable() || !may_retry || !left || needs_restart {
             return Err(error);
         }
         if counts {
@@ -151,6 +162,11 @@ async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: b
         );
         consumer.broker.set_broker_was_down(reconnect.wait(pause).await);
     }
+}
+
+/// Only RabbitMQ's refusal ends Celery's worker. It retries that of Redis.
+fn is_refused_login(error: &Error) -> bool {
+    matches!(error, Error::Connect { reason, .. } if reason.contains("ACCESS_REFUSED"))
 }
 
 /// Discards requests that the broker delivers again because their connection is lost.

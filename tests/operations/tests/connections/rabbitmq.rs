@@ -170,6 +170,15 @@ fn a_function_gives_the_password_of_each_login() {
     worker.wait_for_line(" ready.", DEADLINE);
 }
 
+/// Its restart would read the new password.
+#[test]
+fn a_worker_exits_when_its_login_stays_refused() {
+    let mut project = project("");
+    project.broker = project.broker.replace("guest:guest@", "guest:outdated@");
+    let worker = crate::project::start(&project.line(Program::Celeriac, QUIET), "ACCESS_REFUSED");
+    assert_eq!(worker.wait(DEADLINE).code(), Some(1), "{}", worker.log());
+}
+
 #[test]
 fn a_worker_with_a_slow_name_mingles_and_answers() {
     let (project, resolver) = (project(""), Resolver::build());
