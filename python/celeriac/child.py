@@ -90,9 +90,13 @@ class Jobs:
         self.growth = Growth(packets)
         #: The name of the last task, if its growth is measured.
         self.measured = None
+        #: The last job's `MemoryError`. It ends Celery's worker, whose restart frees what has leaked.
+        self.memory_error: MemoryError | None = None
 
     def next(self):
         """The next job, as billiard frames it; ends the loop when there will be none."""
+        if self.memory_error is not None:
+            sys.exit(billiard_pool.EX_RECYCLE)
         while True:
             self.confirm()
             if job := self.take():
@@ -192,6 +196,8 @@ class Jobs:
             self.growth.end(token, self.measured)
         answer = answers.answer(token, returned, value, page[limits.SINCE], self.rss(), self.exit_state)
         answer += answers.doubt(self.began)
+        error = None if answer[1] == "ok" else answers.exception(value[1] if returned else value)
+        self.memory_error = error if isinstance(error, MemoryError) else None
         self.answers.append(answers.sent(answer) if self.deferred and self.deferred.token == token else answer)
 
     def flush(self, *_):

@@ -11,6 +11,7 @@ from celery.app import trace
 
 from . import application, child, coroutines, process, wire
 from .compat import preloaded
+from .messenger import worker_page
 from .messenger.live_stacks import REPORTER
 from .plain import plain
 from .system.identity import set_main
@@ -90,6 +91,8 @@ def main(sock, fd, *fds):
 
     for one in (sock, *fds):
         os.set_inheritable(one, False)
+    for shared in fds[1:]:
+        worker_page.adopt(shared)
     process.leave_to_main_process()
     process.show_stacks_when_asked()
     facts = marshal.loads(wire.body_of(fd, os.fstat(fd).st_size))
@@ -107,6 +110,6 @@ def main(sock, fd, *fds):
     app.conf.update(facts["changes"])
     preloaded.before_steps()
     prepare_coroutines()
-    target = child.Worker(SimpleNamespace(app=app, **facts), (sock, *fds), facts["parent"])
+    target = child.Worker(SimpleNamespace(app=app, **facts), (sock, fds[0]), facts["parent"])
     new = process.pool_process(SpawnProcess, target, facts["index"], facts["number"])
     os._exit(new._bootstrap())

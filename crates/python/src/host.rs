@@ -25,6 +25,7 @@ mod script;
 pub(crate) mod stacks;
 mod start;
 pub(crate) mod stream;
+mod worker_page;
 
 pub use call::{Body, Call, Job};
 pub use child::{Cancel, Child};

@@ -7,6 +7,8 @@
 //! | connects, or has lost the broker | yes | yes | no |
 //! | has a broker that cannot deliver (`broker_check.rs`) | yes | yes | no |
 //! | has tasks that wait for the result store | yes | yes | no |
+//! | keeps dropping results | yes | yes | no |
+//! | has had its results refused for the liveness timeout, and a restart would lose nothing | yes | no | no |
 //! | consumes, however long its tasks take | yes | yes | yes |
 //! | has processes that do not respond (`pool_check.rs`) | yes | no | no |
 //! | shuts down | yes | yes | no |
@@ -30,8 +32,14 @@ use self::pool_check::PoolCheck;
 pub(crate) use self::procfs::ProcessStat;
 use self::queue_lengths::QueueLengths;
 use crate::base::shutdown::Shutdown;
+use crate::base::wall;
 use crate::metrics::Exposition;
+use crate::request::Stage;
 use crate::shared::Consumer;
+
+const DROPPING: &str = "results are not stored";
+/// A task that has run for so many seconds may outlast the grace period of a restart.
+const LONG_TASK: f64 = 1.0;
 
 /// A question about the health of a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +58,7 @@ pub struct Monitor {
     consumer: OnceLock<Weak<Consumer>>,
     children: OnceLock<Arc<dyn ChildProcesses>>,
     has_started: AtomicBool,
+    liveness_timeout: Duration,
     pool_check: PoolCheck,
     broker_check: BrokerCheck,
     queue_lengths: QueueLengths,
@@ -64,6 +73,7 @@ impl Monitor {
             consumer: OnceLock::new(),
             children: OnceLock::new(),
             has_started: AtomicBool::new(false),
+            liveness_timeout,
             pool_check: PoolCheck::new(liveness_timeout),
             broker_check: BrokerCheck::default(),
             queue_lengths: QueueLengths::default(),
@@ -84,11 +94,13 @@ impl Monitor {
         match (probe, running) {
             (Probe::Startup | Probe::Ready, _) if !self.has_started() => Err("starting".to_owned()),
             (Probe::Startup, _) | (Probe::Live, None) => Ok(()),
+            (Probe::Live, Some(consumer)) if self.needs_restart(&consumer) => Err(DROPPING.to_owned()),
             (Probe::Live, Some(_)) => self.pool_check.verdict(),
             (Probe::Ready, None) => Err("shutting down".to_owned()),
             (Probe::Ready, Some(consumer)) => match consumer.lifecycle.state() {
                 _ if consumer.queues.lock().is_empty() => Err("no queue is consumed".to_owned()),
                 _ if consumer.pool.backend.has_outage() => Err("the result store is unreachable".to_owned()),
+                _ if self.dropping_results().is_some() => Err(DROPPING.to_owned()),
                 // The standby of a single active consumer is stalled, and must not block a rolling update.
                 state if state.consumes() => self.pool_check.verdict().and(self.broker_check.verdict()),
                 state => Err(state.to_string()),
@@ -122,6 +134,22 @@ impl Monitor {
 
     fn consumer(&self) -> Option<Arc<Consumer>> {
         self.consumer.get()?.upgrade()
+    }
+
+    fn dropping_results(&self) -> Option<Duration> {
+        self.children.get()?.dropping_results()
+    }
+
+    /// A restart reads a changed password, for example. Celery's worker would go on, so that restart must neither lose
+    /// the results that wait in memory nor kill a task.
+    fn needs_restart(&self, consumer: &Consumer) -> bool {
+        let has_long_task = || {
+            let running = consumer.requests.at(Stage::Active);
+            running.iter().filter_map(|info| info.progress.started()).any(|at| wall::now() - at >= LONG_TASK)
+        };
+        self.dropping_results().is_some_and(|refused_for| refused_for > self.liveness_timeout)
+            && !consumer.pool.backend.has_outage()
+            && !has_long_task()
     }
 
     /// Stays true while children are replaced.

@@ -28,6 +28,7 @@ from celery.backends.redis import RedisBackend
 
 from .. import answers, limits, wire
 from ..compat.patch import replace, require_stock
+from ..guards import drops
 from ..guards.held import as_current
 from ..guards.outage import OUTAGE
 from . import redis_results as results
@@ -128,7 +129,9 @@ class Deferred:
             self.trusted_until = 0.0
             return
         self.trusted_until = sent + TRUST
-        if outcome not in (results.STORED, results.COUNTED):
+        if outcome in (results.STORED, results.COUNTED):
+            drops.note_stored()
+        else:
             self.paused_until = monotonic() + PAUSE
         if isinstance(reply, redis.ResponseError):
             results.notice_refusal(self.path, reply)

@@ -21,7 +21,7 @@ from kombu.utils.encoding import bytes_to_str, str_to_bytes
 
 from .. import versions
 from ..compat.patch import Unavailable, replace, require_stock
-from ..guards import repeats
+from ..guards import drops, repeats
 from ..guards.outage import OUTAGE
 from . import sentry
 from .local_lock import try_lock
@@ -66,7 +66,7 @@ OLDER, OLDER_IS_LARGE, STORED, COUNTED = b"o", b"l", b"s", b"c"
 LAST_WRITTEN: list[Any] = [None]
 
 #: What Redis says when it cannot write at the moment. Any other error means that it does not run the script.
-TRANSIENT = re.compile("maxmemory|read.?only|busy|misconf|noreplicas|masterdown|wrongtype", re.IGNORECASE)
+TRANSIENT = re.compile("maxmemory|read.?only|busy|misconf|noreplicas|masterdown|moved|wrongtype", re.IGNORECASE)
 
 #: The methods that the script bypasses: of the backend for a result, for a part of a chord, and of its client.
 STORING = frozenset(("_get_task_meta_for", "_set", "_set_with_state", "ensure", "get", "set"))
@@ -176,6 +176,8 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, result: Any, request
     if (part := part_of(backend, request, value)) is None:
         return False
     outcome = store(backend, path, task_id, (value, states.SUCCESS, None, request), *part)
+    if outcome in (Outcome.STORED, Outcome.STORED_AND_COUNTED):
+        drops.note_stored()
     if outcome is Outcome.UNKNOWN:
         finish_unanswered_part(backend, request, result)
     elif outcome is Outcome.STORED:

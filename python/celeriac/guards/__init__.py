@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
@@ -11,7 +12,7 @@ from celery.utils.log import worker_logger
 
 from .. import wire
 from ..compat.own_settings import has_cure
-from . import backend, chords, errbacks, memory, outage, publishing, reachability, repeats
+from . import backend, chords, drops, errbacks, memory, outage, publishing, reachability, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
@@ -19,11 +20,13 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     publishing.install(messenger)
     repeats.is_on = has_cure(app, "celeriac_skip_repeats")
     follow_sentinel(app)
+    follow_failover(app)
     try:
         store = app.backend
     except Exception:  # the first task reports it
         return
     try:
+        drops.install(store)
         chords.install(store)
         if backend.install(store):
             outage.OUTAGE.reset(messenger, page)
@@ -32,19 +35,31 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
 
 
 def follow_sentinel(app: Any) -> None:
-    if not has_cure(app, "celeriac_follow_sentinel"):
-        return
-    if any("sentinel" in str(url) for url in (app.conf.broker_write_url, app.conf.result_backend, app.backend_cls)):
+    if has_cure(app, "celeriac_follow_sentinel") and has_server(app, "sentinel"):
         with suppress(ImportError):  # the first task reports it
             from . import sentinel
 
             sentinel.install()
 
 
+def follow_failover(app: Any) -> None:
+    """It is no cure, because Celery gets the same from its exit."""
+    if "redis" in sys.modules or has_server(app, "redis") or has_server(app, "sentinel"):
+        with suppress(ImportError):  # the first task reports it
+            from . import failover
+
+            failover.install()
+
+
+def has_server(app: Any, kind: str) -> bool:
+    return any(kind in str(url) for url in (app.conf.broker_write_url, app.conf.result_backend, app.backend_cls))
+
+
 @contextmanager
 def storing(task: Any, request: Any, holds: bool = True) -> Iterator[None]:
     """Guards the main process while it stores the outcome of a task."""
     reachability.drop_closed_connections()
+    drops.install(task.backend)
     chords.install(task.backend)
     token = outage.SETTLED.set((task, request) if holds and backend.install(task.backend) else None)
     try:

@@ -111,7 +111,9 @@ class HeldWrites:
             except Exception as error:
                 if refusals >= MAX_REFUSALS or not (write.is_repeatable and reachability.is_unreachable(error)):
                     raise
-            self.is_store_down = not reachability.can_read(write.backend)
+                # A replica can be read for as long as the address leads to it.
+                is_replica = reachability.is_from_replica(error)
+            self.is_store_down = is_replica or not reachability.can_read(write.backend)
             refusals = 0 if self.is_store_down else refusals + 1
             time.sleep(PAUSE)
 

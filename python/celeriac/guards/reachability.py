@@ -16,7 +16,6 @@ UNREACHABLE = frozenset(
         "InterfaceError",
         "NoHostAvailable",
         "OperationalError",
-        "ReadOnlyError",
         "TimeoutError",
     )
 )
@@ -26,6 +25,14 @@ PERMANENT = re.compile(
     "|does not exist|access denied|command denied|unknown (database|column)",
     re.IGNORECASE,
 )
+#: How a server that is no longer the primary refuses a write: Redis by redis-py's classes or by its own codes, then
+#: PostgreSQL and MySQL.
+REPLICA = re.compile(
+    r"^(ReadOnly|MasterDown|Moved)Error|^(ResponseError|ExecAbortError): .*\b(READONLY|MASTERDOWN|MOVED|UNBLOCKED) "
+    r"|in a read-only transaction|running with the --(super-)?read-only option"
+)
+#: How Redis says that it takes no writes from anybody at the moment.
+OVERLOADED = re.compile(r"maxmemory|\b(MISCONF|NOREPLICAS|BUSY) ")
 
 
 def can_be_asked(backend: Any) -> bool:
@@ -35,12 +42,29 @@ def can_be_asked(backend: Any) -> bool:
 
 def is_unreachable(error: BaseException) -> bool:
     """Celery wraps the error when its own retries are over."""
+    if is_from_replica(error):
+        return True
     errors = (error, error.__cause__)
     names = {cls.__name__ for one in errors for cls in type(one).__mro__}
     if UNREACHABLE.isdisjoint(names) or "AuthenticationError" in names:
         return False
     # SQLAlchemy's own text has the parameters, which may say anything.
     return not any(PERMANENT.search(str(getattr(one, "orig", one))) for one in errors)
+
+
+def is_from_replica(error: BaseException) -> bool:
+    """The server has not made the write, and a new connection may reach the primary."""
+    return any(map(REPLICA.search, answers_in(error)))
+
+
+def is_overloaded(error: BaseException) -> bool:
+    return any(map(OVERLOADED.search, answers_in(error)))
+
+
+def answers_in(error: BaseException) -> list[str]:
+    """Each is a class and the server's words, without the data that SQLAlchemy and redis-py's pipelines quote."""
+    errors = [getattr(one, "orig", one) for one in (error, error.__cause__) if one is not None]
+    return [f"{type(one).__name__}: {str(one).rpartition('of pipeline caused error: ')[2]}" for one in errors]
 
 
 def is_outage(backend: Any, error: BaseException) -> bool:
@@ -66,6 +90,15 @@ def drop_closed_connections() -> None:
             for connection in db.connections.all():
                 if connection.connection and not connection.in_atomic_block and not connection.is_usable():
                     connection.close()
+
+
+def leave_database(backend: Any) -> None:
+    """Closes the connections that an SQL backend keeps. `failover.py` replaces those to Redis."""
+    with suppress(Exception):  # the next write reports it
+        if connection := django_connection(backend):
+            connection.close()
+        elif hasattr(backend, "ResultSession"):
+            backend.ResultSession().get_bind().dispose()
 
 
 def can_read(backend: Any) -> bool:

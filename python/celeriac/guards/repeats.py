@@ -17,6 +17,7 @@ from celery.utils.saferepr import saferepr
 
 from ..answers import StoredAsRevoked
 from ..messenger import sends
+from ..versions import ignores_result
 from .outage import OUTAGE
 from .reachability import can_be_asked
 
@@ -65,7 +66,7 @@ def may_be_revoked(name: str, request: dict[str, Any]) -> bool:
     """Whether to ask the store. With Celery, a task that ignores its result runs while the store is silent."""
     if "celeriac_handovers" in request:
         return True
-    return bool(is_on and request.get("eta") and not (request.get("ignore_result") or task_of(name).ignore_result))
+    return bool(is_on and request.get("eta") and not ignores_result(task_of(name), request))
 
 
 def check_revoked(name: str, task_id: Any, request: dict[str, Any]) -> None:

@@ -19,7 +19,7 @@ from ..guards import held, reachability
 
 #: The seconds after which the messenger's other requests get their turn.
 TURN = 0.1
-#: A store that can be read may refuse so many writes in a row, as in a failover.
+#: A store that can be read may refuse so many writes in a row. A replica may refuse any number.
 MAX_REFUSALS = 120
 #: Celery 5.7 overwrites only these.
 NOT_BEGUN = (states.PENDING, states.RECEIVED, states.RETRY, states.REJECTED)
@@ -58,7 +58,7 @@ class Revokes:
             logger = get_logger("celery.worker.control")
             logger.warning("Failed to mark task %s as revoked in backend: %s", task_id, error)
             if reachability.is_unreachable(error) and self.refusals < MAX_REFUSALS:
-                self.refusals += 1
+                self.refusals += not reachability.is_from_replica(error)
                 self.probe = Thread(target=self.wait_for_store, name="celeriac-revokes", daemon=True)
                 self.probe.start()
                 return False

@@ -14,7 +14,7 @@ import celeriac
 
 from .. import wire
 from ..system.marks import remove_marks
-from . import calls, sockets
+from . import calls, sockets, worker_page
 from .program import find_program, start_messenger
 
 
@@ -32,6 +32,8 @@ class Link(wire.Stream):
             sys.exit(arguments[0])
         self.options: dict[str, Any] = arguments[0]
         self.calls, self.lifeline = wire.Stream(fds[0]), fds[1]
+        if len(fds) > 2:  # an older messenger sends none, and its version is reported later
+            worker_page.adopt(fds[2])
         with suppress(OSError):  # in a sandbox; the end of the socket is noticed later
             fcntl.fcntl(self.lifeline, fcntl.F_SETOWN, os.getpid())
             fcntl.fcntl(self.lifeline, fcntl.F_SETSIG, signal.SIGKILL)

@@ -21,7 +21,7 @@ from celery.worker import request as celery_request
 from kombu.exceptions import ContentDisallowed, DecodeError
 from kombu.utils.encoding import safe_repr
 
-from .. import answers, lost, messenger
+from .. import answers, guards, lost, messenger
 from ..messenger.live_stacks import REPORTER
 from ..system.processes import Processes
 from .runner import Runner, has_own_strategy
@@ -68,7 +68,7 @@ class CeleryPool(Runner):
         else:
             REPORTER.start()
         with suppress(Exception):  # the report names the error
-            _ = self.app.backend  # Celery's banner loads it before the pool forks
+            guards.drops.install(self.app.backend)  # Celery's banner loads it before the pool forks
         self.pool.start()
         self.is_running = True
         self.pool.register_with_event_loop(self.worker.hub)

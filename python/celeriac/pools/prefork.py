@@ -13,7 +13,7 @@ from billiard.util import PR_SET_PDEATHSIG
 from celery import platforms, signals
 
 from .. import child, fast, process, spawn, wire
-from ..messenger import link
+from ..messenger import link, worker_page
 from ..system.processes import Processes
 from .runner import Runner
 
@@ -65,7 +65,8 @@ class Spawn(Prefork):
         socket, *others = fds
         known = spawn.known(self.worker, self.given, index, self.spawned)
         try:
-            pid: int = process.spawned((socket, known, *others))
+            shared = () if worker_page.descriptor is None else (worker_page.descriptor,)
+            pid: int = process.spawned((socket, known, *others, *shared))
             return pid
         finally:
             wire.close(known)

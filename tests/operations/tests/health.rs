@@ -2,7 +2,9 @@
 
 mod bad_input;
 mod broker;
+mod memory;
 pub mod monitored;
+mod results;
 
 use std::fs;
 use std::process::Command;

@@ -3,6 +3,7 @@
 mod canvas;
 mod chords;
 mod cluster;
+mod failover;
 mod faults;
 mod mixed;
 mod outages;

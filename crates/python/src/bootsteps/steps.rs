@@ -107,6 +107,8 @@ impl Step for ConsumerSteps {
             consumer.declare_task_queues().await?;
         }
         self.is_connected = true;
+        // The broker may have failed over, or was still doing so while the app started.
+        self.main.page().doubt_connections();
         if self.was_ready {
             // A task of the pool `solo` may block the main process, but must not delay the heartbeats.
             drop(self.main.steps("connected", &Map::new()));

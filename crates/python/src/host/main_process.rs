@@ -44,6 +44,7 @@ use super::message::unexpected;
 use super::process::{Owned, Process};
 use super::stacks::Stacks;
 use super::stream::{Receiver, Sender};
+use super::worker_page::WorkerPage;
 
 /// A handle of the main process. When the last one is dropped, the process is killed with its children.
 ///
@@ -68,6 +69,7 @@ pub(super) struct Connection {
     pub lifeline: PipeWriter,
     pub stacks: Stacks,
     pub checkpoints: Checkpoints,
+    pub page: WorkerPage,
 }
 
 /// What the pool tells the health checks.
@@ -98,12 +100,13 @@ struct Shared {
     keeps_unknown_tasks: AtomicBool,
     stacks: Stacks,
     checkpoints: Checkpoints,
+    page: WorkerPage,
     _lifeline: PipeWriter,
 }
 
 impl MainProcess {
     pub(super) fn connected(connection: Connection, report: &Value) -> (Self, Events) {
-        let Connection { process, child, sender, receiver, calls, lifeline, stacks, checkpoints } =
+        let Connection { process, child, sender, receiver, calls, lifeline, stacks, checkpoints, page } =
             connection;
         let (link, process) = (Arc::new(Link::new(sender)), Arc::new(process));
         let handlers = Arc::<Handlers>::default();
@@ -130,6 +133,7 @@ impl MainProcess {
             keeps_unknown_tasks: false.into(),
             stacks,
             checkpoints,
+            page,
             _lifeline: lifeline,
         };
         (MainProcess(Arc::new(shared)), Events(events))
@@ -141,6 +145,10 @@ impl MainProcess {
 
     pub(crate) fn checkpoints(&self) -> &Checkpoints {
         &self.0.checkpoints
+    }
+
+    pub(crate) fn page(&self) -> &WorkerPage {
+        &self.0.page
     }
 
     /// Whether tasks may keep it from answering.

@@ -22,6 +22,7 @@ use super::process::{Owned, Process};
 use super::script::python_as_celery;
 use super::stacks::Stacks;
 use super::stream::{Receiver, split};
+use super::worker_page::WorkerPage;
 
 /// A main process that has set up its worker.
 #[derive(Debug)]
@@ -124,9 +125,9 @@ async fn greet(
     let prepare = || -> io::Result<_> {
         let process = Process::watch(pid.try_into().map_err(|_| io::ErrorKind::InvalidInput)?)?;
         let (calls, their_calls) = StdStream::pair()?;
-        Ok((process, registered(link)?, registered(calls)?, their_calls, io::pipe()?))
+        Ok((process, registered(link)?, registered(calls)?, their_calls, io::pipe()?, WorkerPage::new()?))
     };
-    let (process, link, calls, their_calls, (their_lifeline, lifeline)) =
+    let (process, link, calls, their_calls, (their_lifeline, lifeline), page) =
         prepare().map_err(HostError::from)?;
     let (sender, mut receiver) = split(link);
     options.insert("version", env!("CARGO_PKG_VERSION"));
@@ -137,7 +138,7 @@ async fn greet(
     options.insert("checkpoints", address);
     let mut message = Writer::new();
     message.tuple(2).str("start").map(&options);
-    let fds: [BorrowedFd<'_>; 2] = [their_calls.as_fd(), their_lifeline.as_fd()];
+    let fds: [BorrowedFd<'_>; 3] = [their_calls.as_fd(), their_lifeline.as_fd(), page.as_fd()];
     // If the interpreter has failed, its answer below says why.
     let _ = sender.send(&message.finish().map_err(HostError::from)?, &fds).await;
     drop((their_calls, their_lifeline));
@@ -146,7 +147,7 @@ async fn greet(
     let text = match answer.as_ref().map(|answer| (answer, parts(answer))) {
         Some((_, Some(("ready", [report])))) => {
             let connection =
-                Connection { process, child, sender, receiver, calls, lifeline, stacks, checkpoints };
+                Connection { process, child, sender, receiver, calls, lifeline, stacks, checkpoints, page };
             let (zygote, events) = MainProcess::connected(connection, report);
             return Ok(Started { zygote, events, report: report.clone() });
         }

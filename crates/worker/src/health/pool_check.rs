@@ -35,6 +35,13 @@ pub trait ChildProcesses: Send + Sync {
     fn fault(&self) -> Option<String> {
         None
     }
+
+    /// `Some` while the results of its tasks keep getting lost, with the time for which the store has refused them. That
+    /// is zero if a restart would not help: the store is away or full, or has taken no result since the last start.
+    #[doc(hidden)]
+    fn dropping_results(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// Remembers for how long the checks have failed without a break.

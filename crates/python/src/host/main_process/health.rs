@@ -1,7 +1,7 @@
 //! What the health checks learn about the main process and its pool.
 
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use celeriac_worker::ChildProcesses;
@@ -21,5 +21,9 @@ impl ChildProcesses for MainProcess {
 
     fn fault(&self) -> Option<String> {
         self.children().iter().find_map(|(_, child)| child.reported().event_loop.fault(Instant::now()))
+    }
+
+    fn dropping_results(&self) -> Option<Duration> {
+        self.page().dropping_results()
     }
 }

@@ -1,0 +1,32 @@
+"""A few numbers that all processes of a worker share with the messenger (`crates/python/src/host/worker_page.rs`).
+
+Nothing locks them. Times are in nanoseconds of the monotonic clock.
+"""
+
+from __future__ import annotations
+
+import mmap
+
+from .. import wire
+
+SIZE = 4096
+#: The last sign that a server may have failed over (`guards/failover.py`).
+DOUBTED = 0
+#: The results in a row that the store has not taken, the time and the task of the last one, and since when it has
+#: refused them (`guards/drops.py`).
+DROPS, DROPPED, DROPPED_TASK, REFUSED = 1, 2, 3, 4
+#: Whether the store has taken any result of this worker.
+HAS_STORED = 5
+
+#: Without a messenger, they are this process's own.
+fields = memoryview(bytearray(SIZE)).cast("Q")
+#: For children that do not inherit the mapping.
+descriptor: int | None = None
+
+
+def adopt(fd: int) -> None:
+    """A later worker of the same process replaces the page."""
+    global fields, descriptor
+    if descriptor is not None:
+        wire.close(descriptor)
+    fields, descriptor = memoryview(mmap.mmap(fd, SIZE)).cast("Q"), fd
