@@ -15,6 +15,8 @@ from billiard.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from celery._state import _task_stack
 from celery.exceptions import Ignore
 
+from .system import job_signals
+
 #: The fields of the page that messenger and child share (`crates/python/README.md`).
 RUNNING, SINCE, BEGUN, SIGNALLED, RECALLED, HELD, SIGNAL, MAY_DEFER, MEASURES, UNACKNOWLEDGED = range(10)
 
@@ -69,6 +71,7 @@ def guard(page, shields):
 
     before = {signum: signal.getsignal(signum) for signum in TERMINATING}
     os.register_at_fork(after_in_child=restore)
+    job_signals.CHECKS.append(is_for_this_job)
     signal.signal(signal.SIGUSR1, soft)
     for signum in TERMINATING:
         # billiard ignores SIGTERM where REMAP_SIGTERM is set, but the messenger ends jobs with it.

@@ -23,6 +23,7 @@ from ..compat.receivers import has_receivers_of_app
 from ..coroutines import is_coroutine_task, needs_declaration
 from ..messenger import link
 from ..plain import plain
+from ..pools import thread_notes
 from ..pools.runner import needs_celery_pool
 from ..report import report
 from ..report.credentials import ask_provider
@@ -108,6 +109,7 @@ def serve(worker: Any) -> NoReturn:
         "skipped_signals": skipped,
         "problems": problems(worker, FILES, bool(skipped)),
         "coroutines": coroutine_tasks(worker),
+        "thread_notes": thread_notes.notes(worker),
         "undeclared": sorted(name for name, task in worker.app.tasks.items() if needs_declaration(task)),
     }
     messenger.send(("ready", {**report(worker, worker.report_notes), **facts}))

@@ -56,6 +56,7 @@ OWN_CLASSES = Feature("an app's own Request, Strategy or pool class", ("pools/ce
 COROUTINES = Feature("`async def` tasks", ("coroutines/",), {
     "asyncio.events": "_get_running_loop _run _set_running_loop",
     "asyncio.futures": "_callbacks",
+    "asyncio.tasks": "_enter_task _leave_task",
     "celery.app.autoretry": "_orig_run",
     "celery.app.trace": "trace_task",
     "celery.backends.base": "_call_task_errbacks",

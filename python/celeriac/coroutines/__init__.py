@@ -9,6 +9,9 @@
 | `retries` | applies `autoretry_for` within an `async def __call__` |
 | `call` | one coroutine: its context, its interruption and its outcome |
 | `loops` | the loop of each thread |
+| `tracer_thread` | runs the functions of `sync_to_async` in the tracer's thread |
+| `stand_in` | runs that thread's loop meanwhile |
+| `thread_locals` | lends that thread's `threading.local` values to the stand-in |
 | `signals` | turns the signal of a time limit into an interruption |
 | `soft_limits` | the exception of a soft limit, and its way through libraries |
 | `lifespans` | the app's resources on a loop |

@@ -70,6 +70,7 @@ def install(task: Any, awaits_all: bool, awaited_by: str | None) -> None:
     calls = own_calls(task)
     task.celeriac_awaited_by, task.celeriac_has_call = awaited_by, bool(calls)
     follow_tracer(task.request_stack)
+    database.import_asgiref()
     soft_limits.pass_asgiref()
     database.bound_of(task.app)  # a wrong value stops the start
     if awaited_by:

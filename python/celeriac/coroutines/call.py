@@ -34,6 +34,8 @@ class Call:
     is_soft_limit_due = False
     #: Its use of Django's connections, if the app has any.
     session: Any = None
+    #: Where its thread-sensitive functions run, unless other tasks need that thread.
+    tracer_thread: Any = None
     #: Whether other tasks use the loop at the same time, and the tracer's thread.
     shares_loop = shares_thread = False
 

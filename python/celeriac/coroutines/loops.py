@@ -8,12 +8,12 @@ from __future__ import annotations
 import asyncio
 import atexit
 import os
-import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from functools import partial
 from inspect import CO_COROUTINE, getclosurevars
+from queue import SimpleQueue
 from time import monotonic
 from traceback import walk_tb
 from typing import Any
@@ -24,9 +24,11 @@ from celery.exceptions import WorkerShutdown, WorkerTerminate
 from celery.signals import worker_process_shutdown
 from celery.utils.log import worker_logger
 
-from . import database, lifespans
+from . import database, lifespans, stand_in, tracer_thread
 from .call import Call
 from .signals import interrupting
+from .stand_in import current_loop
+from .tracer_thread import TracerThread
 
 Loop = asyncio.AbstractEventLoop
 
@@ -52,14 +54,30 @@ def run(call: Call) -> None:
     loop, pid = take(call), os.getpid()
     try:
         if asyncio._get_running_loop():  # an eager call in a coroutine
-            with ThreadPoolExecutor(1) as thread:
-                thread.submit(run_on, loop, call).result()
+            run_in_other_thread(loop, call)
         else:
-            run_on(loop, call)
+            if tracer_thread.is_wanted() and not stand_in.obstacle():
+                call.tracer_thread = TracerThread(call, loop.stop)
+            run_on(loop, call, call.tracer_thread)
     finally:
         database.detach(loop)
         if os.getpid() == pid:
             _idle[loop] = threading.current_thread()
+
+
+def run_in_other_thread(loop: Loop, call: Call) -> None:
+    wakes: SimpleQueue[None] = SimpleQueue()
+    own = call.tracer_thread = TracerThread(call, partial(wakes.put, None))
+    with ThreadPoolExecutor(1) as thread:
+        running = thread.submit(run_on, loop, call, None)
+        running.add_done_callback(lambda _: own.wake())
+        try:
+            while own.waiting or not running.done():
+                wakes.get()
+                own.run_next(tracer_thread.outside_of_loop)
+        finally:
+            own.close()
+    running.result()
 
 
 def take(call: Call) -> Loop:
@@ -89,14 +107,6 @@ def is_delivered(request: Any) -> bool:
     return not (request.is_eager or request.called_directly)
 
 
-def current_loop() -> Loop | None:
-    if sys.version_info < (3, 14):  # `get_event_loop` would create one
-        return getattr(getattr(asyncio.get_event_loop_policy(), "_local", None), "_loop", None)
-    with suppress(RuntimeError):
-        return asyncio.get_event_loop()
-    return None
-
-
 def adopt(loop: Loop) -> Loop:
     if not _adopted:
         worker_process_shutdown.connect(close_lifespans_of_adopted)
@@ -105,7 +115,8 @@ def adopt(loop: Loop) -> Loop:
     return loop
 
 
-def run_on(loop: Loop, call: Call) -> None:
+def run_on(loop: Loop, call: Call, own: TracerThread | None) -> None:
+    """With `own`, this is the tracer's thread, and the loop stops for each of its functions."""
     done: list[Any] = []
     is_ending = False
 
@@ -126,12 +137,19 @@ def run_on(loop: Loop, call: Call) -> None:
         done.append(task)
         loop.stop()
 
-    with interrupting(call, loop):
+    with interrupting(call, loop), stand_in.stand_by(call, loop, run_until) as standing_in:
         start(CATCH_UP_TURNS)
-        while not done:
+        while not done or (own and own.waiting):
             try:
+                if own and own.waiting:
+                    loop.stop()  # it gets one turn between two functions
                 loop.run_forever()
+                raised = own.run_next(standing_in) if own else None
+                if raised is not None and is_shutdown(raised):  # its awaiter may have gone
+                    raise raised
             except BaseException as error:
+                if loop.is_running():  # a signal has ended the wait for the stand-in
+                    raise
                 if is_stray_exit(error):
                     log_escape(error)
                     continue
@@ -148,6 +166,11 @@ def is_abandoned(task: Any) -> bool:
     gathers = [each for each in callbacks if "gather.<locals>._done_callback" in getattr(each, "__qualname__", "")]
     outers = (getclosurevars(each).nonlocals.get("outer") for each in gathers)
     return bool(gathers) and gathers == callbacks and all(outer and outer.done() for outer in outers)
+
+
+def is_shutdown(error: BaseException) -> bool:
+    is_exit = isinstance(error, SystemExit) and _should_have_exited[0]
+    return bool(is_exit) or isinstance(error, (WorkerShutdown, WorkerTerminate))
 
 
 def is_stray_exit(error: BaseException) -> bool:

@@ -1,7 +1,8 @@
 """Turns the signal of a time limit into an interruption of the coroutine.
 
 The pool's handler raises wherever the thread is, which is mostly in the loop's own code. So its exception is given to
-the loop instead. If a coroutine blocks the loop, the signal is repeated, and raises there.
+the loop instead. If a coroutine blocks the loop, the signal is repeated, and raises there. So it does in a function
+of `sync_to_async` that holds the thread.
 """
 
 from __future__ import annotations
@@ -57,6 +58,8 @@ class Handler:
         except BaseException as error:
             self.error = error.with_traceback(None)
             self.loop.call_soon_threadsafe(self.deliver)
+            if self.call.tracer_thread:
+                self.call.tracer_thread.interrupt(error)
             start_new_thread(self.repeat, ())
 
     def deliver(self) -> None:
@@ -68,14 +71,23 @@ class Handler:
         while True:
             sleep(PATIENCE)
             with self.repeating:
-                if self.error is None:
+                if self.error is None and not self.is_function_interrupted():
                     return
                 self.is_repeated = True
                 os.kill(os.getpid(), self.number)
 
+    def is_function_interrupted(self) -> bool:
+        return bool(self.call.tracer_thread and self.call.tracer_thread.is_interrupted())
+
     def raise_if_blocked(self, frame: FrameType | None) -> None:
+        module = module_of(frame)
+        if self.call.tracer_thread and asyncio._get_running_loop() is not self.loop:
+            # A nested `async_to_sync` has to serve its coroutine, which is being cancelled.
+            waiter = module_of(frame.f_back) if frame and module == "threading" else module
+            if not waiter.startswith(("asgiref.", __package__)):
+                self.call.tracer_thread.raise_if_interrupted()
+            return
         error, task = self.error, asyncio.current_task(self.loop)
-        module = str(frame and frame.f_globals.get("__name__"))
         if error is None or module.startswith(("asyncio.", __package__)) or (module == "selectors" and task is None):
             return
         if task is not None and task is self.call.task:
@@ -88,3 +100,7 @@ class Handler:
         current: Any = signal.getsignal(self.number)
         if current is self:
             signal.signal(self.number, self.original)
+
+
+def module_of(frame: FrameType | None) -> str:
+    return str(frame and frame.f_globals.get("__name__"))

@@ -18,6 +18,7 @@ from ..compat.own_settings import own_setting
 from ..messenger import link
 from ..messenger.live_stacks import REPORTER
 from ..messenger.program import find_program
+from ..pools import thread_notes
 from ..report import report
 from . import process_signals, state
 from .requests import Exit, Requests
@@ -69,6 +70,8 @@ class Loop:
             if worker.runner.uses_celery_pool:  # it forks at once, and its children inherit the handlers
                 self.take_process()
             worker.runner.prepare_coroutines()
+            thread_notes.log(worker)
+            guards.follow_failover(worker.app)
             worker.runner.start(self.requests.processes)
             worker.consumer.update_strategies()
             guards.follow_sentinel(worker.app)

@@ -10,7 +10,8 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache, partial
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
+from time import monotonic
 from typing import TYPE_CHECKING, Any
 
 from celery.exceptions import Ignore
@@ -19,13 +20,16 @@ from celery.utils.threads import get_ident  # the current greenlet, if that pack
 
 from .. import limits, wire
 from ..compat.own_settings import own_setting
-from ..coroutines import is_coroutine_task, loops
+from ..coroutines import database, is_coroutine_task, loops, tracer_thread
 from ..coroutines.call import Call
+from ..coroutines.tracer_thread import TracerThread
 from ..guards import repeats
 from ..system.processes import Processes
+from ..versions import ignores_result
 from .green.backends import share_redis_connections
 from .loop_watch import LoopWatch
-from .sharing import Sharing
+from .sharing import Sharing, keeps_thread_state
+from .thread_notes import names_of
 from .threads import Job, Threads
 
 if TYPE_CHECKING:
@@ -35,6 +39,8 @@ if TYPE_CHECKING:
 CONNECTIONS = 16
 #: How many seconds the worker's end waits for a loop that a task blocks.
 STOP_TIMEOUT = 1.0
+#: For how many seconds after the hard limit a tracer's thread runs the functions with which its coroutine cleans up.
+CLEANUP_TIMEOUT = 1.0
 
 
 class OwnThread:
@@ -79,6 +85,21 @@ class RunningJob:
     def interrupt(self, error: Exception) -> None:
         if self.call:
             self.call.interrupt(error)
+            if self.call.tracer_thread:
+                self.call.tracer_thread.interrupt(error)
+
+    def wait_for(self, call: Call) -> None:
+        """In the tracer's thread. It returns early at the hard limit."""
+        own = call.tracer_thread
+        while (call in self.unfinished or (own and own.waiting)) and call not in self.overdue:
+            self.tracer.suspend()
+            if own:
+                own.run_next()
+        deadline = monotonic() + CLEANUP_TIMEOUT
+        with suppress(Empty):
+            while own and call in self.unfinished and (seconds := deadline - monotonic()) > 0:
+                self.tracer.suspend(timeout=seconds)  # type: ignore[call-arg]
+                own.run_next()
 
 
 class Coroutines(Threads):
@@ -126,7 +147,7 @@ class Coroutines(Threads):
         super().submit(job)
 
     def lanes_for(self, job: Job) -> Lanes:
-        key = bool(job[3].get("ignore_result") or self.app.tasks[job[1]].ignore_result)
+        key = ignores_result(self.app.tasks[job[1]], job[3])
         if key not in self.lanes:
             from .lanes import Lanes  # it needs greenlet
 
@@ -161,10 +182,11 @@ class Coroutines(Threads):
         if (job := self.by_tracer.get(get_ident())) is None:
             return False
         call.shares_loop, call.shares_thread = True, not isinstance(job.tracer, OwnThread)
+        if not call.shares_thread and needs_tracer_thread(self.app.tasks[job.name]):
+            call.tracer_thread = TracerThread(call, job.tracer.resume)
         job.unfinished.append(call)
         self.in_loop(job.start, call, self.loop)
-        while call in job.unfinished and call not in job.overdue:
-            job.tracer.suspend()
+        job.wait_for(call)
         if call in job.overdue and job.outcome:
             raise job.outcome
         if not self.is_open:  # the loop's end has cancelled it, and its message may be with another worker
@@ -180,7 +202,8 @@ class Coroutines(Threads):
             self.in_loop(job.interrupt, limits.CANCELLED[kind](argument))
             if job.overdue:
                 job.tracer.resume()
-            elif kind == "hard" and isinstance(job.tracer, OwnThread):
+            is_held = not job.overdue or any(call.tracer_thread and call.tracer_thread.running for call in job.overdue)
+            if kind == "hard" and is_held and isinstance(job.tracer, OwnThread):
                 worker_logger.warning("%s[%s] keeps running: a thread cannot be stopped", job.name, job.id)
 
     def in_loop(self, function: Callable[..., None], *args: Any) -> None:
@@ -210,6 +233,11 @@ class Coroutines(Threads):
         return bool(self.running)
 
 
+def needs_tracer_thread(task: Any) -> bool:
+    """Other tasks are better off without it: they can end at a time limit while a function still runs."""
+    return tracer_thread.is_wanted() and not database.has_one_thread(task.app) and keeps_thread_state(task)
+
+
 def share_keys(*dictionaries: Any) -> None:
     """Each request arrives with its own copies of the same names, a tenth of a waiting task's memory."""
     for each in filter(None, dictionaries):
@@ -229,10 +257,15 @@ def warn_of_time_limits(worker: Any) -> None:
         return bool(owner.time_limit or owner.soft_time_limit)
 
     tasks = (task for name, task in worker.app.tasks.items() if not name.startswith("celery."))
-    limited = (task for task in tasks if has_limit(task) or has_limit(worker))
-    if names := sorted(task.name for task in limited if not is_coroutine_task(task)):
+    limited = [task for task in tasks if has_limit(task) or has_limit(worker)]
+    if synchronous := [task for task in limited if not is_coroutine_task(task)]:
         worker_logger.warning(
-            "Time limits cannot stop synchronous tasks in the pool asyncio. Run these in the pool prefork: %s%s",
-            ", ".join(names[:10]),
-            f" and {len(names) - 10} more" if len(names) > 10 else "",
+            "Time limits cannot stop synchronous tasks in the pool asyncio. Run these in the pool prefork: %s",
+            names_of(synchronous),
+        )
+    if held := [task for task in limited if is_coroutine_task(task) and needs_tracer_thread(task)]:
+        worker_logger.warning(
+            "In the pool asyncio, a task with synchronous hooks outlasts its time limit while a function of "
+            "sync_to_async blocks in anything but a query: %s. Pass thread_sensitive=False for such a function.",
+            names_of(held),
         )

@@ -51,7 +51,7 @@ class Sharing:
         if isinstance(get_ident(), int):  # Celery keeps its current tasks by greenlet if it can
             self.log_once("Each running coroutine has a thread. To let them share a few, install greenlet.")
             return False
-        if option or (hook := next(filter(is_of_app, hooks_of(task)), None)) is None:
+        if option or (hook := app_hook(task)) is None:
             return True
         self.log_once(
             f"Each coroutine for which {name_of(hook)} runs has a thread. If the synchronous hooks of a task neither "
@@ -63,6 +63,16 @@ class Sharing:
         if text not in self.logged:
             self.logged.add(text)
             worker_logger.warning("%s", text)
+
+
+def app_hook(task: Any) -> Any:
+    return next(filter(is_of_app, hooks_of(task)), None)
+
+
+def keeps_thread_state(task: Any) -> bool:
+    """Whether the app's code may have left something in the tracer's thread for the coroutine's functions."""
+    option = getattr(task, "shares_thread", None)
+    return not option and (option is False or not is_coroutine_task(task) or app_hook(task) is not None)
 
 
 def hooks_of(task: Any) -> Iterator[Any]:

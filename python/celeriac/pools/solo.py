@@ -13,6 +13,7 @@ from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
 
 from .. import child, guards, limits, wire
 from ..messenger import calls
+from ..system import job_signals
 from ..system.processes import Processes
 from .runner import InMainProcess
 
@@ -37,6 +38,7 @@ class Solo(InMainProcess):
         self.pid = os.getpid()
         os.register_at_fork(after_in_child=self.jobs.disown)
         platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)
+        job_signals.CHECKS.append(self.is_signalled)
         self.worker.hub.add_reader(packets.socket.fileno(), setattr, self, "is_readable", True)
 
     def run_waiting(self) -> None:
@@ -74,16 +76,21 @@ class Solo(InMainProcess):
             os._exit(0)
         jobs.end(token, *outcome)
 
+    def is_signalled(self) -> bool:
+        page = self.jobs.page
+        return bool(page[limits.RUNNING] and page[limits.RUNNING] == page[limits.SIGNALLED])
+
     def interrupt(self) -> None:
         """The page names the job, and the signal that a process of its own would get."""
         page = self.jobs.page
-        if page[limits.RUNNING] and page[limits.RUNNING] == page[limits.SIGNALLED]:
+        if self.is_signalled():
             page[limits.SIGNALLED] = 0
             raise SoftTimeLimitExceeded() if page[limits.SIGNAL] == signal.SIGUSR1 else Interrupted()
 
     def close(self) -> None:
         if self.packets is not None:
             self.worker.hub.remove(self.packets.socket.fileno())
+            job_signals.CHECKS.clear()
             self.jobs.disown()
 
 

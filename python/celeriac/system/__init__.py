@@ -7,5 +7,6 @@
 | `module_path` | puts the current folder first |
 | `green` | patches Python for gevent or eventlet |
 | `processes` | watches the children of a process |
+| `job_signals` | tells any thread that the running job has been signalled |
 | `stacks` | reads and prints the stacks of threads |
 """

@@ -54,7 +54,8 @@ fn sentry_gets_their_errors_and_tags() {
 #[test]
 fn a_green_pool_says_that_it_cannot_run_them() {
     let project = Project::on_redis(APP);
-    let _worker = worker(&project, "gevent");
+    let worker = worker(&project, "gevent");
+    assert!(worker.log().contains("The pool gevent cannot run these async def tasks: "), "{}", worker.log());
     let error = project.in_app("assert own_loop.delay().get()\nprint(total.delay([1]).get(propagate=False))");
     assert!(error.contains("proj.total is a coroutine, which gevent and eventlet cannot run"), "{error}");
 }
@@ -96,6 +97,42 @@ fn each_tenant_of_django_gets_its_own_queries() {
             project.in_app("check_crowd()");
         }
         stop(&worker);
+    }
+}
+
+/// An app with django-multitenant, django-crum and django-pghistory.
+fn thread_tenants() -> Project {
+    let database = postgres().url(&postgres().fresh_database());
+    let project = Project::on_redis(include_str!("apps/thread_tenants.py")).with("DATABASE", database);
+    std::fs::create_dir(project.dir.path().join("shops")).unwrap();
+    project.dir.write("shops/models.py", include_str!("apps/thread_tenant_models.py"));
+    project.in_app("create()");
+    project
+}
+
+#[test]
+fn functions_see_the_thread_locals_of_the_base_class() {
+    let project = thread_tenants();
+    for (pool, concurrency) in [("prefork", "1"), ("solo", "1"), ("threads", "4"), ("asyncio", "20")] {
+        let worker = project.worker(Program::Celeriac, &["-P", pool, "-c", concurrency, "--without-mingle"]);
+        project.in_app(&format!("check_tenants({pool:?})"));
+        if ["prefork", "asyncio"].contains(&pool) {
+            project.in_app(&format!("check_interruptions({pool:?})"));
+        }
+        stop(&worker);
+        assert_eq!(worker.log().contains("threading.local"), pool == "asyncio", "{}", worker.log());
+    }
+}
+
+#[test]
+fn the_worker_and_check_name_the_tasks_that_miss_thread_locals() {
+    let project = thread_tenants();
+    let worker = worker(&project, "asyncio");
+    let check = ["-A", "proj", "check", "--timeout", "60", "-P", "asyncio"];
+    for text in [worker.log(), output(&project.command(Program::Celeriac, &check))] {
+        let names = |start| text.lines().find_map(|line| line.split_once(start)?.1.split_once("local: "));
+        assert!(names("a coroutine does not see").unwrap().1.contains("proj.orders"), "{text}");
+        assert!(names("shares_thread=True, sync_to_async").unwrap().1.starts_with("proj.sharing"), "{text}");
     }
 }
 

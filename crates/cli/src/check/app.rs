@@ -44,6 +44,8 @@ pub struct Facts {
     coroutines: Vec<String>,
     /// Those with a coroutine and a synchronous `__call__`, but without the option `awaited_by`.
     undeclared: Vec<String>,
+    /// Messages and advice about coroutines that miss the thread-local values of their hooks.
+    thread_notes: Vec<(String, String)>,
 }
 
 #[derive(Default, Deserialize)]
@@ -106,6 +108,10 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
         about
             .add(Status::NotChecked, "coroutines", message)
             .advise("Give them the option awaited_by=\"worker\", or \"app\" if that __call__ runs it.");
+    }
+    for (message, advice) in &facts.thread_notes {
+        let message = format!("whether their hooks keep thread-local values; {message}");
+        about.add(Status::NotChecked, "coroutines", message).advise(advice);
     }
     if !facts.skipped_signals.is_empty() {
         let signals = facts.skipped_signals.join(" and ");

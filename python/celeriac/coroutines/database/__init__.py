@@ -1,10 +1,10 @@
-"""Django's async queries. `sync_to_async` runs them in another thread, which has other connections than the tracer's.
+"""Django's async queries. They use the tracer's connections, even where `sync_to_async` runs them in another thread.
 
 | module | job |
 |---|---|
 | `connections` | reads and replaces the connections of a thread |
 | `session` | the connections of one task, which are its tracer's |
-| `threads` | gives a thread to each task |
+| `threads` | chooses the thread of each function |
 | `slots` | bounds the tasks that have connections at once |
 """
 
@@ -13,8 +13,10 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
+from contextlib import suppress
 from contextvars import copy_context
-from functools import partial
+from functools import cache, partial
+from importlib import import_module
 from inspect import getattr_static
 from typing import Any
 
@@ -23,8 +25,8 @@ from celery.exceptions import ImproperlyConfigured
 from ...compat.own_settings import own_setting
 from ..call import CURRENT, Call
 from . import connections
-from .session import Session, follow_connections
-from .slots import SETTING
+from .session import RUNNING, Session, follow_connections
+from .slots import SETTING as SETTING
 from .threads import QueryThreads
 
 #: A task's synchronous methods that may reach the result store `django-db`.
@@ -42,11 +44,30 @@ def bound_of(app: Any) -> int:
     return int(value or CONNECTIONS)
 
 
+def has_one_thread(app: Any) -> bool:
+    """Whether the app wants all functions of a shared loop in one thread."""
+    return connections.are_configured() and bound_of(app) == 1
+
+
+@cache
+def import_asgiref() -> bool:
+    """If a coroutine were the first to import it, its functions would run in asgiref's own thread."""
+    with suppress(ImportError):
+        import_module("asgiref.sync")
+    return "asgiref.sync" in sys.modules
+
+
+def thread_bound() -> list[Any]:
+    """The `threading.local` objects that no other thread may share, because they hold connections."""
+    handler = getattr(sys.modules.get("django.db"), "connections", None)
+    return [RUNNING, *(vars(handler._connections).values() if handler is not None else ())]
+
+
 def prepare(task: Any, call: Call) -> None:
     """In the tracer's thread."""
     if "asgiref.sync" not in sys.modules:
         return
-    if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
+    if connections.are_configured():
         call.session = Session(connections.of_thread())
         for name in STORING if "django_celery_results" in sys.modules else ():
             vars(task).setdefault(name, partial(call_blocking, task, name))
@@ -58,19 +79,35 @@ def begin(app: Any, call: Call) -> None:
     if call.thread != threading.get_ident():
         # asgiref hides the values of another thread, such as the language that `task_prerun` has activated.
         getattr(sys.modules["asgiref.sync"], "_restore_context", id)(copy_context())
-    if call.session is None:
+    if call.tracer_thread is not None:
+        forget_outer_threads()
+    elif call.session is None:
         return
-    if call.shares_thread:
-        call.session.leave_to_others()
-    if (loop := asyncio.get_running_loop()) not in _threads:
+    if call.session is not None:
         follow_connections()
+        if call.shares_thread:
+            call.session.leave_to_others()
+    if (loop := asyncio.get_running_loop()) not in _threads:
         _threads[loop] = QueryThreads(bound_of(app))
     attach_again(loop)
 
 
+def forget_outer_threads() -> None:
+    """asgiref would prefer the thread of the code around an eager call, which waits for that call."""
+    module = sys.modules["asgiref.sync"]
+    if getattr(module.AsyncToSync.executors, "current", None):
+        del module.AsyncToSync.executors.current
+    if module.SyncToAsync.thread_sensitive_context.get(None):
+        module.SyncToAsync.thread_sensitive_context.set(None)
+
+
 def finish(call: Call) -> None:
     """In the tracer's thread. After a hard limit, the coroutine may still be running."""
-    if call.session is not None:
+    if call.tracer_thread is not None:
+        call.tracer_thread.close()
+        if call.session is not None:
+            call.session.end()
+    elif call.session is not None:
         call.session.give_back(is_running=call.task is not None and not call.task.done())
 
 

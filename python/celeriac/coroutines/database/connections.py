@@ -11,6 +11,10 @@ from typing import Any
 Connections = dict[str, Any]
 
 
+def are_configured() -> bool:
+    return "django.db" in sys.modules and bool(sys.modules["django.conf"].settings.configured)
+
+
 def of_thread() -> Connections:
     handler = sys.modules["django.db"].connections
     created = ((alias, getattr(handler._connections, alias, None)) for alias in handler)
@@ -66,6 +70,13 @@ def close(connections: Iterable[Any]) -> None:
     for each in list(connections):
         with suppress(Exception), shared([each]):  # it is broken, and Django has dropped it
             each.close()
+
+
+def cancel_queries(connections: Iterable[Any]) -> None:
+    """From any thread. The drivers of PostgreSQL and Oracle have the first method, and that of SQLite the second."""
+    for each in connections:
+        with suppress(Exception):  # it is closed, or its driver has neither
+            (getattr(each.connection, "cancel", None) or each.connection.interrupt)()
 
 
 def close_broken() -> None:

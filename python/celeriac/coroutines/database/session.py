@@ -11,6 +11,8 @@ from functools import cache, wraps
 from typing import Any
 from weakref import WeakSet
 
+from billiard.exceptions import SoftTimeLimitExceeded
+
 from . import connections
 from .connections import Connections, is_open
 from .slots import Slots
@@ -22,7 +24,8 @@ PLAIN = re.compile(
 #: The functions that do so within such a statement.
 STATEFUL = re.compile(r"(_lock(_shared)?|set_config)\s*\(", re.I)
 
-_running = threading.local()
+#: The session whose function a thread runs.
+RUNNING = threading.local()
 
 
 class Session:
@@ -40,6 +43,8 @@ class Session:
         self.opened: list[Any] = []
         self.unfinished: list[Future[Any]] = []
         self.lock = threading.RLock()
+        #: Stops a function that holds the tracer's thread after a time limit or a revoke.
+        self.raise_if_interrupted: Callable[[], None] = lambda: None
 
     def leave_to_others(self) -> None:
         """The connections of a shared thread are no single task's."""
@@ -48,15 +53,21 @@ class Session:
 
     def run(self, function: Callable[[], Any]) -> Any:
         self.note(is_idle=False)
+        outer = getattr(RUNNING, "session", None)  # its function makes an eager call
         try:
             with connections.installed(self.connections):
                 if not self.has_begun:
                     self.has_begun, self.cursors = True, WeakSet[Any]()
                     connections.close_broken()
-                _running.session = self
-                return function()
+                RUNNING.session = self
+                try:
+                    return function()
+                except BaseException as error:
+                    if isinstance(error, SoftTimeLimitExceeded) or not isinstance(error, Exception):
+                        connections.close_broken()  # a signal may have left a query unfinished
+                    raise
         finally:
-            _running.session = None
+            RUNNING.session = outer
             self.note(is_idle=True)
 
     def note(self, is_idle: bool) -> None:
@@ -86,9 +97,12 @@ class Session:
 
     def on_statement(self, execute: Any, sql: Any, parameters: Any, many: bool, context: dict[str, Any]) -> Any:
         self.cursors.add(context["cursor"])
-        if not self.has_state and not getattr(_running, "is_preparing", False):
+        if not self.has_state and not getattr(RUNNING, "is_preparing", False):
             self.has_state = not isinstance(sql, str) or not PLAIN.match(sql) or bool(STATEFUL.search(sql))
         return execute(sql, parameters, many, context)
+
+    def cancel_queries(self) -> None:
+        connections.cancel_queries({*self.connections.copy().values(), *self.opened.copy()})
 
     def is_busy(self) -> bool:
         return not all(future.done() for future in self.unfinished.copy())
@@ -139,12 +153,14 @@ def follow_connections() -> None:
 
     @wraps(original)
     def cursor(self: Any) -> Any:
+        if session := getattr(RUNNING, "session", None):
+            session.raise_if_interrupted()
         with preparing():
             return original(self)
 
     @wraps(original_connect)
     def connect(self: Any) -> None:
-        if session := getattr(_running, "session", None):
+        if session := getattr(RUNNING, "session", None):
             session.before_connecting(self)
         with preparing():
             original_connect(self)
@@ -155,8 +171,8 @@ def follow_connections() -> None:
 @contextmanager
 def preparing() -> Iterator[None]:
     """A new connection gets again what is set in here, such as the schema of django-tenants."""
-    outer, _running.is_preparing = getattr(_running, "is_preparing", False), True
+    outer, RUNNING.is_preparing = getattr(RUNNING, "is_preparing", False), True
     try:
         yield
     finally:
-        _running.is_preparing = outer
+        RUNNING.is_preparing = outer

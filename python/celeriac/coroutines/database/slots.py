@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from time import monotonic
 from typing import Protocol
 
@@ -16,6 +18,8 @@ STALL = 5.0
 
 
 class Holder(Protocol):
+    raise_if_interrupted: Callable[[], None]
+
     def may_reconnect(self) -> bool: ...
 
     def close_opened(self) -> None: ...
@@ -34,10 +38,11 @@ class Slots:
     def acquire(self, holder: Holder) -> None:
         if holder in self.holders:
             return
-        with self.turn, self.changed:
+        with self.turn_of(holder), self.changed:
             since = monotonic()
             has_one_thread = self.bound == 1  # in which a wait would hold up the task that is waited for
             while len(self.holders) >= self.bound:
+                holder.raise_if_interrupted()
                 idle = {other: time for other, time in self.holders.items() if time is not None}
                 other = min((each for each in idle if each.may_reconnect()), key=idle.__getitem__, default=None)
                 if other is not None and (has_one_thread or monotonic() - idle[other] >= GRACE):
@@ -51,6 +56,15 @@ class Slots:
                     break
                 self.changed.wait(STALL / 10 if other is None else GRACE)
             self.holders[holder] = None
+
+    @contextmanager
+    def turn_of(self, holder: Holder) -> Iterator[None]:
+        while not self.turn.acquire(timeout=STALL / 5):
+            holder.raise_if_interrupted()
+        try:
+            yield
+        finally:
+            self.turn.release()
 
     def note(self, holder: Holder, is_idle: bool) -> None:
         with self.changed:

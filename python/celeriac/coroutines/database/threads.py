@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextlib import suppress
@@ -23,17 +24,26 @@ class QueryThreads(Executor):
         self.users: dict[Session, ThreadPoolExecutor] = {}
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
-        call = CURRENT.get(None)
-        if call is None or call.session is None or call.task is None or call.task.done():
-            self.main.submit(connections.close_broken)
-            return self.main.submit(function, *args, **kwargs)
-        session: Session = call.session
-        if session not in self.users:
+        call, function = CURRENT.get(None), partial(function, *args, **kwargs)
+        if call is None or call.task is None or call.task.done() or not (call.session or call.tracer_thread):
+            return self.submit_without_task(function)
+        future: Future[Any]
+        if (session := call.session) is None:
+            future = call.tracer_thread.submit(function)
+            return future
+        session.slots = self.slots if call.shares_loop else None
+        if call.tracer_thread is None and session not in self.users:
             self.users[session] = self.thread_for(call)
-            session.slots = self.slots if call.shares_loop else None
             call.task.add_done_callback(lambda _: self.on_end(session))
-        future = self.users[session].submit(session.run, partial(function, *args, **kwargs))
+        future = (call.tracer_thread or self.users[session]).submit(partial(session.run, function))
         session.unfinished = [each for each in session.unfinished if not each.done()] + [future]
+        return future
+
+    def submit_without_task(self, function: Callable[[], Any]) -> Future[Any]:
+        if connections.are_configured():
+            self.main.submit(connections.close_broken)
+            return self.main.submit(function)
+        future: Future[Any] = sys.modules["asgiref.sync"].SyncToAsync.single_thread_executor.submit(function)
         return future
 
     def thread_for(self, call: Call) -> ThreadPoolExecutor:
@@ -56,6 +66,7 @@ class QueryThreads(Executor):
             self.main = ThreadPoolExecutor(1)
 
     def close(self) -> None:
-        with suppress(RuntimeError):  # as above
-            self.main.submit(lambda: connections.close(connections.of_thread().values()))
+        if connections.are_configured():
+            with suppress(RuntimeError):  # as above
+                self.main.submit(lambda: connections.close(connections.of_thread().values()))
         self.main.shutdown(wait=False)
