@@ -75,6 +75,8 @@ class Solo(InMainProcess):
         if os.getpid() != self.pid:  # the task has forked, and the copy has returned
             os._exit(0)
         jobs.end(token, *outcome)
+        if jobs.memory_error is not None:  # no other process can take this one's place
+            raise MemoryError(f"Process got: {jobs.memory_error}")
 
     def is_signalled(self) -> bool:
         page = self.jobs.page
