@@ -186,6 +186,9 @@ def left(request, exception, traceback):
 
 def rejected(request, reason, traceback):
     failed(request, Reject(reason or None, requeue=False), traceback)
+    if not request.task.acks_late:  # Celery has acknowledged it at its start, and so tells of no rejection
+        actions = request.eventer
+        actions.wanted = [action for action in actions.wanted if action[:2] != ("event", "task-rejected")]
 
 
 def failed(request, error, traceback=None):
