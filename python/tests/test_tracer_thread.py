@@ -2,9 +2,11 @@
 
 import asyncio
 import signal
+import sqlite3
 import sys
 import threading
 import unittest
+from contextlib import closing
 from pathlib import Path
 from unittest import mock
 from uuid import uuid4
@@ -14,8 +16,10 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from asgiref.local import Local
 from asgiref.sync import async_to_sync, sync_to_async
 from celeriac import coroutines
-from celeriac.coroutines import loops, stand_in
-from celery import Celery, Task, current_task
+from celeriac.coroutines import loops, stand_in, tracer_thread
+from celeriac.coroutines.database import connections
+from celeriac.pools import sharing
+from celery import Celery, Task, current_task, signals
 from celery.exceptions import SoftTimeLimitExceeded, WorkerTerminate
 
 #: It ends a test that would hang.
@@ -60,8 +64,8 @@ class Case(unittest.TestCase):
         if module := sys.modules.pop("sqlalchemy.ext.asyncio", None):
             self.addCleanup(sys.modules.__setitem__, module.__name__, module)
 
-    def result(self, function, shop="shop"):
-        task = self.app.task(function, name=str(uuid4()), base=InTenant, awaited_by="worker", shared=False, lazy=False)
+    def result(self, function, shop="shop", base=InTenant):
+        task = self.app.task(function, name=str(uuid4()), base=base, awaited_by="worker", shared=False, lazy=False)
         coroutines.prepare_task(task)
         return task.apply(task_id=shop, throw=True).result
 
@@ -123,7 +127,80 @@ class Threads(Case):
             self.assertEqual(self.result(body), self.here)
 
 
+class WithoutHooks(Case):
+    def setUp(self):
+        super().setUp()
+        # Another test may have configured Django, or connected receivers.
+        self.patch(connections, "are_configured", lambda: False)
+        for each in (*sharing.SIGNALS, signals.worker_process_init):
+            self.patch(each, "receivers", [])
+            self.addCleanup(each.sender_receivers_cache.clear)
+            each.sender_receivers_cache.clear()
+
+    def patch(self, *args):
+        (patcher := mock.patch.object(*args)).start()
+        self.addCleanup(patcher.stop)
+
+    def plain(self, function):
+        return self.result(function, base=Task)
+
+    def test_the_coroutine_keeps_its_thread_beside_a_function(self):
+        async def query(connection):
+            return connection.execute("select 1").fetchall()
+
+        async def body():
+            with closing(sqlite3.connect(":memory:")) as connection:
+                return await beside_function(query(connection))
+
+        self.assertEqual(self.plain(body), [(1,)])
+
+    def test_the_task_ends_before_a_function_that_it_has_given_up(self):
+        def block(began, released, ended):
+            began.set()
+            released.wait(DEADLINE)
+            ended.set()
+
+        async def body():
+            waiting = asyncio.ensure_future(sync_to_async(block)(*events))
+            await asyncio.to_thread(events[0].wait, DEADLINE)
+            with self.assertRaises(asyncio.TimeoutError):
+                await asyncio.wait_for(waiting, 0)
+
+        async def in_async_code():
+            self.plain(body)
+
+        for run in lambda: self.plain(body), lambda: asyncio.run(in_async_code()):
+            events = _, released, ended = [threading.Event() for _ in range(3)]
+            run()
+            self.assertFalse(ended.is_set())
+            released.set()
+
+    def test_functions_have_the_thread_of_a_task_around_an_eager_call(self):
+        def outer():
+            return self.plain(ask)
+
+        self.assertEqual(self.result(outer), self.here)
+
+    def test_functions_have_the_thread_of_worker_process_init(self):
+        signals.worker_process_init.connect(lambda **_: None, weak=False)
+        self.assertEqual(self.plain(ask), place())
+
+    def test_django_may_have_a_tenant_without_any_hook(self):
+        task = self.app.task(ask, shared=False, lazy=False)
+        self.assertFalse(tracer_thread.may_have_state(task))
+        self.patch(connections, "are_configured", lambda: True)
+        self.assertTrue(tracer_thread.may_have_state(task))
+
+
 class Nesting(Case):
+    def test_an_old_asgiref_finds_the_loop_running(self):
+        async def body():
+            is_running = sync_to_async(asyncio.get_running_loop().is_running)
+            return await asyncio.gather(is_running(), is_running())
+
+        with mock.patch("asgiref.__version__", "3.8.1"), mock.patch.object(stand_in, "PAUSE", DEADLINE):
+            self.assertEqual(self.result(body), [True, True])
+
     def test_async_to_sync_works_within_a_function_and_after_the_task(self):
         async def body():
             return await sync_to_async(lambda: async_to_sync(ask)())(), await ask()

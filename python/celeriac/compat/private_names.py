@@ -53,13 +53,14 @@ OWN_CLASSES = Feature("an app's own Request, Strategy or pool class", ("pools/ce
     "kombu.asynchronous.semaphore": "_waiting",
     "kombu.utils.eventio": "_select _selectf",
 })  # fmt: skip
-COROUTINES = Feature("`async def` tasks", ("coroutines/",), {
+COROUTINES = Feature("`async def` tasks", ("coroutines/", "pools/sharing.py"), {
     "asyncio.events": "_get_running_loop _run _set_running_loop",
     "asyncio.futures": "_callbacks",
     "asyncio.tasks": "_enter_task _leave_task",
     "celery.app.autoretry": "_orig_run",
     "celery.app.trace": "trace_task",
     "celery.backends.base": "_call_task_errbacks",
+    "celery.utils.dispatch.signal": "_live_receivers",
     "celery.utils.threads": "__ident_func__ __storage__ _local",
     "django.utils.connection": "_connections",
 })  # fmt: skip

@@ -151,7 +151,7 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
             if wait_for(call):
                 break
         else:
-            loops.run(call)
+            loops.run(task, call)
         return call.outcome()
     finally:
         database.finish(call)

@@ -49,15 +49,16 @@ def create() -> Loop:
     return asyncio.new_event_loop()
 
 
-def run(call: Call) -> None:
+def run(task: Any, call: Call) -> None:
     """Returns when the call is done."""
     loop, pid = take(call), os.getpid()
     try:
+        has_state = tracer_thread.is_wanted() and tracer_thread.may_have_state(task)
         if asyncio._get_running_loop():  # an eager call in a coroutine
-            run_in_other_thread(loop, call)
+            run_in_other_thread(loop, call, has_state)
         else:
-            if tracer_thread.is_wanted() and not stand_in.obstacle():
-                call.tracer_thread = TracerThread(call, loop.stop)
+            if has_state and not stand_in.obstacle():
+                call.tracer_thread = TracerThread(call, partial(stand_in.wake_owner, loop))
             run_on(loop, call, call.tracer_thread)
     finally:
         database.detach(loop)
@@ -65,7 +66,10 @@ def run(call: Call) -> None:
             _idle[loop] = threading.current_thread()
 
 
-def run_in_other_thread(loop: Loop, call: Call) -> None:
+def run_in_other_thread(loop: Loop, call: Call, has_state: bool) -> None:
+    if not has_state:
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(run_on, loop, call, None).result()
     wakes: SimpleQueue[None] = SimpleQueue()
     own = call.tracer_thread = TracerThread(call, partial(wakes.put, None))
     with ThreadPoolExecutor(1) as thread:
@@ -77,7 +81,7 @@ def run_in_other_thread(loop: Loop, call: Call) -> None:
                 own.run_next(tracer_thread.outside_of_loop)
         finally:
             own.close()
-    running.result()
+    return running.result()
 
 
 def take(call: Call) -> Loop:
@@ -135,9 +139,10 @@ def run_on(loop: Loop, call: Call, own: TracerThread | None) -> None:
 
     def stop(task: Any) -> None:
         done.append(task)
-        loop.stop()
+        stand_in.wake_owner(loop)
 
-    with interrupting(call, loop), stand_in.stand_by(call, loop, run_until) as standing_in:
+    standing_in = partial(stand_in.standing_in, call, loop, run_until)
+    with interrupting(call, loop):
         start(CATCH_UP_TURNS)
         while not done or (own and own.waiting):
             try:

@@ -1,19 +1,28 @@
-"""Keeps a thread's loop running while that thread runs a function of `sync_to_async`.
+"""Keeps a thread's loop running while that thread, the owner, runs a function of `sync_to_async`.
 
-A quick function only pauses the loop. During a slow one, which may even wait for the loop, another thread runs it. That
-one borrows the thread-local values, so coroutines see the same as before. The loop is back before the function's
-caller goes on.
+A quick function only pauses the loop. A slow one may wait for the loop, or the coroutine may have a timeout for it. So
+each function has a second thread, its stand-in:
+
+    owner                             stand-in
+    stops the loop
+    starts the stand-in               waits for `PAUSE`, and ends if the function returns by then
+    calls the function                borrows the owner's thread-local values, so coroutines see the same as before
+      ...                             runs the loop
+    recalls the stand-in, joins it    stops the loop, and ends
+    runs the loop again
+
+The function's awaiter learns the outcome only after that, so it goes on in the owner.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import AbstractContextManager, contextmanager, suppress
-from functools import cache, partial
+from contextlib import contextmanager, suppress
+from functools import cache
 from typing import Any
 
 from ..system import job_signals
@@ -28,7 +37,7 @@ PAUSE = 0.01
 #: The seconds between two looks for a signal that the function keeps from its handler.
 WATCH_INTERVAL = 0.25
 
-#: The thread for which each stand-in runs a loop.
+#: The owner of each stand-in that runs a loop.
 _owners: dict[int, int] = {}
 
 
@@ -40,61 +49,78 @@ def obstacle() -> str | None:
 
 
 @contextmanager
-def stand_by(call: Call, loop: Loop, run_until: Runner) -> Iterator[Callable[[], AbstractContextManager[None]]]:
-    """Gives what surrounds each function of the call. A call without functions starts no thread."""
-    timer = ThreadPoolExecutor(1, "LoopTimer")
+def standing_in(call: Call, loop: Loop, run_until: Runner) -> Iterator[None]:
+    """Surrounds one function in the owner, which has stopped the loop."""
+    stand_in = StandIn(call, loop, run_until)
+    call.loop_thread = None
     try:
-        yield partial(standing_in, call, loop, run_until, timer)
-    finally:
-        timer.shutdown(wait=False)
-
-
-@contextmanager
-def standing_in(call: Call, loop: Loop, run_until: Runner, timer: Executor) -> Iterator[None]:
-    """Surrounds a function, while the loop is stopped. `timer` saves a quick function the start of a thread."""
-    owner, loan = threading.get_ident(), thread_locals.offer()
-    has_returned, is_recalled = threading.Event(), threading.Event()
-    #: The first to take it decides whether the loop moves.
-    decision = threading.Lock()
-    was_signalled = job_signals.is_signalled()
-
-    def run_if_slow() -> None:
-        if not has_returned.wait(PAUSE) and decision.acquire(blocking=False):
-            (thread := threading.Thread(target=run, name="EventLoop", daemon=True)).start()
-            thread.join()
-
-    def run() -> None:
-        call.loop_thread = threading.get_ident()
-        with loan.taken(database.thread_bound()), known_to_asgiref_as(owner):
-            loop.call_soon(watch)
-            run_until(loop, is_recalled.is_set)
-
-    def watch() -> None:
-        """A driver such as psycopg2 lets no signal handler run until its query ends."""
-        if has_returned.is_set() or was_signalled:
-            return
-        if job_signals.is_signalled():
-            call.tracer_thread.cancel_query_later(lambda: call.interruption is None)
-        else:
-            loop.call_later(WATCH_INTERVAL, watch)
-
-    def recall() -> None:
-        is_recalled.set()
-        loop.stop()
-
-    call.loop_thread = running = None
-    try:
-        with suppress(RuntimeError):  # the system allows no more threads, so the loop waits
-            running = timer.submit(run_if_slow)
+        stand_in.start()
         with hidden_loop():
             yield
     finally:
-        has_returned.set()
-        if not decision.acquire(blocking=False) and running is not None:
-            loop.call_soon_threadsafe(recall)
-            running.exception()
-            loan.settle()
-        call.loop_thread = owner
+        stand_in.recall()
+        call.loop_thread = stand_in.owner
+
+
+class StandIn:
+    """The owner creates it, and calls `start` and `recall`. The other methods run in the stand-in's thread."""
+
+    def __init__(self, call: Call, loop: Loop, run_until: Runner) -> None:
+        self.call, self.loop, self.run_until = call, loop, run_until
+        self.owner, self.loan = threading.get_ident(), thread_locals.offer()
+        self.thread = threading.Thread(target=self.run, name="EventLoop", daemon=True)
+        self.pause = 0 if asgiref_needs_running_loop() else PAUSE
+        self.has_loop, self.is_recalled = threading.Event(), threading.Event()
+        self.was_signalled = job_signals.is_signalled()
+
+    def start(self) -> None:
+        with suppress(RuntimeError):  # the system allows no more threads, so the loop waits
+            self.thread.start()
+            if not self.pause:
+                self.has_loop.wait()
+
+    def recall(self) -> None:
+        self.is_recalled.set()
+        if self.thread.is_alive():
+            self.loop.call_soon_threadsafe(self.stop)
+            self.thread.join()
+        self.loan.settle()
+
+    def run(self) -> None:
+        if self.is_recalled.wait(self.pause):
+            return
+        self.call.loop_thread = threading.get_ident()
+        try:
+            with self.loan.taken(database.thread_bound()), known_to_asgiref_as(self.owner):
+                self.loop.call_soon(self.has_loop.set)
+                self.loop.call_soon(self.watch_for_signal)
+                self.run_until(self.loop, self.is_recalled.is_set)
+        finally:
+            self.has_loop.set()  # after an error, the owner must not wait for good
+
+    def stop(self) -> None:
+        if threading.current_thread() is self.thread:  # else the stand-in has ended without this callback
+            self.loop.stop()
+
+    def watch_for_signal(self) -> None:
+        """A driver such as psycopg2 lets no signal handler run until its query ends."""
+        if self.is_recalled.is_set() or self.was_signalled:
+            return
+        if job_signals.is_signalled():
+            self.call.tracer_thread.cancel_query_later(lambda: self.call.interruption is None)
+        else:
+            self.loop.call_later(WATCH_INTERVAL, self.watch_for_signal)
+
+
+def asgiref_needs_running_loop() -> bool:
+    """Before 3.9, `async_to_sync` in a function starts another loop if the coroutine's is stopped at that moment."""
+    return bool(re.match(r"3\.[0-8]\.", sys.modules["asgiref"].__version__))
+
+
+def wake_owner(loop: Loop) -> None:
+    """In the loop's thread. If a stand-in has the loop, the owner is busy, and looks for work when it is back."""
+    if threading.get_ident() not in _owners:
+        loop.stop()
 
 
 @contextmanager

@@ -1,6 +1,11 @@
-"""Lets a new thread use the `threading.local` values of another. Both then have the same dictionary in each object.
+"""Lets a new thread, the borrower, use the `threading.local` values of another, the owner.
 
-CPython has no interface for this, and keeps these dictionaries in two ways. `can_lend` tries the one that it finds.
+A `threading.local` object, here a "local", has a dictionary of values for each thread. A loan makes both threads find
+the same one. The owner calls `offer`, the borrower works within `taken`, and then the owner calls `settle`. The owner
+also gets the values of each local that the borrower has used first.
+
+CPython has no interface for this. `StateLoan` and `KeyLoan` each rest on one of the two layouts that its
+`Modules/_threadmodule.c` has had. `can_lend` tries a loan, so an unknown layout only turns lending off.
 """
 
 from __future__ import annotations
@@ -15,7 +20,12 @@ from typing import Any
 
 
 class StateLoan:
-    """Before Python 3.12.5, the state of a thread has an entry for each object."""
+    """Before Python 3.12.5, each thread has a dictionary of state, with an entry for each local that it has used:
+
+        PyThreadState_GetDict() == {"thread.local.<address of the local>": <holder of the values>, ...}
+
+    The loan copies these entries to the borrower's state, and new ones back.
+    """
 
     def __init__(self) -> None:
         self.owner = thread_state()
@@ -36,15 +46,28 @@ class StateLoan:
                 self.owner.setdefault(key, entry)
 
     def settle(self) -> None:
-        """The borrower has done that."""
+        """`taken` has already copied the new entries back."""
 
 
 class KeyLoan:
-    """Later, each object has a dictionary by the keys of the threads, and watches a sentinel of each thread."""
+    """From Python 3.12.5, each thread has two plain objects: a key, and a sentinel that dies with the thread.
+
+    A local (`localobject` in C) has two fields, which only `gc.get_referents` shows to Python:
+
+        localdicts          its "table", a dict: {key of a thread: values of that thread}
+        thread_watchdogs    a set with a "watcher" for each of these threads
+
+    A watcher is a weak reference to the thread's sentinel. Its callback removes the thread from the table, and is bound
+    to what it needs for that (`create_sentinel_wr` in C):
+
+        watcher.__callback__.__self__ == (weak reference to the local, key of the thread)
+
+    The loan enters the owner's values under the borrower's key, in the table of each local that the owner has used.
+    """
 
     def __init__(self) -> None:
         self.key, self.sentinel = key_and_sentinel()
-        #: The objects that the borrower has used first, and their values.
+        #: The locals that the borrower has used first, and their values.
         self.added: list[tuple[Any, dict[str, Any]]] = []
 
     @contextmanager
@@ -61,13 +84,13 @@ class KeyLoan:
             self.added = [(each, table[key]) for each, table in tables(key, sentinel) if id(each) not in skipped]
 
     def settle(self) -> None:
+        """Only the owner's own access gives a local its watcher for the owner."""
         for each, values in self.added:
             with suppress(Exception):  # the `__init__` of a subclass runs
                 threading.local.__getattribute__(each, "__dict__").update(values)
 
 
 def offer() -> StateLoan | KeyLoan:
-    """The owner calls this, the borrower `taken`, and then the owner `settle`."""
     return KeyLoan() if has_sentinels() else StateLoan()
 
 
@@ -89,6 +112,7 @@ def can_lend() -> bool:
 
 @cache
 def has_sentinels() -> bool:
+    """Only in the layout of `KeyLoan` does a local have a set."""
     return any(type(each) is set for each in gc.get_referents(threading.local()))
 
 
@@ -109,13 +133,18 @@ def state_address() -> Any:
 
 def key_and_sentinel() -> tuple[Any, Any]:
     """Those of the calling thread. They are not kept there, because a sentinel must end with its thread."""
-    probe = threading.local()
-    (watcher,) = next(each for each in gc.get_referents(probe) if type(each) is set)
-    return watcher.__callback__.__self__[1], watcher()
+    probe = threading.local()  # a new local has one watcher, for the thread that creates it
+    (watcher,) = next(field for field in gc.get_referents(probe) if type(field) is set)
+    _, key = watcher.__callback__.__self__
+    return key, watcher()
 
 
 def tables(key: Any, sentinel: Any) -> Iterator[tuple[Any, dict[Any, Any]]]:
-    """The objects that a thread has used, each with its dictionaries by thread."""
+    """The locals that a thread has used, each with its table. The watchers of the thread's sentinel lead to them."""
     for watcher in weakref.getweakrefs(sentinel):
-        if (callback := watcher.__callback__) and (local := callback.__self__[0]()) is not None:
-            yield from ((local, each) for each in gc.get_referents(local) if type(each) is dict and key in each)
+        if not (callback := watcher.__callback__):
+            continue
+        reference, _ = callback.__self__
+        if (local := reference()) is not None:
+            # The keywords for the `__init__` of a subclass are a dict too, but lack the key.
+            yield from ((local, field) for field in gc.get_referents(local) if type(field) is dict and key in field)

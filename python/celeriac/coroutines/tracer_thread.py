@@ -1,6 +1,7 @@
 """Runs the thread-sensitive functions of a coroutine in its tracer's thread, as `async_to_sync` does.
 
-Only there do they see what a base class or a hook keeps in a `threading.local`, such as a tenant.
+Only there do they see what a base class or a hook keeps in a `threading.local`, such as a tenant. The price is that
+the task cannot end before its functions, so a task whose thread can have no such state leaves them to another thread.
 """
 
 from __future__ import annotations
@@ -17,7 +18,11 @@ from copy import copy
 from time import sleep
 from typing import Any
 
+from celery._state import _task_stack
+
+from ..pools.sharing import has_code_around, has_process_hook
 from .call import Call
+from .database import connections
 
 #: The query of an interrupted function is cancelled after so many seconds. A signal may stop the function earlier.
 QUERY_GRACE = 0.5
@@ -107,6 +112,15 @@ class TracerThread:
 
 def is_wanted() -> bool:
     return "asgiref.sync" in sys.modules
+
+
+def may_have_state(task: Any) -> bool:
+    """Whether the app may keep something for the task's functions in this thread, which has a loop of its own."""
+    if connections.are_configured():  # the coroutine itself may choose a tenant, or the view around an eager call
+        return True
+    if threading.current_thread() is threading.main_thread() and has_process_hook():
+        return True
+    return any(map(has_code_around, {task, *_task_stack.stack}))  # the stack has the tasks around an eager call
 
 
 @contextmanager

@@ -72,7 +72,16 @@ def app_hook(task: Any) -> Any:
 def keeps_thread_state(task: Any) -> bool:
     """Whether the app's code may have left something in the tracer's thread for the coroutine's functions."""
     option = getattr(task, "shares_thread", None)
-    return not option and (option is False or not is_coroutine_task(task) or app_hook(task) is not None)
+    return not option and (option is False or has_code_around(task))
+
+
+def has_code_around(task: Any) -> bool:
+    """Whether synchronous code of the app runs in the task's tracer."""
+    return not is_coroutine_task(task) or app_hook(task) is not None
+
+
+def has_process_hook() -> bool:
+    return any(map(is_of_app, signals.worker_process_init._live_receivers(None)))
 
 
 def hooks_of(task: Any) -> Iterator[Any]:

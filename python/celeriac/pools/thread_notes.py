@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -45,12 +44,10 @@ def coroutine_tasks(worker: Any) -> list[Any]:
 
 def on_own_loops(tasks: list[Any]) -> Iterator[tuple[list[Any], str, str]]:
     from ..coroutines.stand_in import obstacle
-    from .sharing import app_hook
+    from ..coroutines.tracer_thread import may_have_state
 
     if reason := obstacle():
-        # A Django task may choose its tenant itself.
-        named = tasks if "django.db" in sys.modules else [task for task in tasks if app_hook(task)]
-        yield named, f"{reason}, so {ELSEWHERE}", f"{VARIABLE}."
+        yield list(filter(may_have_state, tasks)), f"{reason}, so {ELSEWHERE}", f"{VARIABLE}."
 
 
 def on_shared_loop(app: Any, tasks: list[Any]) -> Iterator[tuple[list[Any], str, str]]:
