@@ -14,7 +14,7 @@ from uuid import uuid4
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from asgiref.local import Local
-from asgiref.sync import async_to_sync, sync_to_async
+from asgiref.sync import ThreadSensitiveContext, async_to_sync, sync_to_async
 from celeriac import coroutines
 from celeriac.coroutines import loops, stand_in, tracer_thread
 from celeriac.coroutines.database import connections
@@ -89,6 +89,13 @@ class Threads(Case):
 
         added = threading.local()
         self.assertEqual(self.result(body), ([("shop",) * 3] * 2, ("ann", "ann")))
+
+    def test_a_thread_sensitive_context_gets_no_thread_of_its_own(self):
+        async def body():
+            async with ThreadSensitiveContext():
+                return await ask()
+
+        self.assertEqual(self.result(body), self.here)
 
     def test_a_timeout_ends_the_wait_for_a_function(self):
         async def body():

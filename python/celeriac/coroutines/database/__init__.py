@@ -97,8 +97,8 @@ def forget_outer_threads() -> None:
     module = sys.modules["asgiref.sync"]
     if getattr(module.AsyncToSync.executors, "current", None):
         del module.AsyncToSync.executors.current
-    if module.SyncToAsync.thread_sensitive_context.get(None):
-        module.SyncToAsync.thread_sensitive_context.set(None)
+    # With any value here, a `ThreadSensitiveContext` in the coroutine starts no thread, as under `async_to_sync`.
+    module.SyncToAsync.thread_sensitive_context.set(None)
 
 
 def finish(call: Call) -> None:
