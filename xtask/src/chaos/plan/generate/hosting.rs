@@ -10,6 +10,8 @@ const DELIVERY_LIMIT: usize = 3;
 pub fn add_delivery_limit(seed: u64, deployment: &mut Deployment) {
     if seed % PERIOD == 2 && deployment.broker == "rabbitmq" && deployment.limits.is_none() {
         (deployment.has_quorum_queues, deployment.delivery_limit) = (true, Some(DELIVERY_LIMIT));
+        // A worker would declare a queue that its code lacks without the limit.
+        deployment.has_partial_code = false;
     }
 }
 
