@@ -12,12 +12,13 @@ from celery.utils.log import worker_logger
 
 from .. import wire
 from ..compat.own_settings import has_cure
-from . import backend, chords, drops, errbacks, memory, outage, publishing, reachability, repeats
+from . import backend, chords, drops, errbacks, full, memory, outage, publishing, reachability, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     """Guards the backend in a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
     publishing.install(messenger)
+    outage.OUTAGE.reset(messenger, page, holds=False)
     repeats.is_on = has_cure(app, "celeriac_skip_repeats")
     follow_sentinel(app)
     follow_failover(app)
@@ -28,6 +29,7 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     try:
         drops.install(store)
         chords.install(store)
+        full.install(app)
         if backend.install(store):
             outage.OUTAGE.reset(messenger, page)
     except Exception as error:  # a backend that is none of Celery's classes

@@ -48,9 +48,9 @@ class Outage:
         self.lets_tasks_wait = False
         self.reset()
 
-    def reset(self, messenger: wire.Packets | None = None, page: Any = None) -> None:
-        """Without a messenger, the calls of tasks are made once."""
-        self.messenger, self.page = messenger, page
+    def reset(self, messenger: wire.Packets | None = None, page: Any = None, holds: bool = True) -> None:
+        """Without a messenger, or without `holds`, the calls of tasks are made once."""
+        self.messenger, self.page, self.holds = messenger, page, holds
         self.waiting = 0
         #: When tasks stop waiting for the current outage. It is `None` while the store answers.
         self.deadline: float | None = None
@@ -106,7 +106,7 @@ class Outage:
 
     def is_active(self) -> bool:
         """The thread that repeats held writes has to see their errors."""
-        return bool(self.messenger or SETTLED.get()) and not self.held.is_own_thread()
+        return bool((self.messenger and self.holds) or SETTLED.get()) and not self.held.is_own_thread()
 
     def may_hold(self) -> bool:
         return self.is_active() and has_current() and not is_rejected_on_failure(_task_stack.top)

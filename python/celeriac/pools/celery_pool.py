@@ -69,6 +69,7 @@ class CeleryPool(Runner):
             REPORTER.start()
         with suppress(Exception):  # the report names the error
             guards.drops.install(self.app.backend)  # Celery's banner loads it before the pool forks
+            guards.full.install(self.app)
         self.pool.start()
         self.is_running = True
         self.pool.register_with_event_loop(self.worker.hub)

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod broker;
+mod full;
 mod memory;
 pub mod monitored;
 mod results;
