@@ -60,6 +60,12 @@ async fn a_key_goes_at_its_deadline_unless_a_released_worker_has_renewed_it() {
 async fn a_user_without_persist_gives_the_keys_lifetimes() {
     let redis = Redis::start();
     redis.cli(&["ACL", "SETUSER", "old", "on", ">word", "~*", "+@all", "-persist", "-ttl"]);
-    use_all_limits(&Store::new(&redis.url(0).replace("//", "//old:word@")).unwrap()).await;
+    let store = Store::new(&redis.url(0).replace("//", "//old:word@")).unwrap();
+    use_all_limits(&store).await;
+    assert_eq!(store.risks().await.unwrap(), []);
+    redis.cli(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]);
+    redis.cli(&["CONFIG", "SET", "maxmemory", "1gb"]);
+    let risks = store.risks().await.unwrap();
+    assert!(matches!(&risks[..], [(_, advice)] if advice.contains("PERSIST")), "{risks:?}");
     assert!(redis.cli(&["TTL", "celeriac.limits.memo:unique:a"]).trim().parse::<i64>().unwrap() > 0);
 }

@@ -190,9 +190,12 @@ impl Backend for Redis {
                 info => info?,
             };
             let waited = redis::cmd("WAIT").arg(0).arg(1).exec_async(&mut *connection).await;
-            Ok(Some((info, waited.is_err_and(|error| lacks_command(&error)))))
+            let unused = format!("{}celeriac.limits.nothing", self.target.prefix());
+            let persisted = redis::cmd("PERSIST").arg(unused).exec_async(&mut *connection).await;
+            let lacks = |outcome: RedisResult<()>| outcome.is_err_and(|error| lacks_command(&error));
+            Ok(Some((info, lacks(waited), lacks(persisted))))
         };
-        let Some((info, cannot_wait)) = self.ask(questions, Access::Read).await? else {
+        let Some((info, cannot_wait, cannot_persist)) = self.ask(questions, Access::Read).await? else {
             let risk = "INFO is refused, so its settings are unknown and a failover may lose waiting tasks";
             return Ok(vec![(risk.to_owned(), "Allow the commands INFO and WAIT.")]);
         };
@@ -206,14 +209,16 @@ impl Backend for Redis {
             let risk = "WAIT is refused, so a failover may lose or repeat tasks";
             risks.push((risk.to_owned(), "Allow the command WAIT."));
         }
-        // No key has a lifetime (`redis/deadlines.lua`), so the policies `volatile-*` spare them.
-        if let Some(policy) =
-            info.get::<String>("maxmemory_policy").filter(|policy| policy.starts_with("allkeys"))
-            && info.get::<u64>("maxmemory") != Some(0)
-        {
-            let risk =
-                format!("maxmemory-policy is {policy}, so Redis deletes waiting tasks when it is full");
-            risks.push((risk, "Set maxmemory-policy to noeviction."));
+        let policy =
+            info.get::<String>("maxmemory_policy").filter(|_| info.get::<u64>("maxmemory") != Some(0));
+        let policy = policy.unwrap_or_default();
+        let deletes = |lost| format!("maxmemory-policy is {policy}, so Redis deletes {lost} when it is full");
+        if policy.starts_with("allkeys") {
+            risks.push((deletes("waiting tasks"), "Set maxmemory-policy to noeviction."));
+        } else if policy.starts_with("volatile") && cannot_persist {
+            // Only then do keys have lifetimes (`redis/deadlines.lua`).
+            let advice = "Allow the command PERSIST, or set maxmemory-policy to noeviction.";
+            risks.push((deletes("the times of the last starts"), advice));
         }
         if info.get::<u8>("aof_enabled") == Some(0) {
             let risk = "appendonly is off, so a restart of Redis may lose waiting tasks".to_owned();
