@@ -4,7 +4,8 @@
 //! address for the same broker finds it there. Where no label can be left, the name omits the host, which may change.
 //!
 //! Each machine has its own `localhost`, so the name of such a broker includes that of the machine. Behind a sidecar,
-//! every new pod would thus leave another label, so it takes a name that the store already has for its broker.
+//! every new pod would thus leave another label, so it takes a name that the store already has for its broker. The store
+//! remembers that *adoption*, because after a loss of the broker's data no label ties the machine to the name.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -14,6 +15,8 @@ use std::time::Duration;
 use celeriac_broker::{BrokerUrl, Error, PublisherConnection, Transport, url};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::store::{self, Store};
 
 /// For so long a name whose label is missing counts as another broker's.
 const FOREIGN: Duration = Duration::from_secs(300);
@@ -33,6 +36,9 @@ struct Found {
     labelled: Option<String>,
     /// Whether the store has the name with the host.
     is_stored: bool,
+    /// The name that the store remembers for this machine, and whether it has been asked.
+    adopted: Option<String>,
+    has_recalled: bool,
     /// The other names whose labels the broker has, the oldest first.
     own: Vec<String>,
     foreign: HashMap<String, Instant>,
@@ -88,6 +94,42 @@ impl Broker {
         !self.has(Some(name)) && self.found().foreign.get(name).is_none_or(|at| at.elapsed() > FOREIGN)
     }
 
+    /// Asks the store, once, which name this machine has adopted. That is its own even without a label.
+    ///
+    /// # Errors
+    /// When the store is unavailable.
+    #[doc(hidden)]
+    pub async fn recall(&self, store: &Store) -> Result<(), store::Error> {
+        if self.without_machine.is_some() && !self.found().has_recalled {
+            let adopted = store.adopted(&self.with_host).await?;
+            let found = &mut *self.found();
+            let new = adopted.clone().filter(|name| !found.own.contains(name));
+            found.own.extend(new);
+            (found.adopted, found.has_recalled) = (adopted, true);
+        }
+        Ok(())
+    }
+
+    /// Lets a new machine adopt the oldest name of its broker, or renews the adoption. It comes between
+    /// [`examine`](Self::examine) and [`label`](Self::label).
+    ///
+    /// # Errors
+    /// When the store is unavailable. A new machine then keeps its own name.
+    #[doc(hidden)]
+    pub async fn adopt(&self, store: &Store) -> Result<(), store::Error> {
+        if let Some(name) = self.name_to_adopt() {
+            store.adopt(&self.with_host, &name).await?;
+            self.found().adopted = Some(name);
+        }
+        Ok(())
+    }
+
+    fn name_to_adopt(&self) -> Option<String> {
+        let found = self.found();
+        let is_new = found.has_recalled && !found.is_stored && found.labelled.is_none();
+        found.adopted.as_ref().or(found.own.first().filter(|_| is_new)).cloned()
+    }
+
     /// Leaves its labels, which a broker loses with its data. [`examine`](Self::examine) the store's names first.
     ///
     /// # Errors
@@ -107,8 +149,7 @@ impl Broker {
     /// The name for new entries, and the others that need a label.
     fn labels(&self) -> (String, Vec<String>) {
         let found = self.found();
-        let adopted = found.own.first().filter(|_| self.without_machine.is_some() && !found.is_stored);
-        let first = found.labelled.as_ref().or(adopted).unwrap_or(&self.with_host);
+        let first = found.labelled.as_ref().or(found.adopted.as_ref()).unwrap_or(&self.with_host);
         let others = found.own.iter().chain(&self.without_machine).filter(|name| *name != first);
         (first.clone(), others.cloned().collect())
     }
@@ -162,18 +203,29 @@ mod tests {
         }
     }
 
-    /// After a loss of the broker's data, only the name that follows from the address is certain to get its label back.
-    #[test]
-    fn only_a_new_machine_takes_the_name_of_another() {
+    #[cfg(feature = "sqlite")]
+    #[tokio::test]
+    async fn only_a_new_machine_adopts_a_name_and_it_recalls_that_without_a_label() {
         for (host, is_stored, adopts) in
             [("localhost", false, true), ("localhost", true, false), ("cache", false, false)]
         {
-            let broker = Broker::at(&format!("redis://{host}:6379/0"), "redis", "", "pod");
+            let folder = std::env::temp_dir().join(format!("celeriac-adoption-{}", uuid::Uuid::new_v4()));
+            std::fs::create_dir(&folder).unwrap();
+            let store = Store::new(&format!("sqlite:///{}/limits.db", folder.display())).unwrap();
+            let on = |machine| Broker::at(&format!("redis://{host}:6379/0"), "redis", "", machine);
+            let broker = on("pod");
             let own = vec!["oldest".to_owned(), "later".to_owned()];
             *broker.found() = Found { is_stored, own, ..Found::default() };
+            broker.recall(&store).await.unwrap();
+            broker.adopt(&store).await.unwrap();
             let (first, others) = broker.labels();
             assert_eq!(first, if adopts { "oldest" } else { &broker.with_host }, "{host}");
             assert!(others.contains(&"later".to_owned()) && !others.contains(&broker.with_host));
+            for (restarted, recalls) in [(on("pod"), adopts), (on("staging"), false)] {
+                restarted.recall(&store).await.unwrap();
+                assert_eq!(restarted.has(Some(&"oldest".to_owned())), recalls, "{host}");
+            }
+            std::fs::remove_dir_all(folder).unwrap();
         }
     }
 }

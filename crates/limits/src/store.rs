@@ -65,6 +65,14 @@ impl Store {
         self.0.list(query).await
     }
 
+    pub(crate) async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
+        self.0.adopted(own).await
+    }
+
+    pub(crate) async fn adopt(&self, own: &str, name: &str) -> Result<(), Error> {
+        self.0.adopt(own, name).await
+    }
+
     /// The ways in which the server may lose waiting tasks, each with its remedy.
     ///
     /// # Errors

@@ -6,6 +6,10 @@ use serde::Serialize;
 use crate::exchange::{Exchange, Reply};
 use crate::listing::{Listing, Query};
 
+/// For how many seconds a store remembers the name that a machine has adopted.
+#[cfg(any(feature = "redis", feature = "sqlite"))]
+pub(super) const ADOPTION: f64 = 30.0 * 86_400.0;
+
 /// The URL of a store without its passwords, and why it cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{url}: {reason}")]
@@ -39,6 +43,12 @@ pub(super) trait Backend: Send + Sync {
     async fn exchange(&self, sender: Sender, request: Exchange) -> Result<Reply, Error>;
 
     async fn list(&self, query: Query) -> Result<Listing, Error>;
+
+    /// The name of a broker that a machine has adopted in place of `own`.
+    async fn adopted(&self, own: &str) -> Result<Option<String>, Error>;
+
+    /// Remembers that name for `ADOPTION` seconds.
+    async fn adopt(&self, own: &str, name: &str) -> Result<(), Error>;
 
     async fn risks(&self) -> Result<Vec<(String, &'static str)>, Error> {
         Ok(Vec::new())

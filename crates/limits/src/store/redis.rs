@@ -15,20 +15,27 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use self::replicas::{FAILOVER, Replicas, are_hidden, lacks_command};
-use super::backend::{Backend, Error, Sender};
+use super::backend::{ADOPTION, Backend, Error, Sender};
 use crate::exchange::{CONSTANTS, Exchange, Reply};
 use crate::listing::{Listing, Query};
 
 static EXCHANGE: LazyLock<Script> = LazyLock::new(|| {
     Script::new(concat!(
         include_str!("redis/keys.lua"),
-        include_str!("redis/sources.lua"),
         include_str!("redis/deadlines.lua"),
+        include_str!("redis/sources.lua"),
         include_str!("redis/rates.lua"),
         include_str!("redis/passing.lua"),
         include_str!("redis/lanes.lua"),
         include_str!("redis/unique.lua"),
         include_str!("redis/exchange.lua")
+    ))
+});
+static ADOPT: LazyLock<Script> = LazyLock::new(|| {
+    Script::new(concat!(
+        include_str!("redis/keys.lua"),
+        include_str!("redis/deadlines.lua"),
+        include_str!("redis/adopt.lua")
     ))
 });
 static LIST: LazyLock<Script> =
@@ -181,6 +188,17 @@ impl Backend for Redis {
 
     async fn list(&self, query: Query) -> Result<Listing, Error> {
         Ok(self.run(&LIST, query, Vec::new(), Access::Read).await?.0)
+    }
+
+    async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
+        let key = format!("{}celeriac.limits.adopted:{own}", self.target.prefix());
+        let get =
+            async |mut connection: Connection| redis::cmd("GET").arg(key).query_async(&mut *connection).await;
+        self.ask(get, Access::Read).await
+    }
+
+    async fn adopt(&self, own: &str, name: &str) -> Result<(), Error> {
+        Ok(self.run(&ADOPT, (own, name, ADOPTION), Vec::new(), Access::Change).await?.0)
     }
 
     async fn risks(&self) -> Result<Vec<(String, &'static str)>, Error> {

@@ -18,7 +18,8 @@ use celeriac_broker::BrokerUrl;
 use celeriac_broker::url::UrlError;
 use rusqlite::Connection;
 
-use super::backend::{Backend, Error, Sender};
+use self::schema::{Clock, Statements};
+use super::backend::{ADOPTION, Backend, Error, Sender};
 use crate::exchange::{Exchange, Reply};
 use crate::listing::{Listing, Query};
 
@@ -77,6 +78,25 @@ impl Backend for Sqlite {
 
     async fn exchange(&self, sender: Sender, request: Exchange) -> Result<Reply, Error> {
         self.with(move |connection| exchange::run(connection, &sender, request)).await
+    }
+
+    async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
+        if !self.path.exists() {
+            return Ok(None);
+        }
+        let own = own.to_owned();
+        self.with(move |db| db.value("SELECT name FROM celeriac_limit_adopted WHERE own = ?1", [own])).await
+    }
+
+    async fn adopt(&self, own: &str, name: &str) -> Result<(), Error> {
+        let (own, name) = (own.to_owned(), name.to_owned());
+        self.with(move |db| {
+            let now = Clock::read(db)?.now;
+            db.change("DELETE FROM celeriac_limit_adopted WHERE kept < ?1", [now])?;
+            let sql = "INSERT OR REPLACE INTO celeriac_limit_adopted VALUES (?1, ?2, ?3)";
+            db.change(sql, (own, name, now + ADOPTION)).map(drop)
+        })
+        .await
     }
 
     async fn list(&self, query: Query) -> Result<Listing, Error> {

@@ -81,6 +81,7 @@ impl Client {
         let Some(store) = &self.limits else { return Ok(Listing::default()) };
         let (mut listing, publisher) = (store.list(query).await?, self.producer().publisher());
         let broker = self.broker.get_or_init(|| Broker::new(&**publisher.transport()));
+        broker.recall(store).await?;
         let names: Vec<_> = listing
             .backlogs
             .iter()

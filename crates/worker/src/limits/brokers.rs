@@ -61,8 +61,13 @@ async fn examine(
     let (publisher, connection) =
         (consumer.producer.publisher(), consumer.requests.acknowledged.connection());
     let names = lock(&limiter.view).as_ref().map(|view| [&view.brokers[..], &view.strangers].concat());
+    // The keeper reports a store that is away, and its next answer leads here again.
+    let _ = limiter.broker.recall(&limiter.store).await;
     limiter.broker.examine(publisher, &names.unwrap_or_default()).await?;
     if labelled.is_none_or(|(earlier, at)| earlier != connection || at.elapsed() > RELABEL) {
+        if let Err(error) = limiter.broker.adopt(&limiter.store).await {
+            tracing::debug!("the limit store has not noted the name of the broker: {error}");
+        }
         match limiter.broker.label(publisher).await {
             // A Redis that is full must still get rid of its tasks.
             Err(error @ (Error::Connect { .. } | Error::Lost(_))) => return Err(error),

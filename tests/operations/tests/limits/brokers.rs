@@ -5,7 +5,7 @@ use std::time::Duration;
 use celeriac_testkit::{Signal, eventually, redis};
 
 use super::{APP, URL};
-use crate::project::{DEADLINE, Program, Project, behind_proxy, end, output, stop};
+use crate::project::{DEADLINE, Program, Project, behind_proxy, end, output, redis_cli, stop};
 
 #[test]
 fn staging_leaves_the_tasks_of_production_to_any_address_of_its_broker() {
@@ -51,4 +51,27 @@ fn workers_that_reach_a_new_store_together_share_unique_keys_under_any_address()
         (started + dropped == 2).then_some(started)
     });
     assert_eq!(started, 1);
+}
+
+/// Another loopback address gives the broker another name, as another host name does.
+#[test]
+fn an_adopted_name_outlasts_the_data_of_the_broker() {
+    let store = redis().fresh_url();
+    let mut project = Project::on_redis(APP).with(URL, &store);
+    let removed = project.limited_worker("removed", "2");
+    project.in_app("late.delay('first')");
+    project.started(1);
+    stop(&removed);
+    project.broker = project.broker.replace("127.0.0.1", "localhost");
+    let old = project.limited_worker("stable", "2");
+    project.in_app("late.delay('a0', waits=True)\nlate.delay('a1')");
+    project.started(2);
+    project.wait_for_store(1, 1);
+    end(&old, &[Signal::QUIT]);
+    assert_eq!(redis_cli(&store, &["ZCARD", "celeriac.limits.brokers"]), "1");
+    redis_cli(&project.broker, &["FLUSHDB"]);
+    project.release("a0");
+    let new = project.limited_worker("stable", "2");
+    assert_eq!(project.started(4), "first a0 a0 a1");
+    stop(&new);
 }

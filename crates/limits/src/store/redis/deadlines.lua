@@ -20,8 +20,9 @@ local function discard(...)
   call('ZREM', DEADLINES, ...)
 end
 
--- A start adds two keys at most.
-for _, key in ipairs(call('ZRANGEBYSCORE', DEADLINES, '-inf', now, 'LIMIT', 0, 1000 + 2 * request.room)) do
-  if (tonumber(redis.pcall('TTL', key)) or -1) < 0 then discard(key) else call('ZREM', DEADLINES, key) end
+local function discard_due(most)
+  for _, key in ipairs(call('ZRANGEBYSCORE', DEADLINES, '-inf', now, 'LIMIT', 0, most)) do
+    if (tonumber(redis.pcall('TTL', key)) or -1) < 0 then discard(key) else call('ZREM', DEADLINES, key) end
+  end
 end
 

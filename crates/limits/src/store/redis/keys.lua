@@ -1,8 +1,9 @@
--- The start of both scripts. All keys begin with `celeriac.limits.`; times are seconds on the store's own clock.
+-- The start of all scripts. All keys begin with `celeriac.limits.`; times are seconds on the store's own clock.
 --
 --   clock           hash    version; wall, time and lease at the last exchange; serial; own: wall at the last one of
 --                           this script; older: lease at the last one of 0.3; lost: wall at the last loss of data
 --   brokers         zset    name of a broker -> wall when it came
+--   adopted:NAME    string  the name of a broker that a machine uses in place of this one
 --   leases          zset    client -> the end of its lease
 --   client:ID       hash    hostname, number, term
 --   permits:ID      hash    permit -> [entry, lane]

@@ -112,3 +112,6 @@ local function note_service()
   if has_changed then review_all('reviews') end
 end
 
+-- A start adds two keys at most.
+discard_due(1000 + 2 * request.room)
+

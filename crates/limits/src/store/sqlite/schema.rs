@@ -35,6 +35,7 @@ const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS celeriac_limit_lock (key TEXT PRIMARY KEY, task_id, entry, expires, kept) WITHOUT ROWID;
     CREATE INDEX IF NOT EXISTS celeriac_limit_lock_task ON celeriac_limit_lock (task_id);
     CREATE INDEX IF NOT EXISTS celeriac_limit_lock_entry ON celeriac_limit_lock (entry, kept);
+    CREATE TABLE IF NOT EXISTS celeriac_limit_adopted (own TEXT PRIMARY KEY, name, kept) WITHOUT ROWID;
 ";
 
 /// What 0.3 lacks. It inserts into the other tables without naming their columns, so these can have no new ones.
