@@ -113,6 +113,8 @@ impl Connection for RedisConnection {
         let mut keys: Vec<_> = client.keys.lists(queue).chain([client.keys.consumers(queue)]).collect();
         // The script would ask for this key if the queue is not declared, which costs a second request.
         keys.extend(self.state.pulse.doze.map(|_| client.keys.prefixed(&format!("_kombu.binding.{queue}"))));
+        // The same goes for this one, in which it renews a recovery log.
+        keys.extend(queue.ends_with(".referred").then(|| client.keys.own("expiring")));
         let answer =
             client.call_with(&client.scripts.queue, &mut keys, |call| call.arg("load").arg(queue)).await?;
         let counts = redis::from_redis_value(answer).map_err(|_| Error::NotFound(format!("queue {queue}")));

@@ -137,3 +137,29 @@ async fn the_durable_queues_of_a_process_that_is_gone_expire() {
     assert_eq!(left, ["celeriac.recent", "live.celery.pidbox", "tasks"]);
     assert_eq!(ask(&server, "0", &["KEYS", "*reply*"]), "");
 }
+
+#[tokio::test]
+async fn the_sweep_deletes_a_recovery_log_that_no_worker_looks_at() {
+    let server = Redis::start();
+    let logs = ["live", "live.referred", "retired", "retired.referred"]
+        .map(|app| format!("celeriac.recovery.{app}"));
+    let gone = connect(&server.url(0)).await;
+    // No sweep begins before the logs are ready.
+    server.cli(&["SET", "celeriac.aired", "test"]);
+    for log in &logs {
+        gone.declare(&only(expiring(log, HOUR))).await.unwrap();
+        gone.publish(&Address::queue(log), message(1, None)).await.unwrap();
+        assert_eq!(ask(&server, "0", &["ZADD", "celeriac.expiring", "XX", "CH", "1", log]), "1");
+    }
+    gone.queue_load(&logs[1]).await.unwrap();
+    gone.close().await;
+    server.cli(&["DEL", "celeriac.aired"]);
+    let other = connect(&server.url(0)).await;
+    declare(&other, "q").await;
+    let _session = consume(&other, Prefetch::Unlimited, &["q"]).await;
+    until(&server, "0", &["ZCARD", "celeriac.expiring"], "2").await;
+    for (log, left) in logs.iter().zip(["1", "1", "0", "0"]) {
+        assert_eq!(ask(&server, "0", &["LLEN", log]), left, "{log}");
+        assert_eq!(ask(&server, "0", &["HEXISTS", "celeriac.queues", log]), left, "{log}");
+    }
+}

@@ -14,7 +14,7 @@ use crate::lock::lock;
 use crate::owner;
 
 /// How the names of the recovery logs begin. Redis may evict a list that has a lifetime, and a judge would then miss the
-/// end of a task whose record it has. A log is empty while no task runs.
+/// end of a task whose record it has. So the sweep deletes a log that nobody uses (`expire_queues.lua`).
 const RECOVERY_LOG: &str = "celeriac.recovery.";
 
 /// What this connection has declared, with the arguments as JSON.

@@ -63,7 +63,7 @@ for _, entry in ipairs(entries) do
                 return { 'reaped' }
             end
             need(OWNED .. me)
-        elseif outlives_its_process(entry) then
+        elseif outlives_its_process(entry) or kept_unused(name, entry[5]) then
             need(EXPIRING)
         end
         -- A dead owner's exclusive queue is deleted with its messages.
@@ -119,8 +119,8 @@ for _, entry in ipairs(entries) do
         redis.call('HSET', QUEUES, name, entry[3] .. '|' .. flags .. '|' .. owner .. '|' .. entry[5])
         if entry[4] ~= '' then
             redis.call('SADD', OWNED .. me, name)
-        elseif outlives_its_process(entry) then
-            redis.call('ZADD', EXPIRING, millis() + entry[3], name)
+        elseif outlives_its_process(entry) or kept_unused(name, entry[5]) then
+            redis.call('ZADD', EXPIRING, millis() + (kept_unused(name, entry[5]) or entry[3]), name)
         end
     elseif kind_of(entry[3]) ~= 'fanout' then
         bind(name, entry[3], entry[4] .. SEP .. entry[5] .. SEP .. name)

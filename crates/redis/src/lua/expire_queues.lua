@@ -2,12 +2,12 @@
 local BATCH, now = 20, millis()
 local due, deadlines, deletions = redis.call('ZRANGEBYSCORE', EXPIRING, '-inf', now, 'LIMIT', 0, BATCH), {}, {}
 
--- Lists expire by themselves.
+-- Lists expire by themselves, except those of a recovery log.
 local function is_used(queue, row)
     if is_registered(row.owner) or not need(CONSUMERS .. queue) or redis.call('EXISTS', CONSUMERS .. queue) == 1 then
         return true
     end
-    for _, step in ipairs(row.fanout and {} or STEPS) do
+    for _, step in ipairs(row.expires and not row.fanout and STEPS or {}) do
         if need(list(queue, step)) and redis.call('EXISTS', list(queue, step)) == 1 then
             return true
         end
@@ -17,10 +17,11 @@ end
 
 for _, queue in ipairs(due) do
     local row = queue_row(queue)
-    if row and row.expires and is_used(queue, row) then
+    local lifetime = row and (row.expires or kept_unused(queue, row.declared))
+    if lifetime and is_used(queue, row) then
         -- Even a short lifetime must not be due again in this sweep.
-        deadlines[queue] = now + math.max(row.expires, 60000)
-    elseif row and row.expires then
+        deadlines[queue] = now + math.max(lifetime, 60000)
+    elseif lifetime then
         deletions[#deletions + 1] = plan_deletion(queue)
     end
 end

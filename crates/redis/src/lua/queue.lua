@@ -102,9 +102,22 @@ local function count_or_purge()
     return count
 end
 
+-- A recovery log has a consumer only now and then, but each of its workers counts the referrals every few minutes.
+local function keep_log()
+    local log = queue:match('^(celeriac%.recovery%..*)%.referred$')
+    local row = log and queue_row(queue)
+    local lifetime = row and kept_unused(queue, row.declared)
+    if lifetime and need(EXPIRING) then
+        -- A full Redis still has to answer.
+        local deadline = millis() + lifetime
+        redis.pcall('ZADD', EXPIRING, deadline, log, deadline, queue)
+    end
+end
+
 -- Returns the messages, and the consumers that live. It is for queues with few consumers, and counts no more than those.
 local function load()
     need(CONSUMERS .. queue)
+    keep_log()
     local count, living = count_or_purge(), 0
     if is_incomplete or count == -1 then
         return is_incomplete and needed or count

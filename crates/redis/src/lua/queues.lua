@@ -1,7 +1,14 @@
 -- Functions for the scripts that declare, bind and delete queues.
 
--- A sorted set of the durable queues that serve one process, each with the time in ms from which it may have expired.
+-- A sorted set of the durable queues that serve one process and of the recovery logs, each with the time in ms from which it may
+-- have expired.
 local EXPIRING = OWN .. 'expiring'
+
+-- The ms for which a recovery log outlasts its last use, or nil for another queue. Only its arguments tell, because its lists
+-- have no lifetime (`declare.rs`).
+local function kept_unused(queue, declared)
+    return queue:find('^celeriac%.recovery%.') and tonumber(declared:match('"expires": ?(%d+)') or '') or nil
+end
 
 -- The flags are 'e' for exclusive, 'a' for auto-delete, 'f' for a queue of a fan-out exchange, which has no lists, and 's' for an
 -- auto-delete queue that no other registered owner has declared. A declaration of an earlier release removes the 's'.
