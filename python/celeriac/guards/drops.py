@@ -1,7 +1,7 @@
-"""Meets the writes that the result store does not take, with any `celeriac_delivery` and in any pool.
+"""Repeats a write that a replica has refused, and counts the results that are not stored.
 
-A write that a replica refuses is repeated once on a new connection. The health checks learn of the results that still
-fail (`crates/python/src/host/worker_page.rs`), and the next one that is stored ends their count.
+It works with any `celeriac_delivery` and in any pool. The write is repeated once, on a new connection. The health
+checks read the count (`crates/python/src/host/worker_page.rs`), and the next result that is stored ends it.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ def install(backend: Any) -> None:
         try:
             return original(backend, *args, **kwargs)
         except Exception as error:
-            if not reachability.is_from_replica(error) or reachability.is_in_transaction(backend):
+            may_have_failed_over = reachability.is_from_replica(error) or reachability.is_moved(error)
+            if not may_have_failed_over or reachability.is_in_transaction(backend):
                 raise
         reachability.leave_database(backend)
         return original(backend, *args, **kwargs)

@@ -19,7 +19,7 @@ from kombu.utils.encoding import bytes_to_str
 from ..compat.patch import replace
 from ..messenger import worker_page
 from ..messenger.worker_page import DOUBTED
-from .reachability import is_from_replica
+from .reachability import is_from_replica, is_moved
 
 #: Redis knows the first since 6.2, and lets every user send it. Users are often denied the second.
 QUESTIONS = ("HELLO", "ROLE")
@@ -60,6 +60,15 @@ def notice(connection: Any, error: Exception) -> None:
     if is_from_replica(error):
         setattr(connection, ANSWERED, REFUSED)
         worker_page.fields[DOUBTED] = monotonic_ns()
+    elif is_moved(error) and not is_of_cluster_client(connection):
+        # A node that lacks only some keys says so again and again, so the other connections are not asked.
+        setattr(connection, ANSWERED, REFUSED)
+
+
+def is_of_cluster_client(connection: Any) -> bool:
+    """Such a client follows `MOVED` itself. That of `redis.asyncio` has no pool that could replace a connection."""
+    client = getattr(getattr(connection, "redis_connect_func", None), "__self__", None)
+    return isinstance(client, redis.RedisCluster)
 
 
 def trust_new_connections(cls: Any) -> None:

@@ -28,9 +28,11 @@ PERMANENT = re.compile(
 #: How a server that is no longer the primary refuses a write: Redis by redis-py's classes or by its own codes, then
 #: PostgreSQL and MySQL.
 REPLICA = re.compile(
-    r"^(ReadOnly|MasterDown|Moved)Error|^(ResponseError|ExecAbortError): .*\b(READONLY|MASTERDOWN|MOVED|UNBLOCKED) "
+    r"^(ReadOnly|MasterDown)Error|^(ResponseError|ExecAbortError): .*\b(READONLY|MASTERDOWN|UNBLOCKED) "
     r"|in a read-only transaction|running with the --(super-)?read-only option"
 )
+#: How a node of a Redis Cluster refuses a key. It may have been the primary, or may never have had the key.
+MOVED = re.compile(r"^MovedError|^(ResponseError|ExecAbortError): .*\bMOVED ")
 #: How Redis says that it takes no writes from anybody at the moment.
 OVERLOADED = re.compile(r"maxmemory|\b(MISCONF|NOREPLICAS|BUSY) ")
 
@@ -42,7 +44,7 @@ def can_be_asked(backend: Any) -> bool:
 
 def is_unreachable(error: BaseException) -> bool:
     """Celery wraps the error when its own retries are over."""
-    if is_from_replica(error):
+    if is_from_replica(error) or is_moved(error):
         return True
     errors = (error, error.__cause__)
     names = {cls.__name__ for one in errors for cls in type(one).__mro__}
@@ -55,6 +57,11 @@ def is_unreachable(error: BaseException) -> bool:
 def is_from_replica(error: BaseException) -> bool:
     """The server has not made the write, and a new connection may reach the primary."""
     return any(map(REPLICA.search, answers_in(error)))
+
+
+def is_moved(error: BaseException) -> bool:
+    """A new connection helps only after a failover, so the attempts need a limit."""
+    return any(map(MOVED.search, answers_in(error)))
 
 
 def is_overloaded(error: BaseException) -> bool:
@@ -108,5 +115,5 @@ def can_read(backend: Any) -> bool:
             connection.close_if_unusable_or_obsolete()
         backend.get_task_meta(str(UUID(int=0)), cache=False)
     except Exception as error:
-        return not is_unreachable(error)
+        return is_moved(error) or not is_unreachable(error)
     return True
