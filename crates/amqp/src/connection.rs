@@ -105,6 +105,11 @@ impl Connection for AmqpConnection {
         io::run(async move { delayed::declare_delayed(&inner.channels, kind, &queues).await }).await
     }
 
+    async fn unbind_delayed(&self, bindings: &[Binding]) -> Result<(), Error> {
+        let (inner, bindings) = (self.0.clone(), bindings.to_vec());
+        io::run(async move { delayed::unbind_delayed(&inner.channels, &bindings).await }).await
+    }
+
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         self.0.publishers.publish(address, message).await
     }

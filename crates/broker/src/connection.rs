@@ -57,14 +57,23 @@ pub trait Connection: Send + Sync {
 
     /// Declares [native delayed delivery](crate::delayed), by which the broker holds messages until their
     /// ETA. `kind` is the type of its queues, unless they exist already. `queues` has queues that exist, with
-    /// their exchanges and bindings: each of them receives delayed messages from then on. A binding to a
-    /// fanout exchange whose queue is not among them stops delayed messages with its key from reaching that exchange.
+    /// their exchanges and bindings: each of them receives delayed messages from then on.
     ///
     /// # Errors
     /// [`Error::Unsupported`] where the broker cannot do this, which is the default; otherwise those of
     /// [`declare`](Connection::declare).
     async fn declare_delayed(&self, _kind: QueueKind, _queues: &Topology) -> Result<(), Error> {
         Err(Error::Unsupported { transport: "broker's", what: "hold messages until their time" })
+    }
+
+    /// Stops delayed messages with the keys of these bindings from reaching their exchanges. It follows
+    /// [`declare_delayed`](Connection::declare_delayed). The default does nothing.
+    ///
+    /// # Errors
+    /// Those of [`declare`](Connection::declare).
+    #[doc(hidden)]
+    async fn unbind_delayed(&self, _bindings: &[Binding]) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Publishes a message, and waits until the broker is responsible for it (a publisher confirm, a commit).

@@ -31,17 +31,11 @@ pub(super) async fn declare_delayed(
             bound => bound?,
         }
     }
-    let unbound = unbind_fanouts(channels, queues).await;
-    refused.map_or(unbound, Err)
+    refused.map_or(Ok(()), Err)
 }
 
-/// Stops delayed messages from reaching the fanout exchanges of the bindings that have no queue here.
-async fn unbind_fanouts(channels: &ChannelPool, queues: &Topology) -> Result<(), Error> {
-    for Binding { queue, exchange, routing_key } in &queues.bindings {
-        let is_fanout = |known: &Exchange| known.name == *exchange && known.kind == ExchangeKind::Fanout;
-        if queues.queues.iter().any(|known| known.name == *queue) || !queues.exchanges.iter().any(is_fanout) {
-            continue;
-        }
+pub(super) async fn unbind_delayed(channels: &ChannelPool, bindings: &[Binding]) -> Result<(), Error> {
+    for Binding { exchange, routing_key, .. } in bindings {
         // With `no-wait`, because the id of its answer is irregular. The next command reports a refusal.
         let unbind =
             Method::new("exchange.unbind", (40, 40)).u16(0).short("the exchange's name", exchange)?;

@@ -90,3 +90,23 @@ async fn the_delayed_calls_of_celery_s_clients_arrive_by_a_topic_exchange() {
     assert_eq!(next(&mut inbox).await.routing_key, last.routing_key);
     blocking(move || drop(vhost)).await;
 }
+
+#[tokio::test]
+async fn a_fanout_gets_delayed_messages_until_it_is_unbound() {
+    let vhost = blocking(|| celeriac_testkit::rabbitmq().vhost()).await;
+    let connection = transport(&vhost.url()).connect().await.unwrap();
+    let fanout = quorum_queue("all", ExchangeKind::Fanout);
+    connection.declare(&fanout).await.unwrap();
+    connection.declare_delayed(QueueKind::Classic, &fanout).await.unwrap();
+    let without_queues = Topology { queues: Vec::new(), ..fanout.clone() };
+    connection.declare_delayed(QueueKind::Classic, &without_queues).await.unwrap();
+    let (_session, mut inbox) = consume(&*connection, &fanout).await;
+    let due = Address::exchange(delayed::EXCHANGE, "0.all");
+    connection.publish(&due, Message::default()).await.unwrap();
+    assert_eq!(next(&mut inbox).await.routing_key, "0.all", "a declaration removes nothing");
+    connection.unbind_delayed(&fanout.bindings).await.unwrap();
+    connection.publish(&due, Message::default()).await.unwrap();
+    connection.publish(&Address::queue("all"), Message::default()).await.unwrap();
+    assert_eq!(next(&mut inbox).await.exchange, "");
+    blocking(move || drop(vhost)).await;
+}

@@ -54,18 +54,22 @@ pub(super) async fn bind(
         return Ok(());
     }
     let is_left_out = |queue: &&TaskQueue| consumer.installed.is_never_delayed(queue.name());
-    let mut bound = routes(queues.iter().filter(|queue| !is_left_out(queue)));
+    let bound = routes(queues.iter().filter(|queue| !is_left_out(queue)));
     let consumed = consumer.queues.all();
     let known = || consumer.settings.queues.known.iter().chain(&consumed);
     let others = routes(known().filter(|queue| !is_left_out(queue)));
-    bound.merge(repeating(routes(known().filter(is_left_out)), &others));
-    match connection.declare_delayed(consumer.settings.delayed_queue_kind, &bound).await {
-        Err(error) if !error.is_recoverable() => {
-            tracing::error!("Cannot set up native delayed delivery for clients: {error}");
-            Ok(())
-        }
-        declared => declared,
+    let unwanted = repeating(routes(known().filter(is_left_out)), &others);
+    let declared = connection.declare_delayed(consumer.settings.delayed_queue_kind, &bound).await;
+    declared.or_else(log_refusal)?;
+    connection.unbind_delayed(&unwanted).await.or_else(log_refusal)
+}
+
+fn log_refusal(error: Error) -> Result<(), Error> {
+    if error.is_recoverable() {
+        return Err(error);
     }
+    tracing::error!("Cannot set up native delayed delivery for clients: {error}");
+    Ok(())
 }
 
 /// The queues with their bindings. Those with `no_declare` get delayed tasks as well.
@@ -75,9 +79,9 @@ fn routes<'a>(queues: impl Iterator<Item = &'a TaskQueue>) -> Topology {
     routes
 }
 
-/// The bindings by which `broadcasts` would also get the delayed tasks of `others`, without their queues. Celery before 5.7
+/// The bindings by which the fanouts of `broadcasts` would also get the delayed tasks of `others`. Celery before 5.7
 /// and earlier releases have left them in the broker. Any other one only delivers delayed broadcasts, so it stays.
-fn repeating(mut broadcasts: Topology, others: &Topology) -> Topology {
+fn repeating(mut broadcasts: Topology, others: &Topology) -> Vec<Binding> {
     let takes = |one: &Binding, other: &Binding| {
         ExchangeKind::Topic.matches(&pattern(&one.routing_key), &other.routing_key)
     };
@@ -86,13 +90,16 @@ fn repeating(mut broadcasts: Topology, others: &Topology) -> Topology {
         exchange.is_some_and(|exchange| exchange.kind != ExchangeKind::Direct)
     };
     broadcasts.bindings.retain(|own| {
+        let mut exchanges = broadcasts.exchanges.iter();
+        let is_fanout =
+            exchanges.any(|known| known.name == own.exchange && known.kind == ExchangeKind::Fanout);
         let is_needed = others.bindings.iter().any(|other| {
             other.exchange == own.exchange && pattern(&other.routing_key) == pattern(&own.routing_key)
         });
         let mut delayed = others.bindings.iter().filter(is_delayed);
-        !is_needed && delayed.any(|other| takes(own, other) || takes(other, own))
+        is_fanout && !is_needed && delayed.any(|other| takes(own, other) || takes(other, own))
     });
-    Topology { queues: Vec::new(), ..broadcasts }
+    broadcasts.bindings
 }
 
 #[cfg(test)]
@@ -109,12 +116,16 @@ mod tests {
     #[test]
     fn only_a_binding_that_repeats_the_tasks_of_another_queue_is_removed() {
         use ExchangeKind::{Direct, Fanout, Topic};
-        let removes = |key, other| !repeating(bound("all", Fanout, key), &other).bindings.is_empty();
+        let removes = |key, other| !repeating(bound("all", Fanout, key), &other).is_empty();
         assert!(removes("work", bound("work", Topic, "work")));
         assert!(removes("work", bound("work", Topic, "slow.work")));
         assert!(removes("task.default", bound("work", Topic, "task.#")));
         assert!(!removes("all", bound("work", Topic, "work")), "it delivers only delayed broadcasts");
         assert!(!removes("work", bound("work", Direct, "work")), "those tasks are not delayed");
         assert!(!removes("work", bound("all", Fanout, "work")), "the other queue needs it");
+        assert!(
+            repeating(bound("all", Topic, "work"), &bound("work", Topic, "work")).is_empty(),
+            "it is no fanout"
+        );
     }
 }
