@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_testkit::{Process, Proxy, Signal, eventually};
+use celeriac_testkit::{Process, Proxy, Signal, eventually, skip};
 
 use crate::project::{self, DEADLINE, Program, Project, redis_cli, stop};
 
@@ -25,6 +25,15 @@ fn worker(project: &Project, delay: Duration, prepared: impl FnOnce(&Proxy)) -> 
     let mut worker =
         project.line(Program::Celeriac, "worker -l info -c 1 --prefetch-multiplier 16 --without-mingle");
     (project::start(worker.env("CELERY_RESULT_BACKEND", backend), " ready."), network)
+}
+
+/// Skips the calling test if no part of a chord is deferred.
+fn defers_parts() -> bool {
+    let defers = !Project::without_servers(APP).has_celery_5_7();
+    if !defers {
+        skip("Celery 5.7 counts the parts of a chord by itself");
+    }
+    defers
 }
 
 fn leases(project: &Project) -> String {
@@ -107,6 +116,9 @@ fn a_task_with_a_hook_waits_for_its_result() {
 
 #[test]
 fn a_chord_does_not_fail_because_the_main_process_cannot_reach_the_broker() {
+    if !defers_parts() {
+        return;
+    }
     let project = project(true);
     project.in_app("send_chord(long.s('a'))");
     let project = project.with("REFUSE_PRODUCER", "1");
@@ -123,6 +135,9 @@ fn a_chord_does_not_fail_because_the_main_process_cannot_reach_the_broker() {
 
 #[test]
 fn the_main_process_takes_over_a_chord_from_a_child_that_died_before_it_sent_the_body() {
+    if !defers_parts() {
+        return;
+    }
     let project = project(true);
     project.in_app("send_chord(quick.s(4))");
     let project = project.with("CRASH_COUNTER", "1");
@@ -136,6 +151,9 @@ fn the_main_process_takes_over_a_chord_from_a_child_that_died_before_it_sent_the
 
 #[test]
 fn a_body_that_a_dead_child_has_sent_neither_fails_nor_runs_again() {
+    if !defers_parts() {
+        return;
+    }
     let chain = "quick, quick.s().set(queue='bodies') | quick.s().set(queue='bodies')";
     let requeues = r#"{"task_acks_late": true, "task_reject_on_worker_lost": true}"#;
     for (chord, settings, copies, steps) in [
@@ -167,6 +185,9 @@ fn a_body_that_a_dead_child_has_sent_neither_fails_nor_runs_again() {
 
 #[test]
 fn a_child_does_not_send_a_body_that_its_main_process_is_slow_to_send() {
+    if !defers_parts() {
+        return;
+    }
     let project = project(false);
     project.in_app("send_chord(long.s('a'))");
     let project = project.with("STALL_SENDER", "15");

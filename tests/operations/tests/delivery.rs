@@ -45,13 +45,9 @@ with app.connection() as used:
     ))
 }
 
-fn is_celery_5_7(project: &Project) -> bool {
-    project.python("import celery; print(celery.VERSION >= (5, 7))") == "True"
-}
-
 /// Two tasks of a lost connection keep both slots of this worker. Celery 5.7 lowers only a count that RabbitMQ shares.
 fn assert_count_after_loss(project: &Project, busy: &Process, is_shared: bool) {
-    let reserved = if is_shared || !is_celery_5_7(project) { 4 } else { 8 };
+    let reserved = if is_shared || !project.has_celery_5_7() { 4 } else { 8 };
     project.send("for number in range(20): quick.delay(number)");
     wait_until_received(busy, 2 + reserved);
     assert_eq!(places(project, "celery"), format!("{reserved} 0 {}", 20 - reserved));

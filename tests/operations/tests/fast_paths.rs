@@ -151,7 +151,7 @@ fn a_script_counts_each_part_of_a_chord_once_even_if_its_reply_is_lost() {
     let script = "run(echo, 0)
 print(chord([echo.s(1), losing_the_reply.s(), echo.s(3), echo.s(4)], echo.s()).delay().get(PATIENCE))";
     assert_eq!(run(&project, script), "[1, 'lost', 3, 4]");
-    if project.python("import celery; print(celery.VERSION < (5, 7))") == "True" {
+    if !project.has_celery_5_7() {
         // After the lost reply, the worker asks whether the part is counted. Celery adds the last one again, unchanged.
         assert_eq!([calls(&store, "zadd"), calls(&store, "zscore")], [5, 1]);
     }

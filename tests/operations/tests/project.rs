@@ -170,6 +170,10 @@ impl Project {
         self.python(&format!("from proj import *\n{script}"))
     }
 
+    pub fn has_celery_5_7(&self) -> bool {
+        self.python("import celery; print(celery.VERSION >= (5, 7))") == "True"
+    }
+
     /// Runs a script that sends many tasks. A busy classic queue may lose the last ones of a client that exits without
     /// closing its connection.
     pub fn send(&self, script: &str) {

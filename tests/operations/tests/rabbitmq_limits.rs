@@ -86,7 +86,12 @@ def poison(how):
 "#;
         let project = Project::on_rabbitmq(&format!("{APP}{poison}"));
         project.vhost().probe().declare("dead");
-        project.send("poison.delay('dies'); poison.delay('refuses')");
+        // Without confirms, a quorum queue may lose the last message of a client that leaves at once.
+        project.send(
+            "app.conf.broker_transport_options = {'confirm_publish': True}
+poison.delay('dies'); poison.delay('refuses')",
+        );
+        assert_eq!(project.vhost().queue("celery").map(|queue| queue.depth), Some(2));
         let _worker = worker(&project, Program::Celeriac, |_| {});
         let runs = || ["dies", "refuses"].map(|how| project.notes(how).len());
         eventually(DEADLINE, "both are dead letters", || {

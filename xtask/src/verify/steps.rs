@@ -32,7 +32,7 @@ pub const COMMON: &[Step] = &[
         "oldest-version",
         "unchanged apps with the oldest Celery",
         &["test hosted::features hosted::frameworks results_messages_and_log_lines messages_are_those_of_celery \
-           a_class_with_a_file"],
+           a_class_with_a_file deferred_results::"],
     )
     .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
     Step::new("fuzz", "each fuzz target for 10 s", &["fuzz"]),

@@ -6,15 +6,19 @@ use celeriac_worker::RecoverySettings;
 use super::report;
 
 const MANUAL: &str = include_str!("../../../../docs/reference/settings.md");
-const APP: &str = "from celery import Celery\napp = Celery('proj')\n";
+const APP: &str = "import celery\napp = celery.Celery('proj')\n";
 
 /// The assignment for a row of the manual that shows a single value.
 fn assignment(row: &str) -> Option<String> {
-    let [_, name, default, values, _, _, _] = row.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
+    let [_, name, default, values, meaning, _, _] = row.split('|').map(str::trim).collect::<Vec<_>>()[..]
+    else {
         return None;
     };
     let text = default.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
     let value = match (default, text) {
+        ("false", _) if meaning.ends_with("with Celery 5.7, the default is true.") => {
+            "celery.VERSION >= (5, 7)".to_owned()
+        }
         ("true", _) => "True".to_owned(),
         ("false", _) => "False".to_owned(),
         ("none", _) => "None".to_owned(),

@@ -32,7 +32,7 @@ fn the_next_worker_fails_the_tasks_of_a_killed_one_and_their_workflows() {
 #[test]
 fn with_celery_5_7_a_call_that_asks_for_an_ignored_result_gets_the_failure() {
     let project = Project::on_redis(APP);
-    if project.python("import celery; print(celery.VERSION < (5, 7))") == "True" {
+    if !project.has_celery_5_7() {
         return celeriac_testkit::skip("needs Celery 5.7");
     }
     let killed = project.twin("1");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use celeriac_testkit::{Process, eventually};
 
-use super::{APP, is_celery_5_7, worker};
+use super::{APP, worker};
 use crate::prefetching::QUORUM;
 use crate::project::{DEADLINE, Program, Project, behind_proxy, start, stop};
 
@@ -26,7 +26,7 @@ fn a_queue_is_cancelled_by_its_alias() {
         "app.control.cancel_consumer('everyone', reply=True, limit=1, timeout=100)
 print(len(app.control.inspect(timeout=100, limit=1).active_queues()['one@h']))",
     );
-    assert_eq!(left, if is_celery_5_7(&project) { "1" } else { "2" });
+    assert_eq!(left, if project.has_celery_5_7() { "1" } else { "2" });
 }
 
 #[test]
@@ -47,7 +47,7 @@ times.append(time.monotonic())
 if max(end - begin for begin, end in zip(times, times[2:])) < 4:
     print(size)",
     );
-    assert!(seen.is_empty() || (seen == "3") == is_celery_5_7(&project), "{seen}");
+    assert!(seen.is_empty() || (seen == "3") == project.has_celery_5_7(), "{seen}");
     scaled.wait_for_line("Scaling down", DEADLINE);
 }
 
@@ -90,7 +90,7 @@ def warm_up(**_):
 #[test]
 fn two_percent_signs_in_the_name_of_a_file_are_one() {
     let project = Project::on_redis(APP);
-    if !is_celery_5_7(&project) {
+    if !project.has_celery_5_7() {
         return celeriac_testkit::skip("needs Celery 5.7");
     }
     let line = "worker -l info -c 1 -n one@h --without-mingle --pidfile %n%%p.pid -S %n%%s";
@@ -104,7 +104,7 @@ mod ci {
     #[test]
     fn a_broadcast_queue_gets_no_copy_of_a_countdown_even_by_an_earlier_binding() {
         let project = with_broadcast();
-        if !is_celery_5_7(&project) {
+        if !project.has_celery_5_7() {
             return celeriac_testkit::skip("needs Celery 5.7");
         }
         project.in_app(
