@@ -88,7 +88,8 @@ impl Cluster {
         Cluster { timeout: timeout.min(MAX_TIMEOUT), ..self }
     }
 
-    /// The members. `None` if no worker of celeriac leads, which can last some seconds after the leader died.
+    /// The members. `None` if no worker of celeriac leads, which can last some seconds after the leader died. A broker that
+    /// accepts every message, as with an alternate exchange, makes a leader that does not answer in time look the same.
     ///
     /// # Errors
     /// [`ControlError::Silent`] if the leader does not answer in time; [`ControlError::Broker`].
