@@ -2,6 +2,7 @@
 
 On Redis, Celery before 5.7 would call the body with results missing (`celery/backends/redis.py`). With another result
 the part stands in for one that still runs. Beside the last part, it reads the results after that one has deleted them.
+Celery 5.7 has no such fault, but never calls the body if a part returns while the claim of its killed run lasts.
 
 A store with a counter would reach its end too early, when a worker returns after another has failed its task. That of
 django-celery-results does so with any part that is delivered twice, and then never calls the body.
@@ -10,6 +11,7 @@ django-celery-results does so with any part that is delivered twice, and then ne
 from __future__ import annotations
 
 import sys
+import time
 from typing import Any
 
 from celery import states
@@ -23,15 +25,21 @@ from ..compat import installed
 from ..compat.own_settings import has_cure
 from ..compat.patch import replace_once
 from ..compat.private_names import CHORD_GUARD
+from .outage import OUTAGE
 from .repeats import is_random
+
+#: The seconds between two looks at a claim.
+PAUSE = 0.2
 
 
 def install(backend: Any) -> None:
+    redis = sys.modules.get("celery.backends.redis")
+    if redis and isinstance(backend, redis.RedisBackend) and versions.IS_5_7 and returns_early(backend.app):
+        guard_claims(redis.RedisBackend)
     if not (has_cure(backend.app, "celeriac_skip_repeats") or has_cure(backend.app, "celeriac_recovery")):
         return
     if installed.lacks(CHORD_GUARD):
         return
-    redis = sys.modules.get("celery.backends.redis")
     if redis and isinstance(backend, redis.RedisBackend):
         if not versions.IS_5_7:
             guard_redis(redis.RedisBackend)
@@ -41,6 +49,28 @@ def install(backend: Any) -> None:
         django = sys.modules.get("django_celery_results.backends.database")
         if django and isinstance(backend, django.DatabaseBackend) and hasattr(django, "ChordCounter"):
             guard_django(django.DatabaseBackend, django.ChordCounter)
+
+
+def returns_early(app: Any) -> bool:
+    """Whether a part can return before the visibility timeout, by which the claim has expired with Celery's worker."""
+    has_leases = any(kind in str(app.conf.broker_read_url) for kind in ("redis", "sentinel", "sqs"))
+    return has_leases and has_cure(app, "celeriac_early_return")
+
+
+def guard_claims(cls: type) -> None:
+    """The part that completes a chord claims its body for some seconds, and replaces the claim once it has sent it."""
+
+    def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
+        # The main process counts a killed part, and must not wait.
+        is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
+        if request.group and (request.delivery_info or {}).get("redelivered") and not is_killed:
+            key = self.get_key_for_group(request.group, ".c")
+            while self.client.get(key) not in (None, b"done", "done"):
+                with OUTAGE.pausing_time_limits():
+                    time.sleep(PAUSE)
+        return original(self, request, state, result, *args, **kwargs)
+
+    original = replace_once(cls, on_chord_part_return)
 
 
 def guard_counter(cls: type, name: str, position: int) -> None:

@@ -1,8 +1,8 @@
 //! Chords that Python clients send. Python workers and those of celeriac run their headers and bodies.
 
-use celeriac_testkit::Signal;
+use celeriac_testkit::{Process, Signal};
 
-use crate::project::{DEADLINE, Project};
+use crate::project::{DEADLINE, Program, Project};
 
 /// `ours` and `theirs` create signatures for the worker of celeriac and for the Python worker.
 const PRELUDE: &str = include_str!("../scripts/redis_chords_prelude.py");
@@ -138,5 +138,28 @@ for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
     assert isinstance(error, ChordError) and 'raised ChordError(' in str(error), repr(error)
 "#;
         run(&[], script);
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn the_early_return_of_a_part_that_was_killed_before_it_sent_the_body_ends_its_chord() {
+        let app = include_str!("../apps/noting.py").to_owned()
+            + "
+@signals.before_task_publish.connect
+def die(**_):
+    if 'KILL_SENDER' in os.environ:
+        os.killpg(0, signal.SIGKILL)";
+        // The claim of Celery 5.7 lasts twice as long as this timeout.
+        let settings = r#"{"task_acks_late": true, "result_chord_join_timeout": 5}"#;
+        let mut project = Project::on_redis(&app).with("SETTINGS", settings);
+        project.send("chord([quick.s(1), quick.s(2)], slow.s()).delay()");
+        project.variables.insert("KILL_SENDER", "1".to_owned());
+        let line = "worker -l info -c 1 --without-mingle --without-gossip";
+        Process::start(&project.line(Program::Celeriac, line)).wait(DEADLINE);
+        project.variables.remove("KILL_SENDER");
+        Process::start(&project.line(Program::Celeriac, line)).wait_for_line("Task proj.slow", DEADLINE);
     }
 }
