@@ -96,7 +96,12 @@ impl Step for Control {
 
 /// Opens the mailbox of this worker.
 async fn open(consumer: &Consumer) -> Result<Mailbox, Error> {
-    let topology = consumer.settings.control.mailbox(consumer.hostname());
+    let mut topology = consumer.settings.control.mailbox(consumer.hostname());
+    // Celery 5.7 makes it exclusive by default, which kombu obeys only on AMQP. A silent worker of the same name could
+    // keep all commands from this one.
+    if consumer.installed.is_5_7 && !consumer.broker.transport.quirks().speaks_amqp {
+        topology.queues.iter_mut().for_each(|queue| queue.exclusive = false);
+    }
     consumer.control_broker().listen(&topology).await
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use celeriac_testkit::{Process, eventually};
+use celeriac_testkit::{Process, Signal, eventually};
 
 use super::{APP, worker};
 use crate::prefetching::QUORUM;
@@ -100,6 +100,15 @@ fn two_percent_signs_in_the_name_of_a_file_are_one() {
 
 mod ci {
     use super::*;
+
+    #[test]
+    fn on_redis_a_frozen_worker_does_not_keep_commands_from_its_namesake() {
+        let project = Project::on_redis(APP);
+        let frozen = worker(&project, Program::Celeriac, "same", "-c 1");
+        frozen.signal_group(Signal::STOP);
+        let _second = worker(&project, Program::Celeriac, "same", "-c 1");
+        assert_eq!(project.in_app("print(len(app.control.ping(timeout=60, limit=1)))"), "1");
+    }
 
     #[test]
     fn a_broadcast_queue_gets_no_copy_of_a_countdown_even_by_an_earlier_binding() {
