@@ -67,7 +67,7 @@ fn hooks_keep_their_locks_and_their_state() {
     assert_eq!(project.in_app("outcomes('locks', 40); send('variable', 40)"), "right");
     assert_eq!(project.wait_for_notes("kept", 120), ["True"; 120]);
     stop(&worker);
-    assert_eq!(worker.log().matches("shares_thread=True").count(), 2, "{}", worker.log());
+    assert_eq!(worker.log().matches("the option shares_thread=True").count(), 2, "{}", worker.log());
 }
 
 #[test]

@@ -81,7 +81,9 @@ for value in large, 'small', large.upper():
 print(chord([echo.s(large), echo.s(1)], echo.s()).delay().get(PATIENCE) == [large, 1])
 print(app.AsyncResult('same').result == large, app.backend.client.info()['used_memory_lua'] // 2**20, paths())"
     );
-    assert_eq!(run(&project, &script), format!("True\nTrue 0 {ALL_ON}"));
+    // Celery 5.7 counts the large part of the chord by a script of its own.
+    let megabytes = if project.has_celery_5_7() { 2 } else { 0 };
+    assert_eq!(run(&project, &script), format!("True\nTrue {megabytes} {ALL_ON}"));
 }
 
 #[test]

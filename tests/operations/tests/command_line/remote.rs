@@ -143,9 +143,10 @@ fn a_worker_is_shut_down() {
     assert!(worker.process().wait(DEADLINE).success());
 }
 
-/// The lines of task events, without the fields that each receiver adds.
+/// The lines of task events, without the fields that each receiver adds. Celery 5.7 sends whole hours as a float, which Rust
+/// reads as the same number.
 fn task_lines(dump: &Process) -> Vec<String> {
-    let lines = dump.stdout();
+    let lines = dump.stdout().replace("utcoffset=0.0", "utcoffset=0");
     let lines = lines.lines().filter(|line| line.contains("] task "));
     lines
         .map(|line| {

@@ -94,15 +94,19 @@ fn a_soft_time_limit_above_the_hard_one_fires_as_with_celery() {
         "{APP}
 @app.task(soft_time_limit=3)
 def patient():
-    try:
-        time.sleep(100)
-    except Exception as error:
-        note('patient', type(error).__name__)"
+    while True:
+        try:
+            time.sleep(100)
+        except Exception:
+            pass"
     );
     let project = Project::on_redis(&app).with("SETTINGS", r#"{"task_time_limit": 1}"#);
-    let _worker = worker(&project, Program::Celeriac, "one", "-c 1");
+    let worker = worker(&project, Program::Celeriac, "one", "-c 1");
     project.send("app.send_task('proj.patient')");
-    assert_eq!(project.wait_for_notes("patient", 1), ["SoftTimeLimitExceeded"]);
+    // The kill follows at once, so the task may have no time to note its exception.
+    worker.wait_for_line("Hard time limit (1s)", DEADLINE);
+    let log = worker.log();
+    assert!(log.split("Hard time limit").next().unwrap().contains("Soft time limit (3s)"), "{log}");
 }
 
 #[test]
