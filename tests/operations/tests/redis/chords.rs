@@ -139,10 +139,6 @@ for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
 "#;
         run(&[], script);
     }
-}
-
-mod ci {
-    use super::*;
 
     #[test]
     fn the_early_return_of_a_part_that_was_killed_before_it_sent_the_body_ends_its_chord() {
