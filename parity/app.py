@@ -27,7 +27,7 @@ def made(worker: Worker, situations: Sequence[Situation], broker: str, backend: 
     app = Celery("parity", broker=broker, backend=backend, set_as_current=False)
     app.conf.update({**SETTINGS, **worker.settings})
     for situation in situations:
-        app.task(name=situation.name, bind=True, **situation.task)(noted(situation))
+        app.task(name=situation.name, bind=True, shared=False, **situation.task)(noted(situation))
     app.finalize()
     return app
 

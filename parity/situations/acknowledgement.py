@@ -36,7 +36,6 @@ SHARED = (
     "systemd sends SIGTERM to all processes of a service; celeriac's children leave it to the worker to end them. "
     "`revoke(terminate=True)` ends a task."
 )
-UNSTORED = "Celery cannot store the exception as JSON, so nobody learns that the task has ended."
 
 SITUATIONS = [
     Situation("the task returns", A, PLAIN, lasts, shows=["acknowledged"]),
@@ -58,11 +57,9 @@ SITUATIONS = [
     Situation("acks_late, the task raises Reject(requeue=True) once", A, PLAIN, in_turn(requeues, returns), LATE),
     Situation("the task raises Ignore", A, PLAIN, ignores, end="quiet"),
     Situation("acks_late, the task raises Ignore", A, PLAIN, ignores, LATE, end="quiet"),
-    Situation("the task raises SystemExit", A, PLAIN, exits, end="quiet", intended=UNSTORED),
-    Situation("acks_late, the task raises SystemExit", A, PLAIN, exits, LATE, end="quiet", intended=UNSTORED),
-    Situation(
-        "acks_late, the task raises KeyboardInterrupt", A, PLAIN, is_interrupted, LATE, end="quiet", intended=UNSTORED
-    ),
+    Situation("the task raises SystemExit", A, PLAIN, exits, end="quiet"),
+    Situation("acks_late, the task raises SystemExit", A, PLAIN, exits, LATE, end="quiet"),
+    Situation("acks_late, the task raises KeyboardInterrupt", A, PLAIN, is_interrupted, LATE, end="quiet"),
     Situation("the process is killed", L, LOST, dies),
     Situation("acks_late, the process is killed", L, LOST, dies, LATE),
     Situation("acks_late, acks_on_failure_or_timeout=False, the process is killed", F, LOST, dies, KEPT),

@@ -21,7 +21,6 @@ from parity.steps import (
 
 LATE = {"acks_late": True}
 B = "broker_connection_retry"
-UNTOLD = "Celery sends no final event for a task that started before the reconnect."
 #: Tasks run until the worker consumes again.
 AGAIN = (gets_tasks_again, lets_tasks_end)
 #: The broker delivers nothing to the lost connection any more.
@@ -32,9 +31,9 @@ def worker(name: str, *steps: Step, concurrency: int = 4, **settings: Any) -> Wo
     return Worker(name, settings=settings, concurrency=concurrency, steps=steps)
 
 
-def around(how: str, setting: str, worker: Worker, countdown: int = 8, late: str = UNTOLD) -> Iterator[Situation]:
+def around(how: str, setting: str, worker: Worker, countdown: int = 8, late: str = "") -> Iterator[Situation]:
     """What a worker has when the connection is lost. That is over when the countdown ends."""
-    yield Situation(f"{how}: a task runs", setting, worker, waits, reach="running", end="quiet", intended=UNTOLD)
+    yield Situation(f"{how}: a task runs", setting, worker, waits, reach="running", end="quiet")
     yield Situation(
         f"{how}: a task with acks_late runs",
         setting,
@@ -52,7 +51,6 @@ def around(how: str, setting: str, worker: Worker, countdown: int = 8, late: str
         returns,
         calls=[{"countdown": countdown}],
         reach="received",
-        intended="Celery keeps its copy and runs the redelivered message, too; celeriac drops its copy.",
     )
     yield Situation(f"{how}: a task is sent afterwards", setting, worker, returns, when="after")
 
@@ -68,7 +66,6 @@ def reduced(how: str, worker: Worker) -> Iterator[Situation]:
         calls=[{}] * 2,
         reach="running",
         end="quiet",
-        intended=UNTOLD,
     )
     yield Situation(
         f"{title}: 20 tasks with acks_late are sent afterwards",
@@ -102,7 +99,6 @@ SITUATIONS = [
         waits,
         reach="running",
         end="quiet",
-        intended=UNTOLD,
     ),
     Situation(
         "the connection is lost: another one waits for the process",

@@ -6,7 +6,6 @@ from typing import Any
 
 from parity.bodies import in_turn, raises, requeues, returns, waits
 from parity.situation import Options, Situation, Worker
-from parity.situations.connection_loss import UNTOLD
 from parity.steps import cuts, gets_tasks_again, lets_tasks_end
 
 D = "worker_deduplicate_successful_tasks"
@@ -43,7 +42,6 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
-        intended=UNTOLD,
     ),
     Situation(
         "the connection is lost while the task runs, deduplication is on",
@@ -53,7 +51,6 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
-        intended=UNTOLD,
     ),
     Situation(
         "the connection is lost while the task runs and then fails, deduplication is on",
@@ -63,7 +60,6 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
-        intended="Celery tells monitors nothing of the failure of the first run.",
     ),
     Situation(
         "deduplication is on, Reject(requeue=True) once",

@@ -18,6 +18,7 @@ H, S = "Task.time_limit", "Task.soft_time_limit"
 HARD, SOFT = {"time_limit": 1}, {"soft_time_limit": 1}
 LATE = {"acks_late": True}
 KEPT = {"acks_late": True, "acks_on_failure_or_timeout": False}
+TWICE = "Celery reports a hard limit twice, and calls the errbacks twice."
 
 
 def persists(task: Any) -> None:
@@ -30,14 +31,15 @@ def persists(task: Any) -> None:
 
 
 SITUATIONS = [
-    Situation("time_limit", H, PLAIN, sleeps, HARD),
-    Situation("acks_late, time_limit", H, PLAIN, sleeps, {**HARD, **LATE}),
+    Situation("time_limit", H, PLAIN, sleeps, HARD, intended=TWICE),
+    Situation("acks_late, time_limit", H, PLAIN, sleeps, {**HARD, **LATE}, intended=TWICE),
     Situation(
         "acks_late, acks_on_failure_or_timeout=False, time_limit once",
         "task_acks_on_failure_or_timeout",
         PLAIN,
         in_turn(sleeps, returns),
         {**HARD, **KEPT},
+        intended="Celery reports the failure of a task that runs again.",
     ),
     Situation(
         "acks_late and reject_on_worker_lost, time_limit",
@@ -45,6 +47,7 @@ SITUATIONS = [
         PLAIN,
         sleeps,
         {**HARD, **LATE, "reject_on_worker_lost": True},
+        intended=TWICE,
     ),
     Situation(
         "time_limit and autoretry_for=(Exception,)",
@@ -52,6 +55,7 @@ SITUATIONS = [
         PLAIN,
         sleeps,
         {**HARD, "autoretry_for": (Exception,)},
+        intended=TWICE,
     ),
     Situation("soft_time_limit", S, PLAIN, sleeps, SOFT),
     Situation("soft_time_limit, the task catches it and returns", S, PLAIN, cleans_up, SOFT),
@@ -71,9 +75,14 @@ SITUATIONS = [
         {**SOFT, "autoretry_for": (SoftTimeLimitExceeded,), "default_retry_delay": 0},
     ),
     Situation(
-        "both limits, the task ignores the soft one", H, PLAIN, persists, {"soft_time_limit": 1, "time_limit": 2}
+        "both limits, the task ignores the soft one",
+        H,
+        PLAIN,
+        persists,
+        {"soft_time_limit": 1, "time_limit": 2},
+        intended=TWICE,
     ),
-    Situation("time_limit of the call", "time_limit", PLAIN, sleeps, calls=[{"time_limit": 1}]),
+    Situation("time_limit of the call", "time_limit", PLAIN, sleeps, calls=[{"time_limit": 1}], intended=TWICE),
     Situation(
         "soft_time_limit of the call overrides the task's",
         "soft_time_limit",
@@ -83,7 +92,7 @@ SITUATIONS = [
         calls=[{"soft_time_limit": 1}],
     ),
     Situation("--soft-time-limit=1", "--soft-time-limit", OPTIONS, sleeps),
-    Situation("--time-limit, the task ignores the soft one", "--time-limit", OPTIONS, persists),
+    Situation("--time-limit, the task ignores the soft one", "--time-limit", OPTIONS, persists, intended=TWICE),
     Situation(
         "--soft-time-limit=1, the task has soft_time_limit=2 and catches it",
         "--soft-time-limit",
@@ -93,7 +102,7 @@ SITUATIONS = [
         shows=["duration"],
     ),
     Situation("task_soft_time_limit", "task_soft_time_limit", SETTINGS, sleeps),
-    Situation("task_time_limit, the task ignores the soft one", "task_time_limit", SETTINGS, persists),
+    Situation("task_time_limit, the task ignores the soft one", "task_time_limit", SETTINGS, persists, intended=TWICE),
     Situation(
         "--max-tasks-per-child=2, five tasks",
         "--max-tasks-per-child",
