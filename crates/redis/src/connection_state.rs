@@ -212,8 +212,11 @@ impl ConnectionState {
 
     /// Open or Registered → Lost. All sessions learn of it.
     pub fn lose(&self, error: Error) {
+        // Whoever learns of the end may read this at once.
+        if self.check().is_ok() {
+            self.was_silent.store(self.client.is_silent(self.patience), Ordering::Relaxed);
+        }
         let Some(last) = self.end(Phase::Lost(error.clone())) else { return };
-        self.was_silent.store(self.client.is_silent(self.patience), Ordering::Relaxed);
         if matches!(last, Phase::Registered) {
             self.note_lost();
         }
