@@ -9,6 +9,7 @@
 | `retries` | applies `autoretry_for` within an `async def __call__` |
 | `call` | one coroutine: its context, its interruption and its outcome |
 | `loops` | the loop of each thread |
+| `hooks` | finds the app's synchronous code around a coroutine |
 | `tracer_thread` | runs the functions of `sync_to_async` in the tracer's thread |
 | `stand_in` | runs that thread's loop meanwhile |
 | `thread_locals` | lends that thread's `threading.local` values to the stand-in |

@@ -20,9 +20,9 @@ from typing import Any
 
 from celery._state import _task_stack
 
-from ..pools.sharing import has_code_around, has_process_hook
 from .call import Call
 from .database import connections
+from .hooks import has_code_around, has_process_hook
 
 #: The query of an interrupted function is cancelled after so many seconds. A signal may stop the function earlier.
 QUERY_GRACE = 0.5

@@ -52,7 +52,7 @@ def on_own_loops(tasks: list[Any]) -> Iterator[tuple[list[Any], str, str]]:
 
 def on_shared_loop(app: Any, tasks: list[Any]) -> Iterator[tuple[list[Any], str, str]]:
     from ..coroutines.database import SETTING, has_one_thread
-    from .sharing import app_hook
+    from ..coroutines.hooks import app_hook
 
     hooked = [task for task in tasks if app_hook(task)]
     yield (
