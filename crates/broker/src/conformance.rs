@@ -94,7 +94,7 @@ macro_rules! conformance_suite {
                 exclusive_queues_end_with_their_connection, auto_delete_queues_end_with_their_last_consumer;
             expiry: messages_expire, messages_of_a_queue_expire, unused_queues_expire;
             ledgers: rows_outlive_their_holder, holders_take_turns, a_holder_is_asked_to_release,
-                a_lost_holder_is_replaced, messages_go_with_their_rows;
+                a_lost_holder_is_replaced, messages_go_with_their_rows, notes_need_no_holder;
             lifecycle: close_is_idempotent, closed_sessions_requeue, closed_connections_requeue,
                 dropped_connections_requeue, unsubscribing_stops_deliveries, deleted_queues_cancel_consumers,
                 exclusive_consumer, consumers_share_a_queue, without_acknowledgements,

@@ -6,11 +6,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_protocol::Message;
 
-use crate::ledger::{Ledger, Purpose, Rows};
+use crate::ledger::{Leave, Ledger, Note, Purpose, Rows};
 use crate::{Address, Binding, Error, Inbox, Prefetch, Published, QueueKind, Session, Topology};
 
 /// The silence from which on a connection is stalled. Until then, heartbeats keep their interval.
 const STALL: Duration = Duration::from_millis(3900);
+
+const NO_NOTES: Error = Error::Unsupported { transport: "broker's", what: "keep revokes" };
 
 /// What a connection knows about itself.
 #[doc(hidden)]
@@ -201,6 +203,33 @@ pub trait Connection: Send + Sync {
     /// [`Error::AccessRefused`], [`Error::Lost`].
     async fn peek(&self, _name: &str) -> Result<Option<Rows>, Error> {
         Ok(None)
+    }
+
+    /// Leaves a note at a ledger, whoever holds it.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] unless the broker can [`peek`](Self::peek), which is the default; those of `peek`.
+    #[doc(hidden)]
+    async fn leave_note(&self, _ledger: &str, _note: &Note, _when: Leave) -> Result<(), Error> {
+        Err(NO_NOTES)
+    }
+
+    /// The notes of a ledger, oldest first.
+    ///
+    /// # Errors
+    /// Those of [`leave_note`](Self::leave_note).
+    #[doc(hidden)]
+    async fn notes(&self, _ledger: &str) -> Result<Vec<Note>, Error> {
+        Err(NO_NOTES)
+    }
+
+    /// Removes these notes, except those that have got a later time.
+    ///
+    /// # Errors
+    /// Those of [`leave_note`](Self::leave_note).
+    #[doc(hidden)]
+    async fn remove_notes(&self, _ledger: &str, _notes: &[Note]) -> Result<(), Error> {
+        Err(NO_NOTES)
     }
 
     /// Leaves a mark that a restart of the broker erases. `None` for a broker that erases transient messages then, or

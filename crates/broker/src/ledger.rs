@@ -23,6 +23,29 @@ pub const UNUSED: Duration = Duration::from_secs(3600);
 /// The content of a ledger: values by their keys.
 pub type Rows = BTreeMap<String, String>;
 
+/// The most [notes](Note) of a ledger. The oldest make room.
+#[doc(hidden)]
+pub const MAX_NOTES: usize = 50_000;
+
+/// What any process may leave for the next holder of a ledger. Notes with the same text are one, with the later time.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Note {
+    /// Milliseconds since 1970, below 2^53.
+    pub time: i64,
+    /// It is not empty.
+    pub text: String,
+}
+
+/// When a note is left.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Leave {
+    Always,
+    /// Only if somebody has read or left notes of this ledger before.
+    IfRead,
+}
+
 /// What a ledger is for. All users of one name must agree on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

@@ -4,6 +4,7 @@ mod bindings;
 mod browse;
 mod candidate;
 mod declare;
+mod notes;
 pub(crate) mod open;
 mod publish;
 mod pushes;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
+use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows, polled};
 use celeriac_broker::{
     Address, Binding, Connection, ConnectionState as Health, Error, Inbox, Prefetch, Published, QueueLoad,
     Session, Topology,
@@ -160,6 +161,21 @@ impl Connection for RedisConnection {
 
     async fn peek(&self, name: &str) -> Result<Option<Rows>, Error> {
         RedisCandidate::new(self.publisher.clone(), name, Purpose::Storage).peek().await.map(Some)
+    }
+
+    async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
+        self.state.check()?;
+        notes::leave(&self.state.client, ledger, note, when).await
+    }
+
+    async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error> {
+        self.state.check()?;
+        notes::read(&self.state.client, ledger).await
+    }
+
+    async fn remove_notes(&self, ledger: &str, notes: &[Note]) -> Result<(), Error> {
+        self.state.check()?;
+        notes::remove(&self.state.client, ledger, notes).await
     }
 
     async fn mark(&self) -> Result<Option<String>, Error> {

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
+use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows, polled};
 use celeriac_broker::{
     Address, Binding, Connection, Envelope, Error, Exchange, Inbox, Prefetch, Published, QueueLoad, Session,
     Settlement, Subscription, Topology,
@@ -108,6 +108,21 @@ impl Connection for SqliteConnection {
     async fn peek(&self, name: &str) -> Result<Option<Rows>, Error> {
         let name = name.to_owned();
         self.engine.run(move |tx| Ok(Some(tx.ledger_rows(&name)?))).await
+    }
+
+    async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
+        let (ledger, note) = (ledger.to_owned(), note.clone());
+        self.engine.run(move |tx| Ok(tx.leave_note(&ledger, &note, when)?)).await
+    }
+
+    async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error> {
+        let ledger = ledger.to_owned();
+        self.engine.run(move |tx| Ok(tx.notes(&ledger)?)).await
+    }
+
+    async fn remove_notes(&self, ledger: &str, notes: &[Note]) -> Result<(), Error> {
+        let (ledger, notes) = (ledger.to_owned(), notes.to_vec());
+        self.engine.run(move |tx| Ok(tx.remove_notes(&ledger, &notes)?)).await
     }
 
     async fn closed(&self) -> Error {

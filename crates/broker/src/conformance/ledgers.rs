@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 
 use super::Fixture;
 use super::support::{Consumer, assert_unsupported, connect, message, queues};
-use crate::ledger::{Change, Purpose, Rows};
+use crate::ledger::{Change, Leave, Note, Purpose, Rows};
 use crate::{Address, Connection, Error, Prefetch};
 
 /// `None` if the broker has no ledgers.
@@ -43,6 +43,28 @@ pub async fn rows_outlive_their_holder(fixture: &impl Fixture) {
     let (_ledger, rows) = second.hold(&name, Purpose::Storage).await.unwrap();
     let expected = [(odd_key, odd_value), ("empty", ""), ("number", "299")];
     assert_eq!(rows, Rows::from(expected.map(|(key, value)| (key.to_owned(), value.to_owned()))));
+}
+
+/// Notes are sorted by their times. One that is left again outlasts the removal of its earlier form.
+#[doc(hidden)]
+pub async fn notes_need_no_holder(fixture: &impl Fixture) {
+    let Some(connection) = open(fixture).await else { return };
+    let name = fixture.name("noted");
+    let note = |time: i64, text: &str| Note { time: 1_800_000_000_000 + time, text: text.to_owned() };
+    match connection.leave_note(&name, &note(0, "unread"), Leave::IfRead).await {
+        Err(Error::Unsupported { .. }) => return,
+        left => left.unwrap(),
+    }
+    assert_eq!(connection.notes(&name).await.unwrap(), []);
+    for other in [note(2, "ü\n"), note(1, "again"), note(0, "again"), note(3, "last")] {
+        connection.leave_note(&name, &other, Leave::IfRead).await.unwrap();
+    }
+    let read = connection.notes(&name).await.unwrap();
+    assert_eq!(read, [note(1, "again"), note(2, "ü\n"), note(3, "last")]);
+    connection.leave_note(&name, &note(4, "again"), Leave::Always).await.unwrap();
+    connection.remove_notes(&name, &read).await.unwrap();
+    assert_eq!(connection.notes(&name).await.unwrap(), [note(4, "again")]);
+    assert_eq!(connection.peek(&name).await.unwrap(), Some(Rows::new()));
 }
 
 /// Processes that increment a row in turns lose no increment.

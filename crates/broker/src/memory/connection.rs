@@ -8,7 +8,7 @@ use super::broker::Broker;
 use super::ledger::MemoryCandidate;
 use super::session_state::{SessionState, session_closed};
 use super::state::State;
-use crate::ledger::{Ledger, Purpose, Rows, polled};
+use crate::ledger::{Leave, Ledger, Note, Purpose, Rows, polled};
 use crate::{
     Address, Binding, Connection, Error, Inbox, Prefetch, Published, QueueLoad, Session, Settlement,
     Subscription, Topology,
@@ -116,6 +116,28 @@ impl Connection for MemoryConnection {
         let (broker, name) = (self.broker.clone(), name.to_owned());
         polled::hold_or_wait(MemoryCandidate { broker, connection: self.id, name, token }, purpose, waiting)
             .await
+    }
+
+    async fn peek(&self, name: &str) -> Result<Option<Rows>, Error> {
+        self.with(|state| Ok(Some(state.ledger(name).1.clone())))
+    }
+
+    async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
+        self.with(|state| {
+            state.leave_note(ledger, note, when);
+            Ok(())
+        })
+    }
+
+    async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error> {
+        self.with(|state| Ok(state.notes_of(ledger)))
+    }
+
+    async fn remove_notes(&self, ledger: &str, notes: &[Note]) -> Result<(), Error> {
+        self.with(|state| {
+            state.remove_notes(ledger, notes);
+            Ok(())
+        })
     }
 
     async fn closed(&self) -> Error {

@@ -6,8 +6,40 @@ use tokio::time::Instant;
 use super::broker::Broker;
 use super::state::State;
 use crate::Error;
-use crate::ledger::Change;
 use crate::ledger::polled::{Attempt, Candidate};
+use crate::ledger::{Change, Leave, MAX_NOTES, Note};
+
+impl State {
+    pub fn leave_note(&mut self, ledger: &str, note: &Note, when: Leave) {
+        if when == Leave::IfRead && !self.notes.contains_key(ledger) {
+            return;
+        }
+        let notes = self.notes.entry(ledger.to_owned()).or_default();
+        let time = notes.entry(note.text.clone()).or_insert(note.time);
+        *time = note.time.max(*time);
+        if notes.len() > MAX_NOTES
+            && let Some(oldest) = notes.iter().min_by_key(|(_, time)| **time).map(|(text, _)| text.clone())
+        {
+            notes.remove(&oldest);
+        }
+    }
+
+    pub fn notes_of(&mut self, ledger: &str) -> Vec<Note> {
+        let notes = self.notes.entry(ledger.to_owned()).or_default().iter();
+        let mut notes: Vec<_> = notes.map(|(text, time)| Note { time: *time, text: text.clone() }).collect();
+        notes.sort_by(|one, other| (one.time, &one.text).cmp(&(other.time, &other.text)));
+        notes
+    }
+
+    pub fn remove_notes(&mut self, ledger: &str, removed: &[Note]) {
+        let Some(notes) = self.notes.get_mut(ledger) else { return };
+        for note in removed {
+            if notes.get(&note.text) == Some(&note.time) {
+                notes.remove(&note.text);
+            }
+        }
+    }
+}
 
 pub(super) struct MemoryCandidate {
     pub broker: Arc<Broker>,

@@ -19,6 +19,8 @@ pub(super) struct State {
     pub queues: HashMap<Arc<str>, QueueState>,
     pub sessions: HashMap<u64, SessionState>,
     ledgers: HashMap<String, (Lease, Rows)>,
+    /// The times of each ledger's notes, by their texts.
+    pub notes: HashMap<String, HashMap<String, i64>>,
     /// The time from which leases count.
     pub epoch: Option<Instant>,
     /// Tells each open connection why it has ended.

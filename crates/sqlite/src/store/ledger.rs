@@ -1,10 +1,54 @@
 use celeriac_broker::ledger::polled::Lease;
-use celeriac_broker::ledger::{Rows, UNUSED};
+use celeriac_broker::ledger::{Leave, MAX_NOTES, Note, Rows, UNUSED};
 use rusqlite::params;
 
 use super::Transaction;
 
+/// The notes of a ledger are the rows of this one, with the text as the key and the time as the value.
+fn notes_of(ledger: &str) -> String {
+    format!("{ledger}.notes")
+}
+
 impl Transaction<'_> {
+    pub fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> rusqlite::Result<()> {
+        let notes = notes_of(ledger);
+        let count = "SELECT count(*) FROM celeriac_ledger_row WHERE ledger = ?1";
+        let count: i64 = self.row(count, [&notes], |row| row.get(0))?.unwrap_or(0);
+        if count == 0 && when == Leave::IfRead {
+            return Ok(());
+        }
+        let add = "INSERT INTO celeriac_ledger_row VALUES (?1, ?2, ?3) \
+                   ON CONFLICT DO UPDATE SET value = ?3 WHERE CAST(value AS INTEGER) < ?3";
+        self.execute(add, params![notes, note.text, note.time])?;
+        let most = MAX_NOTES as i64;
+        if count >= most {
+            let trim = "DELETE FROM celeriac_ledger_row WHERE ledger = ?1 AND key IN (SELECT key FROM \
+                        celeriac_ledger_row WHERE ledger = ?1 ORDER BY CAST(value AS INTEGER) DESC LIMIT -1 OFFSET ?2)";
+            self.execute(trim, params![notes, most])?;
+        }
+        Ok(())
+    }
+
+    pub fn notes(&self, ledger: &str) -> rusqlite::Result<Vec<Note>> {
+        let name = notes_of(ledger);
+        // This row shows senders that somebody reads the others.
+        self.execute(
+            "INSERT OR IGNORE INTO celeriac_ledger_row VALUES (?1, '', ?2)",
+            params![name, i64::MAX],
+        )?;
+        let sql = "SELECT CAST(value AS INTEGER), key FROM celeriac_ledger_row WHERE ledger = ?1 AND key <> '' \
+                   ORDER BY 1, 2";
+        let mut notes = self.db.prepare_cached(sql)?;
+        notes.query_map([name], |row| Ok(Note { time: row.get(0)?, text: row.get(1)? }))?.collect()
+    }
+
+    pub fn remove_notes(&self, ledger: &str, notes: &[Note]) -> rusqlite::Result<()> {
+        let sql =
+            "DELETE FROM celeriac_ledger_row WHERE ledger = ?1 AND key = ?2 AND CAST(value AS INTEGER) = ?3";
+        let name = notes_of(ledger);
+        notes.iter().try_for_each(|note| self.execute(sql, params![name, note.text, note.time]).map(drop))
+    }
+
     pub fn ledger_lease(&self, ledger: &str) -> rusqlite::Result<Lease> {
         let sql = "SELECT holder, holder_until, next, next_until FROM celeriac_ledger WHERE name = ?1";
         let lease = self.row(sql, [ledger], |row| {
