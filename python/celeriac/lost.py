@@ -5,6 +5,7 @@ import builtins
 import copy
 import logging
 import signal
+import sys
 from contextlib import contextmanager, nullcontext
 from types import SimpleNamespace
 
@@ -134,9 +135,15 @@ def last_delivery(task):
         vars(task).update((name, own[name]) for name in options if name in own)
 
 
+WAIT_HINT = "With celeriac_wait_for_unknown, such a task first waits for a worker that has it."
+
+
 def unregistered(worker, actions, name, *given):
     from celery.worker.consumer import Consumer
 
+    module = sys.modules[Consumer.__module__]
+    if WAIT_HINT not in getattr(module, "UNKNOWN_TASK_ERROR", WAIT_HINT):
+        module.UNKNOWN_TASK_ERROR = module.UNKNOWN_TASK_ERROR.replace("\n\n", f"\n{WAIT_HINT}\n\n", 1)
     message = Delivered(worker.app, actions, *given)
     consumer = copy.copy(worker.consumer)
     consumer.event_dispatcher = actions

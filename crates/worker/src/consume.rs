@@ -7,7 +7,8 @@
 //!                 └── ends of tasks, remote control        └─▶ give_back: its queue
 //! ```
 //!
-//! `rescue.rs` runs waiting tasks from memory if the broker has lost their messages.
+//! `rescue.rs` runs waiting tasks from memory if the broker has lost their messages. `unknown.rs` lets tasks wait for a worker
+//! that knows them.
 //!
 //! # Why does a worker not get messages?
 //! `inspect reserved` says what each task waits for, and `inspect stats` has the counts as `celeriac.prefetch`.
@@ -30,6 +31,7 @@ mod sessions;
 mod step;
 mod subscribe;
 mod suspects;
+mod unknown;
 mod watchdog;
 
 pub(crate) use self::delayed_delivery::DelayedDelivery;

@@ -17,6 +17,8 @@ OWN = (
     "celeriac_failed_max_count",
     "celeriac_failed_max_size",
     "celeriac_failed_max_age",
+    "celeriac_keep_revokes",
+    "celeriac_wait_for_unknown",
     "celeriac_handover_after",
     "celeriac_limits_url",
     "celeriac_rebalance_quorum",

@@ -88,6 +88,8 @@ READERS: dict[str, Reader] = {
     "celeriac_failed_max_count": KEPT,
     "celeriac_failed_max_size": KEPT,
     "celeriac_failed_max_age": SECONDS,
+    "celeriac_keep_revokes": spelled_flag,
+    "celeriac_wait_for_unknown": SECONDS,
     "celeriac_handover_after": SECONDS,
     "celeriac_hold_results": spelled_flag,
     "celeriac_limits_url": text,

@@ -6,15 +6,17 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// The settings that version 0.3.0 would refuse.
-pub(super) const NEWER_SETTINGS: [&str; 9] = [
+pub(super) const NEWER_SETTINGS: [&str; 11] = [
     "celeriac_delivery",
     "celeriac_early_return",
     "celeriac_fetch_past_countdowns",
     "celeriac_handover_after",
+    "celeriac_keep_revokes",
     "celeriac_rebalance_quorum",
     "celeriac_recovery",
     "celeriac_renew_leases",
     "celeriac_skip_repeats",
+    "celeriac_wait_for_unknown",
     "worker_enable_prefetch_count_reduction",
 ];
 const APP_ID: &str = "app id";

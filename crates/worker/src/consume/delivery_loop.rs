@@ -106,6 +106,10 @@ impl DeliveryLoop {
                 Some(answer) = self.open.renewals.next() => answer.map(|input| self.dispatcher.handle(input)),
                 Some(fetched) = self.open.fetches.next() => self.take_fetched(fetched).await,
                 Some(answer) = self.open.questions.next() => answer.map(|input| self.dispatcher.handle(input)),
+                Some(copied) = self.dispatcher.unknown.next_copied() => {
+                    self.dispatcher.unknown.settle(copied, &mut self.dispatcher.machine);
+                    Ok(())
+                }
                 Some(change) = changes.recv() => self.change(change, &mut inbox).await,
                 Some(()) = OptionFuture::from(self.admission.as_ref().map(Admission::wait)) => Ok(()),
                 Ok(()) = boost.changed() => Ok(()),
@@ -152,13 +156,13 @@ impl DeliveryLoop {
         {
             next = self.step().await?;
         }
-        let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
+        let Dispatcher { machine, rescue, unknown, .. } = &mut self.dispatcher;
         let prefetching = machine.prefetching();
         self.consumer.queues.set_prefetching(prefetching);
         if prefetching.scheduled > 0 && self.session.can_renew() {
             rescue.marker.renew(&self.subscriber.connection, machine.facts.now);
         }
-        Ok(next.into_iter().chain(rescue.next_due(machine.facts.wall)).min())
+        Ok(next.into_iter().chain(rescue.next_due(machine.facts.wall)).chain(unknown.advance(machine)).min())
     }
 
     /// Stops consuming, and returns tasks that have not started to their queues.
@@ -187,6 +191,7 @@ impl DeliveryLoop {
             }
         }
         sessions::void_when_lost(inbox, self.sessions.clone(), self.consumer.requests.clone());
+        self.dispatcher.unknown.pass_on(&mut self.dispatcher.machine).await;
         let is_ending = self.consumer.shutdown.current() >= Shutdown::Warm;
         let admission = self.admission.take();
         self.give_back_with(recalled, !is_ending);
@@ -208,8 +213,9 @@ impl DeliveryLoop {
 
     /// The same after some have been taken from the executor. With `may_be_lost`, the broker may no longer have them.
     fn give_back_with(&mut self, recalled: impl IntoIterator<Item = Box<Request>>, may_be_lost: bool) {
-        let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
+        let Dispatcher { machine, rescue, unknown, .. } = &mut self.dispatcher;
         self.acks.gather(|| {
+            unknown.give_back(machine);
             let waiting = recalled
                 .into_iter()
                 .chain(self.consumer.pool.executor.take_waiting())

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::queue_types::drops_messages;
 use super::receive::{Received, Receiver};
 use super::rescue::Rescue;
+use super::unknown::UnknownTasks;
 use crate::acks::{AckHandle, Reports};
 use crate::base::backoff::random;
 use crate::dispatch::{Broker, Facts, Input, Machine, NO_QUEUE, QueueId, Rules, State, Task, Ticket};
@@ -35,6 +36,7 @@ pub(super) struct Dispatcher {
     pub reports: Arc<Reports>,
     pub rescue: Rescue,
     pub receiver: Receiver,
+    pub unknown: UnknownTasks,
     pub boost: watch::Receiver<usize>,
 }
 
@@ -104,8 +106,9 @@ impl Dispatcher {
             .unwrap_or_else(|| (Machine::new(facts, random().to_bits()), Arc::default(), Rescue::default()));
         let (receiver, boost) =
             (Receiver::new(consumer, rules.is_standard()), consumer.pool.executor.prefetch_boost());
+        let unknown = UnknownTasks::new(consumer);
         let mut dispatcher =
-            Dispatcher { consumer: consumer.clone(), machine, reports, rescue, receiver, boost };
+            Dispatcher { consumer: consumer.clone(), machine, reports, rescue, receiver, unknown, boost };
         dispatcher.measure();
         dispatcher.machine.connect(rules);
         dispatcher
@@ -163,6 +166,10 @@ impl Dispatcher {
             Received::Task(request, eta) => (request, eta),
             Received::Repeated => {
                 self.machine.handle(Input::Repeated);
+                return None;
+            }
+            Received::Unknown(name, task) => {
+                self.unknown.hold(&name, *task, &mut self.machine);
                 return None;
             }
         };

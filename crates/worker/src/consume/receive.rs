@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use celeriac_broker::Delivery;
 use celeriac_protocol::codec::{Compression, DecodeError};
-use celeriac_protocol::{Message, TaskError, TaskHeaders, Value, repr};
+use celeriac_protocol::{Message, TaskError, TaskHeaders, TaskMessage, Value, repr};
 use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
 
 use super::announce::Announcer;
+use super::unknown::{self, Unknown};
 use crate::acks::{AckHandle, MessageKey};
 use crate::base::offload;
 use crate::broker::topology::accepts_json;
@@ -48,6 +49,8 @@ pub(super) enum Received {
     Task(Box<Request>, Option<DateTime<Utc>>),
     /// A task that has run: its message was acknowledged again.
     Repeated,
+    /// A task with this name, which waits for a worker that knows it.
+    Unknown(String, Box<Unknown>),
 }
 
 impl Receiver {
@@ -64,6 +67,7 @@ impl Receiver {
     /// Turns a delivery into a request, or handles it otherwise.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
         let body = delivery.message.body.clone();
+        let original = unknown::original(&self.consumer, &delivery).filter(|_| ack.is_from_broker());
         let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
         let decompressed = self.decompress_by_app(&mut delivery.message).await;
@@ -118,7 +122,7 @@ impl Receiver {
         let key = key.filter(|_| self.skips_repeats);
         // The history knows only the connections to the broker. The judge examines what the limit store gives out again.
         let is_from_broker = ack.is_from_broker();
-        let mut ack = match self.settle_repeated(
+        let ack = match self.settle_repeated(
             &message.headers,
             key.filter(|_| is_from_broker),
             origin.redelivered,
@@ -128,28 +132,7 @@ impl Receiver {
             Err(received) => return received,
         };
         let Some(task) = self.consumer.tasks.get(&message.headers.task) else {
-            self.consumer.counters.unregistered.count();
-            let (backend, producer, settings) = (
-                self.consumer.pool.backend.clone(),
-                self.consumer.producer.clone(),
-                self.consumer.settings.clone(),
-            );
-            // The handle moves along, so the prefetch limit bounds the number of these tasks.
-            self.discarding.spawn(async move {
-                backend.unregistered(&message, &origin).await;
-                if let Some(keeper) = &producer.keeper {
-                    let exception =
-                        format!("NotRegistered({})", repr::value(&message.headers.task.as_str().into()));
-                    let (queue, worker) = (&*origin.queue, &*settings.hostname);
-                    let had_checkpoints =
-                        (!origin.redelivered && is_original(&message.headers)).then_some(false);
-                    let failed =
-                        Failed { queue, worker, exception: &exception, traceback: "", had_checkpoints };
-                    keeper.keep(message, failed).await;
-                }
-                ack.refuse(false);
-            });
-            return None;
+            return self.receive_unknown(message, origin, original, ack);
         };
         // The limit store hands a task over with its first message.
         let continues = !is_from_broker && origin.redelivered && task.task.task.is_resumable();
@@ -179,6 +162,41 @@ impl Receiver {
         self.announcer.recognize(&info, announced);
         let request = Request::new(info.clone(), ack, self.consumer.requests.list(&info));
         self.sort(request, is_from_broker).await
+    }
+
+    /// Lets an unregistered task wait if it has an `original` to copy, and otherwise discards it.
+    fn receive_unknown(
+        &mut self,
+        message: TaskMessage,
+        origin: Origin,
+        original: Option<Message>,
+        mut ack: AckHandle,
+    ) -> Option<Received> {
+        if let Some(original) = original {
+            ack = match Unknown::new(&self.consumer, (original, &message.headers), origin.queue.clone(), ack)
+            {
+                Ok(waiting) => return Some(Received::Unknown(message.headers.task, Box::new(waiting))),
+                Err(ack) => ack,
+            };
+        }
+        let consumer = &self.consumer;
+        consumer.counters.unregistered.count();
+        let (backend, producer, settings) =
+            (consumer.pool.backend.clone(), consumer.producer.clone(), consumer.settings.clone());
+        // The handle moves along, so the prefetch limit bounds the number of these tasks.
+        self.discarding.spawn(async move {
+            backend.unregistered(&message, &origin).await;
+            if let Some(keeper) = &producer.keeper {
+                let exception =
+                    format!("NotRegistered({})", repr::value(&message.headers.task.as_str().into()));
+                let (queue, worker) = (&*origin.queue, &*settings.hostname);
+                let had_checkpoints = (!origin.redelivered && is_original(&message.headers)).then_some(false);
+                let failed = Failed { queue, worker, exception: &exception, traceback: "", had_checkpoints };
+                keeper.keep(message, failed).await;
+            }
+            ack.refuse(false);
+        });
+        None
     }
 
     /// Whether Celery would run the tasks in its event loop.

@@ -29,6 +29,7 @@ pub(crate) fn log_unregistered(message: &TaskMessage) {
     tracing::error!(
         "Received unregistered task of type '{}'.\n\
          The message has been ignored and discarded. Did you remember to register the task with the app?\n\
+         With celeriac_wait_for_unknown, such a task first waits for a worker that has it.\n\
          The contents of the message headers: {}\nThe contents of the message body was: {}",
         message.headers.task,
         shown(format!("{:?}", message.headers).as_bytes()),

@@ -41,6 +41,10 @@ settings! {
         celeriac_failed_max_size: usize = 65_536, Celeriac;
         /// How long a failed task is kept.
         celeriac_failed_max_age: Duration = Duration::from_secs(14 * 86_400), Celeriac;
+        /// Whether the broker keeps the cluster's revokes, so that they outlast all workers.
+        celeriac_keep_revokes: bool = false, Celeriac "see [revokes](../guides/revokes.md)";
+        /// How long a task that a worker does not know waits for a worker that does; with 0, it fails at once.
+        celeriac_wait_for_unknown: Duration = Duration::ZERO, Celeriac "see [deployment](../guides/deployment.md#a-deploy-that-adds-a-task)";
         /// How long a resumable task runs before it returns to its queue; 0 is no limit.
         celeriac_handover_after: Duration = Duration::from_secs(900), Celeriac "see [resumable tasks](../guides/resumable-tasks.md#handovers)";
         /// URL of the Redis or the SQLite file in which limited tasks wait; none means that cluster-wide limits have no effect.

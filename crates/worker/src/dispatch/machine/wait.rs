@@ -1,5 +1,7 @@
 //! Decides where a task waits: for its ETA, for its limits, or in line.
 
+use std::sync::Arc;
+
 use chrono::{DateTime, Utc};
 
 use super::{Machine, Schedule, Waiting};
@@ -94,6 +96,19 @@ impl<T: Task> Machine<T> {
         self.waiting.scheduled = left;
         taken.values().for_each(|task| self.exempt(task.queue(), -1));
         taken.into_values().collect()
+    }
+
+    /// Counts a delivery like a countdown, although the machine does not get it.
+    pub(crate) fn hold_outside(&mut self, ticket: &mut Ticket, queue: &Arc<str>) {
+        self.count(ticket, -1);
+        ticket.state = State::Scheduled;
+        self.count(ticket, 1);
+        self.exempt(queue, 1);
+    }
+
+    /// Such a delivery is settled.
+    pub(crate) fn release_outside(&mut self, queue: &Arc<str>) {
+        self.exempt(queue, -1);
     }
 
     pub(crate) fn parked(&self) -> usize {
