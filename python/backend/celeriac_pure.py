@@ -12,6 +12,16 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCUMENTS = ("LICENSE-APACHE", "LICENSE-MIT", "python/description.md")
 #: In `pyproject.toml` itself, this would collide with the compiled command.
 SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
+#: The modules of the full package that its folders in this wheel use, and that which stores a sender's revokes.
+MODULES = (
+    "compat/__init__.py",
+    "compat/imports.py",
+    "compat/own_settings.py",
+    "compat/patch.py",
+    "kept_revokes.py",
+    "system/__init__.py",
+    "system/job_signals.py",
+)
 
 
 def copy_package(folder: Path) -> None:
@@ -19,9 +29,9 @@ def copy_package(folder: Path) -> None:
     shutil.copytree(ROOT / "python/handover", folder)
     for name in ("aio", "coroutines", "resumable"):
         shutil.copytree(ROOT / "python/celeriac" / name, folder / name)
-    (folder / "compat").mkdir()
-    for name in ("__init__.py", "own_settings.py"):
-        shutil.copy(ROOT / "python/celeriac/compat" / name, folder / "compat")
+    for name in MODULES:
+        (folder / name).parent.mkdir(exist_ok=True)
+        shutil.copy(ROOT / "python/celeriac" / name, folder / name)
 
 
 def build(folder: str) -> str:

@@ -3,10 +3,13 @@
 PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the package of a plugin.
 """
 
+from . import kept_revokes as _kept_revokes
+
 __version__ = "0.6.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
-# To import `typing` would slow the start of every interpreter under `celeriac run`.
+_kept_revokes.install()
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from .coroutines.lifespans import lifespan

@@ -1,9 +1,15 @@
-"""The package `celeriac` of the pure Python wheel, for systems without a build. Celery's own worker runs there."""
+"""The package `celeriac` of the pure Python wheel, for systems without a build. Celery's own worker runs there.
+
+The build adds the modules that are missing here from the full package.
+"""
+
+from . import kept_revokes as _kept_revokes
 
 __version__ = "0.6.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
-# The build adds `aio`, `coroutines` and `resumable` from the full package.
+_kept_revokes.install()
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from .coroutines.lifespans import lifespan

@@ -89,8 +89,9 @@ class HandOver(unittest.TestCase):
         self.assertEqual(self.python("-c", script), (0, "False\n", [line]))
 
     def test_it_knows_all_that_celeriac_adds(self):
-        compiled, pure = (runpy.run_path(f"{ROOT}/python/{name}/__init__.py") for name in ("celeriac", "handover"))
-        self.assertEqual((set(pure), pure["__version__"]), (set(compiled), compiled["__version__"]))
+        script = "import celeriac; print(sorted(vars(celeriac)), celeriac.__version__)"
+        compiled = self.python("-c", f"import sys; sys.path.insert(0, {str(ROOT / 'python')!r}); {script}")
+        self.assertEqual(self.python("-c", script), (0, compiled[1], []))
 
         own = runpy.run_path(f"{ROOT}/python/handover/arguments.py")
         page = (ROOT / "docs/reference/command-line.md").read_text()

@@ -11,10 +11,12 @@ mod conf;
 mod error;
 mod events;
 mod inspect;
+mod kept;
 mod memory;
 mod order;
 mod pool;
 mod queues;
+mod request;
 mod revoke;
 mod signal;
 mod stacks;
@@ -28,6 +30,9 @@ pub use self::commands::{Handler, call_builtin};
 #[doc(hidden)]
 pub use self::conf::shown as without_secrets;
 pub use self::error::CommandError;
+pub(crate) use self::kept::{KeepRevokes, ReadAhead};
+#[doc(hidden)]
+pub use self::kept::{keep_revoke, kept_revokes_topology};
 pub use self::signal::signal_name;
 pub(crate) use self::step::Control;
 pub use crate::broker::topology::Codec;

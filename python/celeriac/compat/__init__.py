@@ -4,6 +4,7 @@
 |---|---|
 | `private_names` | declares the private names that each feature uses |
 | `installed` | checks these names, and the versions of their packages |
+| `imports` | changes a module when it is imported |
 | `patch` | replaces a method, and tells whether the app has replaced one |
 | `preloaded`, `lazy` | load the modules that Celery's worker would have loaded, at once or at their first use |
 | `receivers` | tells the app's signal receivers from Celery's |

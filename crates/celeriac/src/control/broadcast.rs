@@ -44,7 +44,7 @@ pub(super) async fn broadcast(
         reply_to: None,
     };
     if !options.reply {
-        let message = encode(app, request, options.timeout).await?;
+        let message = prepare(app, request, options.timeout).await?;
         let address = Address::exchange(control::exchange(&settings.namespace), "");
         // The connection may turn out to be lost if it was idle: like kombu, this tries once more.
         let line = app.control_publisher()?;
@@ -60,7 +60,7 @@ pub(super) async fn broadcast(
         ReplyTo { exchange: control::reply_exchange(&settings.namespace), routing_key: oid.clone() };
     request.ticket = Some(ticket.clone());
     request.reply_to = Some(reply_to.clone());
-    let message = encode(app, request, options.timeout).await?;
+    let message = prepare(app, request, options.timeout).await?;
     let mut topology = settings.reply_box(&oid);
     topology.exchanges.extend(settings.requests().exchanges);
     let mut mailbox = Mailbox::open(app.control_publisher()?, &topology).await?;
@@ -70,7 +70,8 @@ pub(super) async fn broadcast(
     Ok(replies?)
 }
 
-async fn encode(
+/// Encodes a request. A revoke is stored too, if workers keep those.
+async fn prepare(
     app: &dyn ClientContext,
     request: Request,
     timeout: Duration,
@@ -80,7 +81,9 @@ async fn encode(
         let message = settings.request(request, timeout).map_err(|error| error.to_string())?;
         by_codec::encode(app.codec(), message, &settings.accept, false).await
     };
-    encoded.await.map_err(|reason| ControlError::Encode { method, reason })
+    let message = encoded.await.map_err(|reason| ControlError::Encode { method: method.clone(), reason })?;
+    by_codec::keep_revoke(app.producer(), settings, &method, &message).await;
+    Ok(message)
 }
 
 /// Publishes a request whose replies go to the mailbox, and collects them.

@@ -7,7 +7,7 @@ use celeriac_broker::{
     Address, Exchange, ExchangeKind, Queue, QueueKind, StandardFeature, Topology, Transport, delayed,
 };
 use celeriac_protocol::EncodedBody;
-use celeriac_worker::control::Codec;
+use celeriac_worker::control::{Codec, kept_revokes_topology};
 use celeriac_worker::{ClusterExchange, ControlSettings, GossipMode, RecoverySettings, TaskQueue, failed};
 
 use super::app::Worker;
@@ -152,6 +152,14 @@ pub fn broadcasts(worker: &Worker, transport: &dyn Transport) -> Vec<Use> {
         uses.push(
             answer.listening(control.mailbox(&settings.hostname)).sending(control.replies(), &[RANDOM]),
         );
+    }
+    let keeps_revokes = worker.report.extra_config().is_ok_and(|config| config.celeriac_keep_revokes);
+    if keeps_revokes && settings.enable_remote_control && transport.quirks().speaks_amqp {
+        let keep = Use::new("kept revokes", Status::Error, "Grant them, or turn celeriac_keep_revokes off.");
+        let mut topology = kept_revokes_topology(control);
+        topology.queues.push(Queue::new(format!("celeriac.ledger.revokes.{}", control.namespace)));
+        let keep = keep.listening(topology);
+        uses.push(Use { sends: keep.consumes.iter().map(Address::queue).collect(), ..keep });
     }
     if settings.task_events || settings.gossip || settings.heartbeat {
         let keys = ["worker.heartbeat", if settings.task_events { "task.multi" } else { "worker.online" }];

@@ -32,7 +32,7 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &[u8])] = files! {
-    "__init__.py" "__main__.py" "answers.py" "application.py" "bootstrap.py" "child.py" "limits.py" "logs.py" "lost.py"
+    "__init__.py" "__main__.py" "answers.py" "application.py" "bootstrap.py" "child.py" "limits.py" "logs.py" "kept_revokes.py" "lost.py"
     "options.py" "plain.py" "process.py" "pytest_plugin.py" "request.py" "spawn.py" "statedb.py" "versions.py" "wire.py"
     "aio/__init__.py" "aio/polling.py" "aio/replies.py" "aio/results.py" "aio/sending.py" "aio/subscriptions.py"
     "aio/threads.py" "aio/waiting.py" "aio/watcher.py"
@@ -41,12 +41,13 @@ const FILES: &[(&str, &[u8])] = files! {
     "check/__init__.py" "check/main.py" "check/prerequisites.py" "check/redis_rights.py" "check/store.py"
     "client/__init__.py" "client/answers.py" "client/deployment.py" "client/export.py" "client/link.py"
     "client/monitor.py" "client/purge.py" "client/result_url.py" "client/routes.py" "client/shield.py" "client/twins.py"
-    "compat/__init__.py" "compat/installed.py" "compat/lazy.py" "compat/own_settings.py" "compat/patch.py"
+    "compat/__init__.py" "compat/imports.py"
+    "compat/installed.py" "compat/lazy.py" "compat/own_settings.py" "compat/patch.py"
     "compat/preloaded.py" "compat/private_names.py" "compat/receivers.py"
     "coroutines/__init__.py" "coroutines/awaiting.py" "coroutines/call.py" "coroutines/callers.py"
     "coroutines/declared.py" "coroutines/functions.py" "coroutines/lifespans.py" "coroutines/loops.py"
     "coroutines/retries.py" "coroutines/signals.py" "coroutines/soft_limits.py" "coroutines/stand_in.py"
-    "coroutines/thread_locals.py" "coroutines/tracer_thread.py"
+    "coroutines/hooks.py" "coroutines/thread_locals.py" "coroutines/tracer_thread.py"
     "coroutines/database/__init__.py" "coroutines/database/connections.py" "coroutines/database/session.py"
     "coroutines/database/slots.py" "coroutines/database/threads.py"
     "fast/__init__.py" "fast/amqp_properties.py" "fast/deferral_rules.py" "fast/deferred.py" "fast/heap.py"

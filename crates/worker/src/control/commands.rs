@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use super::arguments::Arguments;
 use super::builtin::{self, Call};
 use super::error::{CommandError, other};
+use super::kept::Keeper;
 use super::memory::MemorySamples;
 use crate::base::offload;
 use crate::shared::Consumer;
@@ -70,6 +71,8 @@ pub(crate) struct Commands {
     pub(crate) may_overtake: bool,
     /// The command that changes the worker has it (`order.rs`).
     pub(super) turn: tokio::sync::Mutex<()>,
+    /// Hears all requests.
+    pub(crate) keeper: Arc<Keeper>,
 }
 
 impl Commands {

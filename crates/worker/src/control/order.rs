@@ -43,7 +43,7 @@ pub(super) async fn call<F: Future>(
             revoke::ids(ids).map(|ids| revoke::flag(consumer, &ids)).ok()
         };
         let answer = async {
-            consumer.revoked_results.settled(STALLED).await;
+            tokio::join!(consumer.revoked_results.settled(STALLED), commands.keeper.until_stored(STALLED));
             reply(outcome).await;
         };
         tokio::join!(repeat, answer);
@@ -58,5 +58,9 @@ pub(super) async fn call<F: Future>(
     }
     let outcome = commands.call(consumer, method, arguments).await;
     drop(turn);
+    // It may have revoked a stamp, or undone a revoke.
+    if !is_free || method == "revoke_by_stamped_headers" {
+        commands.keeper.until_stored(STALLED).await;
+    }
     reply(outcome).await;
 }

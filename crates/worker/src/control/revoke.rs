@@ -161,7 +161,7 @@ pub(super) fn ids(value: Value) -> Result<Vec<String>, CommandError> {
 }
 
 /// Stamps by header, from a dict or a list of `header=stamp`.
-fn stamped_headers(value: Value) -> Result<Map, CommandError> {
+pub(super) fn stamped_headers(value: Value) -> Result<Map, CommandError> {
     let items = match value {
         Value::Map(headers) => return Ok(headers),
         Value::List(items) => items,

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::{Address, Delivery, Error};
-use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::control::{ReplyTo, Request};
 use celeriac_protocol::{Map, Message, Value};
 use futures_util::FutureExt;
@@ -15,11 +14,12 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::arguments::cut;
 use super::commands::Commands;
 use super::error::CommandError;
+use super::request::read_request;
 use super::{inspect, order};
 use crate::base::backoff::Backoff;
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
-use crate::broker::topology::{decode, encode};
+use crate::broker::topology::encode;
 use crate::cluster::{is_for_all, watched};
 use crate::settings::GossipMode;
 use crate::shared::{Consumer, Include, Step};
@@ -160,7 +160,7 @@ async fn accept(consumer: &Consumer, commands: &Commands, delivery: &Delivery) -
     consumer.settings.control.hear(&delivery.message);
     // As in Celery, the clock of clients is ignored.
     consumer.clock().forward();
-    let (request, foreign) = match read(consumer, &delivery.message).await {
+    let (request, foreign) = match read_request(consumer, &delivery.message).await {
         Ok(read) => read,
         Err(error) => {
             consumer.counters.invalid_control.count();
@@ -169,6 +169,7 @@ async fn accept(consumer: &Consumer, commands: &Commands, delivery: &Delivery) -
         }
     };
     consumer.traffic.received(&format!("control.{}", commands.known(&request.method)));
+    let request = commands.keeper.hear(consumer, request, &delivery.message)?;
     request.is_for(consumer.hostname()).then_some((request, foreign))
 }
 
@@ -226,14 +227,6 @@ fn answers_hello(consumer: &Consumer, arguments: &Map) -> bool {
     let limit = consumer.settings.gossip_watchers;
     let knows = !consumer.revokes.ids().is_empty();
     consumer.cluster.answers_hello(consumer.hostname(), watched(arguments), knows, limit)
-}
-
-/// Decodes a request. Also returns whether the program's codec was needed.
-async fn read(consumer: &Consumer, message: &Message) -> Result<(Request, bool), String> {
-    let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
-    let (body, foreign) = decode(consumer.codec.as_deref(), message, &accept).await?;
-    let request = Request::read(body).map_err(|error| error.to_string())?;
-    Ok((request, foreign))
 }
 
 /// Sends an answer. It only goes to the exchange for answers: publishing to a missing exchange would close

@@ -18,13 +18,16 @@ use crate::metrics::counters::{Counters, TaskState};
 use crate::request::RequestInfo;
 
 /// The most revoked values of stamps.
-const STAMPS: usize = 10_000;
+pub(crate) const STAMPS: usize = 10_000;
 
 /// The longest header and value of a stamp, in bytes.
-const SIZE: usize = 1024;
+pub(crate) const SIZE: usize = 1024;
 
 /// Revoked values by header, as JSON so that they can be hashed.
 pub(crate) type Stamps = HashMap<String, HashSet<Bytes>>;
+
+/// Gets the ids that may run again, and the number of those that are still revoked.
+type OnForget = Box<dyn Fn(&[String], usize) + Send + Sync>;
 
 /// All revoked ids and stamps that this worker knows.
 #[derive(Default)]
@@ -37,6 +40,8 @@ pub struct Revokes {
     pub(crate) id_changes: AtomicU64,
     /// The number of changes of the stamps.
     pub(crate) stamp_changes: AtomicU64,
+    /// With a mutex, this type stays `UnwindSafe`.
+    on_forget: Mutex<Option<OnForget>>,
 }
 
 /// Why a task does not run.
@@ -135,6 +140,12 @@ impl Revokes {
     /// Lets these ids run again. Other workers that know them may pass them on once more.
     pub fn forget(&self, ids: &[String]) {
         self.change_ids(|revoked| ids.iter().for_each(|id| revoked.remove(id)));
+        let left = self.ids().len();
+        lock(&self.on_forget).iter().filter(|_| !ids.is_empty()).for_each(|tell| tell(ids, left));
+    }
+
+    pub(crate) fn on_forget(&self, tell: impl Fn(&[String], usize) + Send + Sync + 'static) {
+        *lock(&self.on_forget) = Some(Box::new(tell));
     }
 
     /// Whether an id is revoked.
@@ -204,6 +215,6 @@ pub(crate) fn items(value: &Value) -> &[Value] {
     }
 }
 
-fn json(value: &Value) -> Option<Bytes> {
+pub(crate) fn json(value: &Value) -> Option<Bytes> {
     codec::encode(value, Serializer::Json, None).ok().map(|body| body.data)
 }

@@ -15,7 +15,7 @@ use crate::base::backoff::{self, Reconnect};
 use crate::shared::{Consumer, Step};
 
 /// The steps that use the second broker.
-const STEPS: &[&str] = &["Events", "Mingle", "Control", "Gossip", "Heart"];
+const STEPS: &[&str] = &["Events", "EarlierRevokes", "Mingle", "Control", "KeptRevokes", "Gossip", "Heart"];
 /// How long tasks wait for the first attempt to start these steps, in which mingle fetches the revoked ids.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -29,17 +29,17 @@ const BUDGETS: [(Storm, [f64; 6]); 11] = [
 /// By chance, the larger fleet may exceed the cost of the smaller one by this share of the budget.
 const NOISE: f64 = 0.1;
 
-/// Set for the process that plays a storm, to its row and its size.
+/// Set for the process that plays a storm, to its row, its size and `celeriac_keep_revokes`.
 const PLAYS: &str = "CELERIAC_TEST_PLAYS_STORM";
 
 /// Plays the storm that this process was started for, if any, and prints its report.
 pub fn play_if_asked() {
     let Ok(asked) = env::var(PLAYS) else { return };
-    let (row, size) = asked.split_once(' ').unwrap();
+    let [row, size, keeps_revokes] = asked.split(' ').collect::<Vec<_>>()[..] else { panic!("{asked}") };
     let (storm, size) = (BUDGETS[row.parse::<usize>().unwrap()].0, size.parse().unwrap());
     super::exit_on_panic();
     system::run(super::number_in("SEED").unwrap_or(0), false, async || {
-        let Report { costs, unrest, broken } = storms::play(storm, size).await;
+        let Report { costs, unrest, broken } = storms::play(storm, size, keeps_revokes == "true").await;
         costs.iter().for_each(|((cost, kind), sum)| println!("\ncost\t{}\t{kind}\t{sum}", *cost as usize));
         broken.iter().for_each(|rule| println!("broken\t{rule}"));
         println!("unrest\t{unrest}");
@@ -48,8 +48,8 @@ pub fn play_if_asked() {
     });
 }
 
-fn play(row: usize, size: usize) -> Report {
-    let output = super::play_apart(PLAYS, &format!("{row} {size}"));
+fn play(row: usize, size: usize, keeps_revokes: bool) -> Report {
+    let output = super::play_apart(PLAYS, &format!("{row} {size} {keeps_revokes}"));
     assert!(output.status.success(), "size {size}: {}", String::from_utf8_lossy(&output.stderr));
     let mut report = Report::default();
     for line in String::from_utf8_lossy(&output.stdout).lines() {
@@ -67,10 +67,10 @@ fn play(row: usize, size: usize) -> Report {
     report
 }
 
-fn check(storm: Storm, sizes: [usize; 2]) {
+fn check(storm: Storm, sizes: [usize; 2], keeps_revokes: bool) {
     let sizes = [sizes[0], super::number_in("SIZE").map_or(sizes[1], |size| size as usize)];
     let row = BUDGETS.iter().position(|(other, _)| *other == storm).unwrap();
-    let reports = sizes.map(|size| play(row, size));
+    let reports = sizes.map(|size| play(row, size, keeps_revokes));
     let mut broken: Vec<_> = reports.iter().flat_map(|report| report.broken.clone()).collect();
     println!("{:<24}{:>10}{:>10}{:>10}", format!("{storm:?}"), sizes[0], sizes[1], "budget");
     println!("{:<24}{:>10}{:>10}", "Seconds of unrest", reports[0].unrest, reports[1].unrest);
@@ -114,17 +114,32 @@ macro_rules! storms {
     ($sizes:expr, $($name:ident: $storm:ident),*) => {
         $(#[test]
         fn $name() {
-            super::check(super::Storm::$storm, $sizes);
+            super::check(super::Storm::$storm, $sizes, false);
         })*
     };
+}
+
+fn check_with_kept_revokes(sizes: [usize; 2]) {
+    let storms = [Storm::Rest, Storm::Start, Storm::Revokes, Storm::Deploy, Storm::Cut];
+    storms.into_iter().for_each(|storm| check(storm, sizes, true));
 }
 
 mod ci {
     storms!([10, 30]);
     storms!([50, 400], a_task_beside_many_others: Crowd);
+
+    #[test]
+    fn kept_revokes_stay_within_the_budgets() {
+        super::check_with_kept_revokes([10, 30]);
+    }
 }
 
 mod long {
     storms!([30, 1000]);
     storms!([100, 1000], a_task_beside_many_others: Crowd);
+
+    #[test]
+    fn kept_revokes_stay_within_the_budgets() {
+        super::check_with_kept_revokes([30, 1000]);
+    }
 }

@@ -7,9 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_broker::Error;
 use celeriac_cluster::membership::Status;
+use celeriac_protocol::control::Request;
+use celeriac_protocol::{Map, Value};
 use celeriac_results::MemoryStore;
+use celeriac_worker::control::keep_revoke;
 use celeriac_worker::settings::ExtraConfig;
-use celeriac_worker::{Consumer, Settings, ShutdownHandle, Step, Worker};
+use celeriac_worker::{Consumer, RecoverySettings, Settings, ShutdownHandle, Step, Worker};
 
 use super::broker::Broker;
 use super::journal::id_of;
@@ -89,6 +92,17 @@ impl Fleet {
             client.send(id_of(number), call).await.unwrap();
             self.wait(gap(self.calls.len())).await;
         }
+    }
+
+    /// Revokes as a client does while no worker runs.
+    pub async fn keep(&self, ids: &[String]) {
+        let recovery = RecoverySettings::new("app", None, &self.config);
+        let client = process::producer(self.broker.state().memory).for_workers(self.config.clone(), recovery);
+        let ids = Value::List(ids.iter().map(|id| id.as_str().into()).collect());
+        let arguments = Map::from_iter([("task_id", ids)]);
+        let request = Request { method: "revoke".to_owned(), arguments, ..Request::default() };
+        let control = &self.settings.control;
+        keep_revoke(&client, control, "revoke", &control.request(request, Duration::ZERO).unwrap()).await;
     }
 
     pub fn living(&self) -> impl Iterator<Item = &Member> {

@@ -42,6 +42,8 @@ pub enum Request<'a> {
     Connect,
     Declare(&'a Topology),
     Publish(&'a Message),
+    /// So many bytes of the kept revokes.
+    Read(usize),
     Other(&'static str),
 }
 
@@ -110,6 +112,11 @@ impl Meter {
                 parts.iter().map(|(_, count)| DECLARATION * *count as u32).sum()
             }
             Request::Publish(message) => REQUEST + state.carry(Cost::Requests, message),
+            Request::Read(bytes) => {
+                state.add(Cost::Requests, "kept revokes", 1.0);
+                state.add(Cost::Kilobytes, "kept revokes", bytes as f64 / 1000.0);
+                REQUEST + KILOBYTE * (bytes / 1000) as u32
+            }
             Request::Other(kind) => {
                 state.add(Cost::Requests, kind, 1.0);
                 REQUEST

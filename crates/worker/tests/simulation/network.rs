@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Quirks;
+use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows};
 use celeriac_broker::{
     self as broker, Address, Binding, Capabilities, Claim, Connection, ConnectionState, Error, Inbox,
     Prefetch, Published, Queue, QueueLoad, Session, Settlement, Subscription, Topology, Transport,
@@ -222,6 +223,33 @@ impl Connection for Wire {
 
     async fn bindings(&self) -> Result<Vec<Binding>, Error> {
         self.ask(Request::Other("bindings"), self.inner.bindings()).await
+    }
+
+    async fn hold_or_wait(
+        &self,
+        name: &str,
+        purpose: Purpose,
+        waiting: &(dyn Fn() + Send + Sync),
+    ) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        self.ask(Request::Other("hold"), self.inner.hold_or_wait(name, purpose, waiting)).await
+    }
+
+    async fn peek(&self, name: &str) -> Result<Option<Rows>, Error> {
+        let bytes = self.inner.peek(name).await?.iter().flat_map(Rows::values).map(String::len).sum();
+        self.ask(Request::Read(bytes), self.inner.peek(name)).await
+    }
+
+    async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
+        self.ask(Request::Other("notes"), self.inner.leave_note(ledger, note, when)).await
+    }
+
+    async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error> {
+        let bytes = self.inner.notes(ledger).await?.iter().map(|note| note.text.len()).sum();
+        self.ask(Request::Read(bytes), self.inner.notes(ledger)).await
+    }
+
+    async fn remove_notes(&self, ledger: &str, notes: &[Note]) -> Result<(), Error> {
+        self.ask(Request::Other("notes"), self.inner.remove_notes(ledger, notes)).await
     }
 
     async fn mark(&self) -> Result<Option<String>, Error> {

@@ -59,8 +59,9 @@ struct Play {
     report: Report,
 }
 
-pub async fn play(storm: Storm, size: usize) -> Report {
+pub async fn play(storm: Storm, size: usize, keeps_revokes: bool) -> Report {
     let mut play = Play { fleet: Fleet::new(), size, seconds: 0, report: Report::default() };
+    play.fleet.config.celeriac_keep_revokes = keeps_revokes;
     match storm {
         Storm::Rest => play.rest().await,
         Storm::LongTasks => play.long_tasks().await,
@@ -122,7 +123,11 @@ impl Play {
         let ids = REVOKES_MAX.min(ALL_LISTS / self.size);
         let calls = 4 * self.size.min(ids / 3);
         let is_revoked = |call: usize| !call.is_multiple_of(4);
-        let revoked = (0..).filter(|call| *call >= calls || is_revoked(*call)).take(ids).map(id_of).collect();
+        let mut revoked: Vec<_> =
+            (0..).filter(|call| *call >= calls || is_revoked(*call)).take(ids).map(id_of).collect();
+        if self.fleet.config.celeriac_keep_revokes {
+            self.fleet.keep(&std::mem::take(&mut revoked)).await;
+        }
         self.fleet.calls = vec![call(10); calls].into();
         self.fleet.settings.consume_from = vec!["other".to_owned()];
         self.fleet.start_one(|worker| worker.revoked(revoked));
@@ -139,7 +144,9 @@ impl Play {
             calls / 4,
         );
         // A count of the pages would include the empty ones that a starter gets while it waits.
-        let lists = self.cost(Cost::Kilobytes, "revokes") / (ids as f64 * ID_KILOBYTES);
+        let kilobytes =
+            self.cost(Cost::Kilobytes, "revokes") + 2.0 * self.cost(Cost::Kilobytes, "kept revokes");
+        let lists = kilobytes / (ids as f64 * ID_KILOBYTES);
         self.demand(lists <= 1.2, format!("a starter gets {lists:.1} lists"));
     }
 

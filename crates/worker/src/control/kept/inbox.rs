@@ -1,0 +1,224 @@
+//! The backlog on RabbitMQ: a queue that is bound to the exchange of commands, so that a sender needs nothing.
+//!
+//! Only its consumer can read a queue, and only its holder a ledger. Turns would take a thousand starting workers minutes. So each
+//! puts a question into the inbox, and one of them, the *reader*, answers all by their mailboxes. Any worker takes that role when the
+//! inbox has no consumer, and gives it up when no more questions come.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::ledger::{Ledger, Purpose};
+use celeriac_broker::{
+    Address, Binding, Connection, Delivery, Error, Event, Inbox, Prefetch, Queue, QueueKind, Settlement,
+    Subscription, Topology,
+};
+use celeriac_protocol::control::{self, Request};
+use celeriac_protocol::{Message, Value};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::keeper::Keeper;
+use super::record::{Record, digest, request};
+use super::snapshot::{ledger_name, load, message_of, save};
+use crate::base::backoff::Backoff;
+use crate::base::wall::now;
+use crate::broker::topology::ControlSettings;
+use crate::control::request::read_request;
+use crate::shared::Consumer;
+
+/// A question, with the `node` that asks and the `digest` of the ids that it has.
+const QUESTION: &str = "celeriac_ask_for_revokes";
+/// While no worker runs, the oldest commands make room beyond these limits.
+const MAX_MESSAGES: i64 = 100_000;
+const MAX_BYTES: i64 = 64 << 20;
+/// The most messages for one snapshot.
+const BATCH: u16 = 1000;
+/// So many messages at once show that more are waiting.
+const BUSY: usize = 50;
+/// How long a reader waits for another question.
+const LINGER: Duration = Duration::from_secs(3);
+/// The first and the longest time between two looks whether the inbox has a reader.
+const LOOKS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(6));
+
+pub(super) fn address(control: &ControlSettings) -> Address {
+    Address::queue(queue(control).name)
+}
+
+/// RabbitMQ would refuse released versions if the arguments changed, so none depends on a setting.
+fn queue(control: &ControlSettings) -> Queue {
+    let mut queue = Queue::new(format!("celeriac.{}", ledger_name(control)));
+    queue.kind = QueueKind::Quorum;
+    queue.arguments.insert("x-single-active-consumer", true);
+    queue.arguments.insert("x-delivery-limit", i64::from(i32::MAX));
+    queue.arguments.insert("x-max-length", MAX_MESSAGES);
+    queue.arguments.insert("x-max-length-bytes", MAX_BYTES);
+    // Otherwise a policy could make a full inbox refuse all commands.
+    queue.arguments.insert("x-overflow", "drop-head");
+    queue
+}
+
+/// The queue in which RabbitMQ keeps commands for `celeriac_keep_revokes`, with its binding.
+pub fn topology(control: &ControlSettings) -> Topology {
+    let queue = queue(control);
+    let binding = Binding::new(&queue.name, control::exchange(&control.namespace), "");
+    Topology { queues: vec![queue], bindings: vec![binding], ..control.requests() }
+}
+
+/// Gives this worker all kept revokes.
+pub(super) async fn ask(
+    consumer: &Consumer,
+    keeper: &Keeper,
+    connection: &dyn Connection,
+) -> Result<(), Error> {
+    let (control, mut answers) = (&consumer.settings.control, keeper.answers.subscribe());
+    let (mut looks, mut has_asked) = (Backoff::new(LOOKS.0, LOOKS.1), false);
+    loop {
+        let load = connection.declare_and_count(&queue(control)).await?;
+        // An answer is lost if another connection has this worker's mailbox.
+        if !std::mem::replace(&mut has_asked, true) || load.consumers == 0 {
+            let known = digest(&consumer.revokes.ids());
+            let question =
+                request(QUESTION, [("node", consumer.hostname().into()), ("digest", known.into())]);
+            connection.publish(&address(control), message_of(consumer, question).await?).await?;
+        }
+        if load.consumers == 0 {
+            keeper.is_unread.notify_one();
+        }
+        if timeout(looks.next(), answers.changed()).await.is_ok() {
+            return answers.borrow().clone().map_or(Ok(()), Err);
+        }
+    }
+}
+
+/// Whether the inbox has messages, and no reader.
+pub(super) async fn needs_fold(consumer: &Consumer, connection: &dyn Connection) -> Result<bool, Error> {
+    let load = connection.declare_and_count(&queue(&consumer.settings.control)).await?;
+    Ok(load.consumers == 0 && load.messages > 0)
+}
+
+/// Reads the inbox until it is quiet. The broker soon closes this kind of connection if its worker freezes.
+pub(super) async fn take_turn(consumer: &Consumer, keeper: &Keeper) -> Result<(), Error> {
+    let connection = consumer.control_broker().transport.connect_for_ledgers().await?;
+    let outcome = read(consumer, keeper, &connection).await;
+    connection.close().await;
+    outcome
+}
+
+async fn read(consumer: &Consumer, keeper: &Keeper, connection: &Arc<dyn Connection>) -> Result<(), Error> {
+    let control = &consumer.settings.control;
+    // The exchange is transient, so a restart of the broker may have removed the binding.
+    connection.declare(&topology(control)).await?;
+    let (session, mut deliveries) = connection.open_session(Prefetch::Queue(BATCH)).await?;
+    session.subscribe(&Subscription::new(queue(control).name)).await?;
+    // Nothing arrives while another worker is the active consumer.
+    let Some(mut batch) = next(&mut deliveries, Instant::now() + LINGER).await? else { return Ok(()) };
+    let (ledger, rows) = connection.hold(&ledger_name(control), Purpose::Storage).await?;
+    let record = load(consumer, &rows).await;
+    let mut reader = Reader { consumer, keeper, connection: &**connection, ledger, record, answers: None };
+    let mut end = Instant::now() + LINGER;
+    loop {
+        let tags: Vec<_> = batch.iter().map(|delivery| Settlement::Ack(delivery.tag)).collect();
+        if reader.handle(batch).await? || tags.len() >= BUSY {
+            end = Instant::now() + LINGER;
+        }
+        session.settle(&tags).await?;
+        match next(&mut deliveries, end).await? {
+            Some(more) => batch = more,
+            None => break,
+        }
+    }
+    reader.ledger.release().await;
+    Ok(())
+}
+
+/// The deliveries that have arrived, or `None` at the deadline.
+async fn next(deliveries: &mut Inbox, deadline: Instant) -> Result<Option<Vec<Delivery>>, Error> {
+    let mut events = Vec::new();
+    if Instant::now() >= deadline
+        || timeout_at(deadline, deliveries.recv_many(&mut events, BATCH.into())).await.unwrap_or(0) == 0
+    {
+        return Ok(None);
+    }
+    let delivery = |event| match event {
+        Event::Delivery(delivery) => Ok(delivery),
+        Event::Cancelled { queue } => {
+            Err(Error::Lost(format!("the broker cancelled the consumer of {queue}")))
+        }
+        Event::Lost(error) => Err(error),
+    };
+    events.into_iter().map(delivery).collect::<Result<_, _>>().map(Some)
+}
+
+struct Reader<'a> {
+    consumer: &'a Consumer,
+    keeper: &'a Keeper,
+    connection: &'a dyn Connection,
+    ledger: Box<dyn Ledger>,
+    record: Record,
+    /// They are signed once for all who ask, until the record changes.
+    answers: Option<Answers>,
+}
+
+struct Answers {
+    digest: String,
+    whole: Message,
+    without_ids: Message,
+}
+
+impl Reader<'_> {
+    /// Stores the revokes of a batch, and then answers its questions. Returns whether it had any.
+    async fn handle(&mut self, batch: Vec<Delivery>) -> Result<bool, Error> {
+        let (mut has_changed, mut questions) = (false, Vec::new());
+        for Delivery { message, .. } in batch {
+            // The mailboxes report what cannot be read.
+            let Ok((request, _)) = read_request(self.consumer, &message).await else { continue };
+            if request.method == QUESTION {
+                questions.push(request);
+            } else {
+                has_changed |= self.record.apply(request, time_of(&message), now());
+            }
+        }
+        if has_changed {
+            self.answers = None;
+            save(self.consumer, &*self.ledger, &mut self.record).await?;
+        }
+        if !questions.is_empty() {
+            self.answer(&questions).await?;
+        }
+        Ok(!questions.is_empty())
+    }
+
+    async fn answer(&mut self, questions: &[Request]) -> Result<(), Error> {
+        let consumer = self.consumer;
+        let answers = match self.answers.take() {
+            Some(answers) => answers,
+            None => {
+                self.record.purge(now());
+                let whole = message_of(consumer, self.record.whole()).await?;
+                let without_ids = message_of(consumer, self.record.without_ids()).await?;
+                Answers { digest: self.record.digest(), whole, without_ids }
+            }
+        };
+        for question in questions {
+            let text = |name| question.arguments.get(name).and_then(Value::as_str).unwrap_or_default();
+            if text("node") == consumer.hostname() {
+                self.keeper.take_answer(consumer, &mut self.record);
+                continue;
+            }
+            let mailbox = Address::queue(control::queue(text("node"), &consumer.settings.control.namespace));
+            let mut answer =
+                if text("digest") == answers.digest { &answers.without_ids } else { &answers.whole }.clone();
+            answer.properties.delivery_mode = Some(1);
+            // Any other error concerns only that mailbox.
+            if let Err(lost @ Error::Lost(_)) = self.connection.publish(&mailbox, answer).await {
+                return Err(lost);
+            }
+        }
+        self.answers = Some(answers);
+        Ok(())
+    }
+}
+
+/// When a command was sent. Its header has the end of the sender's timeout, which is a second by default.
+fn time_of(message: &Message) -> f64 {
+    message.headers.get("expires").and_then(Value::as_f64).filter(|time| *time > 0.0).unwrap_or_else(now)
+}

@@ -1,0 +1,102 @@
+//! The backlog on a broker whose ledgers anybody can read: their notes.
+//!
+//! Each worker that hears a revoke leaves the same note, so that none depends on another. A fold leaves a *mark* among the notes
+//! before it removes the others. So a reader who has seen no new mark has missed nothing, and need not read the snapshot again.
+
+use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows};
+use celeriac_broker::{Connection, Error};
+use celeriac_protocol::Message;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+use super::keeper::{Keeper, LONG_BACKLOG, weight};
+use super::record::Record;
+use super::snapshot::{ledger_name, load, request_in, save, text_of};
+use crate::base::lock::lock;
+use crate::base::wall::now;
+use crate::shared::Consumer;
+
+/// The time of marks, which therefore never make room.
+const LAST: i64 = 1 << 52;
+
+pub(super) fn note(time: f64, message: &Message) -> Note {
+    Note { time: (time * 1e3) as i64, text: text_of(message) }
+}
+
+/// Gives this worker all kept revokes.
+pub(super) async fn read(
+    consumer: &Consumer,
+    keeper: &Keeper,
+    connection: &dyn Connection,
+) -> Result<(), Error> {
+    let name = ledger_name(&consumer.settings.control);
+    let (folds, backlog) = marks_and_backlog(connection.notes(&name).await?);
+    let is_known = *lock(&keeper.folds) == folds;
+    let rows = if is_known { None } else { connection.peek(&name).await? };
+    replay(consumer, &rows.unwrap_or_default(), &backlog).await.give_to(&consumer.revokes, now());
+    *lock(&keeper.folds) = folds;
+    if needs_fold(consumer, &backlog) {
+        keeper.has_grown.notify_one();
+    }
+    Ok(())
+}
+
+/// Folds a long backlog, unless another worker does.
+pub(super) async fn fold(consumer: &Consumer, connection: &dyn Connection) -> Result<(), Error> {
+    let name = ledger_name(&consumer.settings.control);
+    if !needs_fold(consumer, &marks_and_backlog(connection.notes(&name).await?).1) {
+        return Ok(());
+    }
+    let is_taken = Notify::new();
+    let give_up = || is_taken.notify_one();
+    let (ledger, rows) = tokio::select! {
+        held = connection.hold_or_wait(&name, Purpose::Storage, &give_up) => held?,
+        () = is_taken.notified() => return Ok(()),
+    };
+    let folded = fold_into(consumer, connection, &*ledger, &rows).await;
+    ledger.release().await;
+    folded
+}
+
+async fn fold_into(
+    consumer: &Consumer,
+    connection: &dyn Connection,
+    ledger: &dyn Ledger,
+    rows: &Rows,
+) -> Result<(), Error> {
+    let name = ledger_name(&consumer.settings.control);
+    let (marks, backlog) = marks_and_backlog(connection.notes(&name).await?);
+    save(consumer, ledger, &mut replay(consumer, rows, &backlog).await).await?;
+    connection
+        .leave_note(&name, &Note { time: LAST, text: Uuid::new_v4().to_string() }, Leave::Always)
+        .await?;
+    connection.remove_notes(&name, &[backlog, marks].concat()).await
+}
+
+fn marks_and_backlog(notes: Vec<Note>) -> (Vec<Note>, Vec<Note>) {
+    notes.into_iter().partition(|note| note.time == LAST)
+}
+
+fn needs_fold(consumer: &Consumer, backlog: &[Note]) -> bool {
+    let has_expired = |note: &Note| seconds(note) + consumer.settings.revoke_expires.as_secs_f64() < now();
+    backlog.first().is_some_and(has_expired)
+        || backlog.iter().map(|note| weight(note.text.len())).sum::<usize>() >= LONG_BACKLOG / 2
+}
+
+async fn replay(consumer: &Consumer, rows: &Rows, backlog: &[Note]) -> Record {
+    let (mut record, mut refusals) = (load(consumer, rows).await, Vec::new());
+    for note in backlog {
+        match request_in(consumer, &note.text).await {
+            Ok(request) => _ = record.apply(request, seconds(note), now()),
+            Err(reason) => refusals.push(reason),
+        }
+    }
+    if let Some(reason) = refusals.first() {
+        tracing::warn!("Ignoring {} of the kept revokes: {reason}", refusals.len());
+    }
+    record
+}
+
+fn seconds(note: &Note) -> f64 {
+    note.time as f64 / 1e3
+}

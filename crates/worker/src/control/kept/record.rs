@@ -1,0 +1,252 @@
+//! What a series of requests has revoked, within Celery's limits.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use celeriac_protocol::control::Request;
+use celeriac_protocol::{Map, Revoked, Value};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::control::revoke::{ids, stamped_headers};
+use crate::request::revokes::{Revokes, SIZE, STAMPS, items, json};
+use crate::settings::Settings;
+
+/// Celery's commands that revoke.
+pub(super) const REVOKING: [&str; 3] = ["revoke", "terminate", "revoke_by_stamped_headers"];
+/// Undoes the revokes of the ids in `task_id`, or without that those of all ids.
+pub(super) const FORGET: &str = "celeriac_forget_revokes";
+/// A whole record: `ids` with their `times`, and `stamps` as lists of a header, JSON and a time.
+pub(super) const RECORD: &str = "celeriac_kept_revokes";
+
+/// The most bytes of ids in a request. With a signature, it still fits RabbitMQ's 16 MiB.
+const MAX_ID_BYTES: usize = 6 << 20;
+/// What the time and the punctuation add to an id.
+const BYTES_BESIDE_ID: usize = 16;
+
+/// Times are seconds since 1970.
+pub(super) struct Record {
+    ids: Revoked,
+    /// By header and JSON. Unlike a worker's own they expire, because no restart ends them.
+    stamps: HashMap<(String, Bytes), f64>,
+}
+
+/// The same for equal sets of ids.
+pub(super) fn digest(ids: &Revoked) -> String {
+    format!("{:x}", ids.iter().fold(0, |digest, (id, _)| digest ^ xxh3_64(id.as_bytes())))
+}
+
+pub(super) fn request(method: &str, arguments: impl IntoIterator<Item = (&'static str, Value)>) -> Request {
+    Request { method: method.to_owned(), arguments: Map::from_iter(arguments), ..Request::default() }
+}
+
+impl Record {
+    pub(super) fn new(settings: &Settings) -> Self {
+        let ids = Revoked::new(settings.revokes_max, settings.revoke_expires.as_secs_f64());
+        Record { ids, stamps: HashMap::new() }
+    }
+
+    /// Carries out a request that was sent at `time`. Returns whether it concerns the record.
+    pub(super) fn apply(&mut self, request: Request, time: f64, now: f64) -> bool {
+        let is_for_all = request.destination.is_none() && request.pattern.is_none();
+        let mut arguments = request.arguments;
+        let mut take = |name| arguments.remove(name).unwrap_or_default();
+        match &*request.method {
+            // Whoever gets an id passes it on by mingle, but keeps a stamp to itself.
+            "revoke" | "terminate" => {
+                ids(take("task_id")).iter().flatten().for_each(|id| self.add_id(id, time, now));
+            }
+            "revoke_by_stamped_headers" if is_for_all => {
+                let headers = stamped_headers(take("headers")).unwrap_or_default();
+                for (header, values) in headers.iter().filter(|(_, values)| !values.is_null()) {
+                    for value in items(values).iter().filter_map(json) {
+                        self.add_stamp(header, value, time.min(now));
+                    }
+                }
+            }
+            FORGET => {
+                let named = take("task_id");
+                let all = || self.ids.iter().map(|(id, _)| id.to_owned()).collect();
+                let forgotten = if named.is_null() { all() } else { ids(named).unwrap_or_default() };
+                forgotten.iter().for_each(|id| self.ids.remove(id));
+            }
+            RECORD => self.merge([take("ids"), take("times"), take("stamps")], now),
+            _ => return false,
+        }
+        if self.stamps.len() > 2 * STAMPS {
+            self.purge(now);
+        }
+        true
+    }
+
+    fn merge(&mut self, [ids, times, stamps]: [Value; 3], now: f64) {
+        for (id, time) in items(&ids).iter().zip(items(&times)) {
+            if let Some((id, time)) = id.as_str().zip(time.as_f64()) {
+                self.add_id(id, time, now);
+            }
+        }
+        for stamp in items(&stamps) {
+            if let [Value::String(header), Value::String(value), time] = items(stamp)
+                && let Some(time) = time.as_f64()
+            {
+                self.add_stamp(header, value.clone().into(), time.min(now));
+            }
+        }
+    }
+
+    /// A time in the future comes from another machine's clock.
+    fn add_id(&mut self, id: &str, time: f64, now: f64) {
+        if self.ids.stamp(id).is_none_or(|known| known < time) {
+            self.ids.remove(id);
+            self.ids.add_aged(id, (now - time).max(0.0), now);
+        }
+    }
+
+    fn add_stamp(&mut self, header: &str, value: Bytes, time: f64) {
+        if header.len() <= SIZE && value.len() <= SIZE {
+            let known = self.stamps.entry((header.to_owned(), value)).or_insert(time);
+            *known = known.max(time);
+        }
+    }
+
+    /// Removes what has expired, and the oldest stamps beyond their limit.
+    pub(super) fn purge(&mut self, now: f64) {
+        self.ids.purge(now);
+        let mut stamps: Vec<_> = self.stamps.drain().collect();
+        stamps.retain(|(_, time)| now < time + self.ids.expires());
+        stamps.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+        self.stamps.extend(stamps.into_iter().take(STAMPS));
+    }
+
+    pub(super) fn digest(&self) -> String {
+        digest(&self.ids)
+    }
+
+    /// The request that has the same effect as all so far.
+    pub(super) fn whole(&self) -> Request {
+        let mut bytes = 0;
+        let newest = self.ids.iter().rev().take_while(|(id, _)| {
+            bytes += id.len() + BYTES_BESIDE_ID;
+            bytes <= MAX_ID_BYTES
+        });
+        let (ids, times): (Vec<_>, Vec<_>) = newest.map(|(id, time)| (id.into(), seconds(time))).unzip();
+        if ids.len() < self.ids.len() {
+            tracing::warn!(
+                "The broker keeps only the newest {} of {} revoked ids",
+                ids.len(),
+                self.ids.len()
+            );
+        }
+        request(RECORD, [("ids", Value::List(ids)), ("times", Value::List(times)), ("stamps", self.stamps())])
+    }
+
+    /// The same for a worker that has the ids.
+    pub(super) fn without_ids(&self) -> Request {
+        request(RECORD, [("stamps", self.stamps())])
+    }
+
+    fn stamps(&self) -> Value {
+        let stamp = |((header, value), time): (&(String, Bytes), &f64)| {
+            let value = String::from_utf8_lossy(value).into_owned();
+            Value::List(vec![header.as_str().into(), value.into(), seconds(*time)])
+        };
+        Value::List(self.stamps.iter().map(stamp).collect())
+    }
+
+    /// Lets a worker skip all these tasks.
+    pub(super) fn give_to(&mut self, revokes: &Revokes, now: f64) {
+        self.purge(now);
+        if !self.ids.is_empty() {
+            revokes.change_ids(|known| {
+                self.ids.iter().for_each(|(id, time)| _ = known.add_aged(id, (now - time).max(0.0), now));
+            });
+        }
+        if !self.stamps.is_empty() {
+            revokes.add_stamps(self.stamps.keys().cloned());
+        }
+    }
+}
+
+fn seconds(time: f64) -> Value {
+    Value::Int(time as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const NOW: f64 = 1e9;
+
+    fn record() -> Record {
+        let revoke_expires = Duration::from_secs(100);
+        Record::new(&Settings { revokes_max: 3, revoke_expires, ..Settings::default() })
+    }
+
+    fn revoke(id: &str) -> Request {
+        request("revoke", [("task_id", id.into())])
+    }
+
+    fn stamp(value: &str) -> Request {
+        request(REVOKING[2], [("headers", Map::from_iter([("batch", value.into())]).into())])
+    }
+
+    /// The ids and the number of stamps that a worker gets from its snapshot at this time.
+    fn read(record: &Record, now: f64) -> (Vec<String>, usize) {
+        let (mut copy, revokes) = (self::record(), Revokes::new(10, 100.0));
+        copy.apply(record.whole(), now, now);
+        copy.give_to(&revokes, now);
+        (revokes.all(), revokes.stamps().values().map(|values| values.len()).sum())
+    }
+
+    #[test]
+    fn revokes_keep_their_age_and_the_newest_fill_the_limit() {
+        let mut record = record();
+        for (request, age) in
+            [(stamp("x"), 60.0), (stamp("y"), 0.0), (revoke("a"), 90.0), (revoke("b"), 80.0)]
+        {
+            assert!(record.apply(request, NOW - age, NOW));
+        }
+        for (id, age) in [("c", 70.0), ("d", 60.0), ("b", 10.0), ("b", 200.0)] {
+            record.apply(revoke(id), NOW - age, NOW);
+        }
+        assert_eq!(read(&record, NOW), (vec!["c".into(), "d".into(), "b".into()], 2));
+        assert_eq!(read(&record, NOW + 50.0), (vec!["b".into()], 1));
+    }
+
+    #[test]
+    fn a_clock_that_is_ahead_makes_no_revoke_last_longer() {
+        let mut record = record();
+        [revoke("a"), stamp("x")].into_iter().for_each(|request| _ = record.apply(request, 2.0 * NOW, NOW));
+        assert_eq!([read(&record, NOW).0.len(), read(&record, NOW).1], [1, 1]);
+        assert_eq!(read(&record, NOW + 100.0), (vec![], 0));
+    }
+
+    #[test]
+    fn ids_are_forgotten_by_name_or_all_at_once() {
+        let mut record = record();
+        for request in [revoke("a"), revoke("b"), request(FORGET, [("task_id", "a".into())])] {
+            record.apply(request, NOW, NOW);
+        }
+        assert_eq!(read(&record, NOW).0, ["b"]);
+        [request(FORGET, []), revoke("c")]
+            .into_iter()
+            .for_each(|request| _ = record.apply(request, NOW, NOW));
+        assert_eq!(read(&record, NOW).0, ["c"]);
+    }
+
+    #[test]
+    fn a_stamp_for_some_workers_and_odd_requests_have_no_effect() {
+        let mut record = record();
+        let for_one = Request { destination: Some(vec!["one@host".to_owned()]), ..stamp("x") };
+        assert!(!record.apply(for_one, NOW, NOW) && !record.apply(request("ping", []), NOW, NOW));
+        let odd = [Value::Null, Value::Float(f64::NAN), Map::new().into(), Value::List(vec![Value::Null])];
+        for value in odd {
+            for method in [REVOKING[2], RECORD] {
+                let arguments = ["headers", "ids", "times", "stamps"].map(|name| (name, value.clone()));
+                record.apply(request(method, arguments), NOW, NOW);
+            }
+        }
+        assert_eq!(read(&record, NOW), (vec![], 0));
+    }
+}

@@ -1,0 +1,53 @@
+//! What a client does for a revoke that no worker may hear. `python/celeriac/kept_revokes.py` does the same.
+
+use celeriac_broker::Error;
+use celeriac_broker::ledger::Leave;
+use celeriac_protocol::Message;
+
+use super::record::REVOKING;
+use super::snapshot::ledger_name;
+use super::{inbox, notes};
+use crate::base::wall::now;
+use crate::broker::topology::ControlSettings;
+use crate::publish::Producer;
+
+/// Stores a command if it revokes, and workers keep revokes. Call it before the broadcast: a starting worker listens before it
+/// reads, so it then gets the command in one of the two ways.
+pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method: &str, message: &Message) {
+    if !REVOKING.contains(&method) {
+        return;
+    }
+    let is_set = producer.extra_config().celeriac_keep_revokes;
+    let when = if is_set { Leave::Always } else { Leave::IfRead };
+    // The broadcast reaches an inbox too, unless a restart of the broker has removed its binding.
+    if !is_set && producer.control_publisher().transport().quirks().speaks_amqp {
+        return;
+    }
+    let stored = match store(producer, control, (now(), message), when).await {
+        // The connection may turn out to be lost if it was idle.
+        Err(Error::Lost(_)) => store(producer, control, (now(), message), when).await,
+        stored => stored,
+    };
+    match stored {
+        Err(error) if is_set => tracing::warn!("Only running workers get this revoke: {error}"),
+        Err(error) => tracing::debug!("cannot keep a revoke: {error}"),
+        Ok(()) => {}
+    }
+}
+
+/// Adds a request with its time to the backlog.
+pub(super) async fn store(
+    producer: &Producer,
+    control: &ControlSettings,
+    (time, message): (f64, &Message),
+    when: Leave,
+) -> Result<(), Error> {
+    let publisher = producer.control_publisher();
+    if publisher.transport().quirks().speaks_amqp {
+        return publisher.publish(&inbox::address(control), message.clone()).await.map(drop);
+    }
+    let connection = publisher.connection().await?;
+    let left = connection.leave_note(&ledger_name(control), &notes::note(time, message), when).await;
+    publisher.notice(&connection, &left).await;
+    left
+}

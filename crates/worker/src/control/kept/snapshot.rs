@@ -1,0 +1,70 @@
+//! The row of the ledger, and requests as text. Both are encoded like any command, so only a signed one counts in a signed app.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use celeriac_broker::Error;
+use celeriac_broker::ledger::{Change, Ledger, Rows};
+use celeriac_protocol::control::Request;
+use celeriac_protocol::{EncodedBody, Map, Message};
+
+use super::record::Record;
+use crate::base::wall::now;
+use crate::broker::topology::{ControlSettings, encode};
+use crate::control::request::read_request;
+use crate::shared::Consumer;
+
+/// The key of the row.
+const ROW: &str = "snapshot";
+
+/// All workers that hear the same commands share it.
+pub(super) fn ledger_name(control: &ControlSettings) -> String {
+    format!("revokes.{}", control.namespace)
+}
+
+pub(super) async fn message_of(consumer: &Consumer, request: Request) -> Result<Message, Error> {
+    let control = &consumer.settings.control;
+    let encoded = async {
+        // With a timeout, the header `expires` tells the time of the message.
+        let message =
+            control.request(request, Duration::from_millis(1)).map_err(|error| error.to_string())?;
+        encode(consumer.codec.as_deref(), message, &consumer.settings.accept, false).await
+    };
+    encoded.await.map_err(|reason| Error::NotAccepted(format!("cannot encode the revokes: {reason}")))
+}
+
+/// Four lines: the content type, the encoding, the compression, and the body in base64.
+pub(super) fn text_of(message: &Message) -> String {
+    let EncodedBody { content_type, content_encoding, compression, data } = message.encoded_body();
+    [content_type, content_encoding, compression.unwrap_or_default(), STANDARD.encode(data)].join("\n")
+}
+
+/// The request in such a text, if this worker accepts it.
+pub(super) async fn request_in(consumer: &Consumer, text: &str) -> Result<Request, String> {
+    let [kind, encoding, compression, body] = text.splitn(4, '\n').collect::<Vec<_>>()[..] else {
+        return Err("it is no command".to_owned());
+    };
+    let data = STANDARD.decode(body).map_err(|error| error.to_string())?.into();
+    let body =
+        EncodedBody { content_type: kind.into(), content_encoding: encoding.into(), compression: None, data };
+    let headers = Map::from_iter((!compression.is_empty()).then(|| ("compression", compression.into())));
+    read_request(consumer, &Message::transient(headers, body)).await.map(|(request, _)| request)
+}
+
+pub(super) async fn load(consumer: &Consumer, rows: &Rows) -> Record {
+    let mut record = Record::new(&consumer.settings);
+    if let Some(text) = rows.get(ROW) {
+        match request_in(consumer, text).await {
+            Ok(request) => _ = record.apply(request, now(), now()),
+            Err(reason) => tracing::warn!("Ignoring the revokes that an earlier worker has kept: {reason}"),
+        }
+    }
+    record
+}
+
+pub(super) async fn save(consumer: &Consumer, ledger: &dyn Ledger, record: &mut Record) -> Result<(), Error> {
+    record.purge(now());
+    let text = text_of(&message_of(consumer, record.whole()).await?);
+    ledger.commit(vec![Change::new(ROW, Some(text))]).await.into_iter().collect()
+}

@@ -1,0 +1,55 @@
+"""Changes a module when the program imports it, or at once if it has done so."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from types import ModuleType
+from typing import Any
+
+_installed: dict[str, Callable[[Any], None]] = {}
+
+
+def install(changes: dict[str, Callable[[Any], None]]) -> None:
+    """Each module is changed once."""
+    if not any(isinstance(finder, Finder) for finder in sys.meta_path):
+        sys.meta_path.insert(0, Finder())
+    added = {name: change for name, change in changes.items() if name not in _installed}
+    _installed.update(added)
+    for name in [name for name in added if name in sys.modules]:
+        added[name](sys.modules[name])
+
+
+class Finder:
+    """Lets the other finders look for a module, and wraps the loader that they choose."""
+
+    def __init__(self) -> None:
+        #: Instrumentation libraries have such finders too, and ask this one in turn.
+        self.searching: set[str] = set()
+
+    def find_spec(self, name: str, path: Any = None, target: ModuleType | None = None) -> Any:
+        if name not in _installed or name in self.searching:
+            return None
+        from importlib.util import find_spec
+
+        self.searching.add(name)
+        try:
+            spec: Any = find_spec(name)
+        finally:
+            self.searching.remove(name)
+        if spec is not None and not isinstance(spec.loader, Loader):
+            spec.loader = Loader(spec.loader, _installed[name])
+        return spec
+
+
+class Loader:
+    def __init__(self, loader: Any, change: Callable[[Any], None]) -> None:
+        self.loader = loader
+        self.change = change
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.loader, name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        self.loader.exec_module(module)
+        self.change(module)
