@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterable, Iterator
+from contextlib import contextmanager
 from copy import deepcopy
 from datetime import date, datetime
 from decimal import Decimal
@@ -12,6 +13,7 @@ from itertools import islice
 from typing import Any
 from uuid import UUID
 
+from celery.exceptions import SoftTimeLimitExceeded
 from kombu.utils import json
 
 from .key_order import KeyOrder, is_model
@@ -178,17 +180,27 @@ class Function(Source):
         #: The first key in the last answer.
         self.first = None
         self.query_order, self.key_order = OrderCheck(name, run.warn), KeyOrder(name, key, run.warn)
+        #: A query of MongoEngine can be called too, as can its `filter`, but with a condition instead of a key.
+        self.may_be_query = isinstance(getattr(function, "__self__", function), (Iterable, AsyncIterable))
 
     def fetch(self) -> Iterable[Pair]:
         answer = self.ask()
+        if self.needs_trial(answer):
+            for item in islice(answer, 1):
+                with self.trial(item) as key:
+                    self.function(key)
+            answer = self.ask()
         if hasattr(answer, "query"):
             self.query_order.check(answer, self.after)
         return (self.pair(item, answer) for item in answer)
 
     async def async_fetch(self) -> AsyncIterator[Pair]:
-        answer = self.ask()
-        if isawaitable(answer) and not isinstance(answer, AsyncIterable):
-            answer = await answer
+        answer = await awaited(self.ask())
+        if self.needs_trial(answer):
+            for item in await first_of(answer):
+                with self.trial(item) as key:
+                    await awaited(self.function(key))
+            answer = await awaited(self.ask())
         if hasattr(answer, "query"):
             await self.query_order.async_check(answer, self.after)
         if isinstance(answer, AsyncIterable):
@@ -202,6 +214,24 @@ class Function(Source):
         self.has_more, self.after = False, self.run.copy(self.name, self.last)
         self.key_order.on_answer()
         return self.function(self.run.copy(self.name, self.last))
+
+    def needs_trial(self, answer: Any) -> bool:
+        """Only what behaves like such a query gets a key early. Another source may take that for a finished item."""
+        is_needed, self.may_be_query = self.may_be_query and self.last is None and callable(answer), False
+        return is_needed
+
+    @contextmanager
+    def trial(self, item: Any) -> Iterator[Any]:
+        """Refuses a source that fails with the key of this item."""
+        key = self.run.copy(self.name, self.key(item))
+        try:
+            yield key
+        except SoftTimeLimitExceeded:
+            raise
+        except Exception as error:
+            reason = f"the source cannot continue after a key ({error!r})"
+            advice = "pass a query of Django or SQLAlchemy, or a function that returns the items after a key"
+            raise CheckpointError(f"{self.name!r}: {reason}; {advice}") from error
 
     def pair(self, item: Any, answer: Any) -> Pair:
         key = self.key(item)
@@ -274,6 +304,18 @@ class Batches(Source):
     def begin_with(self, rows: list[Any]) -> None:
         self.begun = len(rows)
         self.source.begin_with(rows)
+
+
+async def awaited(answer: Any) -> Any:
+    return await answer if isawaitable(answer) and not isinstance(answer, AsyncIterable) else answer
+
+
+async def first_of(answer: Any) -> list[Any]:
+    if not isinstance(answer, AsyncIterable):
+        return list(islice(answer, 1))
+    async for item in answer:
+        return [item]
+    return []
 
 
 def may_be_page(item: Any) -> bool:
