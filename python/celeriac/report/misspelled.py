@@ -1,4 +1,4 @@
-"""Finds settings that were meant for celeriac. Celery accepts any name, so they would pass silently."""
+"""Finds settings that were meant for celeriac or Celery. Celery accepts any name, so they would pass silently."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any
 from celery.utils.text import match_case
 
 from ..compat.own_settings import ALL
+from .typos import typos
 
 #: The variables of celeriac's options.
 OPTIONS = ("celeriac_http", "celeriac_ignore_unsupported", "celeriac_liveness_file", "celeriac_liveness_timeout")
@@ -23,6 +24,7 @@ def misspelled(app: Any) -> Iterator[str]:
     for key in sorted(key for key in app.conf if isinstance(key, str)):
         if warning := about_setting(key, prefix):
             yield warning
+    yield from (f"{key} has no effect; did you mean {meant}?" for key, meant in typos(app.conf))
     for key in sorted(os.environ):
         if (meant := nearest(key.lower(), (*ALL, *OPTIONS), CLOSE)) and meant.upper() != key:
             yield f"the variable {key} has no effect; did you mean {meant.upper()}?"

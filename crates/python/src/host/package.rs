@@ -70,7 +70,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "report/__init__.py" "report/connection.py" "report/controls.py" "report/credentials.py" "report/limits.py"
     "report/log_probe.py" "report/misspelled.py" "report/options.py" "report/own_transport.py" "report/process.py"
     "report/queues.py" "report/settings.py" "report/tasks.py" "report/tls.py" "report/transport_options.py"
-    "report/values.py" "report/versions.py" "report/worker.py"
+    "report/typos.py" "report/values.py" "report/versions.py" "report/worker.py"
     "resumable/__init__.py" "resumable/cleanup.py" "resumable/key_order.py" "resumable/loops.py" "resumable/message.py"
     "resumable/observers.py" "resumable/orm_hooks.py" "resumable/position.py" "resumable/record.py" "resumable/run.py"
     "resumable/saver.py" "resumable/scope.py" "resumable/sources.py" "resumable/states.py" "resumable/steps.py"
