@@ -222,7 +222,7 @@ impl App {
         if settings.consume_from == self.0.settings.consume_from {
             self.missed_tasks().iter().for_each(|line| tracing::warn!("This worker misses a task: {line}"));
         }
-        crate::environment::misspelled().for_each(|line| tracing::warn!("{line}"));
+        crate::environment::warnings().for_each(|line| tracing::warn!("{line}"));
         producer
             .extra_config()
             .exceptions_to_preset(|_| None)

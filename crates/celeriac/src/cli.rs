@@ -81,13 +81,13 @@ pub mod parts {
     pub use super::console::{Console, colours_allowed, plural};
     pub use super::error::Error;
     pub use super::format::Format;
-    pub use super::health::{BeatHealth, Health};
+    pub use super::health::{BeatHealth, Health, Options as HealthOptions};
     pub use super::level::{CRITICAL, Level};
     pub use super::log::{Lines, Log, data, text};
     pub use super::node::file_name;
     pub use super::output::Output;
     pub use super::overrides::configured;
-    pub use super::overrides::{autoscale_keepalive, control_url, heartbeat, revokes};
+    pub use super::overrides::{autoscale_keepalive, control_url, heartbeat, revokes, variable};
     pub use super::pidfile::Pidfile;
     pub use super::process::{log_failure, open_log, react, report, say};
     pub use super::runtime::on_one_thread;

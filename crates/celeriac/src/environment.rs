@@ -6,12 +6,14 @@ use celeriac_worker::settings::{Config, ExtraConfig, SettingError};
 
 /// The options of the command line that have a variable with the same prefix.
 const OPTIONS: [&str; 4] = ["config", "http", "liveness_file", "liveness_timeout"];
+/// How the variables for the secrets of an exported file begin.
+const SECRETS: [&str; 4] = ["broker_", "result_", "control_", "limits_"];
 
 /// Applies the variables `CELERIAC_SETTING`. Returns a line for each one whose value is invalid.
 pub(crate) fn apply(config: &mut Config, extra: &mut ExtraConfig) -> Vec<String> {
     let mut invalid = Vec::new();
     for (name, value) in env::vars_os() {
-        let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
+        let (Some(name), Some(value)) = (name.to_str(), value.to_str().map(bare)) else { continue };
         let Some(setting) = name.strip_prefix("CELERIAC_").map(str::to_lowercase) else { continue };
         // An empty URL leaves the program's, as with the variables of Celery.
         if matches!(&*setting, "control_url" | "limits_url") && value.is_empty() {
@@ -31,21 +33,38 @@ pub(crate) fn apply(config: &mut Config, extra: &mut ExtraConfig) -> Vec<String>
     invalid
 }
 
-/// A warning for each variable that is nearly one of celeriac's.
-pub(crate) fn misspelled() -> impl Iterator<Item = String> {
-    env::vars_os().filter_map(|(name, _)| {
-        let name = name.to_str()?;
-        Some(format!("the variable {name} has no effect; did you mean {}?", meant_by(name)?))
+/// A warning for each variable that is nearly one of celeriac's, and for each secret that looks damaged.
+pub(crate) fn warnings() -> impl Iterator<Item = String> {
+    env::vars_os().filter_map(|(name, value)| warning(name.to_str()?, value.to_str().unwrap_or_default()))
+}
+
+fn warning(name: &str, value: &str) -> Option<String> {
+    if let Some(meant) = meant_by(name) {
+        return Some(format!("the variable {name} has no effect; did you mean {meant}?"));
+    }
+    (is_secret(name) && bare(value) != value).then(|| {
+        format!(
+            "the variable {name} has quotes, blanks or a line end around its value, which count as part of it"
+        )
     })
+}
+
+fn is_secret(variable: &str) -> bool {
+    let name = variable.strip_prefix("CELERIAC_").unwrap_or_default().to_lowercase();
+    SECRETS.iter().any(|start| name.starts_with(start)) && known().all(|known| known != name)
+}
+
+/// The names of all variables, in lower case and without the prefix.
+fn known() -> impl Iterator<Item = &'static str> {
+    let settings = Config::DECLARED.iter().chain(ExtraConfig::DECLARED);
+    settings.map(|setting| setting.name.trim_start_matches("celeriac_")).chain(OPTIONS)
 }
 
 /// Other programs may use the prefix too, so only one typing error counts, or two in a long name.
 fn meant_by(variable: &str) -> Option<String> {
     let name = variable.strip_prefix("CELERIAC_")?.to_lowercase();
     let name = name.trim_start_matches("celeriac_");
-    let settings = Config::DECLARED.iter().chain(ExtraConfig::DECLARED);
-    let known = settings.map(|setting| setting.name.trim_start_matches("celeriac_")).chain(OPTIONS);
-    let (errors, nearest) = known.map(|known| (strsim::osa_distance(name, known), known)).min()?;
+    let (errors, nearest) = known().map(|known| (strsim::osa_distance(name, known), known)).min()?;
     (errors == 1 || errors == 2 && nearest.len() > 10).then(|| format!("CELERIAC_{}", nearest.to_uppercase()))
 }
 
@@ -61,9 +80,25 @@ pub(crate) fn apply_urls(config: &mut Config) {
     }
 }
 
-/// The value of a variable, unless it is empty.
+/// The value of a variable, unless it is empty. celeriac's own are [`bare`], and Celery's stay as Celery reads them.
 pub(crate) fn variable(name: &str) -> Option<String> {
+    let value = verbatim(name)?;
+    let value = if name.starts_with("CELERIAC_") { bare(&value) } else { &value };
+    (!value.is_empty()).then(|| value.to_owned())
+}
+
+/// The exact value of a variable, unless it is empty. A password may have quotes and blanks.
+pub(crate) fn verbatim(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// A value without the blanks, the CR and the quotes that `docker run --env-file` and others pass on.
+/// `python/celeriac/compat/own_settings.py` has the same rule.
+fn bare(value: &str) -> &str {
+    let value = value.trim();
+    let inside =
+        |quote: char| value.strip_prefix(quote)?.strip_suffix(quote).filter(|text| !text.contains(quote));
+    inside('"').or_else(|| inside('\'')).unwrap_or(value)
 }
 
 /// Sets one setting by its name.
@@ -97,6 +132,27 @@ mod tests {
             ("CELERIAC_HTPP", "CELERIAC_HTTP"),
         ] {
             assert_eq!(meant_by(name).as_deref(), Some(meant));
+        }
+    }
+
+    #[test]
+    fn a_value_loses_only_what_surrounds_it() {
+        for value in ["a b", "a b\r", " a b ", "\"a b\"", "'a b' \r\n"] {
+            assert_eq!(bare(value), "a b");
+        }
+        for value in ["", "\"", "'a\"", "\"a\" \"b\"", "it's"] {
+            assert_eq!(bare(value), value);
+        }
+        assert_eq!(bare("' a '"), " a ");
+    }
+
+    #[test]
+    fn a_damaged_secret_is_named_but_not_shown() {
+        let line = warning("CELERIAC_BROKER_PASSWORD", "s3cret\r").unwrap();
+        assert!(line.contains("CELERIAC_BROKER_PASSWORD") && !line.contains("s3cret"), "{line}");
+        assert_eq!(warning("CELERIAC_BROKER_PASSWORD", "s3cret"), None);
+        for name in ["CELERIAC_BROKER_URL", "CELERIAC_LIMITS_URL", "CELERIAC_VERSION", "BROKER_PASSWORD"] {
+            assert_eq!(warning(name, "value\r"), None, "{name}");
         }
     }
 

@@ -33,7 +33,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
         App::builder("celeriac").without_environment().build().map_err(parts::Error::from)?,
         &words[..at],
     )?;
-    let limits = celeriac::connect::limit_store(std::env::var("CELERIAC_LIMITS_URL").ok().as_deref())
+    let limits = celeriac::connect::limit_store(parts::variable("CELERIAC_LIMITS_URL").as_deref())
         .map_err(parts::Error::from)?;
     let code = parts::on_one_thread(async || {
         let interrupted = interrupted().context("cannot install signal handlers")?;

@@ -13,6 +13,7 @@ from kombu.utils.objects import cached_property
 from ..client.link import Link
 from ..client.shield import shield
 from ..compat import installed, private_names
+from ..compat.own_settings import own_flag
 from . import start
 from .leased import Lease
 from .shared import SharedScheduler
@@ -32,7 +33,7 @@ class Service(beat.Service):
         aliases = dict(load_extension_class_names("celery.beat_schedulers"))
         cls = symbol_by_name(self.scheduler_cls, aliases=aliases)
         has_own_lock = any(base.__module__.startswith("redbeat.") for base in getattr(cls, "__mro__", ()))
-        if has_own_lock or start.flag(self.app, "celeriac_beat_standalone", False):
+        if has_own_lock or own_flag(self.app, "celeriac_beat_standalone", False):
             return self.celerys_scheduler(self.connect("standalone"))
         if cls in (beat.PersistentScheduler, beat.Scheduler):
             filename = self.schedule_filename if cls is beat.PersistentScheduler else None

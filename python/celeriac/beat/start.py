@@ -6,12 +6,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from celery.beat import logger
-from celery.utils.serialization import strtobool
 
 import celeriac
 
 from ..client.link import Link
-from ..compat.own_settings import own_setting
+from ..compat.own_settings import own_flag, own_setting
 from ..plain import plain
 from ..report.connection import connection_facts
 
@@ -33,7 +32,7 @@ def facts(app: Any, mode: str) -> dict[str, Any]:
         "connection": connection,
         "loglevel": logger.getEffectiveLevel(),
         "beat_cron_starting_deadline": app.conf.beat_cron_starting_deadline,
-        "celeriac_beat_catch_up": flag(app, "celeriac_beat_catch_up", True),
+        "celeriac_beat_catch_up": own_flag(app, "celeriac_beat_catch_up", True),
         "celeriac_beat_name": own_setting(app, "celeriac_beat_name"),
         "celeriac_beat_separate": names(own_setting(app, "celeriac_beat_separate") or ()),
         "celeriac_control_url": own_setting(app, "celeriac_control_url"),
@@ -44,8 +43,3 @@ def facts(app: Any, mode: str) -> dict[str, Any]:
 def names(value: Any) -> list[str]:
     """A variable has commas between them."""
     return [name.strip() for name in value.split(",")] if isinstance(value, str) else list(map(str, value))
-
-
-def flag(app: Any, name: str, default: bool) -> bool:
-    value = own_setting(app, name)
-    return default if value is None else bool(strtobool(value))

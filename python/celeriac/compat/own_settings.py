@@ -45,22 +45,42 @@ def with_type(argument: str) -> str:
 
 def own_setting(app: Any, name: str) -> Any:
     """The value, or `None`. The environment takes precedence; Django and old configurations have upper-case names."""
-    values = (os.environ.get(name.upper()) or None, getattr(app.conf, name, None), app.conf.get(name.upper()))
+    variable = bare(os.environ.get(name.upper(), ""))
+    values = (variable or None, getattr(app.conf, name, None), app.conf.get(name.upper()))
     return next((value for value in values if value is not None), None)
+
+
+def bare(text: str) -> str:
+    """Without the blanks, the CR and the quotes of an environment file, as in `crates/celeriac/src/environment.rs`."""
+    text = text.strip()
+    is_quoted = text.startswith(('"', "'")) and text.endswith(text[0]) and text.count(text[0]) == 2
+    return text[1:-1] if is_quoted else text
+
+
+def own_flag(app: Any, name: str, default: bool) -> bool:
+    value = own_setting(app, name)
+    return default if value is None else as_flag(name, value)
+
+
+def as_flag(name: str, value: Any) -> bool:
+    """A variable holds text, and `false` would be true for Python."""
+    from celery.exceptions import ImproperlyConfigured
+    from celery.utils.serialization import strtobool
+
+    try:
+        return bool(strtobool(bare(value) or False) if isinstance(value, str) else value)
+    except TypeError:
+        raise ImproperlyConfigured(f"{name} must be true or false, not {value!r}") from None
 
 
 def has_cure(app: Any, switch: str) -> bool:
     """Whether the cure with this switch is on. The preset `celery` turns off those that the app leaves unset."""
-    from celery.utils.serialization import strtobool
-
     setting = own_setting(app, switch)
-    return delivery(app) != "celery" if setting is None else bool(strtobool(setting or False))
+    return delivery(app) != "celery" if setting is None else as_flag(switch, setting)
 
 
 def is_adaptive(app: Any) -> bool:
-    from celery.utils.serialization import strtobool
-
-    return delivery(app) == "adaptive" or bool(strtobool(own_setting(app, "celeriac_rebalance_quorum") or False))
+    return delivery(app) == "adaptive" or own_flag(app, "celeriac_rebalance_quorum", False)
 
 
 def delivery(app: Any) -> str:

@@ -10,11 +10,10 @@ from typing import Any
 
 from celery import signals
 from celery.utils.log import worker_logger
-from celery.utils.serialization import strtobool
 
 from .. import coroutines, guards, process
 from ..compat import preloaded
-from ..compat.own_settings import own_setting
+from ..compat.own_settings import own_flag
 from ..messenger import link
 from ..messenger.live_stacks import REPORTER
 from ..messenger.program import find_program
@@ -34,9 +33,9 @@ class Loop:
         self.worker = worker
         self.link = link.current()
         self.requests = self.requests_class(worker, self.link)
-        setting = own_setting(worker.app, "celeriac_live_stacks")
+        shows_stacks = own_flag(worker.app, "celeriac_live_stacks", True)
         REPORTER.stop()  # it serves the newest worker
-        REPORTER.address = self.link.options.get("stacks") if setting is None or strtobool(setting) else None
+        REPORTER.address = self.link.options.get("stacks") if shows_stacks else None
         worker.app.celeriac_checkpoints = self.link.options.get("checkpoints")
         self.requests.hooks.callback(setattr, worker.app, "celeriac_checkpoints", None)
 

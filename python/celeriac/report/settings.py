@@ -6,9 +6,8 @@ from typing import Any
 
 from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
-from celery.utils.serialization import strtobool
 
-from ..compat.own_settings import REPORTED, own_setting
+from ..compat.own_settings import REPORTED, as_flag, own_setting
 from .misspelled import misspelled
 from .values import (
     LARGEST,
@@ -40,8 +39,7 @@ def in_name(name: str, value: Any, notes: Notes) -> str:
 
 
 def spelled_flag(name: str, value: Any, notes: Notes) -> bool | None:
-    """A variable holds text, and `false` would be true for Python."""
-    return flag(name, strtobool(value or "false") if isinstance(value, str) else value, notes)
+    return None if value is None else as_flag(name, value)
 
 
 def spelled_number(name: str, value: Any, notes: Notes) -> Any:

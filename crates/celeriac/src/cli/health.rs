@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 pub use self::beat::BeatHealth;
 use self::checks::Checks;
 use self::liveness_file::LivenessFile;
-use self::options::Options;
+pub use self::options::Options;
 use super::error::Error;
 use super::node;
 

@@ -65,6 +65,11 @@ pub fn control_url() -> Option<String> {
     environment::variable("CELERIAC_CONTROL_URL")
 }
 
+/// The value of a variable, unless it is empty. celeriac's own lose the blanks and quotes around them.
+pub fn variable(name: &str) -> Option<String> {
+    environment::variable(name)
+}
+
 /// Applies a worker's arguments, `setting=value`, then its options.
 ///
 /// # Errors

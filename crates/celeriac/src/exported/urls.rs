@@ -74,7 +74,7 @@ pub(super) fn fill(url: &str) -> Result<String, String> {
             .last()
             .is_some_and(|word| ["--help", "-h", "--version"].iter().any(|flag| word == *flag))
     };
-    fill_from(url, |name| environment::variable(name).or_else(|| only_prints().then(|| name.to_owned())))
+    fill_from(url, |name| environment::verbatim(name).or_else(|| only_prints().then(|| name.to_owned())))
 }
 
 fn fill_from(url: &str, variable: impl Fn(&str) -> Option<String>) -> Result<String, String> {

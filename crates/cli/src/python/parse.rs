@@ -1,9 +1,9 @@
 //! Reads the command line of a Python app's worker as click does.
 
-use std::env;
 use std::str::FromStr;
 
 use celeriac::cli::options::{self, GROUPS, Opt, ReadBy, Takes};
+use celeriac::cli::parts;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::settings::text::number;
 
@@ -62,7 +62,7 @@ pub fn parse_worker(words: &[String]) -> Result<Given, String> {
 /// click's message.
 pub fn parse_own_variables() -> Result<Given, String> {
     let mut given = Given::default();
-    given.environment(|name| env::var(name).ok().filter(|_| name.starts_with("CELERIAC_")))?;
+    given.environment(|name| parts::variable(name).filter(|_| name.starts_with("CELERIAC_")))?;
     Ok(given)
 }
 
@@ -103,7 +103,7 @@ pub fn parse(words: &[String]) -> Result<Given, String> {
             break;
         }
     }
-    given.environment(|name| env::var(name).ok())?;
+    given.environment(parts::variable)?;
     Ok(given)
 }
 
@@ -121,10 +121,13 @@ impl Given {
                 let name = format!("{prefix}{}", option.key().to_uppercase());
                 let text = variable(&name).filter(|text| !text.is_empty());
                 let Some(text) = text.filter(|_| !self.has(&option.key())) else { continue };
+                // The messages about Celery's variables stay those of click.
+                let named =
+                    |error| if prefix == "CELERIAC_" { format!("{error} (from {name})") } else { error };
                 match option.takes {
-                    Takes::Flag if !truth(option, &text)? => {}
+                    Takes::Flag if !truth(option, &text).map_err(named)? => {}
                     Takes::Flag => self.put(option, true.into()),
-                    _ => self.put(option, read(option, &text)?),
+                    _ => self.put(option, read(option, &text).map_err(named)?),
                 }
             }
         }
@@ -143,6 +146,11 @@ impl Given {
     /// The text of one of the own options.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.own.get(key).and_then(Value::as_str)
+    }
+
+    /// An option of health checks, which look it up by its long name.
+    pub fn health_option(&self, name: &str) -> Option<String> {
+        self.text(&name.replace('-', "_")).map(str::to_owned)
     }
 }
 

@@ -5,22 +5,37 @@ use std::time::Duration;
 
 use crate::cli::error::Error;
 use crate::cli::values;
+use crate::environment;
 
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) struct Options {
+/// The valid options of health checks.
+pub struct Options {
+    /// `--http`.
     pub http: Option<SocketAddr>,
+    /// `--liveness-file`, before its letters are expanded.
     pub file: Option<String>,
+    /// `--liveness-timeout`.
     pub timeout: Duration,
 }
 
 impl Options {
     /// Reads the command line, else the environment. An empty value turns an option off.
-    pub(super) fn read(given: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
-        let variable =
-            |name: &str| std::env::var(format!("CELERIAC_{}", name.replace('-', "_").to_uppercase())).ok();
-        let text = |name: &str| given(name).or_else(|| variable(name)).filter(|text| !text.is_empty());
-        let invalid = |name, reason| Error::Usage(format!("Invalid value for '--{name}': {reason}"));
+    ///
+    /// # Errors
+    /// [`Error::Usage`] when a value is invalid.
+    pub fn read(given: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
+        let variable = |name: &str| format!("CELERIAC_{}", name.replace('-', "_").to_uppercase());
+        let of_variable = |name: &str| environment::variable(&variable(name));
+        let text = |name: &str| given(name).or_else(|| of_variable(name)).filter(|text| !text.is_empty());
+        let invalid = |name: &str, reason: String| {
+            let source = if text(name) == of_variable(name) {
+                format!(" (from {})", variable(name))
+            } else {
+                String::new()
+            };
+            Error::Usage(format!("Invalid value for '--{name}': {reason}{source}"))
+        };
         let http = text("http").map(|text| address(&text)).transpose();
         let timeout = text("liveness-timeout").map_or(Ok(LIVENESS_TIMEOUT), |text| positive_seconds(&text));
         Ok(Options {

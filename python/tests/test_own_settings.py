@@ -1,0 +1,45 @@
+"""The values of celeriac's own settings, as an environment file gives them."""
+
+import os
+import unittest
+from unittest.mock import patch
+
+from celeriac.compat.own_settings import ALL, has_cure, is_adaptive, own_flag, own_setting
+from celeriac.report.settings import READERS, setting_facts, spelled_flag
+from celery import Celery
+from celery.exceptions import ImproperlyConfigured
+
+SHAPES = ("{}\r", " {} ", '"{}"', "'{}' \r\n")
+
+
+class Variables(unittest.TestCase):
+    def setUp(self):
+        patcher = patch.dict(os.environ, clear=True)
+        patcher.start()
+        self.addCleanup(patcher.stop)
+        self.app = Celery(set_as_current=False)
+
+    def test_a_value_loses_what_surrounds_it(self):
+        for name in ALL:
+            for shape in SHAPES:
+                os.environ[name.upper()] = shape.format("a b")
+                self.assertEqual(own_setting(self.app, name), "a b")
+                os.environ[name.upper()] = shape.format("")
+                self.assertIsNone(own_setting(self.app, name))
+
+    def test_other_quotes_stay(self):
+        for value in ('"', "'a\"", '"a" "b"', "it's"):
+            os.environ["CELERIAC_BEAT_NAME"] = value
+            self.assertEqual(own_setting(self.app, "celeriac_beat_name"), value)
+
+    def test_a_flag_that_the_app_has_copied_from_a_variable(self):
+        for shape in SHAPES:
+            self.app.conf.update(celeriac_recovery=shape.format("off"), celeriac_rebalance_quorum=shape.format("on"))
+            self.assertEqual((has_cure(self.app, "celeriac_recovery"), is_adaptive(self.app)), (False, True))
+
+    def test_an_invalid_flag_is_named(self):
+        for name in (name for name, read in READERS.items() if read is spelled_flag):
+            with patch.dict(os.environ, {name.upper(): "perhaps"}):
+                self.assertRaisesRegex(ImproperlyConfigured, name, setting_facts, self.app, [])
+                self.assertRaisesRegex(ImproperlyConfigured, name, has_cure, self.app, name)
+                self.assertRaisesRegex(ImproperlyConfigured, name, own_flag, self.app, name, True)
