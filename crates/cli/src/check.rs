@@ -5,6 +5,7 @@
 //! | `options` | reads the command line |
 //! | `process`, `*.py` | the process that has loaded the app, and what only it can examine |
 //! | `app` | what the worker's start says about the app |
+//! | `health` | the address and the file of health checks |
 //! | `uses` | what the worker would do on a broker |
 //! | `broker`, `tls`, `rights`, `rabbitmq`, `limits` | whether the brokers allow that |
 //! | `cluster_limits` | the limit store, and workers that do not obey them |
@@ -18,6 +19,7 @@ mod cluster_limits;
 mod defaults;
 mod eviction;
 mod findings;
+mod health;
 mod limits;
 pub mod options;
 mod output;
@@ -84,9 +86,13 @@ fn check(words: &[String], at: usize, source: Source) -> Result<ExitCode, Stop> 
 async fn examine(options: &Options, source: Source, findings: &mut Findings) -> Result<(), NotLoaded> {
     let warnings = app::collect_warnings();
     let process = AppProcess::start(options, source).await?;
+    let liveness_file = health::examine_options(&options.given, findings);
     python::surroundings::adopt(&process.report);
     let worker = app::examine(&process, &options.given, findings);
     if let Some(worker) = &worker {
+        if let Some(name) = &liveness_file {
+            health::examine_file(name, worker, &process, findings).await;
+        }
         broker::examine(worker, &process, findings).await;
         cluster_limits::examine(worker, &process, findings).await;
     }

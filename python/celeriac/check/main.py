@@ -27,7 +27,7 @@ from ..pools import thread_notes
 from ..pools.runner import needs_celery_pool
 from ..report import report
 from ..report.credentials import ask_provider
-from .prerequisites import problems
+from .prerequisites import liveness_obstacle, problems
 from .redis_rights import broker_rights
 from .store import examine_store
 
@@ -112,9 +112,11 @@ def serve(worker: Any) -> NoReturn:
         "thread_notes": thread_notes.notes(worker),
         "undeclared": sorted(name for name, task in worker.app.tasks.items() if needs_declaration(task)),
     }
+    worker.runner.prepare_coroutines()  # it refuses their invalid settings
     messenger.send(("ready", {**report(worker, worker.report_notes), **facts}))
     questions: dict[str, Callable[..., Any]] = {
         "redis_rights": partial(broker_rights, worker.app),
+        "liveness_file": liveness_obstacle,
         "fast_paths": partial(fast_paths, worker),
         "result_store": partial(examine_store, worker.app),
     }

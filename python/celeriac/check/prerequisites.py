@@ -7,9 +7,12 @@ import tempfile
 from collections.abc import Iterator
 from typing import Any
 
+from celery.exceptions import ImproperlyConfigured
 from celery.utils.imports import load_extension_class_names, symbol_by_name
 from celery.utils.nodenames import node_format
 from kombu.serialization import registry
+
+from ..compat.own_settings import own_flag
 
 #: The subject, message and advice of an error.
 Problem = tuple[str, str, str]
@@ -21,6 +24,7 @@ def problems(worker: Any, files: dict[str, Any], has_skipped_receivers: bool) ->
         *unwritable_files(files, worker.hostname),
         *unwritable_pool_folders(worker),
         *missing_serializers(worker.app.conf, has_skipped_receivers),
+        *invalid_flags(worker),
         *unknown_timezone(worker.app),
         *missing_scheduler(worker),
     ]
@@ -29,11 +33,25 @@ def problems(worker: Any, files: dict[str, Any], has_skipped_receivers: bool) ->
 def unwritable_files(files: dict[str, Any], hostname: str) -> Iterator[Problem]:
     """Only the log is written in place."""
     for option, name in files.items():
-        if name:
-            path = os.path.abspath(node_format(os.fspath(name), hostname))
-            if not os.access(path if option == "logfile" and os.path.exists(path) else os.path.dirname(path), os.W_OK):
-                advice = "Create the folder, and let the worker's user write to it."
-                yield "files", f"--{option}: cannot write {path}", advice
+        if name and (reason := write_obstacle(node_format(os.fspath(name), hostname), option == "logfile")):
+            yield "files", f"--{option}: {reason}", "Name a file in a folder to which the worker's user can write."
+
+
+def liveness_obstacle(name: str, timeout: float) -> str | None:
+    """The worker follows no link, and writes only a regular file (`health/liveness_file.rs`)."""
+    if os.path.islink(name) or os.path.exists(name) and not os.path.isfile(name):
+        return f"{os.path.abspath(name)} is not a regular file"
+    return write_obstacle(name, is_in_place=True)
+
+
+def write_obstacle(name: str, is_in_place: bool) -> str | None:
+    path, folder = os.path.abspath(name), os.path.dirname(name) or os.curdir
+    if os.path.isdir(path):
+        return f"cannot write {path}: it is a folder"
+    if not os.path.isdir(folder):
+        return f"cannot write {path}: its folder does not exist"
+    target, access = (path, os.W_OK) if is_in_place and os.path.exists(path) else (folder, os.W_OK | os.X_OK)
+    return None if os.access(target, access) else f"cannot write {path}"
 
 
 def unwritable_pool_folders(worker: Any) -> Iterator[Problem]:
@@ -58,6 +76,16 @@ def missing_serializers(conf: Any, has_skipped_receivers: bool) -> Iterator[Prob
         if is_unknown or (codec and getattr(codec.encoder, "__name__", "") == "not_available"):
             message = f"{setting}: the serializer {name} is not installed"
             yield "settings", message, "Install its library, or register it when the app is imported."
+
+
+def invalid_flags(worker: Any) -> Iterator[Problem]:
+    """The report lacks these flags, which only the worker's loop and its scheduler read."""
+    of_beat = ("celeriac_beat_catch_up", "celeriac_beat_standalone") if worker.options.get("beat") else ()
+    for name in ("celeriac_live_stacks", *of_beat):
+        try:
+            own_flag(worker.app, name, False)
+        except ImproperlyConfigured as error:
+            yield "settings", str(error), "Correct the setting."
 
 
 def unknown_timezone(app: Any) -> Iterator[Problem]:

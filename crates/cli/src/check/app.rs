@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use super::findings::{About, Area, Findings, Status};
 use super::process::AppProcess;
+use crate::python::messenger::pool_settings;
 use crate::python::messenger::setup::{Setup, control_url, limit_store, notes, producer};
 use crate::python::parse::Given;
 use crate::python::{Stop, failover};
@@ -71,9 +72,6 @@ pub fn examine(process: &AppProcess, given: &Given, findings: &mut Findings) -> 
     let worker = report.map_err(|error| error.to_string()).and_then(|mut report| {
         let facts = from_value(process.report.clone()).map_err(|error| error.to_string())?;
         describe(&report, &facts, &mut about);
-        if ["http", "liveness_file"].iter().any(|option| given.text(option).is_some()) {
-            about.not_checked("health checks", "a running worker may be using their address or file");
-        }
         refuse(std::mem::take(&mut report.unsupported), given, &mut about);
         for note in notes(&report) {
             about.warning("settings", note);
@@ -164,17 +162,20 @@ fn refuse(unsupported: Vec<String>, given: &Given, about: &mut About<'_>) {
 
 fn set_up(report: Report, facts: Facts, given: &Given, process: &AppProcess) -> Result<Worker, String> {
     let control_url = control_url(&report);
-    let settings = Setup::new(given, &report).map_err(|stop| match stop {
+    let reason = |stop: Stop| match stop {
         Stop::Usage(error) => error,
         Stop::Parts(error) => error.to_string(),
         Stop::Other(error) => format!("{error:#}"),
         Stop::Reported(code) => format!("exit code {code}"),
-    })?;
+    };
+    let settings = Setup::new(given, &report).map_err(reason)?;
+    if !report.uses_celery_pool() {
+        pool_settings(&report).map_err(reason)?;
+    }
     let validate = || {
         if let Some(mask) = given.app.get("umask").and_then(Value::as_str) {
             parts::umask(mask).map_err(|error| anyhow::anyhow!("--umask: {error}"))?;
         }
-        report.seconds("worker_proc_alive_timeout")?;
         limit_store(&report)?;
         failover::transport(&report.read, &process.credentials())?;
         producer(&report, &process.credentials())

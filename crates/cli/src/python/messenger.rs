@@ -37,6 +37,7 @@ use celeriac_worker::spool::OUTPUT;
 use tokio::time::{Instant, sleep};
 
 use self::signals::OwnSignals;
+pub use self::worker::pool_settings;
 use super::beat::metrics;
 use super::error::Stop;
 use super::parse::{Given, parse_own_variables, parse_worker};
@@ -119,7 +120,7 @@ fn restart(words: &[String]) -> std::io::Result<Map> {
 async fn listen(given: &Given) -> Result<Health, parts::Error> {
     let deadline = Instant::now() + PORT_TIMEOUT;
     loop {
-        match Health::listen(|name| given.text(&name.replace('-', "_")).map(str::to_owned)).await {
+        match Health::listen(|name| given.health_option(name)).await {
             Err(parts::Error::Listen { error, .. })
                 if error.kind() == ErrorKind::AddrInUse && Instant::now() < deadline =>
             {

@@ -1,6 +1,7 @@
 //! `celeriac check` with real servers.
 
 mod text;
+mod values;
 
 use std::fs;
 use std::net::TcpListener;
@@ -220,9 +221,8 @@ for signal in (signals.worker_init, signals.worker_process_init, signals.worker_
     );
 
     let globals_with_password = "-b memory:// --result-backend db+sqlite://app:7/s3cret@db/x";
-    let checked =
-        app.check("", globals_with_password, "-f no/log --pidfile %n.pid -S no/state --http 127.0.0.1:0");
-    let files = ["error app files: --logfile", "error app files: --statedb", "not_checked app health checks"];
+    let checked = app.check("", globals_with_password, "-f no/log --pidfile %n.pid -S no/state");
+    let files = ["error app files: --logfile", "error app files: --statedb"];
     checked.expect(1, &[&files[..], &["warning broker", "error result_store"]].concat());
 
     let checked = app.check("raise ValueError('redis://:s3cret@host')", globals, "");

@@ -162,7 +162,8 @@ fn with_pool(
     Ok(worker.executor(move |context| Pool::start(main, events, settings, context)))
 }
 
-fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
+/// The settings of celeriac's own pools.
+pub fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
     let alive = report.seconds("worker_proc_alive_timeout").map_err(anyhow::Error::from)?;
     let kind = pool_kind(report);
     Ok(PoolSettings {
