@@ -18,6 +18,8 @@ const MAX_ATTEMPTS: usize = 30;
 const MAX_FRAMES: usize = 70;
 /// Of more warnings, too, the first and the last ones are kept.
 const MAX_WARNINGS: usize = 10;
+const UNAWAITED: &str = "has succeeded without running: its worker did not await its coroutine. Send an async def task \
+                         only to queues that none of Celery's workers consume";
 
 /// A field that only celeriac's workers send.
 fn own<'a>(event: &'a Event, name: &str) -> Option<&'a Value> {
@@ -49,6 +51,9 @@ impl Task {
         });
         if self.attempts.len() > MAX_ATTEMPTS {
             self.attempts.remove(1);
+        }
+        if self.is_unawaited() && !self.warnings.iter().any(|text| text == UNAWAITED) {
+            self.warnings.push(UNAWAITED.to_owned());
         }
         if event.timestamp >= self.at {
             (self.at, self.clock) = (event.timestamp, event.clock.or(self.clock));

@@ -115,7 +115,7 @@ pub struct Task {
     /// Where it was at its hard time limit.
     #[serde(skip_serializing_if = "is_default")]
     pub stack: Vec<String>,
-    /// What it has warned of as a resumable task. Each text follows its name.
+    /// What it has warned of as a resumable task, or that it has not run. Each text follows its name.
     #[serde(skip_serializing_if = "is_default")]
     pub warnings: Vec<String>,
 }
@@ -209,6 +209,13 @@ impl Task {
     /// Whether it has failed because its worker or its process has died.
     pub fn has_failed_as_lost(&self) -> bool {
         self.state() == State::Failed && self.exception_type().is_some_and(|class| class == WORKER_LOST)
+    }
+
+    /// Whether it has "succeeded" with a coroutine as its result, as an `async def` does on Celery's workers. The repr of
+    /// a text with these words begins with a quote.
+    pub fn is_unawaited(&self) -> bool {
+        self.state() == State::Succeeded
+            && self.result.as_deref().is_some_and(|result| result.starts_with("<coroutine object "))
     }
 
     /// Sets when to look for an end that no event has reported.

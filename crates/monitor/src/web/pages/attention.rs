@@ -186,9 +186,19 @@ fn of_tasks(recent: &Recent) -> impl Iterator<Item = Finding> {
         let text = format!(" makes its processes grow: {} in the last hour.", row.text(Column::Growth));
         finding("warning", ["The task ", &row.name, &text], "/timing?sort=growth")
     });
-    let warned = recent.warned.iter().enumerate().map(move |(index, task)| match task.warnings.last() {
-        Some(text) if index < OF_A_KIND => about(task, format!(" {}.", cut(text, 300))),
-        _ => finding("warning", ["More tasks have warnings.", "", ""], &tasks_path("warned:yes")),
+    // Each call of such a task has the same warning.
+    let is_first = |(index, task): &(usize, &Task)| {
+        let is_same = |other: &Task| other.is_unawaited() && other.name == task.name;
+        !(task.is_unawaited() && *index < OF_A_KIND && recent.warned[..*index].iter().any(is_same))
+    };
+    let warned = recent.warned.iter().enumerate().filter(is_first).map(move |(index, task)| {
+        match task.warnings.last() {
+            Some(text) if index < OF_A_KIND => Finding {
+                level: if task.is_unawaited() { "error" } else { "warning" },
+                ..about(task, format!(" {}.", cut(text, 300)))
+            },
+            _ => finding("warning", ["More tasks have warnings.", "", ""], &tasks_path("warned:yes")),
+        }
     });
     warned.chain(overdue).chain(more).chain(held_back).chain(leaks)
 }
