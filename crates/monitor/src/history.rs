@@ -11,6 +11,7 @@
 //! | `timeline` | totals per minute, gaps, changes of the cluster, paused queues |
 //! | `timing`, `histogram` | counts and durations by name and queue |
 //! | `backlog` | the depths of queues |
+//! | `workers` | the software and the queues of workers |
 
 mod apply;
 mod attempt;
@@ -29,6 +30,7 @@ pub mod timeline;
 pub mod timing;
 mod trouble;
 pub mod unfinished;
+pub mod workers;
 mod writer;
 
 pub use self::attempt::Attempt;

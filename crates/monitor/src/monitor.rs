@@ -1,6 +1,6 @@
 //! The state that the loops, the actions and the pages share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::history::History;
 use crate::history::timeline::Paused;
 use crate::history::timing::Timings;
+use crate::history::workers::{self, Description};
 use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::queues::Queues;
@@ -170,7 +171,29 @@ impl Monitor {
         let keep = |reply: &Reply| self.live().cluster.on_answer(&reply.node, command, &reply.value, now());
         // Flower asks for the arguments of running tasks as text too.
         let arguments = Map::from_iter((command == "active").then(|| ("safe", true.into())));
-        Ok(self.asking(workers).broadcast_with(command, arguments, keep).await.map(drop)?)
+        let replies = self.asking(workers).broadcast_with(command, arguments, keep).await?;
+        if command == "active_queues" {
+            self.store_descriptions(workers.iter().chain(replies.iter().map(|reply| &reply.node)).collect())
+                .await;
+        }
+        Ok(())
+    }
+
+    /// `show compare` has only the history, and must know the workers that have run nothing too.
+    async fn store_descriptions(&self, names: BTreeSet<&String>) {
+        let describe = |name: &String| {
+            let live = self.live();
+            let worker = live.cluster.workers.get(name)?;
+            let queues = worker.queues.clone().map(BTreeSet::from_iter);
+            Some((name.clone(), Description { software: worker.software(), queues }))
+        };
+        let all: Vec<_> = names.into_iter().filter_map(describe).collect();
+        let stored = self.history.write(move |writer| {
+            all.iter().try_for_each(|(name, description)| workers::describe(&writer.db, name, description))
+        });
+        if let Err(error) = stored.await {
+            tracing::warn!("Cannot store the queues of the workers: {error}");
+        }
     }
 
     /// A question to all takes its whole timeout, because nobody knows how many will answer.

@@ -79,7 +79,7 @@ enum Command {
         /// The new workers, by name or software, such as 'canary-*'. Without it, those with the newest software.
         #[arg(long, value_name = "PATTERN")]
         new: Option<String>,
-        /// The old workers. Without it, all others.
+        /// The old workers. Without it, all others that share a queue with the new ones.
         #[arg(long, value_name = "PATTERN", requires = "new")]
         old: Option<String>,
         /// Only the runs of this time up to now, such as 30m.

@@ -118,6 +118,11 @@ fn a_comparison_ends_with_the_code_of_its_verdict() {
 }
 
 #[test]
+fn a_canary_passes_only_while_it_works_and_the_monitor_watches() {
+    check_answers(&on_redis(), "canary", "");
+}
+
+#[test]
 fn a_task_that_a_killed_worker_had_not_started_is_shown_as_returned() {
     check_answers(&on_rabbitmq(), "returned", "");
 }

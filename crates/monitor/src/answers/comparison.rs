@@ -3,10 +3,17 @@
 //! | file | purpose |
 //! |---|---|
 //! | `groups` | which runs are new and which old, and when both groups ran |
+//! | `queues` | which old runs belong to the queues of the new workers |
+//! | `roster` | when workers were there, and what they have stated |
 //! | `row` | the figures of one task name |
-//! | `verdict` | whether the counts differ by more than chance; no I/O |
+//! | `verdict`, `chance` | what the counts show and rule out; no I/O |
+//! | `health` | whether the new workers live and work |
 
+mod chance;
 mod groups;
+mod health;
+mod queues;
+mod roster;
 mod row;
 #[cfg(test)]
 mod tests;
@@ -20,22 +27,34 @@ use serde::Serialize;
 
 pub use self::groups::Choice;
 use self::groups::{Group, Groups};
+use self::health::Health;
+use self::roster::Roster;
 use self::row::Counts;
 pub use self::row::{Finding, Row, Side};
 pub use self::verdict::Verdict;
 use crate::history::histogram::Histogram;
 use crate::history::runs::{self, Stored};
 use crate::history::timeline;
-use crate::text::seconds;
+use crate::text::{counted, iso, seconds};
 
 /// The most classes of exceptions that a row names for one group.
 const MAX_EXCEPTIONS: usize = 5;
+/// The most doubts beside the reason.
+const MAX_DOUBTS: usize = 10;
+/// Seconds after which a history is stale. A monitor that keeps up notes the time each second.
+const STALE: f64 = 10.0;
 
 #[derive(Debug, Clone, Serialize)]
 pub struct Comparison {
     pub verdict: Verdict,
     /// A sentence that explains the verdict.
     pub reason: String,
+    /// What else stands in the way of a pass, in sentences.
+    pub doubts: Vec<String>,
+    /// With a pass, the most by which the share of failed runs may have risen, from 0 to 1.
+    pub possible_rise: Option<f64>,
+    /// The queues that are compared. Without any, all are.
+    pub queues: Vec<String>,
     pub new: Group,
     pub old: Group,
     /// The time in which both groups ran, in seconds since 1970.
@@ -54,32 +73,69 @@ struct Tally {
 
 impl Comparison {
     pub fn read(db: &Connection, choice: &Choice, now: f64) -> rusqlite::Result<Self> {
-        let (all, labels) = (runs::since(db, choice.since)?, runs::labels(db)?);
-        let groups = Groups::choose(db, choice, &all, &labels)?;
-        let shared = groups.shared_time(&timeline::changes(db, 0.0)?, &labels, now);
+        let (mut runs, labels, roster) =
+            (runs::since(db, choice.since)?, runs::labels(db)?, Roster::read(db)?);
+        let groups = Groups::choose(db, choice, &runs, &labels, &roster)?;
+        let shared = groups.shared_time(&roster, &labels, now);
         let shared = shared.map(|(since, until)| (since.max(choice.since), until.max(choice.since)));
-        let mut tasks = rows(&all, &groups, shared, &labels);
-        let (verdict, reason) = match (verdict::judge(&mut tasks), shared) {
-            // These may be the runs of an earlier deploy.
-            ((Verdict::NotWorse, _), Some((_, until))) if now - until > groups::RESTART => (
-                Verdict::Undecided,
-                format!("The groups have not run together for {}.", seconds(now - until)),
-            ),
-            (judged, _) => judged,
-        };
+        let (since, until) = shared.unzip();
+        runs.retain(|(_, run)| {
+            shared.is_some_and(|(since, until)| (since..=until).contains(&run.at))
+                && groups.of(run.worker, run.software).is_some()
+        });
+        queues::retain_own(db, &mut runs, (&groups, &roster, &labels), since.unwrap_or(now))?;
+        let mut tasks = rows(runs.iter(), &groups, &labels);
+        let judged = verdict::judge(&mut tasks);
         tasks.sort_by(|one, other| one.rank().cmp(&other.rank()));
         let [mut new, mut old] = groups.described();
         new.runs = tasks.iter().map(|row| row.new.counts.runs).sum();
         old.runs = tasks.iter().map(|row| row.old.counts.runs).sum();
-        let reason = match (new.workers, old.workers, shared) {
-            (0, 0, _) => "No task has run on a worker that sends task events.".to_owned(),
-            (0, ..) => format!("No task has run on a worker that matches {}.", new.name),
-            (_, 0, _) => format!("No task has run on another group of workers than {}.", new.name),
-            (.., None) => "The two groups have never run at the same time.".to_owned(),
-            _ => reason,
+
+        let mut doubts = Vec::from_iter(staleness(db, now)?);
+        match (new.workers, old.workers, shared) {
+            (0, 0, _) => doubts.push("No task has run on a worker that sends task events.".to_owned()),
+            (0, ..) => doubts.push(format!("No task has run on a worker that matches {}.", new.name)),
+            (_, 0, _) => {
+                doubts.push(format!("No task has run on another group of workers than {}.", new.name))
+            }
+            (.., None) => doubts.push("The two groups have never run at the same time.".to_owned()),
+            (.., Some((since, until))) if doubts.is_empty() => {
+                doubts =
+                    Health { groups: &groups, roster: &roster, labels: &labels, runs: &runs, since, now }
+                        .doubts(db)?;
+                // These may be the runs of an earlier deploy.
+                if now - until > groups::RESTART {
+                    doubts.push(format!("The groups have not run together for {}.", seconds(now - until)));
+                }
+                // The new workers may have broken while the monitor was away.
+                if let (Some((_, end)), Verdict::NotWorse) =
+                    (timeline::gaps(db, since)?.pop(), judged.verdict)
+                {
+                    let later = runs.iter().filter(|(_, run)| run.at >= end);
+                    if verdict::judge(&mut rows(later, &groups, &labels)).verdict != Verdict::NotWorse {
+                        doubts.push(format!(
+                            "The history has a gap until {}, and the runs since then do not pass yet.",
+                            iso(end)
+                        ));
+                    }
+                }
+            }
+            _ => {}
+        }
+        doubts.splice(..0, tasks.iter().filter_map(unawaited).take(MAX_DOUBTS / 2));
+
+        let (verdict, reason) = match judged.verdict {
+            Verdict::Worse => (Verdict::Worse, judged.reason),
+            verdict if doubts.is_empty() => (verdict, judged.reason),
+            verdict => {
+                doubts.extend((verdict == Verdict::Undecided && !tasks.is_empty()).then_some(judged.reason));
+                (Verdict::Undecided, doubts.remove(0))
+            }
         };
-        let (since, until) = shared.unzip();
-        Ok(Comparison { verdict, reason, new, old, since, until, tasks })
+        doubts.truncate(MAX_DOUBTS);
+        let possible_rise = judged.possible_rise.filter(|_| verdict == Verdict::NotWorse);
+        let queues = Vec::from_iter(groups.queues);
+        Ok(Comparison { verdict, reason, doubts, possible_rise, queues, new, old, since, until, tasks })
     }
 }
 
@@ -98,15 +154,36 @@ impl Tally {
     }
 }
 
-fn rows(
-    all: &[Stored],
+fn staleness(db: &Connection, now: f64) -> rusqlite::Result<Option<String>> {
+    Ok(match timeline::complete_until(db)?.map(|time| now - time) {
+        None => Some("The history is not current: its monitor has never received events.".to_owned()),
+        Some(age) => (age > STALE).then(|| {
+            format!(
+                "The history ends {} ago: its monitor has stopped, is cut off, or is behind.",
+                seconds(age)
+            )
+        }),
+    })
+}
+
+/// Either group keeps the verdict open, because the app loses these tasks without an error.
+fn unawaited(row: &Row) -> Option<String> {
+    let runs = Some(row.new.counts.unawaited + row.old.counts.unawaited).filter(|runs| *runs > 0)?;
+    Some(format!(
+        "The task {} has succeeded {} without running. Send an async def task only to queues that none of Celery's \
+         workers consume.",
+        row.name,
+        counted(runs, "time")
+    ))
+}
+
+fn rows<'a>(
+    runs: impl Iterator<Item = &'a Stored>,
     groups: &Groups,
-    shared: Option<(f64, f64)>,
     labels: &HashMap<i32, String>,
 ) -> Vec<Row> {
-    let Some((since, until)) = shared else { return Vec::new() };
     let mut by_name = FxHashMap::<i32, [Tally; 2]>::default();
-    for (name, run) in all.iter().filter(|(_, run)| (since..=until).contains(&run.at)) {
+    for (name, run) in runs {
         let Some(group) = groups.of(run.worker, run.software) else { continue };
         let tally = &mut by_name.entry(*name).or_default()[group];
         tally.counts.add(run.marks);
@@ -117,8 +194,7 @@ fn rows(
     }
     let row = |(name, [new, old]): (i32, [Tally; 2])| {
         let name = labels.get(&name).filter(|name| !name.is_empty())?.clone();
-        let (new, old) = (new.side(&old, labels), old.side(&new, labels));
-        Some(Row { name, finding: Finding::TooFewRuns, troubles: Vec::new(), new, old })
+        Some(Row::new(name, new.side(&old, labels), old.side(&new, labels)))
     };
     by_name.into_iter().filter_map(row).collect()
 }

@@ -10,6 +10,9 @@ use super::state::State;
 use super::task::{Task, WORKER_LOST, class_of};
 use super::trouble::Trouble;
 
+/// The bit in the column `marks` of a run that has only made a coroutine. It follows those of the troubles.
+pub const UNAWAITED: u8 = 1 << 3;
+
 /// A run, with texts or with their labels.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Run<Worker, Software, Error> {
@@ -34,7 +37,7 @@ pub(super) fn of(task: &Task) -> impl Iterator<Item = Run<&str, Option<&str>, Op
         let is_dropped = attempt.state == State::Rejected && attempt.started.is_some() && !is_repeated;
         let has_failed = attempt.state == State::Failed || is_lost || is_dropped;
         let troubles = [has_failed, attempt.state == State::Retrying, is_repeated];
-        let marks =
+        let marks: u8 =
             Trouble::ALL.iter().zip(troubles).map(|(trouble, has)| trouble.bit() * u8::from(has)).sum();
         if attempt.worker.is_empty() || marks == 0 && attempt.state != State::Succeeded {
             return None;
@@ -45,7 +48,7 @@ pub(super) fn of(task: &Task) -> impl Iterator<Item = Run<&str, Option<&str>, Op
             at: attempt.ended.or(attempt.started).unwrap_or(attempt.begin()).min(task.at),
             worker: &*attempt.worker,
             software: attempt.software.as_deref(),
-            marks,
+            marks: marks | (UNAWAITED * u8::from(is_last && task.is_unawaited())),
             error: attempt
                 .exception
                 .as_deref()
@@ -80,6 +83,28 @@ pub fn since(db: &Connection, time: f64) -> Result<Vec<Stored>> {
         Ok((name, Run { at: row.get(0)?, worker, software, marks: row.get(3)?, error, seconds: row.get(4)? }))
     };
     db.prepare_cached(sql)?.query_map([time], read)?.collect()
+}
+
+/// The labels of the name and the worker of the newest tasks, and when that worker has received each.
+pub fn receipts(db: &Connection, limit: u32) -> Result<Vec<(i32, i32, f64)>> {
+    let sql = "SELECT name, worker, received FROM task JOIN detail USING (seq)
+        WHERE state > 0 AND received IS NOT NULL ORDER BY seq DESC LIMIT ?1";
+    db.prepare_cached(sql)?.query_map([limit], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)))?.collect()
+}
+
+/// The names of the tasks that one of these queues or workers has had since a time. All are labels.
+pub fn names_in<Labels: IntoIterator<Item = i32>>(
+    db: &Connection,
+    queues: Labels,
+    workers: Labels,
+    since: f64,
+) -> Result<Vec<i32>> {
+    let list = |labels: Labels| Vec::from_iter(labels.into_iter().map(|label| label.to_string())).join(",");
+    let (queues, workers) = (list(queues), list(workers));
+    let sql = format!(
+        "SELECT DISTINCT name FROM task WHERE at >= ?1 AND (queue IN ({queues}) OR worker IN ({workers}))"
+    );
+    db.prepare(&sql)?.query_map([since], |row| row.get(0))?.collect()
 }
 
 pub fn labels(db: &Connection) -> Result<HashMap<i32, String>> {

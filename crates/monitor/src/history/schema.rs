@@ -49,6 +49,7 @@ CREATE TABLE IF NOT EXISTS run (
     software INTEGER NOT NULL, marks INTEGER NOT NULL, error INTEGER NOT NULL, seconds REAL,
     PRIMARY KEY (seq, number)
 ) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS description (worker TEXT PRIMARY KEY, software TEXT, queues TEXT) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS backlog (
     queue TEXT NOT NULL, minute INTEGER NOT NULL, depth INTEGER NOT NULL, since REAL, at REAL NOT NULL,
     PRIMARY KEY (queue, minute)

@@ -99,6 +99,11 @@ pub fn complete(db: &Connection, now: f64, tolerance: f64) -> Result<bool> {
     Ok(gaps > 0)
 }
 
+/// When a monitor last had all events.
+pub fn complete_until(db: &Connection) -> Result<Option<f64>> {
+    db.prepare_cached("SELECT max(complete_until) FROM monitor")?.query_row([], |row| row.get(0))
+}
+
 /// Start and end of the times since then in which events may have been missed, the oldest first.
 pub fn gaps(db: &Connection, since: f64) -> Result<Vec<(f64, f64)>> {
     let sql =

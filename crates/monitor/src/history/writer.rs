@@ -12,6 +12,7 @@ use super::task::{Step, Task};
 use super::tasks;
 use super::timeline::{self, Totals};
 use super::timing::{self, PERIOD, Timings};
+use super::workers;
 
 /// Seconds for which timings stay in memory at most. A kill loses these.
 const UNSTORED: f64 = 2.0;
@@ -177,6 +178,7 @@ impl Writer {
         let deleted = self.delete("AND at < ?2", &[&AT_ONCE, &(now - self.limits.seconds)])?;
         timeline::prune(&self.db, now)?;
         timing::prune(&self.db, now)?;
+        workers::prune(&self.db)?;
         let oldest = "SELECT coalesce(min(seq), 1e18) FROM task WHERE kept = 0";
         self.db.execute(&format!("DELETE FROM scheduled WHERE eta < ?1 OR seq < ({oldest})"), [now])?;
         self.db.execute("DELETE FROM warned WHERE seq NOT IN (SELECT seq FROM task)", [])?;

@@ -25,7 +25,10 @@ pub(super) fn timing(rows: &[Row], out: &mut Vec<u8>) -> Result<(), Error> {
 pub(super) fn comparison(found: &Comparison, out: &mut Vec<u8>) -> Result<(), Error> {
     let verdict = format!("{}. {}", found.verdict.text(), found.reason);
     let time = found.since.zip(found.until).map(|(since, until)| format!("{} to {}", iso(since), iso(until)));
-    let lines = [("verdict", verdict), ("new", found.new.summary()), ("old", found.old.summary())];
+    let mut lines = vec![("verdict", verdict)];
+    lines.extend(found.doubts.iter().map(|doubt| ("also", doubt.clone())));
+    lines.extend([("new", found.new.summary()), ("old", found.old.summary())]);
+    lines.extend((!found.queues.is_empty()).then(|| ("queues", found.queues.join(", "))));
     for (name, text) in lines.into_iter().chain(time.map(|time| ("time", time))) {
         writeln!(out, "{name:9}{}", printable(&text, false))?;
     }

@@ -1,17 +1,19 @@
 //! Which runs are new and which old, and when both groups ran.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use rusqlite::Connection;
 use rustc_hash::FxHashMap;
 use serde::Serialize;
 
+use super::roster::Roster;
 use crate::history::runs::{self, Stored};
 use crate::history::timeline::Change;
+use crate::history::workers;
 use crate::text::{NONE, counted};
 
-const NEW: usize = 0;
-const OLD: usize = 1;
+pub(super) const NEW: usize = 0;
+pub(super) const OLD: usize = 1;
 /// The most kinds of software in the name of the old group.
 const MAX_NAMED: usize = 3;
 /// A group that is back within so many seconds has only restarted. A worker that keeps crashing must not lose its runs.
@@ -25,7 +27,7 @@ type Span = (f64, f64);
 pub struct Choice {
     /// Without it, the newest software.
     pub new: Option<String>,
-    /// Without it, all other workers.
+    /// Without it, all other workers. Either way, only those of the new workers' queues count, if there are any.
     pub old: Option<String>,
     /// Earlier runs do not count.
     pub since: f64,
@@ -54,7 +56,20 @@ struct Member {
     last_run: f64,
 }
 
+/// A new worker, which may have no runs.
+#[derive(Default)]
+pub(super) struct Canary {
+    pub name: String,
+    pub label: Option<i32>,
+    pub last_run: Option<f64>,
+    /// The last run of another software under its name.
+    pub after: f64,
+}
+
 pub(super) struct Groups {
+    pub canaries: Vec<Canary>,
+    /// The queues of the new workers, if the old group is narrowed to them.
+    pub queues: BTreeSet<String>,
     /// By the labels of worker and software.
     members: FxHashMap<(i32, i32), Member>,
     names: [String; 2],
@@ -66,6 +81,7 @@ impl Groups {
         choice: &Choice,
         all: &[Stored],
         labels: &HashMap<i32, String>,
+        roster: &Roster,
     ) -> rusqlite::Result<Self> {
         let mut members = FxHashMap::default();
         for (_, run) in all {
@@ -74,14 +90,14 @@ impl Groups {
             (member.first_run, member.last_run) = (member.first_run.min(run.at), member.last_run.max(run.at));
         }
         let text = |label: &i32| labels.get(label).map_or("", String::as_str);
-        let newest = members.keys().map(|(_, software)| text(software)).max_by_key(|text| age(text));
-        let newest = newest.unwrap_or_default();
+        let stated = roster.present_since(choice.since).filter_map(|name| roster.software(name));
+        let software = members.keys().map(|(_, software)| text(software)).chain(stated);
+        let newest = software.max_by_key(|text| age(text)).unwrap_or_default();
         let [new, old] =
             [&choice.new, &choice.old].map(|list| list.as_ref().map(|list| runs::matching(db, list)));
         let (new, old) = (new.transpose()?, old.transpose()?);
         let is_by_software =
             new.as_ref().is_none_or(|ids| members.keys().any(|(_, software)| ids.contains(software)));
-        let mut others = BTreeSet::new();
         for ((worker, software), member) in &mut members {
             let matches = |ids: &HashSet<i32>| ids.contains(worker) || ids.contains(software);
             let is_new = new.as_ref().map_or(text(software) == newest, matches);
@@ -90,8 +106,19 @@ impl Groups {
                 || new.is_none() && text(software) == kind(newest);
             let is_old = old.as_ref().map_or(!is_unknown, matches);
             member.group = if is_new { Some(NEW) } else { is_old.then_some(OLD) };
-            others.extend((member.group == Some(OLD)).then(|| text(software)));
         }
+        let matching = choice.new.as_ref().map(|list| workers::matching(db, list)).transpose()?;
+        let present =
+            roster.present_since(choice.since).filter(|name| match (&matching, roster.software(name)) {
+                (None, software) => software == Some(newest),
+                (Some(texts), software) => {
+                    texts.contains(*name) || software.is_some_and(|text| texts.contains(text))
+                }
+            });
+        let canaries = canaries(&members, labels, present);
+        let queues = narrow(&mut members, &canaries, labels, roster);
+        let old_members = members.iter().filter(|(_, member)| member.group == Some(OLD));
+        let mut others: BTreeSet<_> = old_members.map(|((_, software), _)| text(software)).collect();
         let versioned: BTreeSet<_> =
             others.iter().filter(|text| text.contains(' ')).map(|text| kind(text)).collect();
         others.retain(|text| !versioned.contains(text));
@@ -101,7 +128,7 @@ impl Groups {
         };
         let names =
             [choice.new.as_deref().unwrap_or(newest).to_owned(), choice.old.clone().unwrap_or(others)];
-        Ok(Groups { members, names })
+        Ok(Groups { canaries, queues, members, names })
     }
 
     /// 0 for the new group, and 1 for the old one.
@@ -117,16 +144,15 @@ impl Groups {
         })
     }
 
-    /// The last time in which both groups had a worker. Earlier ones are other deploys. `changes` has the newest first.
-    pub fn shared_time(&self, changes: &[Change], labels: &HashMap<i32, String>, now: f64) -> Option<Span> {
-        let mut lives = HashMap::<&str, Vec<Span>>::new();
-        for change in changes.iter().rev() {
-            let lives = lives.entry(&change.worker).or_default();
-            lives.last_mut().into_iter().for_each(|last| last.1 = last.1.min(change.at));
-            lives.extend((change.kind == Change::JOINED).then_some((change.at, now)));
-        }
+    /// The last time in which both groups had a worker. Earlier ones are other deploys.
+    pub fn shared_time(&self, roster: &Roster, labels: &HashMap<i32, String>, now: f64) -> Option<Span> {
         let spans = |(worker, member): (i32, &Member)| {
-            member.spans(labels.get(&worker).and_then(|name| lives.get(&**name)).map_or(&[], Vec::as_slice))
+            let mut lives = Vec::<Span>::new();
+            for change in labels.get(&worker).map_or(&[][..], |name| roster.changes(name)) {
+                lives.last_mut().into_iter().for_each(|last| last.1 = last.1.min(change.at));
+                lives.extend((change.kind == Change::JOINED).then_some((change.at, now)));
+            }
+            member.spans(&lives)
         };
         let [new, old] = [NEW, OLD].map(|group| joined(self.members_of(group).flat_map(spans).collect()));
         let overlaps = new.iter().flat_map(|new| old.iter().map(|old| (new.0.max(old.0), new.1.min(old.1))));
@@ -146,6 +172,55 @@ impl Member {
         let own: Vec<_> = lives.iter().copied().filter(|life| life.0 <= last && first <= life.1).collect();
         if own.is_empty() { vec![(first, last)] } else { [own, vec![(first, first), (last, last)]].concat() }
     }
+}
+
+/// The workers with new runs and the `present` ones, unless another software has taken their names since.
+fn canaries<'a>(
+    members: &FxHashMap<(i32, i32), Member>,
+    labels: &'a HashMap<i32, String>,
+    present: impl Iterator<Item = &'a str>,
+) -> Vec<Canary> {
+    let text = |label: &i32| labels.get(label).map_or("", String::as_str);
+    let mut all: BTreeMap<_, _> = present.map(|name| (name, Canary::default())).collect();
+    for ((worker, _), member) in members.iter().filter(|(_, member)| member.group == Some(NEW)) {
+        let canary = all.entry(text(worker)).or_default();
+        let last_run = canary.last_run.map_or(member.last_run, |last| last.max(member.last_run));
+        (canary.label, canary.last_run) = (Some(*worker), Some(last_run));
+    }
+    for ((worker, software), member) in members {
+        // A software without a version may be the new one before its first heartbeat.
+        let is_other = member.group != Some(NEW) && text(software).contains(' ');
+        if let Some(canary) = all.get_mut(text(worker)).filter(|_| is_other) {
+            canary.after = canary.after.max(member.last_run);
+        }
+    }
+    all.retain(|_, canary| canary.last_run.is_none_or(|last| last >= canary.after));
+    all.into_iter().map(|(name, canary)| Canary { name: name.to_owned(), ..canary }).collect()
+}
+
+/// Leaves out the old workers that share no queue with the new ones, and returns the queues of those.
+///
+/// If none shares one, all stay: the app may send a part of its tasks to a queue that is only for new workers.
+fn narrow(
+    members: &mut FxHashMap<(i32, i32), Member>,
+    canaries: &[Canary],
+    labels: &HashMap<i32, String>,
+    roster: &Roster,
+) -> BTreeSet<String> {
+    let names: Vec<_> = canaries.iter().map(|canary| canary.name.as_str()).collect();
+    let queues = roster.all_queues(&names).unwrap_or_default();
+    // The queues of a name that a new worker has taken over say nothing about the old one.
+    let shares = |worker: &i32| {
+        let name = labels.get(worker).filter(|name| names.binary_search(&name.as_str()).is_err())?;
+        Some(!roster.queues(name)?.is_disjoint(&queues))
+    };
+    let old = members.iter_mut().filter(|(_, member)| member.group == Some(OLD));
+    let old: Vec<_> = old.map(|((worker, _), member)| (shares(worker), member)).collect();
+    if !old.iter().any(|(shares, _)| *shares == Some(true)) {
+        return BTreeSet::new();
+    }
+    old.into_iter().filter(|(shares, _)| *shares == Some(false)).for_each(|(_, member)| member.group = None);
+    queues
 }
 
 /// Joins spans that overlap, or that only a restart parts.

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::history::Trouble;
+use crate::history::runs::UNAWAITED;
 use crate::text::{NONE, count, seconds};
 
 #[derive(Debug, Clone, Serialize)]
@@ -11,6 +12,8 @@ pub struct Row {
     pub finding: Finding,
     /// What is clearly or possibly worse in the new group.
     pub troubles: Vec<Trouble>,
+    /// The most by which the share of failed runs may have risen, from 0 to 1.
+    pub possible_rise: f64,
     pub new: Side,
     pub old: Side,
 }
@@ -27,6 +30,10 @@ pub struct Side {
 }
 
 impl Row {
+    pub(super) fn new(name: String, new: Side, old: Side) -> Self {
+        Row { name, finding: Finding::TooFewRuns, troubles: Vec::new(), possible_rise: 1.0, new, old }
+    }
+
     pub(super) fn rank(&self) -> (Finding, std::cmp::Reverse<u64>, &str) {
         let troubles: u64 = self.troubles.iter().map(|trouble| self.new.counts.of(*trouble)).sum();
         let weight = if troubles > 0 { troubles } else { self.new.counts.runs + self.old.counts.runs };
@@ -55,6 +62,7 @@ impl Side {
 pub enum Finding {
     Worse,
     MaybeWorse,
+    NotAwaited,
     Better,
     NotRunYet,
     TooFewRuns,
@@ -67,11 +75,14 @@ pub struct Counts {
     pub failures: u64,
     pub retries: u64,
     pub repeats: u64,
+    /// Those that have "succeeded" with a coroutine that nobody has awaited.
+    pub unawaited: u64,
 }
 
 impl Finding {
     pub fn text(self) -> &'static str {
-        ["worse", "maybe worse", "better", "not run yet", "too few runs", "no difference"][self as usize]
+        ["worse", "maybe worse", "not awaited", "better", "not run yet", "too few runs", "no difference"]
+            [self as usize]
     }
 }
 
@@ -80,11 +91,17 @@ impl Counts {
         [self.failures, self.retries, self.repeats][trouble as usize]
     }
 
+    /// The failed runs and all runs.
+    pub(super) fn failed(&self) -> (u64, u64) {
+        (self.failures, self.runs)
+    }
+
     pub(super) fn add(&mut self, marks: u8) {
         let [failures, retries, repeats] = Trouble::ALL.map(|trouble| u64::from(marks & trouble.bit() != 0));
         self.runs += 1;
         self.failures += failures;
         self.retries += retries;
         self.repeats += repeats;
+        self.unawaited += u64::from(marks & UNAWAITED != 0);
     }
 }

@@ -1,7 +1,11 @@
+mod rollouts;
+mod trials;
+
 use celeriac_protocol::{Event, Map, Value};
 use celeriac_testkit::TempDir;
 
-use super::verdict::{chance_of_so_many, judge};
+use super::chance::{chance_of_so_many, possible_rise};
+use super::verdict::judge;
 use super::*;
 use crate::history::timeline::Change;
 use crate::history::{Filter, History, Limits, SOFTWARE, Trouble, tasks};
@@ -9,22 +13,21 @@ use crate::history::{Filter, History, Limits, SOFTWARE, Trouble, tasks};
 fn row(name: usize, [new, old]: [(u64, u64); 2]) -> Row {
     let side =
         |(failures, runs)| Side { counts: Counts { runs, failures, ..Counts::default() }, ..Side::default() };
-    Row {
-        name: name.to_string(),
-        finding: Finding::TooFewRuns,
-        troubles: Vec::new(),
-        new: side(new),
-        old: side(old),
+    Row::new(name.to_string(), side(new), side(old))
+}
+
+/// Numbers from 0 to 1.
+fn random(seed: u64) -> impl FnMut() -> f64 {
+    let mut state = seed;
+    move || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 11) as f64 / (1_u64 << 53) as f64
     }
 }
 
 /// 200 names that are equal in both groups. They differ in how often they run, fail and retry.
 fn equal_groups(seed: u64) -> Vec<Row> {
-    let mut state = seed;
-    let mut chance = move || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 11) as f64 / (1_u64 << 53) as f64
-    };
+    let mut chance = random(seed);
     let mut rows: Vec<_> = (0..200).map(|name| row(name, [(0, 0); 2])).collect();
     for row in &mut rows {
         let (rates, new_share) = ([(); 3].map(|()| chance().powi(3) / 2.0), 0.05 + chance() / 2.0);
@@ -50,8 +53,20 @@ fn the_chance_is_that_of_fishers_exact_test() {
 }
 
 #[test]
+fn the_possible_rise_shrinks_with_the_runs() {
+    for (own, other, expected) in [
+        ((0, 0), (0, 0), 1.0),
+        ((0, 100), (0, 5), 6.25 / 106.25),
+        ((50, 100), (50, 100), 0.1715),
+        ((0, 99), (9, 9), 0.0),
+    ] {
+        assert!((possible_rise(own, other) - expected).abs() < 1e-4, "{own:?} {other:?}");
+    }
+}
+
+#[test]
 fn equal_groups_seldom_raise_an_alarm() {
-    let alarms = (0..200).filter(|seed| judge(&mut equal_groups(*seed)).0 == Verdict::Worse).count();
+    let alarms = (0..200).filter(|seed| judge(&mut equal_groups(*seed)).verdict == Verdict::Worse).count();
     assert!(alarms <= 10, "{alarms} of 200");
 }
 
@@ -81,10 +96,14 @@ fn only_a_rare_task_without_failures_may_lack_runs() {
         ([(0, 19), (0, 400)], Finding::TooFewRuns, Verdict::Undecided),
         ([(1, 1), (0, 1)], Finding::MaybeWorse, Verdict::Undecided),
         ([(2, 2), (3, 40)], Finding::MaybeWorse, Verdict::Undecided),
-        ([(2, 30), (6, 100)], Finding::NoDifference, Verdict::NotWorse),
+        ([(5, 20), (0, 20)], Finding::MaybeWorse, Verdict::Undecided),
+        ([(2, 30), (6, 100)], Finding::TooFewRuns, Verdict::Undecided),
+        ([(0, 56), (0, 100)], Finding::TooFewRuns, Verdict::Undecided),
+        ([(0, 57), (0, 100)], Finding::NoDifference, Verdict::NotWorse),
+        ([(12, 200), (60, 1000)], Finding::NoDifference, Verdict::NotWorse),
     ] {
-        let mut rows = [row(0, sides), row(1, [(0, 100), (0, 1000)])];
-        assert_eq!((judge(&mut rows).0, rows[0].finding), (verdict, finding), "{sides:?}");
+        let mut rows = [row(0, sides), row(1, [(0, 1000), (0, 1000)])];
+        assert_eq!((judge(&mut rows).verdict, rows[0].finding), (verdict, finding), "{sides:?}");
     }
 }
 
@@ -130,6 +149,7 @@ async fn each_run_counts_for_its_own_worker_while_both_groups_ran() {
             let change = Change { at: at.into(), worker: worker.into(), kind: kind.into(), process: None };
             timeline::add_change(&writer.db, &change)?;
         }
+        timeline::complete(&writer.db, 400.0, f64::MAX)?;
         // One at a time, so that each task is stored several times.
         events.as_flattened().chunks(1).try_for_each(|event| writer.record(event, 400.0, |_, _, _| {}))
     };
@@ -140,8 +160,8 @@ async fn each_run_counts_for_its_own_worker_while_both_groups_ran() {
     assert_eq!((&*found.new.name, &*found.old.name), ("celeriac 0.5.0", "Celery 5.6.2"));
     assert_eq!((found.since, found.until), (Some(100.0), Some(200.0)));
     let Row { new, old, .. } = &found.tasks[0];
-    assert_eq!(new.counts, Counts { runs: 2, failures: 0, retries: 1, repeats: 1 });
-    assert_eq!(old.counts, Counts { runs: 3, failures: 1, retries: 0, repeats: 0 });
+    assert_eq!(new.counts, Counts { runs: 2, failures: 0, retries: 1, repeats: 1, unawaited: 0 });
+    assert_eq!(old.counts, Counts { runs: 3, failures: 1, retries: 0, repeats: 0, unawaited: 0 });
     assert_eq!([&new.own_exceptions, &old.own_exceptions], [&["retriedError"], &["rejectedError"]]);
 
     let by_name =
@@ -177,18 +197,19 @@ async fn only_the_last_deploy_counts_and_so_does_a_task_that_it_lacks() {
                 timeline::add_change(&writer.db, &change)?;
             }
             writer.record(&events, now, |_, _, _| {})?;
+            timeline::complete(&writer.db, now, f64::MAX)?;
             Comparison::read(&writer.db, &Choice::default(), now)
         };
         history.write(write).await.unwrap()
     };
     let (new, old) = ("a celeriac 0.5.0", "b Celery 5.6.2");
     let runs = |worker: &'static str, first: u32| {
-        (first..first + 20)
+        (first..first + 60)
             .flat_map(move |second| run(&format!("{worker}{second}"), worker, second, 0, "succeeded"))
     };
-    let changes = vec![(1, "a", "joined"), (1, "b", "joined"), (50, "a", "left")];
-    let first = compare(changes, runs(new, 10).chain(runs(old, 10)).collect(), 60.0).await;
-    let stale = compare(vec![(5000, "a", "joined")], Vec::new(), 5001.0).await;
+    let changes = vec![(1, "a", "joined"), (1, "b", "joined")];
+    let first = compare(changes, runs(new, 10).chain(runs(old, 10)).collect(), 70.0).await;
+    let stale = compare(vec![(80, "a", "left"), (5000, "a", "joined")], Vec::new(), 5001.0).await;
     assert_eq!([first.verdict, stale.verdict], [Verdict::NotWorse, Verdict::Undecided]);
 
     let lacking = (5010..5015).map(|second| {
@@ -198,5 +219,5 @@ async fn only_the_last_deploy_counts_and_so_does_a_task_that_it_lacks() {
         failed
     });
     let second = compare(Vec::new(), lacking.chain(runs(old, 5010)).collect(), 5100.0).await;
-    assert_eq!((second.verdict, second.new.runs, second.old.runs), (Verdict::Worse, 5, 20));
+    assert_eq!((second.verdict, second.new.runs, second.old.runs), (Verdict::Worse, 5, 60));
 }

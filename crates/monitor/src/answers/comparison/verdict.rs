@@ -1,22 +1,26 @@
-//! Whether the counts of two groups differ by more than chance. No I/O.
+//! Whether the runs show a rise in troubles, rule out a clear rise in failures, or do neither. No I/O.
 //!
-//! Each trouble of each name gets Fisher's exact test, one-sided. Bonferroni's correction divides the level by the number
-//! of tests, so many names raise no more false alarms than one.
+//! Each trouble of each name gets a test for a rise. Bonferroni's correction divides the level by the number of tests, so
+//! many names raise no more false alarms than one. A pass needs no correction, because each name must earn it.
 
 use serde::Serialize;
 
+use super::chance::{chance_of_so_many, possible_rise, share};
 use super::row::{Counts, Finding, Row};
 use crate::history::Trouble;
 use crate::text::counted;
 
 /// The chance of a false alarm. It is low because a deploy asks again and again.
 const LEVEL: f64 = 0.01;
+/// The rise in the share of failed runs that a pass rules out.
+const CLEAR_RISE: f64 = 0.1;
 /// A trouble that is so many times as frequent keeps the verdict open, if its own chance is this low, without the correction.
 const SUSPICIOUS: (u64, f64) = (3, 0.005);
-/// A name with fewer runs in either group cannot be called the same.
-pub(super) const ENOUGH_RUNS: u64 = 20;
-/// The share of the old group's runs whose names may have too few runs. A nightly task must not hold up each deploy.
-const UNCOVERED: f64 = 0.05;
+/// A name with fewer runs in either group is untested, unless they rule out a clear rise.
+const FEW_RUNS: u64 = 20;
+/// A name with this share of a group's runs is frequent, and untested names may have it together. A nightly task must
+/// not hold up each deploy.
+const RARE: f64 = 0.05;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -36,85 +40,116 @@ impl Verdict {
     }
 }
 
-/// Sets the finding of each row, and returns the verdict with its reason.
-pub(super) fn judge(rows: &mut [Row]) -> (Verdict, String) {
+pub(super) struct Judgement {
+    pub verdict: Verdict,
+    pub reason: String,
+    /// The rise in the share of failed runs that the runs rule out, if they pass.
+    pub possible_rise: Option<f64>,
+}
+
+/// Sets the finding of each row, and judges all of them.
+pub(super) fn judge(rows: &mut [Row]) -> Judgement {
     // A trouble that neither group has cannot raise an alarm.
     let is_tested = |row: &Row, trouble| row.new.counts.of(trouble) + row.old.counts.of(trouble) > 0;
     let tests =
         rows.iter().flat_map(|row| Trouble::ALL.into_iter().filter(move |trouble| is_tested(row, *trouble)));
     let tests = tests.count().max(1) as f64;
     for row in &mut *rows {
-        (row.finding, row.troubles) = finding(&row.new.counts, &row.old.counts, tests);
+        row.possible_rise = possible_rise(row.new.counts.failed(), row.old.counts.failed());
+        (row.finding, row.troubles) = finding(row, tests);
     }
     let names = |finding| rows.iter().filter(|row| row.finding == finding).count() as u64;
-    let is_open = |row: &&Row| matches!(row.finding, Finding::NotRunYet | Finding::TooFewRuns);
-    let old_runs = |row: &Row| row.old.counts.runs as f64;
-    let (open, all): (f64, f64) =
-        (rows.iter().filter(is_open).map(old_runs).sum(), rows.iter().map(old_runs).sum());
-    match (names(Finding::Worse), names(Finding::MaybeWorse), rows.iter().filter(is_open).count() as u64) {
-        (worse @ 1.., ..) => {
-            (Verdict::Worse, format!("The new group is clearly worse for {}.", counted(worse, "task")))
-        }
-        (_, some @ 1.., _) => {
-            (Verdict::Undecided, format!("The new group may be worse for {}.", counted(some, "task")))
-        }
-        _ if all == 0.0 || open > UNCOVERED * all => (
+    let without_pass = |verdict, reason| Judgement { verdict, reason, possible_rise: None };
+    match (names(Finding::Worse), names(Finding::MaybeWorse), evidence(rows)) {
+        (worse @ 1.., ..) => without_pass(
+            Verdict::Worse,
+            format!("The new group is clearly worse for {}.", counted(worse, "task")),
+        ),
+        (_, some @ 1.., _) => without_pass(
             Verdict::Undecided,
-            format!("There are too few runs to tell. A task needs {ENOUGH_RUNS} in each group."),
+            format!("The new group may be worse for {}.", counted(some, "task")),
         ),
-        (.., 0) => (Verdict::NotWorse, "No task is clearly worse in the new group.".to_owned()),
-        (.., rare) => (
-            Verdict::NotWorse,
-            format!(
-                "No task is clearly worse in the new group, but runs are lacking for {}.",
-                counted(rare, "rare task")
-            ),
-        ),
+        (.., Err(reason)) => without_pass(Verdict::Undecided, reason),
+        (.., Ok(rise)) => {
+            let but = match rows.iter().filter(|row| row.possible_rise > CLEAR_RISE).count() as u64 {
+                0 => String::new(),
+                rare => format!(", except for {} with too few runs", counted(rare, "rare task")),
+            };
+            let reason = format!("The runs rule out a rise in failures of more than {}{but}.", points(rise));
+            Judgement { verdict: Verdict::NotWorse, reason, possible_rise: Some(rise) }
+        }
     }
 }
 
-fn finding(new: &Counts, old: &Counts, tests: f64) -> (Finding, Vec<Trouble>) {
+/// The rise in failures that the runs rule out, or why they do not rule out a clear one.
+fn evidence(rows: &[Row]) -> Result<f64, String> {
+    let [new, old] = totals(rows.iter());
+    if old.1 < FEW_RUNS {
+        return Err(format!("There are too few runs to tell. The old group needs {FEW_RUNS}."));
+    }
+    let weight = |row: &Row| share((row.new.counts.runs, new.1)).max(share((row.old.counts.runs, old.1)));
+    let (open, settled): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.possible_rise > CLEAR_RISE);
+    let is_rare = |[_, some]: [(u64, u64); 2]| share((some.1, old.1)) <= RARE;
+    let (together, untested) =
+        (totals(open.iter().copied()), totals(open.iter().copied().filter(|row| has_few_runs(row))));
+    let of_open = if is_rare(together) { 0.0 } else { possible_rise(together[0], together[1]) };
+    let busiest = open.iter().max_by(|one, other| weight(one).total_cmp(&weight(other)));
+    match busiest.filter(|row| weight(row) >= RARE || !is_rare(untested) || of_open > CLEAR_RISE) {
+        None => Ok(settled.iter().map(|row| row.possible_rise).fold(of_open, f64::max)),
+        Some(row) if row.new.counts.runs == 0 => Err(format!(
+            "The new group has not run {}. If it does not consume that task's queue, name the workers of its \
+             queues with --old.",
+            row.name
+        )),
+        Some(row) => Err(format!(
+            "There are too few runs to rule out a rise in failures of {}. For {}, it may be {}.",
+            points(CLEAR_RISE),
+            row.name,
+            points(row.possible_rise)
+        )),
+    }
+}
+
+/// The failed runs and all runs, of the new group and of the old one.
+fn totals<'a>(rows: impl Iterator<Item = &'a Row>) -> [(u64, u64); 2] {
+    let add = |sum: (u64, u64), counts: &Counts| (sum.0 + counts.failures, sum.1 + counts.runs);
+    rows.fold([(0, 0); 2], |[new, old], row| [add(new, &row.new.counts), add(old, &row.old.counts)])
+}
+
+/// Rounded up, so that it claims no more than the runs show.
+fn points(rise: f64) -> String {
+    counted((rise * 100.0).ceil().max(1.0) as u64, "percentage point")
+}
+
+fn has_few_runs(row: &Row) -> bool {
+    row.new.counts.runs.min(row.old.counts.runs) < FEW_RUNS
+}
+
+fn finding(row: &Row, tests: f64) -> (Finding, Vec<Trouble>) {
+    let (new, old, is_open) = (&row.new.counts, &row.old.counts, row.possible_rise > CLEAR_RISE);
     let chance = |one: &Counts, other: &Counts, trouble| {
         chance_of_so_many((one.of(trouble), one.runs), (other.of(trouble), other.runs))
     };
     let those =
         |has: &dyn Fn(Trouble) -> bool| Vec::from_iter(Trouble::ALL.into_iter().filter(|one| has(*one)));
-    let has_few_runs = new.runs.min(old.runs) < ENOUGH_RUNS;
     let worse = those(&|trouble| chance(new, old, trouble) * tests <= LEVEL);
+    // A rare task needs no evidence of its own, so its failures must not wait for a test.
+    let has_risen = is_open && (has_few_runs(row) || share(new.failed()) - share(old.failed()) >= CLEAR_RISE);
     let suspicious = those(&|trouble| {
         let is_frequent =
             new.of(trouble) > 0 && new.of(trouble) * old.runs >= SUSPICIOUS.0 * old.of(trouble) * new.runs;
         is_frequent
-            && (has_few_runs && trouble == Trouble::Failures || chance(new, old, trouble) <= SUSPICIOUS.1)
+            && (has_risen && trouble == Trouble::Failures || chance(new, old, trouble) <= SUSPICIOUS.1)
     });
     match () {
         () if !worse.is_empty() => (Finding::Worse, worse),
         () if !suspicious.is_empty() => (Finding::MaybeWorse, suspicious),
+        () if new.unawaited + old.unawaited > 0 => (Finding::NotAwaited, Vec::new()),
         () if new.runs == 0 => (Finding::NotRunYet, Vec::new()),
+        () if is_open => (Finding::TooFewRuns, Vec::new()),
         () if !those(&|trouble| chance(old, new, trouble) * tests <= LEVEL).is_empty() => {
             (Finding::Better, Vec::new())
         }
-        () if has_few_runs => (Finding::TooFewRuns, Vec::new()),
         () => (Finding::NoDifference, Vec::new()),
     }
-}
-
-/// The chance that a group gets at least so many of all troubled runs, if groups do not matter. Each pair has the troubled
-/// runs and all runs. A group that has no more than its share gets 1.
-pub(super) fn chance_of_so_many(own: (u64, u64), other: (u64, u64)) -> f64 {
-    let [troubled, runs, other_troubled, other_runs] =
-        [own.0, own.1, other.0, other.1].map(|count| count as f64);
-    if troubled * other_runs <= other_troubled * runs {
-        return 1.0;
-    }
-    let ways = |all: f64, some: f64| {
-        libm::lgamma(all + 1.0) - libm::lgamma(some + 1.0) - libm::lgamma(all - some + 1.0)
-    };
-    let all_ways = ways(runs + other_runs, troubled + other_troubled);
-    let terms = (0..=(own.1 - own.0).min(other.0)).map(|moved| {
-        (ways(runs, troubled + moved as f64) + ways(other_runs, other_troubled - moved as f64) - all_ways)
-            .exp()
-    });
-    // The terms fall.
-    terms.take_while(|term| *term > 1e-15).sum()
 }

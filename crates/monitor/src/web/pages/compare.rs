@@ -62,7 +62,7 @@ impl Comparison {
 impl Row {
     fn class(&self) -> &'static str {
         match self.finding {
-            Finding::Worse => "error",
+            Finding::Worse | Finding::NotAwaited => "error",
             Finding::MaybeWorse => "warning",
             Finding::Better | Finding::NoDifference => "fine",
             Finding::NotRunYet | Finding::TooFewRuns => "info",

@@ -3,13 +3,14 @@
 import html
 import json
 import re
+import subprocess
 import sys
 import time
 from pathlib import Path
 
 import redis
-from proj import add, app, export, hold, leak, litter, mail, ran, render, report, sign, split, transfer
-from rig import CELERIAC, CELERY, Monitor, Process, celeriac, depth, event, publish_event, run, until, worker
+from proj import add, app, export, fetch, hold, leak, litter, mail, ran, render, report, sign, split, transfer
+from rig import CELERIAC, CELERY, DEADLINE, Monitor, Process, celeriac, depth, event, publish_event, run, until, worker
 
 
 def show(*words):
@@ -221,7 +222,7 @@ def compared():
     worker("old@h", "-Q", "old", program=CELERY)
     worker("new@h", "-Q", "new", LACKS_KEY="1")
     until(lambda: len(monitor.api("workers")) == 2)
-    play(add, 1, 2, old=20, new=19)
+    play(add, 1, 2, old=60, new=56)
     assert verdict(3)["tasks"][0]["finding"] == "too_few_runs"
     play(add, 1, 2, new=1)
     assert verdict(0)["new"]["name"] == celeriac("--version").strip().split(" (")[0]
@@ -232,6 +233,46 @@ def compared():
     assert re.search(r"invoices.sign +worse +new +3 +3 \(100.0 %\)", table)
     until(lambda: re.search(r'"Memory" class="number">\d+ MB', monitor.page("cluster?q=new")))
     assert '"Memory" class="number">–' in monitor.page("cluster?q=old")
+
+
+def canary():
+    def compare():
+        words = [*CELERIAC, "show", "compare", "--json"]
+        ended = subprocess.run(words, capture_output=True, text=True, timeout=DEADLINE)
+        found = json.loads(ended.stdout)
+        assert ended.returncode == {"not_worse": 0, "undecided": 3, "worse": 4}[found["verdict"]]
+        return found
+
+    def doubts(text):
+        found = compare()
+        return found["verdict"] == "undecided" and text in " ".join([found["reason"], *found["doubts"]])
+
+    def passes():
+        for call in [render.delay(0.01) for _ in range(60)]:
+            call.get(DEADLINE)
+        found = compare()
+        return found["verdict"] == "not_worse" and found
+
+    monitor = Monitor()
+    worker("old@h", program=CELERY)
+    worker("reports@h", "-Q", "reports", program=CELERY)
+    new = worker("new@h")
+    for call in [report.apply_async(["weekly"], queue="reports") for _ in range(60)]:
+        call.get(DEADLINE)
+    found = until(passes)
+    assert (found["queues"], found["old"]["workers"]) == (["celery"], 1), found
+    assert 0 < found["possible_rise"] <= 0.1
+
+    app.control.cancel_consumer("celery", destination=["new@h"], reply=True, timeout=DEADLINE)
+    until(lambda: not passes() and (doubts("new@h has finished no task") or doubts("new@h consumes no queue")))
+    fetch.delay()
+    until(lambda: doubts("pages.fetch has succeeded 1 time without running"))
+    assert "pages.fetch has succeeded without running" in text(monitor, "") and not ran("fetch")
+    until(lambda: re.search("pages.fetch has succeeded 1 time.*not awaited", text(monitor, "compare")))
+    new.kill()
+    until(lambda: doubts("new@h is lost"))
+    monitor.kill()
+    until(lambda: doubts("its monitor has stopped"))
 
 
 def returned():

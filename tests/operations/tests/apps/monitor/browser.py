@@ -351,7 +351,7 @@ def comparison():
     """The worker of celeriac lacks a file that Celery's has."""
     pair = [worker("old@web-3", "-Q", "old", program=CELERY), worker("new@web-3", "-Q", "new", LACKS_KEY="1")]
     until(lambda: {"old@web-3", "new@web-3"} <= monitor.api("workers?status=1").keys())
-    calls = [task.apply_async(args, queue=queue) for queue in ("old", "new") for task, args in [(add, [1, 2])] * 25]
+    calls = [task.apply_async(args, queue=queue) for queue in ("old", "new") for task, args in [(add, [1, 2])] * 60]
     calls += [sign.apply_async(queue=queue) for queue in ["old"] * 30 + ["new"] * 5]
     calls += [report.apply_async(["weekly"], queue="old"), flaky.apply_async([0], queue="new")]
     until(lambda: all(monitor.state(call.id) in ("SUCCESS", "FAILURE") for call in calls))
@@ -367,7 +367,7 @@ def comparison():
     expect(row("name:invoices.sign")).to_contain_text("only new: FileNotFoundError")
     audit("rollout")
     follow("5 (100.0 %)")
-    assert listed() == {call.id for call in calls[80:85]}
+    assert listed() == {call.id for call in calls[150:155]}
     for process in pair:
         process.signal(signal.SIGTERM)
         process.popen.wait(DEADLINE)

@@ -137,6 +137,11 @@ def sign():
         raise FileNotFoundError("signing.key")
 
 
+@app.task(name="pages.fetch", ignore_result=True)
+async def fetch():
+    note("fetch")
+
+
 @app.task(name="garbage")
 def litter(count):
     """The next run frees what this one leaves."""

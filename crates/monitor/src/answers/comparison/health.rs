@@ -1,0 +1,182 @@
+//! Why the new workers cannot pass, however their runs have ended.
+
+use std::collections::{BTreeMap, HashMap};
+
+use rusqlite::{Connection, Result};
+use rustc_hash::FxHashMap;
+
+use super::groups::{Canary, Groups, NEW, OLD, RESTART};
+use super::roster::Roster;
+use crate::answers::running::overdue;
+use crate::history::runs::{self, Stored};
+use crate::history::timeline::Change;
+use crate::text::{counted, seconds};
+
+/// The new group must have ended a run within so many seconds.
+const RECENT: f64 = 120.0;
+/// Seconds for which a worker's events may be on their way.
+const IN_TRANSIT: f64 = 5.0;
+/// The chance that any of the new workers seems to take no tasks, although all do.
+const LEVEL: f64 = 0.001;
+/// So many of the newest tasks show who still takes some.
+const EXAMINED: u32 = 20_000;
+
+pub(super) struct Health<'a> {
+    pub groups: &'a Groups,
+    pub roster: &'a Roster,
+    pub labels: &'a HashMap<i32, String>,
+    /// The runs that are compared, and the start of their time.
+    pub runs: &'a [Stored],
+    pub since: f64,
+    pub now: f64,
+}
+
+impl Health<'_> {
+    /// A sentence for each sign of trouble.
+    pub fn doubts(&self, db: &Connection) -> Result<Vec<String>> {
+        let mut counts = [FxHashMap::<i32, u64>::default(), FxHashMap::default()];
+        for (_, run) in self.runs {
+            if let Some(group) = self.groups.of(run.worker, run.software) {
+                *counts[group].entry(run.worker).or_default() += 1;
+            }
+        }
+        let (mut doubts, mut online) = (Vec::new(), Vec::new());
+        for canary in &self.groups.canaries {
+            match self.interruption(canary) {
+                Some(doubt) => doubts.push(format!("The new worker {} {doubt}.", canary.name)),
+                None if self.roster.is_online(&canary.name) => online.push(canary),
+                None => {}
+            }
+        }
+        if doubts.is_empty() && online.is_empty() {
+            doubts.push("No new worker is online.".to_owned());
+        }
+        doubts.extend(self.hanging(db, &online, &counts)?);
+        doubts.extend(self.passed_over(db, &online, &counts)?);
+        let last_run = online.iter().filter_map(|canary| canary.last_run).reduce(f64::max);
+        match last_run.map(|at| self.now - at) {
+            Some(idle) if idle > RECENT => {
+                doubts.push(format!("The new workers have finished no task for {}.", seconds(idle)));
+            }
+            None if doubts.is_empty() => {
+                doubts.push("No new worker that is online has run a task.".to_owned())
+            }
+            _ => {}
+        }
+        Ok(doubts)
+    }
+
+    /// One restart may be the deploy itself, so it only has to be followed by a run.
+    fn interruption(&self, canary: &Canary) -> Option<String> {
+        let changes = self.roster.changes(&canary.name);
+        let last = changes.last().filter(|last| last.at >= self.since)?;
+        let ago = |change: &Change| seconds(self.now - change.at);
+        if last.kind == Change::LOST {
+            return Some(format!("is lost: it went without a shutdown {} ago", ago(last)));
+        }
+        let own =
+            changes.iter().skip_while(|change| change.at < canary.after || change.kind != Change::JOINED);
+        let ends: Vec<_> =
+            own.filter(|change| change.kind != Change::JOINED && change.at >= self.since).collect();
+        let deaths: Vec<_> = ends.iter().filter(|end| end.kind == Change::LOST).collect();
+        let recent = ends.iter().filter(|end| self.now - end.at <= RESTART).count() as u64;
+        match deaths[..] {
+            [_, _, ..] => {
+                Some(format!("keeps restarting: it was lost {}", counted(deaths.len() as u64, "time")))
+            }
+            _ if recent > 1 => Some(format!(
+                "keeps restarting: it has stopped {} in {}",
+                counted(recent, "time"),
+                seconds(RESTART)
+            )),
+            [death] if self.now - death.at <= RESTART => {
+                Some(format!("was lost {} ago, and must stay up for {}", ago(death), seconds(RESTART)))
+            }
+            _ if last.kind == Change::JOINED && !ends.is_empty() && canary.last_run < Some(last.at) => {
+                Some(format!("has finished no task since its restart {} ago", ago(last)))
+            }
+            _ => None,
+        }
+    }
+
+    /// A task that never ends is no run. Tasks that are overdue as often in the old group are the app's habit.
+    fn hanging(
+        &self,
+        db: &Connection,
+        online: &[&Canary],
+        counts: &[FxHashMap<i32, u64>; 2],
+    ) -> Result<Vec<String>> {
+        let is_old = |name: &str| counts[OLD].keys().any(|id| self.name(*id) == name);
+        let (all, mut by_name) = (overdue(db, self.now)?, BTreeMap::<_, [Vec<_>; 2]>::new());
+        for late in &all {
+            let (name, worker) = (late.task.name.as_deref(), late.task.worker().unwrap_or_default());
+            let is_new = online.iter().any(|canary| canary.name == worker);
+            if let Some(group) = if is_new { Some(NEW) } else { is_old(worker).then_some(OLD) } {
+                by_name.entry(name.unwrap_or("a task")).or_default()[group].push((worker, late.seconds));
+            }
+        }
+        let [new_runs, old_runs] = counts.each_ref().map(|counts| counts.values().sum::<u64>());
+        let doubts = by_name.into_iter().filter_map(|(name, [new, old])| {
+            let (worker, time) =
+                new.first().filter(|_| new.len() as u64 * old_runs > old.len() as u64 * new_runs)?;
+            let time = seconds(*time);
+            Some(format!(
+                "The new worker {worker} may hang: it has run {name} for {time}, far longer than usual."
+            ))
+        });
+        Ok(doubts.collect())
+    }
+
+    /// Finds workers whose share of the tasks does not explain how many in a row have gone to the old ones.
+    ///
+    /// It counts tasks by their receipt, because the old workers may still finish those that they had prefetched.
+    fn passed_over(
+        &self,
+        db: &Connection,
+        online: &[&Canary],
+        counts: &[FxHashMap<i32, u64>; 2],
+    ) -> Result<Vec<String>> {
+        let idle_since = |canary: &Canary| {
+            let joined = self.roster.changes(&canary.name).last().map(|change| change.at);
+            canary.last_run.or(joined).unwrap_or(self.since)
+        };
+        let idle: Vec<_> =
+            online.iter().filter(|canary| self.now - idle_since(canary) > IN_TRANSIT).collect();
+        let mut receipts = FxHashMap::<i32, Vec<f64>>::default();
+        if !idle.is_empty() {
+            let names: rustc_hash::FxHashSet<_> = self.runs.iter().map(|(name, _)| *name).collect();
+            for (name, worker, at) in runs::receipts(db, EXAMINED)? {
+                receipts.entry(worker).or_default().extend(names.contains(&name).then_some(at));
+            }
+        }
+        let doubts = idle.into_iter().filter_map(|canary| {
+            let (name, since, queues) = (&canary.name, idle_since(canary), self.roster.queues(&canary.name));
+            if queues.is_some_and(|queues| queues.is_empty()) {
+                return Some(format!("The new worker {name} consumes no queue."));
+            }
+            let (mut peers, mut their_runs, mut missed) = (0, 0, 0);
+            for (worker, runs) in &counts[OLD] {
+                let both = queues.zip(self.roster.queues(self.name(*worker)));
+                if both.is_none_or(|(own, theirs)| !own.is_disjoint(theirs)) {
+                    let later = receipts.get(worker).into_iter().flatten().filter(|at| **at > since);
+                    (peers, their_runs, missed) =
+                        (peers + 1, their_runs + runs, missed + later.count() as u64);
+                }
+            }
+            // One more run for each worker gives a share to one that has none.
+            let own = canary.label.and_then(|label| counts[NEW].get(&label)).map_or(1, |runs| runs + 1);
+            let share = own as f64 / (own + their_runs.saturating_sub(missed) + peers) as f64;
+            ((1.0 - share).powf(missed as f64) * online.len() as f64 <= LEVEL).then(|| {
+                let (time, tasks) = (seconds(self.now - since), counted(missed, "task"));
+                format!(
+                    "The new worker {name} has finished no task for {time}, while the old ones took {tasks}."
+                )
+            })
+        });
+        Ok(doubts.collect())
+    }
+
+    fn name(&self, label: i32) -> &str {
+        self.labels.get(&label).map_or("", String::as_str)
+    }
+}
