@@ -10,7 +10,7 @@ from functools import wraps
 from typing import Any
 
 from .compat import imports
-from .compat.own_settings import own_setting
+from .compat.own_settings import own_flag
 
 REVOKING = ("revoke", "terminate", "revoke_by_stamped_headers")
 #: Workers use the first of these that their user may use (`crates/redis/src/namespace.rs`).
@@ -35,7 +35,7 @@ def change_control(module: Any) -> None:
     @wraps(original)
     def broadcast(control: Any, command: Any, *args: Any, **options: Any) -> Any:
         # A starting worker listens before it reads, so in this order it gets the revoke in one of the two ways.
-        if command in REVOKING and own_setting(control.app, "celeriac_keep_revokes"):
+        if command in REVOKING:
             try:
                 keep(control, command, *args, **options)
             except Exception as error:
@@ -51,11 +51,8 @@ def keep(
     control: Any, command: str, arguments: Any = None, destination: Any = None, connection: Any = None, *_: Any, **options: Any
 ) -> None:
     """The parameters are those of `Control.broadcast`, whose further options are arguments too."""
-    from celery.utils.serialization import strtobool
-
     app = control.app
-    setting = own_setting(app, "celeriac_keep_revokes")
-    if not strtobool(setting.strip() if isinstance(setting, str) else setting):
+    if not own_flag(app, "celeriac_keep_revokes", False):
         return
     named = {name: options[name] for name in ("task_id", "headers") if name in options}
     request = {

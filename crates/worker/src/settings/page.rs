@@ -20,6 +20,7 @@ A Python app has its settings in `app.conf`, a Rust program in
 command line takes precedence over the environment, that over an [exported file](../guides/move-a-task.md), and that over
 the program. A Python app reads only celeriac's own
 settings from the environment, as `CELERIAC_KEEP_FAILED=true`; these variables take precedence over all of `app.conf`.
+A `CELERIAC_` variable loses the blanks, the line end and one pair of quotes around its value, unless it is a password of an exported file.
 
 A worker and `celeriac check` warn of an unknown `celeriac_` setting, and suggest the nearest name. A project may have
 `CELERIAC_` names of its own, in the environment or in Django's settings, so those get a warning only if they are close
