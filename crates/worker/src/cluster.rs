@@ -4,6 +4,7 @@
 mod exchange;
 mod gossip;
 mod heart;
+mod held;
 mod load;
 mod mingle;
 mod question;

@@ -11,6 +11,7 @@ use celeriac_cluster::heart::{Beat, Input, Load};
 use futures_util::{StreamExt, stream};
 use tokio::task::JoinHandle;
 
+use super::held;
 use crate::request::Stage;
 use crate::shared::{Consumer, Include, Step};
 
@@ -100,6 +101,9 @@ pub(crate) async fn send(consumer: &Consumer, input: Input) -> Option<Published>
 async fn beat(consumer: &Consumer, input: Input) -> Option<Beat> {
     let mut beat = consumer.cluster.heart().handle(input, load(consumer), consumer.steady())?;
     consumer.cluster.exchange.hide_node(&mut beat.fields);
+    if input != Input::Asked {
+        held::state(&consumer.requests, &mut beat.fields);
+    }
     if let Some(observer) = &consumer.observer {
         observer.heartbeat().await;
     }

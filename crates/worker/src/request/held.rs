@@ -133,6 +133,12 @@ impl HeldRequests {
         all.filter(|info| info.progress.stage() == stage).count()
     }
 
+    /// Visits all requests, in no particular order.
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(&RequestInfo)) {
+        let (held, replaced) = (lock(&self.held), lock(&self.replaced));
+        held.iter().map(|entry| &entry.0).chain(replaced.values()).for_each(|info| visit(info));
+    }
+
     /// All requests at a stage, in no particular order.
     pub(crate) fn at(&self, stage: Stage) -> Vec<Arc<RequestInfo>> {
         let (held, replaced) = (lock(&self.held), lock(&self.replaced));
