@@ -2,12 +2,14 @@
 //!
 //! No I/O: the caller passes the time, in seconds since 1970.
 
+mod held;
 mod worker;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use celeriac_protocol::{Event, Value};
 
+pub use self::held::Countdowns;
 pub use self::worker::Worker;
 use crate::history::timeline::Change;
 use crate::history::{Gone, ONLY_QUEUE, SOFTWARE};
@@ -130,6 +132,7 @@ impl Cluster {
             worker.reported.freq = USUAL_INTERVAL;
         }
         worker.expires = worker.reported.heartbeat_expires().unwrap_or(now) + MARGIN;
+        worker.note_held(event, now);
         worker.free_since = match worker.has_free_slot() {
             Some(true) => worker.free_since.or(Some(now)),
             _ => None,

@@ -6,15 +6,18 @@
 //! | `workers` | the queues and statistics of workers, and who leads |
 //! | `earlier` | the tasks that workers had before the monitor started |
 //! | `depths` | how many messages wait |
+//! | `due`, `held` | which of them are countdowns, and what the workers hold whose heartbeats do not state it |
 //! | `reserved` | which tasks wait in a busy worker beside an idle one |
 //! | `kept` | which failed tasks the broker keeps |
 //! | `unfinished` | how tasks have ended whose last event is missing |
 //! | `schedule` | the periodic tasks |
 
 pub mod depths;
+mod due;
 mod earlier;
 mod event_queue;
 mod events;
+mod held;
 mod kept;
 mod reserved;
 pub mod schedule;
@@ -38,6 +41,7 @@ pub fn start(monitor: &Arc<Monitor>) -> JoinSet<()> {
     loops.spawn(workers::follow_opened(monitor.clone()));
     loops.spawn(earlier::follow(monitor.clone()));
     loops.spawn(depths::follow(monitor.clone()));
+    loops.spawn(held::follow(monitor.clone()));
     loops.spawn(reserved::follow(monitor.clone()));
     loops.spawn(kept::follow(monitor.clone()));
     loops.spawn(unfinished::follow(monitor.clone()));

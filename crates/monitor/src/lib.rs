@@ -13,7 +13,7 @@
 //! | `deployment` | what belongs to that app on a shared broker |
 //! | `collect` | loops that follow events and ask workers and the broker |
 //! | `history` | tasks, totals and changes of the cluster, in SQLite |
-//! | `cluster`, `queues`, `absence`, `allowance`, `metrics` | what is only true now, in memory |
+//! | `cluster`, `queues`, `due`, `absence`, `allowance`, `metrics` | what is only true now, in memory |
 //! | `monitor` | the state that all parts share |
 //! | `answers` | what a task does, what waits, and what is slow |
 //! | `actions` | what an operator can do |
@@ -28,6 +28,7 @@ mod app;
 mod cluster;
 mod collect;
 mod deployment;
+mod due;
 mod error;
 mod failed;
 mod history;

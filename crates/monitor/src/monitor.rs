@@ -25,6 +25,10 @@ use crate::queues::Queues;
 
 /// Seconds after the last request for a page during which somebody counts as watching.
 const WATCHING: f64 = 30.0;
+/// The same for the metrics.
+const SCRAPING: f64 = 600.0;
+/// Seconds after a gap within which each worker has sent a heartbeat, or answered the first ping.
+const ROLL_CALL: f64 = 5.0;
 /// How long the monitor waits for the next reply of a worker.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -61,18 +65,28 @@ pub struct Live {
     pub unwritable: Option<String>,
     /// When all events had last been handled.
     pub caught_up: f64,
+    /// The end of the last gap in the events.
+    pub listening_since: Option<f64>,
     pub events: u64,
     /// Events that were invalid or not accepted, and the reason for the last one.
     pub skipped: (u64, String),
     /// The number of failures so far, by which the kept tasks are read again.
     pub failures: u64,
     last_request: f64,
+    last_scrape: f64,
     /// Each has its own, so that neither can starve the other.
     of_loops: Allowance,
     of_pages: Allowance,
 }
 
 impl Live {
+    /// Whether the cluster has all workers, and their latest heartbeats.
+    pub fn knows_workers(&self, now: f64) -> bool {
+        let has_listened =
+            self.listening_since.is_some_and(|since| (self.caught_up - since).abs() >= ROLL_CALL);
+        has_listened && self.disconnected.is_none() && now - self.caught_up < ROLL_CALL
+    }
+
     /// `None` in a small cluster, where questions are free.
     fn cost(&self, questions: u8, destinations: usize) -> Option<f64> {
         let workers = self.cluster.is_large().then(|| self.cluster.online().count())?;
@@ -137,6 +151,18 @@ impl Monitor {
 
     pub fn is_watched(&self) -> bool {
         now() - self.live().last_request <= WATCHING
+    }
+
+    /// Notes that somebody reads the metrics. The monitor counts due tasks only then.
+    pub fn note_scrape(&self) {
+        let last = std::mem::replace(&mut self.live().last_scrape, now());
+        if now() - last > SCRAPING {
+            self.watched.notify_waiters();
+        }
+    }
+
+    pub fn is_scraped(&self) -> bool {
+        now() - self.live().last_scrape <= SCRAPING
     }
 
     /// Waits for `watched` seconds, or `unwatched` while nobody watches.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::absence::Absence;
+use crate::due::Due;
 use crate::history::{State, Step};
 
 /// The most queues. The broker is asked about each.
@@ -33,6 +34,7 @@ struct Sample {
 #[derive(Debug, Default)]
 pub struct Queue {
     pub absence: Absence,
+    pub due: Due,
     named: f64,
     current: Sample,
     samples: VecDeque<Sample>,

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use celeriac::state;
+use celeriac_protocol::{Event, Value};
 use serde_json::value::RawValue;
 
+use super::held::Held;
 use crate::history::timeline::Change;
 use crate::text::cut;
 
@@ -40,6 +42,9 @@ pub struct Worker {
     pub shown: f64,
     pub opened: f64,
     pub queues: Option<Vec<String>>,
+    /// The tasks that it has said it holds, and when it was last asked for them.
+    pub held: Option<Held>,
+    pub asked_for_held: f64,
     /// The app that it has stated.
     pub app: Option<String>,
     /// Whether an action has found it in the monitor's deployment. It stays there when the action takes its queues away.
@@ -96,6 +101,30 @@ impl Worker {
     pub fn reports_queues(&self) -> bool {
         let names_them = self.is_celeriac() || self.queues.as_ref().is_some_and(|queues| queues.len() == 1);
         names_them && self.interval().is_some() && self.silent_since.is_none()
+    }
+
+    pub(super) fn note_held(&mut self, heartbeat: &Event, now: f64) {
+        let keeps_answers = self.must_be_asked();
+        self.held = Held::stated(heartbeat, now).or(self.held.take().filter(|_| keeps_answers));
+    }
+
+    /// Whether its heartbeats leave open what it holds. No task waits beside a free slot.
+    pub fn must_be_asked(&self) -> bool {
+        let is_stated = self.held.as_ref().is_some_and(|held| held.is_from_heartbeat);
+        let is_plain = self.only_queue().is_some() && self.has_free_slot() == Some(true);
+        !is_stated && !is_plain && self.reported.active != Some(0)
+    }
+
+    pub fn only_queue(&self) -> Option<&str> {
+        let [queue] = self.queues.as_deref()? else { return None };
+        Some(queue)
+    }
+
+    /// Handles its answers to `reserved` and `active`.
+    pub fn on_held_tasks<'a>(&mut self, tasks: impl Iterator<Item = &'a Value>, now: f64) {
+        if let Some(queues) = self.queues.as_ref().filter(|_| self.must_be_asked()) {
+            self.held = Some(Held::answered(tasks, queues, now));
+        }
     }
 
     pub fn consumes(&self, queue: &str) -> bool {

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use celeriac_broker::Error;
+use celeriac_broker::{Error, QueueLoad};
 use celeriac_limits::{Listing, Query};
 use celeriac_worker::wall::now;
 
+use super::due;
 use crate::app::Client;
 use crate::history::backlog;
 use crate::monitor::{Live, Monitor};
@@ -37,20 +38,35 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         for backlog in &limited.backlogs {
             monitor.live().queues.name(&backlog.source.queue, now());
         }
-        for name in names(&monitor) {
-            let depth = tokio::time::timeout(Duration::from_secs(10), sample(&monitor, &name)).await;
-            let depth = depth
-                .ok()
-                .and_then(|depth| depth.inspect_err(|error| tracing::debug!("{name}: {error}")).ok());
-            let depth = depth.map(|depth| depth + limited.waiting_in(&name));
-            monitor.live().queues.sample(&name, depth, now());
-        }
+        sample_all(&monitor, &limited).await;
         monitor.live().limited.clone_from(&limited);
         store(&monitor).await;
         // Many queues take at most a fifth of the time.
         tokio::time::sleep((start.elapsed() * 4).min(Duration::from_secs(20))).await;
-        monitor.pause(2, 20).await;
+        monitor.pause(2, if monitor.is_scraped() { 5 } else { 20 }).await;
     }
+}
+
+async fn sample_all(monitor: &Monitor, limited: &Listing) {
+    let mut readings = Vec::new();
+    for name in names(monitor) {
+        let load = tokio::time::timeout(Duration::from_secs(10), sample(monitor, &name)).await;
+        let load =
+            load.ok().and_then(|load| load.inspect_err(|error| tracing::debug!("{name}: {error}")).ok());
+        let depth = load.map(|load| load.map_or(0, |load| load.messages) + limited.waiting_in(&name));
+        monitor.live().queues.sample(&name, depth, now());
+        match load {
+            Some(Some(load)) if monitor.is_scraped() => {
+                let reading = due::read(monitor, &name, load, limited).await;
+                readings.push((name, reading));
+            }
+            Some(_) => {}
+            None => {
+                monitor.live().queues.0.get_mut(&name).into_iter().for_each(|queue| queue.due.lose_reading())
+            }
+        }
+    }
+    due::record(&mut monitor.live(), readings);
 }
 
 async fn store(monitor: &Monitor) {
@@ -114,22 +130,22 @@ fn names(monitor: &Monitor) -> Vec<String> {
     live.queues.0.keys().cloned().collect()
 }
 
-/// Like [`depth`], but it seldom asks RabbitMQ for a queue that has long been missing.
-async fn sample(monitor: &Monitor, name: &str) -> Result<u64, Error> {
+/// Like [`depth`], but it seldom asks RabbitMQ for a queue that has long been missing, and returns `None` instead.
+async fn sample(monitor: &Monitor, name: &str) -> Result<Option<QueueLoad>, Error> {
     let is_missing = {
         let live = monitor.live();
         live.queues.0.get(name).is_some_and(|queue| queue.absence.lasts(now()))
             && !live.cluster.online().any(|(_, worker)| worker.consumes(name))
     };
     if is_missing {
-        return Ok(0);
+        return Ok(None);
     }
-    let length = length(&monitor.client, name).await?;
+    let load = load(&monitor.client, name).await?;
     let quirks = monitor.client.producer().publisher().transport().quirks();
     if let Some(queue) = monitor.live().queues.0.get_mut(name) {
-        queue.absence.note(quirks.logs_missing_queues && length.is_none(), now());
+        queue.absence.note(quirks.logs_missing_queues && load.is_none(), now());
     }
-    Ok(length.unwrap_or(0))
+    Ok(Some(load.unwrap_or_default()))
 }
 
 /// The numbers of tasks in the limit store, which count for the depths of their queues. It has none while it is away.
@@ -139,17 +155,23 @@ pub async fn limited(client: &Client) -> Listing {
 
 /// The messages in the broker. A queue that does not exist is empty.
 pub async fn depth(client: &Client, queue: &str) -> Result<u64, Error> {
-    Ok(length(client, queue).await?.unwrap_or(0))
+    Ok(load(client, queue).await?.map_or(0, |load| load.messages))
 }
 
-async fn length(client: &Client, queue: &str) -> Result<Option<u64>, Error> {
+async fn load(client: &Client, queue: &str) -> Result<Option<QueueLoad>, Error> {
     let publisher = client.producer().publisher();
     let connection = publisher.connection().await?;
-    match connection.queue_len(queue).await {
+    // Other brokers know only celeriac's consumers, and Redis would list them all.
+    let load = if publisher.transport().quirks().speaks_amqp {
+        connection.queue_load(queue).await
+    } else {
+        connection.queue_len(queue).await.map(|messages| QueueLoad { messages, consumers: 0 })
+    };
+    match load {
         Err(Error::NotFound(_)) => Ok(None),
-        length => {
-            publisher.notice(&connection, &length).await;
-            length.map(Some)
+        load => {
+            publisher.notice(&connection, &load).await;
+            load.map(Some)
         }
     }
 }

@@ -216,6 +216,7 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
     let has_news = {
         let live = &mut *monitor.live();
         if now - std::mem::replace(&mut live.caught_up, now) > tolerance.min(3.0) {
+            live.listening_since = Some(now);
             live.cluster.after_gap(now);
             live.queues.0.values_mut().for_each(Queue::lose_count);
         }

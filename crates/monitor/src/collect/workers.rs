@@ -33,6 +33,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         }
         // A large cluster is neither searched for workers without heartbeats, nor asked about those that no page shows.
         let (is_watched, is_small) = (monitor.is_watched(), !monitor.live().cluster.is_large());
+        let is_read = is_watched || monitor.is_scraped();
         let leader_age = if is_small { SHOWN_AGE / 2.0 } else { LEADER_AGE };
         let round = async {
             refresh(&monitor, is_watched && is_small).await?;
@@ -40,7 +41,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
                 asked_for_leader = now();
                 ask_for_leader(&monitor).await?;
             }
-            if searched.is_none_or(|last| is_watched && is_small && now() - last > AGE) {
+            if searched.is_none_or(|last| is_read && is_small && now() - last > AGE) {
                 searched = Some(now());
                 monitor.inspect(&[], "ping").await?;
             }

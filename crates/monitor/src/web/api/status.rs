@@ -6,13 +6,16 @@ use celeriac_worker::wall::now;
 
 use super::answer::Shared;
 use crate::answers::running::overdue;
+use crate::due::Holdings;
 use crate::history::histogram::{Histogram, MILLISECOND, PER_DOUBLING, bound};
 use crate::history::timing::{Timing, Timings};
+use crate::monitor::Live;
 
 /// The buckets of durations double so many times from a millisecond, to 70 minutes.
 const DOUBLINGS: u8 = 22;
 
 pub async fn metrics(State(site): Shared) -> impl IntoResponse {
+    site.monitor.note_scrape();
     let overdue = site.monitor.history.read(|db| Ok(overdue(db, now())?.len())).await;
     let (live, mut out) = (site.monitor.live(), Exposition::default());
     live.metrics.write(&live.cluster, &mut out);
@@ -20,6 +23,7 @@ pub async fn metrics(State(site): Shared) -> impl IntoResponse {
     for (name, queue) in &live.queues.0 {
         queue.depth().iter().for_each(|depth| out.sample(&[("queue", name)], depth));
     }
+    write_due(&live, &mut out);
     out.gauge(
         "celeriac_monitor_queue_oldest_seconds",
         "Time that the oldest message of a queue has waited at least.",
@@ -63,6 +67,18 @@ pub async fn metrics(State(site): Shared) -> impl IntoResponse {
     out.gauge("celeriac_monitor_lag_seconds", "Time since all events were handled.")
         .value(format!("{:.3}", now() - live.caught_up));
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], out.finish())
+}
+
+fn write_due(live: &Live, out: &mut Exposition) {
+    out.gauge("celeriac_monitor_queue_due_tasks", "Tasks of a queue that are due and have not ended.");
+    let now = now();
+    if live.knows_workers(now) {
+        let holdings = Holdings::of(&live.cluster, now);
+        for (name, queue) in &live.queues.0 {
+            let count = queue.due.count(&holdings.of_queue(name), now);
+            count.iter().for_each(|count| out.sample(&[("queue", name)], count));
+        }
+    }
 }
 
 fn write_timings(timings: &Timings, out: &mut Exposition) {
