@@ -128,7 +128,8 @@ mod ci {
     fn the_dashboard_and_the_manual_name_the_metrics_that_exist() {
         fn names(text: &str) -> BTreeSet<&str> {
             let words = text.split(|character: char| !character.is_alphanumeric() && character != '_');
-            words.filter(|word| word.starts_with("celeriac_") || word.starts_with("process_")).collect()
+            let of_worker = words.filter(|word| !word.starts_with("celeriac_monitor_"));
+            of_worker.filter(|word| word.starts_with("celeriac_") || word.starts_with("process_")).collect()
         }
         let project = Project::on_redis(APP);
         let worker = Monitored::start(&project, Language::Rust, &[]);

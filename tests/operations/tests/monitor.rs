@@ -1,5 +1,7 @@
 //! `monitor` and `failed`. The scripts in `apps/monitor` have the scenarios.
 
+mod scaling;
+
 use std::time::Duration;
 
 use celeriac_testkit::{
@@ -10,12 +12,13 @@ use serde_json::json;
 use crate::project::{DEADLINE, Program, Project, output};
 
 const APP: &str = include_str!("apps/monitor/proj.py");
-const SCRIPTS: [(&str, &str); 6] = [
+const SCRIPTS: [(&str, &str); 7] = [
     ("rig.py", include_str!("apps/monitor/rig.py")),
     ("checks.py", include_str!("apps/monitor/checks.py")),
     ("shared.py", include_str!("apps/monitor/shared.py")),
     ("answers.py", include_str!("apps/monitor/answers.py")),
     ("examples.py", include_str!("apps/monitor/examples.py")),
+    ("scaling.py", include_str!("apps/monitor/scaling.py")),
     ("browser.py", include_str!("apps/monitor/browser.py")),
 ];
 const KEEP: &str = r#""celeriac_keep_failed": true"#;

@@ -139,8 +139,7 @@ def alerts():
     monitor, own = Monitor(), Site()
     until(lambda: monitor.metric(query) == 0)
     add.delay(1, 2)
-    # While a page is open, depths are read every 2 s instead of every 20 s.
-    until(lambda: monitor.page("queues") and monitor.metric(query) == 1)
+    until(lambda: monitor.metric(query) == 1)
 
     port = free_port()
     os.environ["CELERIAC_LIMITS_URL"] = "sqlite:limits.db"
