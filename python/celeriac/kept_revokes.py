@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from functools import wraps
 from typing import Any
 
@@ -15,13 +16,17 @@ from .compat.own_settings import own_flag
 REVOKING = ("revoke", "terminate", "revoke_by_stamped_headers")
 #: Workers use the first of these that their user may use (`crates/redis/src/namespace.rs`).
 NAMESPACES = ("celeriac.", "_kombu.binding_celeriac.", "_kombu.binding._celeriac.")
-#: The first command lets it run on a full Redis. `crates/redis/src/lua/notes.lua` has the same limit.
+#: Its first write lets it run on a full Redis. `crates/redis/src/lua/notes.lua` has the same limit.
 ADD_NOTE = """
+if ARGV[3] == 'join' and redis.call('EXISTS', KEYS[1]) == 0 then
+    return 0
+end
 redis.call('ZREM', KEYS[1], 'no note')
 redis.call('ZADD', KEYS[1], ARGV[1], ARGV[2])
 for _, oldest in ipairs(redis.call('ZRANGE', KEYS[1], 0, -50001)) do
     redis.call('ZREM', KEYS[1], oldest)
 end
+return 1
 """
 
 
@@ -48,7 +53,13 @@ def change_control(module: Any) -> None:
 
 
 def keep(
-    control: Any, command: str, arguments: Any = None, destination: Any = None, connection: Any = None, *_: Any, **options: Any
+    control: Any,
+    command: str,
+    arguments: Any = None,
+    destination: Any = None,
+    connection: Any = None,
+    *_: Any,
+    **options: Any,
 ) -> None:
     """The parameters are those of `Control.broadcast`, whose further options are arguments too."""
     app = control.app
@@ -66,9 +77,15 @@ def keep(
         if used.transport.driver_type == "redis":
             leave_note(used.default_channel, name, text_of(request, serializer))
         elif used.transport.driver_type == "amqp":
-            # The broadcast reaches this queue too, unless a restart of the broker has removed its binding.
-            route = {"exchange": "", "routing_key": f"celeriac.{name}", "headers": {"expires": time.time()}}
-            used.Producer().publish(request, serializer=serializer, retry=True, **route)
+            send_copy(used, f"celeriac.{name}", request, serializer)
+
+
+def send_copy(connection: Any, queue: str, request: dict[str, Any], serializer: str) -> None:
+    """The broadcast reaches this queue too, unless a restart of the broker has removed its binding."""
+    # A user who may not write to it loses the channel.
+    with suppress(Exception), connection.channel() as channel:
+        route = {"exchange": "", "routing_key": queue, "headers": {"expires": time.time()}}
+        connection.Producer(channel).publish(request, serializer=serializer, **route)
 
 
 def text_of(request: dict[str, Any], serializer: str) -> str:
@@ -82,14 +99,14 @@ def text_of(request: dict[str, Any], serializer: str) -> str:
 
 
 def leave_note(channel: Any, name: str, text: str) -> None:
+    """Leaves it where workers read, or where they would with this user."""
     from redis.exceptions import NoPermissionError
 
+    keys = [f"{channel.global_keyprefix}{namespace}ledger.{name}.notes" for namespace in NAMESPACES]
     with channel.conn_or_acquire() as client:
-        for namespace in NAMESPACES:
-            key = f"{channel.global_keyprefix}{namespace}ledger.{name}.notes"
-            try:
-                client.eval(ADD_NOTE, 1, key, int(time.time() * 1000), text)
-                return
-            except NoPermissionError:
-                if namespace == NAMESPACES[-1]:
-                    raise
+        for action in ("join", "add"):
+            for key in keys:
+                with suppress(NoPermissionError):
+                    if client.eval(ADD_NOTE, 1, key, int(time.time() * 1000), text, action):
+                        return
+    raise PermissionError(f"this user of Redis may not write {keys[0]} by a script")

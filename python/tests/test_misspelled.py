@@ -92,14 +92,47 @@ class SettingsOfCelery(unittest.TestCase):
             self.assertEqual(list(misspelled(app_with(*keys, namespace=namespace))), [])
 
     def test_the_keys_of_apps_and_extensions_pass(self):
-        names = """
-            redbeat_redis_url redbeat_key_prefix redbeat_lock_timeout once singleton_backend_url singleton_lock_expiry
-            task_tenant_cache_seconds email_task_config db_reuse_max mongodb_scheduler_db flower_port haystack_queue
-            result_backend_thread_safe redis_backend_health_check_interval override_backends worker_logfile
-            worker_pidfile beat_logfile reports exclude redis_url redis_pool broker_api task_queue task_timeout
-            worker_min_tasks_per_child task_hard_time_limit enabled queue broker_url_2
-        """.split()
-        others = "TIME_ZONE DATABASES DATABASE_URLS CACHE_BACKENDS REDIS_HOSTS S3_BUCKETS BROKER_HOSTS".split()
+        names = [
+            "redbeat_redis_url",
+            "redbeat_key_prefix",
+            "redbeat_lock_timeout",
+            "once",
+            "singleton_backend_url",
+            "singleton_lock_expiry",
+            "task_tenant_cache_seconds",
+            "email_task_config",
+            "db_reuse_max",
+            "mongodb_scheduler_db",
+            "flower_port",
+            "haystack_queue",
+            "result_backend_thread_safe",
+            "redis_backend_health_check_interval",
+            "override_backends",
+            "worker_logfile",
+            "worker_pidfile",
+            "beat_logfile",
+            "reports",
+            "exclude",
+            "redis_url",
+            "redis_pool",
+            "broker_api",
+            "task_queue",
+            "task_timeout",
+            "worker_min_tasks_per_child",
+            "task_hard_time_limit",
+            "enabled",
+            "queue",
+            "broker_url_2",
+        ]
+        others = [
+            "TIME_ZONE",
+            "DATABASES",
+            "DATABASE_URLS",
+            "CACHE_BACKENDS",
+            "REDIS_HOSTS",
+            "S3_BUCKETS",
+            "BROKER_HOSTS",
+        ]
         prefixed = [f"CELERY_{name.upper()}" for name in (*names, "broker_url")]
         for namespace in (None, "CELERY"):
             self.assertEqual(list(misspelled(app_with(*names, *prefixed, *others, namespace=namespace))), [])

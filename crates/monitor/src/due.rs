@@ -114,12 +114,11 @@ impl Due {
         }
         let has_stranger =
             reading.consumers > Some(0) || self.unexplained.is_some_and(|at| now - at < SEARCH);
-        let is_in_doubt = workers.are_vague
-            || reading.is_store_away
-            || workers.spoke.is_some_and(|spoke| spoke < self.shrunk + TRANSIT)
-            || reading.at < workers.departed + TRANSIT
-            || has_stranger && !workers.are_present
-            || self.returned(reading, now) > 0 && workers.countdowns.is_some();
+        let lacks_source = workers.are_vague || reading.is_store_away || has_stranger && !workers.are_present;
+        let may_be_in_transit = workers.spoke.is_some_and(|spoke| spoke < self.shrunk + TRANSIT)
+            || reading.at < workers.departed + TRANSIT;
+        let may_count_countdowns_twice = self.returned(reading, now) > 0 && workers.countdowns.is_some();
+        let is_in_doubt = lacks_source || may_be_in_transit || may_count_countdowns_twice;
         (count > 0 || !is_in_doubt).then_some(count)
     }
 

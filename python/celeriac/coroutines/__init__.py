@@ -3,6 +3,7 @@
 | module | job |
 |---|---|
 | `functions` | finds a task's functions; an app without coroutines imports no other |
+| `kind` | tells whether the worker will await a task |
 | `awaiting` | wraps a task's function, and awaits what it returns to the tracer |
 | `declared` | tells which calls are awaited, for a task with the option `awaited_by` |
 | `callers` | infers that for a task without it |
@@ -28,7 +29,8 @@ from functools import wraps
 from typing import Any
 
 from .functions import MAX_LAYERS as MAX_LAYERS
-from .functions import WORKER, awaited_by, function_of, has_coroutine, has_synchronous_call, is_async, layers, own_calls
+from .functions import WORKER, awaited_by, function_of, has_coroutine, has_synchronous_call, is_async
+from .kind import is_coroutine_task as is_coroutine_task
 
 #: The ways of the running pools to wait for a `Call`. If none returns true, the loop of the calling thread runs it.
 WAITERS: list[Callable[[Any], bool]] = []
@@ -74,20 +76,6 @@ def serving(wait_for: Callable[[Any], bool]) -> Iterator[None]:
         WAITERS.remove(wait_for)
         if loops := sys.modules.get(f"{__name__}.loops"):
             loops.close_idle()
-
-
-def is_coroutine_task(task: Any) -> bool:
-    """Whether it is an `async def` that no decorator or base class seems to run. Only a call shows this for certain."""
-    if declared := awaited_by(task):
-        return declared == WORKER and has_coroutine(task)
-    outer: list[Any] = []
-    for layer in (*layers(*own_calls(task)), *layers(function_of(task))):
-        if is_async(layer):
-            from .callers import may_run_coroutines
-
-            return not any(may_run_coroutines(each, task) for each in outer)
-        outer.append(layer)
-    return False
 
 
 def needs_declaration(task: Any) -> bool:

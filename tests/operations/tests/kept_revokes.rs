@@ -48,7 +48,12 @@ fn clearing_the_revokes_clears_the_kept_ones() {
 ask('clear_revoked')"
             ));
         }
-        project.in_app("ask('revoke', task_id='later')");
+        project.in_app(
+            "ask('revoke', task_id=[str(number) for number in range(200)])
+app.control.broadcast('clear_revoked')
+app.control.revoke('later')
+ask('rate_limit', task_name='proj.work', rate_limit=0)",
+        );
         kill(evening);
         assert_eq!(ran(&project, "'200.0', '1.0', 'later'"), ["200.0", "1.0", "wanted"]);
     });
@@ -69,6 +74,13 @@ fn only_signed_revokes_count_in_an_app_that_signs() {
         let noon = worker(&project, "noon@h");
         wait_for_fold(&project);
         kill(noon);
+        // This one can read no snapshot, and writes its own.
+        project.variables.insert("UNSIGNED", "1".to_owned());
+        let stranger = worker(&project, "stranger@h");
+        project.in_app("for number in range(220): ask('revoke', task_id=str(number))");
+        wait_for_fold(&project);
+        kill(stranger);
+        project.variables.remove("UNSIGNED");
         assert_eq!(ran(&project, "'heard', 'unheard', 'unsigned'"), ["unsigned", "wanted"]);
     });
 }
@@ -134,6 +146,20 @@ fn the_command_of_a_rust_program_needs_no_setting() {
         let revoked = project.run(Program::Hello, &["inspect", "revoked", "-d", "morning@h", "-t", "100"]);
         assert!(revoked.stdout.contains("unheard"), "{revoked:?}");
     }
+}
+
+#[test]
+fn a_user_who_may_only_send_commands_can_revoke() {
+    let package = workspace_root().join("python").display().to_string();
+    let mut project = Project::on_rabbitmq(APP).with("PYTHONPATH", package);
+    let evening = worker(&project, "evening@h");
+    let of_commands = r"^(.+\.)?celery\.pidbox$";
+    let operator = project.vhost().user(of_commands, of_commands, of_commands);
+    let full = std::mem::replace(&mut project.broker, operator);
+    with_package(&project, "ask('revoke', task_id='unwanted')");
+    project.broker = full;
+    kill(evening);
+    assert_eq!(ran(&project, "'unwanted'"), ["wanted"]);
 }
 
 #[test]

@@ -57,6 +57,32 @@ app.conf.broker_transport_options = {'confirm_publish': True}";
 }
 
 #[test]
+fn a_task_that_has_begun_on_a_new_worker_stays_redelivered() {
+    let project = Project::on_rabbitmq(APP);
+    project.send(
+        "call_new('begun').delay()
+with app.connection() as used:
+    while not used.default_channel.basic_get('celery'): pass",
+    );
+    let old = worker(&project, "old", "old");
+    old.wait_for_line(WAITS, DEADLINE);
+    stop(&old);
+    let _new = worker(&project, "new", "new");
+    assert_eq!(project.wait_for_notes("redelivered", 1), ["True"]);
+}
+
+#[test]
+fn it_fails_after_its_wait_although_the_broker_refuses_its_copies() {
+    let project = Project::on_rabbitmq(APP).with("SETTINGS", r#"{"celeriac_wait_for_unknown": 3}"#);
+    let restricted = project.vhost().user(".*", "^celer", ".*");
+    let mut command = project.line(Program::Celeriac, "worker -l info -c 1 --without-mingle");
+    let old = start(command.env("CELERY_BROKER_URL", restricted), " ready.");
+    let ended = project.in_app("print(type(call_new(1).delay().get(100, propagate=False)).__name__)");
+    assert_eq!(ended, "NotRegistered");
+    assert_eq!(old.log().matches("Cannot return an unregistered task").count(), 1, "{}", old.log());
+}
+
+#[test]
 fn a_task_that_nobody_knows_causes_no_busy_loop() {
     let project = Project::on_redis(APP).with("SETTINGS", r#"{"celeriac_wait_for_unknown": 6}"#);
     let _old = worker(&project, "old", "old");
@@ -103,7 +129,8 @@ with app.producer_or_acquire() as used: used.connection.close()";
         let _second = worker(&project, "new", "second");
         assert!(load.wait(DEADLINE).success(), "{}", load.log());
         eventually(DEADLINE, "all tasks", || (distinct(&project, "old") == 600).then_some(()));
-        assert_eq!(distinct(&project, "new"), 300);
+        // The kill may repeat the copies that were on their way.
+        assert!(distinct(&project, "new") == 300 && project.notes("new").len() <= 308);
     });
 }
 
@@ -115,17 +142,17 @@ mod ci {
         on_both_brokers(|project| {
             let old = worker(&project, "old", "old");
             project.send(
-                "from datetime import datetime, timezone
-times = {'eta': datetime(2020, 1, 1, tzinfo=timezone.utc), 'expires': 86400}
+                "from datetime import datetime, timedelta, timezone
+times = {'eta': datetime.now(timezone.utc) + timedelta(seconds=3), 'expires': datetime.now(timezone.utc) + timedelta(days=1)}
+note('sent', *(time.isoformat() for time in times.values()))
 for number in range(20): (call_new(number, **times) | old.s()).delay()
 old.delay('behind')",
             );
             assert_eq!(project.wait_for_notes("old", 1), ["behind"]);
             let _new = worker(&project, "new", "new");
             project.wait_for_notes("old", 21);
-            let has_times = |id| format!("{id} 2020-01-01T00:00:00+00:00 20");
-            let notes = project.notes("new");
-            assert!((0..20).all(|id| notes.iter().any(|note| note.starts_with(&has_times(id)))), "{notes:?}");
+            let expected = |id| format!("{id} {}", project.notes("sent")[0]);
+            assert_eq!(BTreeSet::from_iter(project.notes("new")), (0..20).map(expected).collect());
             assert_eq!((project.notes("new").len(), distinct(&project, "old")), (20, 21));
             assert_eq!(old.log().matches(WAITS).count(), 1, "{}", old.log());
             assert!(!old.log().contains("ERROR"), "{}", old.log());

@@ -198,7 +198,7 @@ impl Backend for Redis {
     }
 
     async fn adopt(&self, own: &str, name: &str) -> Result<(), Error> {
-        Ok(self.run(&ADOPT, (own, name, ADOPTION), Vec::new(), Access::Change).await?.0)
+        self.run(&ADOPT, (own, name, ADOPTION), Vec::new(), Access::Change).await.map(|((), ..)| ())
     }
 
     async fn risks(&self) -> Result<Vec<(String, &'static str)>, Error> {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use celeriac_protocol::{Map, Value};
 use chrono::{DateTime, Utc};
 
+use crate::base::lock::lock;
 use crate::request::{HeldRequests, Stage};
 
 /// With tasks of more queues, a heartbeat stays small and lacks the field. The monitor then asks the worker.
@@ -33,6 +34,9 @@ pub(super) fn state(requests: &HeldRequests, heartbeat: &mut Map) {
             None => counts.due += 1,
         }
     });
+    for (queue, count) in &*lock(&requests.unregistered) {
+        queues.entry(queue.clone()).or_default().due += count;
+    }
     if queues.len() <= MAX_QUEUES {
         let row = |(queue, Counts { due, countdowns, first_eta }): (Arc<str>, Counts)| {
             let first_eta = first_eta.map(|eta| eta.timestamp_millis() as f64 / 1e3);

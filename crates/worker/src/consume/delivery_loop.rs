@@ -107,7 +107,7 @@ impl DeliveryLoop {
                 Some(fetched) = self.open.fetches.next() => self.take_fetched(fetched).await,
                 Some(answer) = self.open.questions.next() => answer.map(|input| self.dispatcher.handle(input)),
                 Some(copied) = self.dispatcher.unknown.next_copied() => {
-                    self.dispatcher.unknown.settle(copied, &mut self.dispatcher.machine);
+                    self.dispatcher.settle_unknown(copied);
                     Ok(())
                 }
                 Some(change) = changes.recv() => self.change(change, &mut inbox).await,
@@ -191,13 +191,13 @@ impl DeliveryLoop {
             }
         }
         sessions::void_when_lost(inbox, self.sessions.clone(), self.consumer.requests.clone());
-        self.dispatcher.unknown.pass_on(&mut self.dispatcher.machine).await;
         let is_ending = self.consumer.shutdown.current() >= Shutdown::Warm;
         let admission = self.admission.take();
         self.give_back_with(recalled, !is_ending);
         if let Some(mut admission) = admission {
             admission.end(&mut self.dispatcher).await;
         }
+        self.dispatcher.unknown.pass_on(&mut self.dispatcher.machine).await;
         if is_ending {
             self.dispatcher.rescue.give_up();
             self.dispatcher.rescue.marker.delete(&*self.subscriber.connection).await;
@@ -209,13 +209,13 @@ impl DeliveryLoop {
     /// Returns all tasks that have not started to their queues.
     fn give_back(&mut self) {
         self.give_back_with(Vec::new(), false);
+        self.dispatcher.unknown.give_back(&mut self.dispatcher.machine);
     }
 
-    /// The same after some have been taken from the executor. With `may_be_lost`, the broker may no longer have them.
+    /// The same for known tasks, after some have been taken from the executor. With `may_be_lost`, the broker may no longer have them.
     fn give_back_with(&mut self, recalled: impl IntoIterator<Item = Box<Request>>, may_be_lost: bool) {
-        let Dispatcher { machine, rescue, unknown, .. } = &mut self.dispatcher;
+        let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
         self.acks.gather(|| {
-            unknown.give_back(machine);
             let waiting = recalled
                 .into_iter()
                 .chain(self.consumer.pool.executor.take_waiting())

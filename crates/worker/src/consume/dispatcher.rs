@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::queue_types::drops_messages;
 use super::receive::{Received, Receiver};
 use super::rescue::Rescue;
-use super::unknown::UnknownTasks;
+use super::unknown::{Copied, UnknownTasks};
 use crate::acks::{AckHandle, Reports};
 use crate::base::backoff::random;
 use crate::dispatch::{Broker, Facts, Input, Machine, NO_QUEUE, QueueId, Rules, State, Task, Ticket};
@@ -154,6 +154,12 @@ impl Dispatcher {
         }
     }
 
+    pub(super) fn settle_unknown(&mut self, copied: Copied) {
+        if let Some(task) = self.unknown.settle(copied, &mut self.machine) {
+            self.receiver.discard_unknown((task.message, task.origin, task.ack));
+        }
+    }
+
     /// Takes a delivery; see [`Machine::deliver`]. Returns its details if it is a task that may run.
     pub(super) async fn receive(
         &mut self,
@@ -168,8 +174,8 @@ impl Dispatcher {
                 self.machine.handle(Input::Repeated);
                 return None;
             }
-            Received::Unknown(name, task) => {
-                self.unknown.hold(&name, *task, &mut self.machine);
+            Received::Unknown(task) => {
+                self.unknown.hold(*task, &mut self.machine);
                 return None;
             }
         };

@@ -49,8 +49,8 @@ pub(super) enum Received {
     Task(Box<Request>, Option<DateTime<Utc>>),
     /// A task that has run: its message was acknowledged again.
     Repeated,
-    /// A task with this name, which waits for a worker that knows it.
-    Unknown(String, Box<Unknown>),
+    /// A task that waits for a worker which knows it.
+    Unknown(Box<Unknown>),
 }
 
 impl Receiver {
@@ -67,6 +67,7 @@ impl Receiver {
     /// Turns a delivery into a request, or handles it otherwise.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
         let body = delivery.message.body.clone();
+        unknown::restore(&self.consumer, &mut delivery);
         let original = unknown::original(&self.consumer, &delivery).filter(|_| ack.is_from_broker());
         let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
@@ -132,7 +133,7 @@ impl Receiver {
             Err(received) => return received,
         };
         let Some(task) = self.consumer.tasks.get(&message.headers.task) else {
-            return self.receive_unknown(message, origin, original, ack);
+            return self.receive_unknown(original, (message, origin, ack));
         };
         // The limit store hands a task over with its first message.
         let continues = !is_from_broker && origin.redelivered && task.task.task.is_resumable();
@@ -167,18 +168,21 @@ impl Receiver {
     /// Lets an unregistered task wait if it has an `original` to copy, and otherwise discards it.
     fn receive_unknown(
         &mut self,
-        message: TaskMessage,
-        origin: Origin,
         original: Option<Message>,
-        mut ack: AckHandle,
+        mut parts: (TaskMessage, Origin, AckHandle),
     ) -> Option<Received> {
         if let Some(original) = original {
-            ack = match Unknown::new(&self.consumer, (original, &message.headers), origin.queue.clone(), ack)
-            {
-                Ok(waiting) => return Some(Received::Unknown(message.headers.task, Box::new(waiting))),
-                Err(ack) => ack,
-            };
+            let task = Unknown::new(&self.consumer, original, parts);
+            if !task.left().is_zero() {
+                return Some(Received::Unknown(Box::new(task)));
+            }
+            parts = (task.message, task.origin, task.ack);
         }
+        self.discard_unknown(parts);
+        None
+    }
+
+    pub(super) fn discard_unknown(&mut self, (message, origin, mut ack): (TaskMessage, Origin, AckHandle)) {
         let consumer = &self.consumer;
         consumer.counters.unregistered.count();
         let (backend, producer, settings) =
@@ -196,7 +200,6 @@ impl Receiver {
             }
             ack.refuse(false);
         });
-        None
     }
 
     /// Whether Celery would run the tasks in its event loop.

@@ -1,7 +1,7 @@
 //! Revokes that the broker keeps (`celeriac_keep_revokes`).
 //!
 //! The broker has them in two parts. The *backlog* has recent requests as they were sent, with their signatures. Now and then a
-//! worker *folds* it into a *snapshot*, the only row of a ledger. A starting worker reads both. No worker holds the ledger for good,
+//! worker *folds* it into a *snapshot*, a row of a ledger. A starting worker reads both. No worker holds the ledger for good,
 //! so an idle cluster sends nothing.
 //!
 //! | file | job |

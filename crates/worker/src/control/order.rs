@@ -40,6 +40,7 @@ pub(super) async fn call<F: Future>(
         let repeat = async {
             let ids = again?;
             let _turn = commands.turn.lock().await;
+            commands.keeper.revoke_again(ids.clone());
             revoke::ids(ids).map(|ids| revoke::flag(consumer, &ids)).ok()
         };
         let answer = async {

@@ -90,14 +90,7 @@ pub(super) fn revoke_by_stamped_headers(
     mut arguments: Arguments,
 ) -> Result<Value, CommandError> {
     let signal = signum(&arguments.take("signal"))?;
-    let headers = stamped_headers(arguments.take("headers"))?;
-    let count: usize = headers.iter().map(|(_, stamps)| items(stamps).len()).sum();
-    if count > STAMPS {
-        return Err(CommandError::Value(format!("too many stamps: {count}; the limit is {STAMPS}")));
-    }
-    if let Some((header, _)) = headers.iter().find(|(_, stamps)| stamps.is_null()) {
-        return Err(CommandError::Argument(format!("the stamps of '{}' must not be None", cut(header))));
-    }
+    let headers = valid_stamps(arguments.take("headers"))?;
     for (header, stamps) in headers.iter() {
         consumer.revokes.add_stamp(header, items(stamps));
     }
@@ -160,8 +153,20 @@ pub(super) fn ids(value: Value) -> Result<Vec<String>, CommandError> {
     Ok(ids)
 }
 
+pub(super) fn valid_stamps(value: Value) -> Result<Map, CommandError> {
+    let headers = stamped_headers(value)?;
+    let count: usize = headers.iter().map(|(_, stamps)| items(stamps).len()).sum();
+    if count > STAMPS {
+        return Err(CommandError::Value(format!("too many stamps: {count}; the limit is {STAMPS}")));
+    }
+    if let Some((header, _)) = headers.iter().find(|(_, stamps)| stamps.is_null()) {
+        return Err(CommandError::Argument(format!("the stamps of '{}' must not be None", cut(header))));
+    }
+    Ok(headers)
+}
+
 /// Stamps by header, from a dict or a list of `header=stamp`.
-pub(super) fn stamped_headers(value: Value) -> Result<Map, CommandError> {
+fn stamped_headers(value: Value) -> Result<Map, CommandError> {
     let items = match value {
         Value::Map(headers) => return Ok(headers),
         Value::List(items) => items,

@@ -37,12 +37,31 @@ pub(crate) struct HeldRequests {
     pub(crate) acknowledged: AckHistory,
     pub(crate) returned: ReturnedTasks,
     pub(crate) ended: Ends,
+    /// By queue, the tasks that wait here for a worker that knows them. They are no requests.
+    pub(crate) unregistered: Mutex<HashMap<Arc<str>, u64>>,
     ends: OnceLock<mpsc::UnboundedSender<Arc<RequestInfo>>>,
+}
+
+/// Counts such a task until it is dropped.
+pub(crate) struct Unregistered(Arc<HeldRequests>, Arc<str>);
+
+impl Drop for Unregistered {
+    fn drop(&mut self) {
+        lock(&self.0.unregistered).retain(|queue, count| {
+            *count -= u64::from(*queue == self.1);
+            *count > 0
+        });
+    }
 }
 
 impl HeldRequests {
     pub(crate) fn new(acknowledged: AckHistory) -> Arc<Self> {
         Arc::new(HeldRequests { acknowledged, ..HeldRequests::default() })
+    }
+
+    pub(crate) fn count_unregistered(self: &Arc<Self>, queue: &Arc<str>) -> Unregistered {
+        *lock(&self.unregistered).entry(queue.clone()).or_default() += 1;
+        Unregistered(self.clone(), queue.clone())
     }
 
     /// Yields the requests whose end concerns other workers. Call it once.

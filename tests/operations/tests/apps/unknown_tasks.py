@@ -23,6 +23,7 @@ def old(value):
 
 def new(self, value):
     note("new", self.request.id, self.request.eta, self.request.expires)
+    note("redelivered", self.request.delivery_info["redelivered"])
     return value
 
 

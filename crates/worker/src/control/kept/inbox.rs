@@ -17,8 +17,8 @@ use celeriac_protocol::{Message, Value};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::keeper::Keeper;
-use super::record::{Record, digest, request};
-use super::snapshot::{ledger_name, load, message_of, save};
+use super::record::{digest, request};
+use super::snapshot::{Snapshot, ledger_name, message_of};
 use crate::base::backoff::Backoff;
 use crate::base::wall::now;
 use crate::broker::topology::ControlSettings;
@@ -112,8 +112,8 @@ async fn read(consumer: &Consumer, keeper: &Keeper, connection: &Arc<dyn Connect
     // Nothing arrives while another worker is the active consumer.
     let Some(mut batch) = next(&mut deliveries, Instant::now() + LINGER).await? else { return Ok(()) };
     let (ledger, rows) = connection.hold(&ledger_name(control), Purpose::Storage).await?;
-    let record = load(consumer, &rows).await;
-    let mut reader = Reader { consumer, keeper, connection: &**connection, ledger, record, answers: None };
+    let snapshot = Snapshot::load(consumer, &rows).await;
+    let mut reader = Reader { consumer, keeper, connection: &**connection, ledger, snapshot, answers: None };
     let mut end = Instant::now() + LINGER;
     loop {
         let tags: Vec<_> = batch.iter().map(|delivery| Settlement::Ack(delivery.tag)).collect();
@@ -153,7 +153,7 @@ struct Reader<'a> {
     keeper: &'a Keeper,
     connection: &'a dyn Connection,
     ledger: Box<dyn Ledger>,
-    record: Record,
+    snapshot: Snapshot,
     /// They are signed once for all who ask, until the record changes.
     answers: Option<Answers>,
 }
@@ -174,12 +174,12 @@ impl Reader<'_> {
             if request.method == QUESTION {
                 questions.push(request);
             } else {
-                has_changed |= self.record.apply(request, time_of(&message), now());
+                has_changed |= self.snapshot.record.apply(request, time_of(&message), now());
             }
         }
         if has_changed {
             self.answers = None;
-            save(self.consumer, &*self.ledger, &mut self.record).await?;
+            self.snapshot.save(self.consumer, &*self.ledger).await?;
         }
         if !questions.is_empty() {
             self.answer(&questions).await?;
@@ -192,16 +192,16 @@ impl Reader<'_> {
         let answers = match self.answers.take() {
             Some(answers) => answers,
             None => {
-                self.record.purge(now());
-                let whole = message_of(consumer, self.record.whole()).await?;
-                let without_ids = message_of(consumer, self.record.without_ids()).await?;
-                Answers { digest: self.record.digest(), whole, without_ids }
+                self.snapshot.record.purge(now());
+                let whole = message_of(consumer, self.snapshot.record.whole()).await?;
+                let without_ids = message_of(consumer, self.snapshot.record.without_ids()).await?;
+                Answers { digest: self.snapshot.record.digest(), whole, without_ids }
             }
         };
         for question in questions {
             let text = |name| question.arguments.get(name).and_then(Value::as_str).unwrap_or_default();
             if text("node") == consumer.hostname() {
-                self.keeper.take_answer(consumer, &mut self.record);
+                self.keeper.take_answer(consumer, &mut self.snapshot.record);
                 continue;
             }
             let mailbox = Address::queue(control::queue(text("node"), &consumer.settings.control.namespace));

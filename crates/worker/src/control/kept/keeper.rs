@@ -12,6 +12,7 @@ use celeriac_protocol::{Message, Value};
 use tokio::sync::{Notify, watch};
 
 use super::record::{FORGET, RECORD, REVOKING, Record, request};
+use crate::base::lock::lock;
 use crate::base::wall::now;
 use crate::shared::Consumer;
 
@@ -19,6 +20,11 @@ use crate::shared::Consumer;
 pub(super) const LONG_BACKLOG: usize = 200;
 /// With more ids, a worker that forgets all says only that. Each worker of a cluster says it.
 const MAX_NAMED: usize = 100;
+
+/// For so many seconds after this worker has undone revokes, the backlog may have later ones in front of that.
+const REORDERED: f64 = 60.0;
+/// The times of notes are milliseconds.
+const MOMENT: f64 = 0.002;
 
 /// A request for the backlog, with its time in seconds since 1970.
 pub(super) type Entry = (f64, Unstored);
@@ -33,6 +39,8 @@ pub(super) enum Unstored {
 pub(crate) struct Keeper {
     /// An entry stays until the broker has it.
     pub(super) unstored: watch::Sender<VecDeque<Entry>>,
+    /// When this worker has last undone revokes.
+    forgotten: Mutex<f64>,
     /// The weight that the backlog has gained since this worker has last looked at it.
     growth: AtomicUsize,
     /// Tells that the backlog may be long.
@@ -71,10 +79,11 @@ impl Keeper {
             self.take_answer(consumer, &mut record);
             return None;
         }
-        if has_inbox(consumer) {
+        let (revokes, has_inbox) = (REVOKING.contains(&&*request.method), has_inbox(consumer));
+        if revokes || has_inbox {
             self.grow(message);
-        } else if REVOKING.contains(&&*request.method) {
-            self.grow(message);
+        }
+        if revokes && (!has_inbox || self.has_just_forgotten()) {
             self.add(Unstored::Heard(Box::new(message.clone())));
         }
         Some(request)
@@ -92,6 +101,18 @@ impl Keeper {
         let named = (left > 0 || ids.len() <= MAX_NAMED)
             .then(|| ("task_id", Value::List(sorted.into_iter().map(Value::from).collect())));
         self.add(Unstored::Own(request(FORGET, named)));
+        *lock(&self.forgotten) = now();
+    }
+
+    /// A revoke of these ids has overtaken commands, which may have undone it.
+    pub(in crate::control) fn revoke_again(&self, ids: Value) {
+        if self.has_just_forgotten() {
+            self.add(Unstored::Own(request("revoke", [("task_id", ids)])));
+        }
+    }
+
+    fn has_just_forgotten(&self) -> bool {
+        now() < *lock(&self.forgotten) + REORDERED
     }
 
     /// Waits until the broker has all that this worker has heard, for a limited time.
@@ -110,9 +131,10 @@ impl Keeper {
     }
 
     fn add(&self, entry: Unstored) {
+        let time = now().max(*lock(&self.forgotten) + MOMENT);
         self.unstored.send_modify(|entries| {
             if entries.len() < MAX_NOTES {
-                entries.push_back((now(), entry));
+                entries.push_back((time, entry));
                 if entries.len() == MAX_NOTES {
                     tracing::warn!(
                         "The broker has yet to store {MAX_NOTES} revokes, and will miss further ones"

@@ -10,8 +10,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::keeper::{Keeper, LONG_BACKLOG, weight};
-use super::record::Record;
-use super::snapshot::{ledger_name, load, request_in, save, text_of};
+use super::snapshot::{Snapshot, has_expired, ledger_name, request_in, text_of};
 use crate::base::lock::lock;
 use crate::base::wall::now;
 use crate::shared::Consumer;
@@ -33,9 +32,12 @@ pub(super) async fn read(
     let (folds, backlog) = marks_and_backlog(connection.notes(&name).await?);
     let is_known = *lock(&keeper.folds) == folds;
     let rows = if is_known { None } else { connection.peek(&name).await? };
-    replay(consumer, &rows.unwrap_or_default(), &backlog).await.give_to(&consumer.revokes, now());
+    let is_long = needs_fold(consumer, &backlog);
+    let mut snapshot = Snapshot::load(consumer, &rows.unwrap_or_default()).await;
+    replay(consumer, &mut snapshot, backlog).await;
+    snapshot.record.give_to(&consumer.revokes, now());
     *lock(&keeper.folds) = folds;
-    if needs_fold(consumer, &backlog) {
+    if is_long {
         keeper.has_grown.notify_one();
     }
     Ok(())
@@ -66,11 +68,13 @@ async fn fold_into(
 ) -> Result<(), Error> {
     let name = ledger_name(&consumer.settings.control);
     let (marks, backlog) = marks_and_backlog(connection.notes(&name).await?);
-    save(consumer, ledger, &mut replay(consumer, rows, &backlog).await).await?;
+    let mut snapshot = Snapshot::load(consumer, rows).await;
+    let done = replay(consumer, &mut snapshot, backlog).await;
+    snapshot.save(consumer, ledger).await?;
     connection
         .leave_note(&name, &Note { time: LAST, text: Uuid::new_v4().to_string() }, Leave::Always)
         .await?;
-    connection.remove_notes(&name, &[backlog, marks].concat()).await
+    connection.remove_notes(&name, &[done, marks].concat()).await
 }
 
 fn marks_and_backlog(notes: Vec<Note>) -> (Vec<Note>, Vec<Note>) {
@@ -78,23 +82,28 @@ fn marks_and_backlog(notes: Vec<Note>) -> (Vec<Note>, Vec<Note>) {
 }
 
 fn needs_fold(consumer: &Consumer, backlog: &[Note]) -> bool {
-    let has_expired = |note: &Note| seconds(note) + consumer.settings.revoke_expires.as_secs_f64() < now();
-    backlog.first().is_some_and(has_expired)
+    backlog.first().is_some_and(|oldest| has_expired(consumer, seconds(oldest)))
         || backlog.iter().map(|note| weight(note.text.len())).sum::<usize>() >= LONG_BACKLOG / 2
 }
 
-async fn replay(consumer: &Consumer, rows: &Rows, backlog: &[Note]) -> Record {
-    let (mut record, mut refusals) = (load(consumer, rows).await, Vec::new());
+/// Returns the notes that are no longer needed. Another worker may be able to read the rest.
+async fn replay(consumer: &Consumer, snapshot: &mut Snapshot, backlog: Vec<Note>) -> Vec<Note> {
+    let (mut done, mut refusals) = (Vec::new(), Vec::new());
     for note in backlog {
         match request_in(consumer, &note.text).await {
-            Ok(request) => _ = record.apply(request, seconds(note), now()),
-            Err(reason) => refusals.push(reason),
+            Ok(request) => _ = snapshot.record.apply(request, seconds(&note), now()),
+            Err(_) if has_expired(consumer, seconds(&note)) => {}
+            Err(reason) => {
+                refusals.push(reason);
+                continue;
+            }
         }
+        done.push(note);
     }
     if let Some(reason) = refusals.first() {
         tracing::warn!("Ignoring {} of the kept revokes: {reason}", refusals.len());
     }
-    record
+    done
 }
 
 fn seconds(note: &Note) -> f64 {

@@ -7,7 +7,7 @@ use celeriac_protocol::control::Request;
 use celeriac_protocol::{Map, Revoked, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::control::revoke::{ids, stamped_headers};
+use crate::control::revoke::{ids, valid_stamps};
 use crate::request::revokes::{Revokes, SIZE, STAMPS, items, json};
 use crate::settings::Settings;
 
@@ -56,8 +56,8 @@ impl Record {
                 ids(take("task_id")).iter().flatten().for_each(|id| self.add_id(id, time, now));
             }
             "revoke_by_stamped_headers" if is_for_all => {
-                let headers = stamped_headers(take("headers")).unwrap_or_default();
-                for (header, values) in headers.iter().filter(|(_, values)| !values.is_null()) {
+                let headers = valid_stamps(take("headers")).unwrap_or_default();
+                for (header, values) in headers.iter() {
                     for value in items(values).iter().filter_map(json) {
                         self.add_stamp(header, value, time.min(now));
                     }

@@ -20,7 +20,8 @@ pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method:
     let is_set = producer.extra_config().celeriac_keep_revokes;
     let when = if is_set { Leave::Always } else { Leave::IfRead };
     // The broadcast reaches an inbox too, unless a restart of the broker has removed its binding.
-    if !is_set && producer.control_publisher().transport().quirks().speaks_amqp {
+    let has_inbox = producer.control_publisher().transport().quirks().speaks_amqp;
+    if has_inbox && !is_set {
         return;
     }
     let stored = match store(producer, control, (now(), message), when).await {
@@ -29,7 +30,7 @@ pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method:
         stored => stored,
     };
     match stored {
-        Err(error) if is_set => tracing::warn!("Only running workers get this revoke: {error}"),
+        Err(error) if is_set && !has_inbox => tracing::warn!("Only running workers get this revoke: {error}"),
         Err(error) => tracing::debug!("cannot keep a revoke: {error}"),
         Ok(()) => {}
     }

@@ -8,6 +8,7 @@ use celeriac_broker::Error;
 use celeriac_broker::ledger::{Change, Ledger, Rows};
 use celeriac_protocol::control::Request;
 use celeriac_protocol::{EncodedBody, Map, Message};
+use uuid::Uuid;
 
 use super::record::Record;
 use crate::base::wall::now;
@@ -15,8 +16,17 @@ use crate::broker::topology::{ControlSettings, encode};
 use crate::control::request::read_request;
 use crate::shared::Consumer;
 
-/// The key of the row.
-const ROW: &str = "snapshot";
+/// What a worker can read of a ledger.
+///
+/// A row is its time and a line break, and then a request. There is one, unless a worker could not read it, as after a change of
+/// certificates. Such a row stays until it expires.
+pub(super) struct Snapshot {
+    pub record: Record,
+    /// The key of the next row.
+    key: String,
+    /// The keys of the other rows that it replaces.
+    replaced: Vec<String>,
+}
 
 /// All workers that hear the same commands share it.
 pub(super) fn ledger_name(control: &ControlSettings) -> String {
@@ -52,19 +62,36 @@ pub(super) async fn request_in(consumer: &Consumer, text: &str) -> Result<Reques
     read_request(consumer, &Message::transient(headers, body)).await.map(|(request, _)| request)
 }
 
-pub(super) async fn load(consumer: &Consumer, rows: &Rows) -> Record {
-    let mut record = Record::new(&consumer.settings);
-    if let Some(text) = rows.get(ROW) {
-        match request_in(consumer, text).await {
-            Ok(request) => _ = record.apply(request, now(), now()),
-            Err(reason) => tracing::warn!("Ignoring the revokes that an earlier worker has kept: {reason}"),
+impl Snapshot {
+    pub(super) async fn load(consumer: &Consumer, rows: &Rows) -> Self {
+        let (mut record, mut replaced) = (Record::new(&consumer.settings), Vec::new());
+        for (key, row) in rows {
+            let (time, text) = row.split_once('\n').unwrap_or_default();
+            match request_in(consumer, text).await {
+                Ok(request) => _ = record.apply(request, now(), now()),
+                Err(_) if has_expired(consumer, time.parse().unwrap_or(0.0)) => {}
+                Err(reason) => {
+                    tracing::warn!("Ignoring the revokes that another worker has kept: {reason}");
+                    continue;
+                }
+            }
+            replaced.push(key.clone());
         }
+        let key = replaced.pop().unwrap_or_else(|| Uuid::new_v4().to_string());
+        Snapshot { record, key, replaced }
     }
-    record
+
+    pub(super) async fn save(&mut self, consumer: &Consumer, ledger: &dyn Ledger) -> Result<(), Error> {
+        self.record.purge(now());
+        let row = format!("{:.0}\n{}", now(), text_of(&message_of(consumer, self.record.whole()).await?));
+        let deletions = std::mem::take(&mut self.replaced).into_iter().map(|key| Change::new(key, None));
+        for change in std::iter::once(Change::new(&self.key, Some(row))).chain(deletions) {
+            ledger.commit(vec![change]).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
 }
 
-pub(super) async fn save(consumer: &Consumer, ledger: &dyn Ledger, record: &mut Record) -> Result<(), Error> {
-    record.purge(now());
-    let text = text_of(&message_of(consumer, record.whole()).await?);
-    ledger.commit(vec![Change::new(ROW, Some(text))]).await.into_iter().collect()
+pub(super) fn has_expired(consumer: &Consumer, time: f64) -> bool {
+    time + consumer.settings.revoke_expires.as_secs_f64() < now()
 }

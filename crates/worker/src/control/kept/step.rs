@@ -177,18 +177,16 @@ async fn keep_folding(consumer: &Consumer, keeper: &Keeper) {
             keeper.has_grown.notified().await;
             sleep(SPREAD.mul_f64(late_share(CROWD))).await;
         };
-        let folded = tokio::select! {
-            () = keeper.is_unread.notified() => inbox::take_turn(consumer, keeper).await,
-            () = has_grown => fold(consumer, keeper).await,
-        };
-        match folded {
-            Ok(()) => {}
-            Err(error) if is_outage(&error) => tracing::debug!("cannot fold the kept revokes: {error}"),
-            // Without a receiver, this worker does not wait for an answer.
-            Err(error) if keeper.answers.send(Some(error.clone())).is_err() => {
-                tracing::warn!("Cannot compact the kept revokes: {error}");
-            }
-            Err(_) => {}
+        tokio::select! {
+            () = keeper.is_unread.notified() => match inbox::take_turn(consumer, keeper).await {
+                Err(error) if !is_outage(&error) => _ = keeper.answers.send_replace(Some(error)),
+                // Without an answer, the worker asks again.
+                _ => {}
+            },
+            () = has_grown => match fold(consumer, keeper).await {
+                Err(error) if !is_outage(&error) => tracing::warn!("Cannot compact the kept revokes: {error}"),
+                _ => {}
+            },
         }
     }
 }

@@ -9,9 +9,10 @@ import time
 from pathlib import Path
 
 import redis
-from examples import snippet
 from proj import app, hold, ran, report
 from rig import CELERY, DEADLINE, Monitor, numbers, until, worker
+
+from examples import snippet
 
 RECIPE = snippet("monitoring.md", "Scaling with KEDA", "yaml")
 QUERY = re.search(r"query: max\((.*)\)", RECIPE)[1]
