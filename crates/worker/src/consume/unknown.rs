@@ -16,12 +16,13 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, timeout};
 
 pub(super) use self::task::{Unknown, original, restore};
+use crate::base::backoff::random;
 use crate::dispatch::Machine;
 use crate::request::Request;
 use crate::shared::Consumer;
 
-/// A pause is a quarter of the wait so far, within these limits.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// On average, a pause is a quarter of the wait so far, within these limits.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
 /// Among many tasks, a pause is this long for each, which makes 200 copies a second.
 const PACE: Duration = Duration::from_millis(5);
 /// The most copies that are on their way. If the worker dies or is cut off, their tasks can run twice.
@@ -79,6 +80,8 @@ impl UnknownTasks {
 
     fn pause(&mut self, held: Held) {
         let pause = pause(held.task.waited(), held.task.left(), self.pausing.len());
+        // RabbitMQ serves its consumers in turn. With equal pauses, a task could get the same worker each time.
+        let pause = pause.mul_f64(0.25 + 1.5 * random());
         self.serial += 1;
         self.pausing.insert((Instant::now() + pause, self.serial), held);
     }
@@ -184,8 +187,8 @@ mod tests {
             pause(Duration::from_secs(waited), Duration::from_secs(left), held).as_secs()
         };
         assert_eq!(
-            [seconds(0, 600, 0), seconds(20, 580, 0), seconds(300, 300, 0), seconds(600, 0, 0)],
-            [1, 5, 10, 1]
+            [seconds(0, 600, 0), seconds(8, 592, 0), seconds(300, 300, 0), seconds(600, 0, 0)],
+            [1, 2, 3, 1]
         );
         assert_eq!([seconds(0, 600, 20_000), seconds(0, 60, 20_000)], [100, 15]);
     }
