@@ -3,12 +3,12 @@
 PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the package of a plugin.
 """
 
-from . import kept_revokes as _kept_revokes
+from .kept_revokes import install as _keep_revokes
 
 __version__ = "0.6.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
-_kept_revokes.install()
+_keep_revokes()
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -3,12 +3,12 @@
 The build adds the modules that are missing here from the full package.
 """
 
-from . import kept_revokes as _kept_revokes
+from .kept_revokes import install as _keep_revokes
 
 __version__ = "0.6.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
-_kept_revokes.install()
+_keep_revokes()
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
