@@ -67,6 +67,37 @@ fn two_tasks_that_circle_do_not_keep_each_other_from_their_workers() {
 }
 
 #[test]
+fn tasks_beyond_the_limit_of_countdowns_hold_up_no_other() {
+    on_both_brokers(|project| {
+        let project = project.with("SETTINGS", r#"{"worker_eta_task_limit": 10}"#);
+        project.send("for number in range(1000): call_new(number).delay()\nold.delay('behind')");
+        let _old = worker(&project, "old", "old");
+        project.wait_for_notes("old", 1);
+    });
+}
+
+#[test]
+fn a_copy_pushes_no_task_out_of_a_full_queue() {
+    let queue = "from kombu import Queue
+import time
+app.conf.task_queues = [Queue('celery', queue_arguments={'x-max-length': 5})]
+app.conf.broker_transport_options = {'confirm_publish': True}
+@app.task
+def blocking():
+    note('blocking')
+    while not os.path.exists('blocking'): time.sleep(0.01)";
+    let project = Project::on_rabbitmq(&format!("{APP}{queue}"))
+        .with("SETTINGS", r#"{"worker_prefetch_multiplier": 1}"#);
+    project.send("call_new(1).delay(); blocking.delay(); [old.delay(number) for number in range(3)]");
+    let old = worker(&project, "old", "old");
+    project.wait_for_notes("blocking", 1);
+    project.send("old.delay(3); old.delay(4)");
+    old.wait_for_line("could drop another task", DEADLINE);
+    project.release("blocking");
+    project.wait_for_notes("old", 5);
+}
+
+#[test]
 fn a_task_that_has_begun_on_a_new_worker_stays_redelivered() {
     let project = Project::on_rabbitmq(APP);
     project.send(

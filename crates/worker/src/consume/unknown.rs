@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Error, Published};
+use celeriac_broker::{Error, Published};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -40,7 +40,7 @@ pub(super) type Copied = (Held, Result<Published, Error>);
 
 pub(super) struct Held {
     task: Unknown,
-    /// Beyond `worker_eta_task_limit`, it counts against the prefetch count.
+    /// Beyond `worker_eta_task_limit`, it counts against the prefetch count, and so hardly pauses.
     is_exempt: bool,
 }
 
@@ -75,11 +75,11 @@ impl UnknownTasks {
         if is_exempt {
             machine.hold_outside(&mut task.ack.ticket, &task.origin.queue);
         }
-        self.pause(Held { task, is_exempt });
+        let pause = if is_exempt { pause(task.waited(), task.left(), self.pausing.len()) } else { PACE };
+        self.pause(Held { task, is_exempt }, pause);
     }
 
-    fn pause(&mut self, held: Held) {
-        let pause = pause(held.task.waited(), held.task.left(), self.pausing.len());
+    fn pause(&mut self, held: Held, pause: Duration) {
         // RabbitMQ serves its consumers in turn. With equal pauses, a task could get the same worker each time.
         let pause = pause.mul_f64(0.25 + 1.5 * random());
         self.serial += 1;
@@ -108,8 +108,7 @@ impl UnknownTasks {
                 continue;
             }
             let sending = async move {
-                let address = Address::queue(&*held.task.origin.queue).mandatory();
-                let sent = publisher.publish(&address, held.task.copy.clone()).await;
+                let sent = held.task.send_copy(&publisher).await;
                 (held, sent)
             };
             self.copies.push(sending.boxed());
@@ -137,7 +136,7 @@ impl UnknownTasks {
         if held.task.left().is_zero() {
             return Some(held.release(machine)).filter(|task| task.ack.is_claimed());
         }
-        self.pause(held);
+        self.pause(held, PAUSES.1);
         None
     }
 

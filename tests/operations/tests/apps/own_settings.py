@@ -18,9 +18,10 @@ def task():
 @signals.worker_init.connect
 def print_settings_of_scheduler(**_):
     from celeriac.beat import start
+    from celeriac.compat.own_settings import own_flag
     from celeriac.coroutines import awaited_by, database
 
-    standalone = start.flag(app, "celeriac_beat_standalone", False)
+    standalone = own_flag(app, "celeriac_beat_standalone", False)
     facts = {name: value for name, value in start.facts(app, "shared").items() if name.startswith("celeriac_beat_")}
     facts.update(celeriac_awaited_by=awaited_by(task), celeriac_django_connections=database.bound_of(app))
     print(json.dumps({**facts, "celeriac_beat_standalone": standalone}), file=sys.__stdout__)

@@ -45,6 +45,7 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_handover_after": 77.5,
         "celeriac_hold_results": false,
         "celeriac_keep_failed": true,
+        "celeriac_keep_revokes": true,
         "celeriac_limits_url": "sqlite:limits.db",
         "celeriac_live_stacks": false,
         "celeriac_lost_after": 90.5,
@@ -55,6 +56,7 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_renew_leases": false,
         "celeriac_shield_tasks": false,
         "celeriac_skip_repeats": false,
+        "celeriac_wait_for_unknown": 12.5,
     });
     serde_json::from_value(settings).unwrap()
 }

@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
-use celeriac_broker::{Delivery, ExchangeKind, QueueKind, delayed};
+use celeriac_broker::{
+    Address, Delivery, Error, ExchangeKind, Published, PublisherConnection, Queue, QueueKind, delayed,
+};
 use celeriac_protocol::{Message, TaskMessage, Value};
 use tokio::time::Instant;
 
@@ -21,7 +23,9 @@ pub(in crate::consume) struct Unknown {
     pub message: TaskMessage,
     pub origin: Origin,
     pub ack: AckHandle,
-    pub(super) copy: Message,
+    copy: Message,
+    /// Whether its queue drops its oldest message when it is full.
+    may_evict: bool,
     /// When it has arrived here, how long it had waited by then, and how long it may.
     arrival: Instant,
     before: Duration,
@@ -31,6 +35,12 @@ pub(in crate::consume) struct Unknown {
 
 fn limit(consumer: &Consumer) -> Duration {
     consumer.producer.extra_config().celeriac_wait_for_unknown
+}
+
+fn evicts(queue: &Queue) -> bool {
+    let argument = |name| queue.arguments.get(name);
+    (argument("x-max-length").is_some() || argument("x-max-length-bytes").is_some())
+        && argument("x-overflow").and_then(Value::as_str).is_none_or(|overflow| overflow == "drop-head")
 }
 
 /// Marks the copy of a redelivered message as redelivered.
@@ -82,7 +92,11 @@ impl Unknown {
             .for_each(|count| drop(copy.headers.remove(count)));
         // RabbitMQ refuses the name of another user.
         copy.properties.user_id = None;
+        let is_its_queue = |queue: &Queue| *queue.name == *origin.queue;
+        let may_evict =
+            consumer.queues.lock().iter().any(|one| is_its_queue(&one.queue) && evicts(&one.queue));
         Unknown {
+            may_evict,
             _counted: consumer.requests.count_unregistered(&origin.queue),
             message,
             origin,
@@ -92,6 +106,16 @@ impl Unknown {
             before: Duration::from_millis(now.abs_diff(since)),
             limit: limit(consumer),
         }
+    }
+
+    pub(super) async fn send_copy(&self, publisher: &PublisherConnection) -> Result<Published, Error> {
+        let queue = &*self.origin.queue;
+        if self.may_evict && publisher.connection().await?.queue_len(queue).await? > 0 {
+            return Err(Error::NotAccepted(
+                "it has a maximum length, and could drop another task".to_owned(),
+            ));
+        }
+        publisher.publish(&Address::queue(queue).mandatory(), self.copy.clone()).await
     }
 
     pub(super) fn waited(&self) -> Duration {
