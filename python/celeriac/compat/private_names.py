@@ -43,8 +43,9 @@ GREEN_POOLS = Feature("gevent and eventlet", ("pools/green/", "system/green.py")
     "celery.app.autoretry": "_orig_run",
     "kombu.utils.eventio": "_select _selectf",
 })  # fmt: skip
-ASYNCIO_POOL = Feature("the pool asyncio", ("pools/loop_watch.py",), {
+ASYNCIO_POOL = Feature("the pool asyncio", ("coroutines/hooks.py", "pools/loop_watch.py"), {
     "asyncio.events": "_context _run",
+    "celery.utils.dispatch.signal": "_live_receivers",
 })  # fmt: skip
 OWN_CLASSES = Feature("an app's own Request, Strategy or pool class", ("pools/celery_pool.py", "system/green.py"), {
     "celery.worker.request": "__optimize__ _already_cancelled _already_revoked",
