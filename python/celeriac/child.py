@@ -21,7 +21,7 @@ from . import answers, fast, guards, limits, process, wire
 from .fast import tracers
 from .messenger.growth import Growth
 from .messenger.live_stacks import REPORTER
-from .compat.own_settings import has_cure
+from .compat import policy
 from .request import complete
 
 ACK, TASK, READY = billiard_pool.ACK, billiard_pool.TASK, billiard_pool.READY
@@ -247,7 +247,7 @@ class Worker(billiard_pool.Worker):
         self.prepare_tracers()
         super().after_fork()
         process.die_with(self.parent)
-        limits.guard(self.jobs.page, shields=has_cure(self.app, "celeriac_shield_tasks"))
+        limits.guard(self.jobs.page, shields=policy.of(self.app).shields_tasks)
         signal.signal(signal.SIGURG, self.jobs.flush)
         os.register_at_fork(after_in_child=self.jobs.disown)
 

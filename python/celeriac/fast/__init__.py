@@ -12,8 +12,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from .. import wire
-from ..compat import installed
-from ..compat.own_settings import has_cure
+from ..compat import installed, policy
 from ..compat.patch import Unavailable
 from ..compat.private_names import FAST_PATHS, Feature
 from . import heap, log_line, lookups, plugins, publishing, reprs, settings
@@ -89,7 +88,7 @@ def find_heap(app: Any) -> heap.Heap | None:
 
 
 def require_allowed(app: Any, name: str | None = None) -> None:
-    if not has_cure(app, "celeriac_fast_paths"):
+    if not policy.of(app).has_fast_paths:
         raise Unavailable("celeriac_fast_paths is false")
     if name and (reason := incompatibility(FAST_PATHS[name])):
         raise Unavailable(reason)
@@ -101,7 +100,7 @@ def incompatibility(feature: Feature) -> str | None:
 
 def incompatible(app: Any) -> Iterator[tuple[Feature, str]]:
     """The paths that the app would have with other versions of its packages, each with the reason."""
-    if not has_cure(app, "celeriac_fast_paths"):
+    if not policy.of(app).has_fast_paths:
         return
     if stores_in_redis(app):
         with suppress(ImportError):  # the first task reports it

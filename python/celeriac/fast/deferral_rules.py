@@ -9,7 +9,7 @@ from celery import signals
 from celery.app import trace
 
 from .. import limits, versions
-from ..compat.own_settings import is_adaptive, own_setting
+from ..compat import policy
 from ..compat.receivers import has_receivers_of_app
 from ..guards.outage import OUTAGE
 from . import redis_results, sentry
@@ -24,7 +24,7 @@ SIGNALS = (signals.task_success, signals.task_postrun)
 class Rules:
     def __init__(self, backend: Any, path: FastPath, page: Any) -> None:
         self.backend, self.path, self.page = backend, path, page
-        self.accepts_risks = is_adaptive(backend.app) or own_setting(backend.app, "celeriac_fast_paths") is not None
+        self.accepts_risks = policy.of(backend.app).defers_late_results
         self.skips_duplicates = backend.app.conf.worker_deduplicate_successful_tasks
         #: The receivers of the signals at the last look, and whether the app has any among them.
         self.receivers: Any = None

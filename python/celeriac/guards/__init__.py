@@ -11,7 +11,7 @@ from celery.app import trace
 from celery.utils.log import worker_logger
 
 from .. import wire
-from ..compat.own_settings import has_cure
+from ..compat import policy
 from . import backend, chords, drops, errbacks, full, memory, outage, publishing, reachability, repeats
 
 
@@ -19,7 +19,7 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     """Guards the backend in a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
     publishing.install(messenger)
     outage.OUTAGE.reset(messenger, page, holds=False)
-    repeats.is_on = has_cure(app, "celeriac_skip_repeats")
+    repeats.is_on = policy.of(app).skips_repeats
     follow_sentinel(app)
     follow_failover(app)
     try:
@@ -37,7 +37,7 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
 
 
 def follow_sentinel(app: Any) -> None:
-    if has_cure(app, "celeriac_follow_sentinel") and has_server(app, "sentinel"):
+    if policy.of(app).follows_sentinel and has_server(app, "sentinel"):
         with suppress(ImportError):  # the first task reports it
             from . import sentinel
 

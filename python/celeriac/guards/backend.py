@@ -9,8 +9,7 @@ from typing import Any
 from celery import states
 from kombu.exceptions import EncodeError
 
-from ..compat import installed
-from ..compat.own_settings import has_cure, own_setting
+from ..compat import installed, policy
 from ..compat.patch import replace_once
 from ..compat.private_names import HELD_RESULTS
 from .outage import OUTAGE, has_current
@@ -22,9 +21,10 @@ TRACERS_STATES = states.READY_STATES | {states.STARTED, states.RETRY}
 
 def install(backend: Any) -> bool:
     """Returns whether the guard applies to this backend."""
-    if not (has_cure(backend.app, "celeriac_hold_results") and can_be_asked(backend)) or installed.lacks(HELD_RESULTS):
+    rules = policy.of(backend.app)
+    if not (rules.holds_results and can_be_asked(backend)) or installed.lacks(HELD_RESULTS):
         return False
-    OUTAGE.lets_tasks_wait = own_setting(backend.app, "celeriac_hold_results") is not None
+    OUTAGE.lets_tasks_wait = rules.tasks_wait_for_store
     wrap(type(backend), "store_result", store_result)
     wrap(type(backend), "on_chord_part_return", count_part)
     for name in ("save_group", "set_chord_size", "on_task_call"):

@@ -21,8 +21,7 @@ from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
-from ..compat import installed
-from ..compat.own_settings import has_cure
+from ..compat import installed, policy
 from ..compat.patch import replace_once
 from ..compat.private_names import CHORD_GUARD
 from .outage import OUTAGE
@@ -36,7 +35,8 @@ def install(backend: Any) -> None:
     redis = sys.modules.get("celery.backends.redis")
     if redis and isinstance(backend, redis.RedisBackend) and versions.IS_5_7 and returns_early(backend.app):
         guard_claims(redis.RedisBackend)
-    if not (has_cure(backend.app, "celeriac_skip_repeats") or has_cure(backend.app, "celeriac_recovery")):
+    rules = policy.of(backend.app)
+    if not (rules.skips_repeats or rules.recovers):
         return
     if installed.lacks(CHORD_GUARD):
         return
@@ -54,7 +54,7 @@ def install(backend: Any) -> None:
 def returns_early(app: Any) -> bool:
     """Whether a part can return before the visibility timeout, by which the claim has expired with Celery's worker."""
     has_leases = any(kind in str(app.conf.broker_read_url) for kind in ("redis", "sentinel", "sqs"))
-    return has_leases and has_cure(app, "celeriac_early_return")
+    return has_leases and policy.of(app).returns_early
 
 
 def guard_claims(cls: type) -> None:

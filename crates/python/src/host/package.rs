@@ -42,7 +42,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "client/__init__.py" "client/answers.py" "client/deployment.py" "client/export.py" "client/link.py"
     "client/monitor.py" "client/purge.py" "client/result_url.py" "client/routes.py" "client/shield.py" "client/twins.py"
     "compat/__init__.py" "compat/imports.py"
-    "compat/installed.py" "compat/lazy.py" "compat/own_settings.py" "compat/patch.py"
+    "compat/installed.py" "compat/lazy.py" "compat/own_settings.py" "compat/patch.py" "compat/policy.py"
     "compat/preloaded.py" "compat/private_names.py" "compat/receivers.py"
     "coroutines/__init__.py" "coroutines/awaiting.py" "coroutines/call.py" "coroutines/callers.py"
     "coroutines/declared.py" "coroutines/functions.py" "coroutines/lifespans.py" "coroutines/loops.py"
