@@ -7,6 +7,8 @@ import sys
 import tempfile
 import unittest
 from collections import UserDict
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from copy import copy
 from datetime import datetime
 from decimal import Decimal
@@ -18,19 +20,32 @@ from unittest import mock
 import amqp
 import redis
 from celeriac.compat.patch import Unavailable
-from celeriac.fast import amqp_properties, log_line, lookups, plugins, publishing, reprs, settings
+from celeriac.fast import (
+    amqp_properties,
+    log_line,
+    lookups,
+    plugins,
+    publishing,
+    redis_script,
+    redis_values,
+    reprs,
+    settings,
+    stacks,
+)
 from celeriac.fast.path import FastPath
-from celeriac.fast.redis_script import Script
 from celery import Celery
-from celery.app import backends, trace
+from celery.app import backends, base, trace
 from celery.app.task import Context
 from celery.app.utils import Settings, _new_key_to_old, _old_key_to_new
+from celery.backends import base as backends_base
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.utils.collections import ConfigurationView, DictAttribute
 from celery.utils.log import ColorFormatter
 from celery.utils.saferepr import saferepr
 from celery.utils.threads import Local, _LocalStack
 from kombu import Exchange, Producer, Queue, abstract
+from kombu.exceptions import EncodeError
+from kombu.utils.encoding import str_to_bytes
 from kombu.utils.objects import cached_property
 
 CONVERTERS = (_old_key_to_new, _new_key_to_old)
@@ -47,6 +62,14 @@ def value(dice, depth):
     return {dice.choice([*TEXTS, "a", "b", 1]): item for item in items} if kind is dict else kind(items)
 
 
+class Frozen(datetime):
+    @classmethod
+    def now(cls, zone=None):
+        return datetime.fromtimestamp(1e9 + 0.25, zone)
+
+    utcnow = now
+
+
 def new_path():
     return FastPath(lambda: None)
 
@@ -58,7 +81,10 @@ def restore_after(test, members):
 
 def install_lookups(test):
     restore_after(test, {Context: "_get_custom_headers", Celery: "now", Settings: "find_value_for_key"})
-    restore_after(test, {cached_property: "__get__", _LocalStack: "top"})
+    restore_after(test, {cached_property: "__get__", Celery: "backend"})
+    for name in ("top", "__len__", "push", "pop"):
+        restore_after(test, {_LocalStack: name})
+    stacks.install.cache_clear()
     lookups.install(None, new_path())
 
 
@@ -68,7 +94,7 @@ class Values(unittest.TestCase):
         for _ in range(20_000):
             one, room, levels = value(dice, 4), dice.choice([5, 20, 40, 1024]), dice.randint(1, 4)
             try:
-                text = reprs.plain_repr(one, room, levels, ())
+                text = reprs.plain_repr(one, room, levels)
             except reprs.NotPlain:
                 continue
             plain += isinstance(one, (list, tuple, dict))
@@ -78,7 +104,7 @@ class Values(unittest.TestCase):
     def test_a_list_that_contains_itself_is_left_to_celery(self):
         one = []
         one.append(one)
-        self.assertRaises(reprs.NotPlain, reprs.plain_repr, one, 1024, 3, ())
+        self.assertRaises(reprs.NotPlain, reprs.plain_repr, one, 1024, 3)
 
     def test_properties_are_py_amqps(self):
         dice, plain = random.Random(2), 0
@@ -97,11 +123,42 @@ class Values(unittest.TestCase):
         self.assertGreater(plain, 200)
 
     def test_a_command_is_redis_pys(self):
-        words = [b"key", b"%b\r\n" * 30, b"", b"86400", b"2"]
-        for keys in (words[:1], words[:2]):
-            for arguments in (words[1:3], words[1:4], words[1:]):
-                expected = redis.Connection().pack_command("EVAL", "return 1 % 2", len(keys), *keys, *arguments)
-                self.assertEqual(Script("return 1 % 2").command(keys, arguments), b"".join(expected))
+        def packed(*words):
+            return b"".join(redis.Connection().pack_command("EVAL", *words))
+
+        data, part = b"%b\r\n" * 30, redis_script.Part((b"parts", b""), b"%d", 7)
+        expected = packed(redis_script.FOR_STATE, 1, "k", data, 0, 2)
+        self.assertEqual(redis_script.command(b"k", data, None, b"2"), expected)
+        self.assertEqual(
+            redis_script.command(b"k", data, 86400, b"0", part),
+            packed(redis_script.FOR_PART, 3, "k", *part.keys, data, 86400, 0, part.value, 7),
+        )
+
+    def test_the_key_and_the_value_of_a_success_are_celerys(self):
+        dice, plain = random.Random(4), 0
+        settings = {"result_serializer": ["json"] * 4 + ["pickle", "yaml"], "result_extended": [False] * 4 + [True]}
+        settings |= {"timezone": [None, "Asia/Kolkata"], "result_compression": [None] * 4 + ["zlib"]}
+        settings["result_backend_transport_options"] = [{}, {"global_keyprefix": "é:"}]
+        for _ in range(40):
+            chosen = {name: dice.choice(values) for name, values in settings.items()}
+            app = Celery(backend="redis://127.0.0.1:1", set_as_current=False, config_source=chosen)
+            backend, stored = app.backend, {}
+            backend._get_task_meta_for = lambda _: {"status": "PENDING"}
+            backend._set_with_state = lambda key, data, _, stored=stored: stored.update({key: data})
+            for _ in range(25):
+                task_id, result = dice.choice(["id", "é"]), dice.choice([value(dice, 3)] * 9 + [app.AsyncResult("a")])
+                fields = {"parent_id": ["parent", None], "group": ["group", None, None, None]}
+                request = Context({name: dice.choice(values) for name, values in fields.items()})
+                request.children.extend([app.AsyncResult("child")] * (dice.random() < 0.2))
+                with mock.patch.object(base, "datetime", Frozen), mock.patch.dict(vars(backends_base), datetime=Frozen):
+                    ours = redis_values.of_success(backend, task_id, result, request)
+                    stored.clear()
+                    with suppress(EncodeError):
+                        backend.mark_as_done(task_id, result, request)
+                expected = {key: str_to_bytes(data) for key, data in stored.items()}
+                self.assertEqual({redis_values.key_of(backend, task_id): ours} if ours else {}, expected, chosen)
+                plain += bool(ours)
+        self.assertGreater(plain, 500)
 
     def test_headers_times_settings_and_cached_values_are_celerys(self):
         app = Celery(set_as_current=False, config_source={"timezone": "Asia/Kolkata"})
@@ -113,7 +170,9 @@ class Values(unittest.TestCase):
             for app.conf.result_extended in (True, False):
                 settings += app.conf.find_value_for_key("extended", "result"), app.conf.find_value_for_key("timezone")
             fresh = Celery(set_as_current=False)
-            cached = fresh.amqp is fresh.amqp, type(fresh.amqp), type(Celery.amqp)
+            cached = fresh.amqp is fresh.amqp, type(fresh.amqp), type(Celery.amqp), fresh.backend is fresh.backend
+            with ThreadPoolExecutor() as other:
+                cached += (other.submit(lambda: fresh.backend).result() is fresh.backend,)
             return repr(headers), app.now().tzinfo, type(app.now()), settings, cached
 
         before, expected = app.now(), seen()
@@ -168,13 +227,13 @@ class Configuration(unittest.TestCase):
 class CurrentRequest(unittest.TestCase):
     def test_each_thread_sees_the_top_of_its_own_stack(self):
         def seen():
-            stack, tops = _LocalStack(), []
-            for thread, item in [(1, "a"), (1, "b"), (2, None), (2, "c"), (1, None), (1, None)]:
-                stack.__ident_func__ = partial(int, thread)
-                stack.push(item) if item else stack.pop()
-                tops.append(stack.top)
+            stack, steps, dice = _LocalStack(), [], random.Random(5)
+            for item in range(500):
+                stack.__ident_func__ = partial(int, dice.randrange(3))
+                answer = stack.push(item) if dice.random() < 0.4 else stack.pop()
+                steps.append(repr((answer, stack.top, len(stack), stack._local.__storage__)))
             stack.push("d").clear()
-            return [*tops, stack.top]
+            return [*steps, stack.top, len(stack)]
 
         expected = seen()
         install_lookups(self)

@@ -121,7 +121,7 @@ class Counter(unittest.TestCase):
                 return request.chord
 
         chords.guard_counter(Backend, "mark_as_done", 2)
-        with mock.patch.object(chords, "_task_stack"):
+        with mock.patch.multiple(chords, _task_stack=mock.DEFAULT, counts_once=True):
             counted = [Backend().mark_as_done(id, 1, SimpleNamespace(id=id, chord="body")) for id in (lost, other)]
         self.assertEqual(counted, [None, "body"])
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import wraps
-from types import BuiltinFunctionType, FunctionType, ModuleType
+from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
 from typing import Any
 
 #: The packages whose functions are no patch. `contextlib` wraps some of the others'.
@@ -25,21 +25,31 @@ def replace(cls: type, function: Any) -> Any:
 
     Returns the original.
     """
-    owner = owner_of(cls, function.__name__)
-    original = getattr(owner, function.__name__)
 
-    @wraps(original)
     def method(*args: Any, **kwargs: Any) -> Any:
         try:
             return function(*args, **kwargs)
         except Exception as error:
-            # A stored traceback has Celery's frames only. Before Python 3.11, `raise` restores the others.
-            while error.__traceback__ and error.__traceback__.tb_frame.f_globals.get("__package__") in HIDDEN:
-                error.__traceback__ = error.__traceback__.tb_next
+            hide_frames(error)
             raise
 
-    setattr(owner, function.__name__, method)
+    method.__name__ = function.__name__
+    return replace_directly(cls, method)
+
+
+def replace_directly(cls: type, function: Any) -> Any:
+    """The same without a further call. It suits a function that raises nothing, or hides its own frames."""
+    name = function.__name__
+    owner = owner_of(cls, name)
+    original = getattr(owner, name)
+    setattr(owner, name, wraps(original)(function))
     return original
+
+
+def hide_frames(error: BaseException) -> None:
+    """A stored traceback has Celery's frames only. Before Python 3.11, `raise` restores the others."""
+    while error.__traceback__ and error.__traceback__.tb_frame.f_globals.get("__package__") in HIDDEN:
+        error.__traceback__ = error.__traceback__.tb_next
 
 
 def replace_once(cls: type, function: Any) -> Any:
@@ -60,7 +70,8 @@ def require_stock(owner: Any, *names: str) -> None:
     """Refuses a module, class or instance whose functions the app has replaced: the named ones, or all of its own."""
     members = {name: getattr(owner, name) for name in names} or vars(owner)
     for name, member in members.items():
-        if is_patch(member):
+        is_of_registry = type(member) is MethodType and type(owner) is ModuleType  # as kombu's `dumps`
+        if is_patch(member.__func__ if is_of_registry else member):
             raise Unavailable(patched(owner, name))
 
 
@@ -68,7 +79,7 @@ def is_patch(member: Any) -> bool:
     kind = type(member)
     if not callable(member) or kind is BuiltinFunctionType or issubclass(kind, type):
         return False
-    if kind is FunctionType and member.__globals__ is globals():  # `replace` has put it around another function
+    if package_of(member) == "celeriac" and hasattr(member, "__wrapped__"):  # it has replaced another function
         return is_patch(member.__wrapped__)
     if kind is FunctionType and package_of(member) == SENTRY:
         return any(

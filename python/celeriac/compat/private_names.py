@@ -138,11 +138,12 @@ SHARED_CONNECTIONS = Feature("shared connections to the result store", ("pools/g
 })  # fmt: skip
 TITLES = Feature("process titles", ("system/titles.py",), {"celery.platforms": "_setproctitle"})
 
-# So it does without a fast path. That is also off if one of these packages is too new, even if it has all names.
+# It goes on without a fast path too. A path is also off if one of its packages is too new, even if it has all names.
 
 FAST_PATHS = {
     "repr": Feature("the fast path repr", ("fast/reprs.py",), {"celery.utils.saferepr": "_saferepr"}),
-    "lookups": Feature("the fast path lookups", ("fast/lookups.py",), {
+    "lookups": Feature("the fast path lookups", ("fast/lookups.py", "fast/stacks.py"), {
+        "celery.app.base": "_backend _backend_cache",
         "celery.app.task": "_get_custom_headers",
         "celery.utils.threads": "_LocalStack __ident_func__ __storage__ _local",
         "kombu.utils.objects": "cached_property",
@@ -152,9 +153,12 @@ FAST_PATHS = {
         "logging": "_fmt _log _logRecordFactory _style",
     }),
     "redis_results": Feature("the fast path redis_results", ("fast/defer", "fast/redis_"), {
+        "celery.app.task": "_children",
         "celery.app.trace": "_signal_internal_error trace_task",
-        "celery.backends.base": "_get_result_meta _get_task_meta_for _set_with_state _store_result",
+        "celery.backends.base": "_encode _get_key_for _get_result_meta _get_task_meta_for _set_with_state "
+                                "_store_result",
         "celery.backends.redis": "_MAX_STR_VALUE_SIZE _chord_zset _set",
+        "kombu.serialization": "_encoders",
         "redis.connection": "_available_connections _sock",
     }),
     "publishing": Feature("the fast path publishing", ("fast/publishing.py",), {

@@ -15,7 +15,7 @@ from .. import wire
 from ..compat import installed, policy
 from ..compat.patch import Unavailable
 from ..compat.private_names import FAST_PATHS, Feature
-from . import heap, log_line, lookups, plugins, publishing, reprs, settings
+from . import heap, log_line, lookups, plugins, publishing, reprs, settings, stacks
 from .path import FastPath
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def before_fork(worker: Any) -> None:
     app = worker.app
     if stores_in_redis(app):
         with suppress(ImportError):  # the first task reports it
-            for name in (f"{__name__}.deferred", "encodings.idna", "secrets"):
+            for name in (f"{__name__}.redis_results", "encodings.idna", "secrets"):
                 import_module(name)
     if not worker.is_embedded:  # the changes would outlast it
         prepare(app)
@@ -41,11 +41,14 @@ def before_fork(worker: Any) -> None:
 
 
 def prepare(app: Any) -> None:
-    """Installs what shortens the start of a child too. These have no state in `inspect stats`."""
+    """Installs what has to precede the tracers, or shortens the start of a child too."""
     with suppress(Exception):  # as in `install`
         require_allowed(app, "settings")
         plugins.install()
         settings.install()
+    with suppress(Exception):  # `install` reports it
+        require_allowed(app, "lookups")
+        stacks.install()
 
 
 def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
@@ -73,10 +76,11 @@ def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
 def defer_results(app: Any, paths: dict[str, FastPath], page: Any) -> Deferred | None:
     """In a process that runs one task after the other, and has this page."""
     if paths["redis_results"].state == "on":
-        from .deferred import Deferred
+        from . import deferred, redis_results
 
         with suppress(Unavailable):
-            return Deferred(app.backend, paths["redis_results"], page)
+            redis_results.deferred = deferred.Deferred(app.backend, paths["redis_results"], page)
+            return redis_results.deferred
     return None
 
 

@@ -11,49 +11,54 @@ from celery.app import trace
 from .. import limits, versions
 from ..compat import policy
 from ..compat.receivers import has_receivers_of_app
+from ..guards import repeats
 from ..guards.outage import OUTAGE
-from . import redis_results, sentry
+from . import redis_states, sentry
 from .path import FastPath
 
-#: A task of more nanoseconds gains little, and its successor is probably long too.
-SHORT = 20_000_000
-#: The signals that follow the result.
+#: The longest run time, in nanoseconds. Beside a longer task, the wait for Redis is negligible.
+MAX_RUN_TIME = 20_000_000
+#: The signals that the tracer sends after it has stored the result.
 SIGNALS = (signals.task_success, signals.task_postrun)
 
 
 class Rules:
     def __init__(self, backend: Any, path: FastPath, page: Any) -> None:
         self.backend, self.path, self.page = backend, path, page
-        self.accepts_risks = policy.of(backend.app).defers_late_results
+        self.defers_late_results = policy.of(backend.app).defers_late_results
         self.skips_duplicates = backend.app.conf.worker_deduplicate_successful_tasks
-        #: The receivers of the signals at the last look, and whether the app has any among them.
+        #: A copy of the signals' receivers, which shows when `app_has_receivers` is out of date.
         self.receivers: Any = None
         self.app_has_receivers = True
         #: By tracer, because a tracer keeps the hooks that its task had.
         self.has_hooks: dict[Any, bool] = {}
 
     def allow(self, task: Any, request: Any) -> bool:
-        # A kill would repeat a late task that has ended, or leave the body behind a last part unsent.
-        is_risky = task.acks_late or request.chord
-        if not self.page[limits.MAY_DEFER] or (is_risky and not self.accepts_risks):
+        # A kill would repeat a late task that has ended, or leave a chord's body unsent.
+        if (task.acks_late or request.chord) and not self.defers_late_results:
             return False
-        is_short = 0 <= monotonic_ns() - self.page[limits.SINCE] < SHORT
-        would_overtake = bool(OUTAGE.held.writes)
-        if would_overtake or not (is_short and is_first_write(request)) or self.is_observed(task):
-            return False
-        return redis_results.is_stock(self.backend, self.path)
+        return bool(
+            self.page[limits.MAY_DEFER]
+            and 0 <= monotonic_ns() - self.page[limits.SINCE] < MAX_RUN_TIME
+            and not OUTAGE.held.writes  # the result would overtake them
+            and is_first_write(request)
+            and not self.may_be_read_next(task)
+            and redis_states.is_stock(self.backend, self.path)
+            and (not request.chord or self.allow_part(request))
+        )
 
     def allow_part(self, request: Any) -> bool:
-        """The further rules for a part of a chord. Celery 5.7 counts it by a script of its own."""
-        # The body is sent after the task's end, where its trace and the app's context are gone.
-        is_body_observed = has_receivers_of_app(signals.before_task_publish) or self.is_sentry_sending()
-        # Any other id may have an older success.
-        has_random_id = request.id[14:15] == "4"
-        # A duplicate that Celery skips would not be counted.
-        return has_random_id and not (versions.IS_5_7 or is_body_observed or self.skips_duplicates)
+        """The further rules for a part of a chord."""
+        if versions.IS_5_7:  # it counts by a script of its own
+            return False
+        if self.skips_duplicates:  # a part that Celery skips would not be counted
+            return False
+        if has_receivers_of_app(signals.before_task_publish) or self.is_sentry_sending():
+            return False  # they would see the body after the task's end, without its trace and its context
+        return repeats.is_random(request.id)
 
-    def is_observed(self, task: Any) -> bool:
-        """Whether code of the app runs between the result and the end of the task, and may read the result."""
+    def may_be_read_next(self, task: Any) -> bool:
+        """Whether code of the app runs between the result and the end of the task."""
         if (receivers := (SIGNALS[0].receivers, SIGNALS[1].receivers)) != self.receivers:
             self.receivers = tuple(map(list, receivers))
             self.app_has_receivers = any(map(has_receivers_of_app, SIGNALS))
@@ -68,6 +73,5 @@ class Rules:
 
 def is_first_write(request: Any) -> bool:
     """A task that has stored a state would wait for the store again at the start of the next one."""
-    stores_result = type(request.id) is str and not request.is_eager and not request.ignore_result
-    is_redelivered = (request.delivery_info or {}).get("redelivered")
-    return stores_result and not is_redelivered and redis_results.LAST_WRITTEN[0] != request.id
+    may_have_state = request.id == redis_states.last_written or repeats.is_redelivered(request.__dict__)
+    return type(request.id) is str and not (request.is_eager or may_have_state)

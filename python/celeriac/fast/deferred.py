@@ -1,6 +1,6 @@
 """Lets a child begin its next task while Redis has not yet confirmed the result of a short one.
 
-1. The tracer calls `mark_as_done`. If `deferral_rules.py` allows it, `defer` writes the result into the socket.
+1. The tracer calls `mark_as_done`. If `deferral_rules.py` allows it, `send` writes the result into the socket.
 2. The child answers `sent`, and takes its next job.
 3. Between two jobs, `outcomes` reads Redis's replies. For each, the child answers `stored` or a failure. Only then
    does the messenger acknowledge a late task and send its event.
@@ -12,7 +12,6 @@ While the next task runs for long, or after it has crashed, the main process loo
 
 from __future__ import annotations
 
-import sys
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -24,26 +23,26 @@ from billiard.einfo import ExceptionInfo
 from celery import states
 from celery._state import _task_stack
 from celery.app import trace
-from celery.backends.redis import RedisBackend
 
 from .. import answers, limits, wire
-from ..compat.patch import replace, require_stock
+from ..compat.patch import require_stock
 from ..guards import drops
 from ..guards.held import as_current
 from ..guards.outage import OUTAGE
-from . import redis_results as results
+from . import redis_chords, redis_script, redis_states, redis_values
 from .deferral_rules import Rules
 from .path import FastPath
 from .redis_pipeline import Pipeline
+from .redis_script import COUNTED, NO_PART, REPLACES_NO_SUCCESS, STORED
 
-#: For so many seconds a reply shows that the connection works, and a child goes on without one.
+#: How long a reply shows that the connection works, in seconds. A child goes on without a further one that long.
 TRUST = 0.25
-#: For so many seconds nothing is deferred after Redis has not taken a result.
+#: How long nothing is deferred after Redis has not taken a result, in seconds.
 PAUSE = 60
 #: The most results that are not confirmed, and the most bytes of each.
 MAX_WRITES, MAX_SIZE = 64, 16 << 10
-#: The seconds between two looks for replies while jobs wait.
-LOOK = 0.003
+#: The seconds between two polls for replies while jobs wait.
+POLL_INTERVAL = 0.003
 
 
 class Write(NamedTuple):
@@ -69,57 +68,34 @@ class Deferred:
         self.token = 0
         #: Results are deferred only between these two times.
         self.paused_until = self.trusted_until = 0.0
-        self.last_look = 0.0
+        self.last_poll = 0.0
 
-        def mark_as_done(backend: Any, task_id: Any, result: Any, *args: Any, **kwargs: Any) -> Any:
-            # The frame in between is that of `replace`.
-            if backend is self.backend and sys._getframe(2).f_code.co_name == "trace_task":
-                return self.store(task_id, result, *args, **kwargs)
-            return self.celerys_mark_as_done(backend, task_id, result, *args, **kwargs)
-
-        self.celerys_mark_as_done = replace(RedisBackend, mark_as_done)
-
-    def store(self, task_id: Any, result: Any, request: Any, stores_result: bool) -> None:
-        """Takes the tracer's call of `mark_as_done`."""
-        if stores_result:
-            is_deferred = self.defer(result, request)
-            if is_deferred:
-                return
-            self.pipeline.read_all()  # results keep their order
-        self.celerys_mark_as_done(self.backend, task_id, result, request, stores_result)
-        if stores_result and not request.ignore_result:
-            self.trusted_until = monotonic() + TRUST
-
-    def defer(self, result: Any, request: Any) -> bool:
-        """Returns whether the result is in the socket."""
+    def send(self, result: Any, request: Any) -> bool:
+        """Returns whether the result is in the socket. If not, the earlier ones are stored, so all keep their order."""
         task = _task_stack.top
-        if not (self.paused_until < monotonic() < self.trusted_until and self.rules.allow(task, request)):
-            return False
-        key = self.backend.get_key_for_task(request.id)
-        if (command := self.command(key, result, request)) is None:
-            return False
-        write = Write(self.page[limits.RUNNING], task, request, result, key)
-        is_sent = self.pipeline.send(command, write)
-        if is_sent:
-            self.token = write.token
-        return is_sent
+        if self.rules.allow(task, request) and self.paused_until < monotonic() < self.trusted_until:
+            key = redis_values.key_of(self.backend, request.id)
+            write = Write(self.page[limits.RUNNING], task, request, result, key)
+            if (command := self.command(write)) and self.pipeline.send(command, write):
+                self.token = write.token
+                return True
+        self.pipeline.read_all()
+        return False
 
-    def command(self, key: bytes, result: Any, request: Any) -> bytes | None:
+    def trust_connection(self) -> None:
+        """Redis has just answered."""
+        self.trusted_until = monotonic() + TRUST
+
+    def command(self, write: Write) -> bytes | None:
         """The call of the script, or `None` if the result is too large or Celery has to count it for its chord."""
-        backend = self.backend
-        value = backend.encode_result(result, states.SUCCESS)
-        data = results.encoded(backend, request.id, (value, states.SUCCESS, None, request))
-        if data is None or len(data) > MAX_SIZE:
+        backend, request = self.backend, write.request
+        value = redis_values.of_success(backend, request.id, write.result, request)
+        part = redis_chords.part_of(backend, request, write.result) if request.chord else NO_PART
+        if value is None or len(value) > MAX_SIZE or part is None:
             return None
-        keys, arguments = [key], [data, b"%d" % (backend.expires or 0), results.REPLACES_NO_SUCCESS]
         if request.chord:
-            part = results.part_of(backend, request, value) if self.rules.allow_part(request) else None
-            if part is None:
-                return None
-            chord_keys, chord_arguments = part
-            keys += *chord_keys, results.last_part_key(backend, request)
-            arguments += chord_arguments
-        return results.STORE.command(keys, arguments)
+            part = part._replace(keys=(*part.keys, redis_chords.last_part_key(backend, request)))
+        return redis_script.command(write.key, value, backend.expires, REPLACES_NO_SUCCESS, part)
 
     def on_reply(self, write: Write, sent: float, reply: Any) -> None:
         is_of_script = type(reply) is bytes and reply.startswith(write.key)
@@ -129,19 +105,19 @@ class Deferred:
             self.trusted_until = 0.0
             return
         self.trusted_until = sent + TRUST
-        if outcome in (results.STORED, results.COUNTED):
+        if outcome in (STORED, COUNTED):
             drops.note_stored()
         else:
             self.paused_until = monotonic() + PAUSE
         if isinstance(reply, redis.ResponseError):
-            results.notice_refusal(self.path, reply)
+            redis_states.notice_refusal(self.path, reply)
 
     def outcomes(self, flush: Callable[[], None], wait: bool) -> Iterator[tuple[Any, ...]]:
         """The answers for the writes that have ended. Call it between jobs. It calls `flush` before it may block."""
         self.read_replies(flush, wait)
         while self.replied:
             write, outcome = self.replied.popleft()
-            is_complete = outcome == (results.COUNTED if write.request.chord else results.STORED)
+            is_complete = outcome == (COUNTED if write.request.chord else STORED)
             if is_complete:
                 yield answers.stored(write.token)
             else:
@@ -159,14 +135,13 @@ class Deferred:
             needed = count if waits_for_all or now - oldest_sent > TRUST else count - MAX_WRITES + 1
             if needed > 0:
                 flush()
-            if needed > 0 or now - self.last_look > LOOK:
-                self.last_look = now
+            if needed > 0 or now - self.last_poll > POLL_INTERVAL:
+                self.last_poll = now
                 pipeline.read(needed)
 
     def is_due(self) -> bool:
-        """Whether the messenger still awaits a second answer."""
-        with self.pipeline.lock:  # another thread may be moving a write from one to the other
-            return bool(self.pipeline.unanswered or self.replied)
+        """Whether the messenger still awaits a second answer. A write enters `replied` before the connection leaves."""
+        return self.pipeline.connection is not None or bool(self.replied)
 
     def wait(self, other: int) -> None:
         """Until a reply arrives or is overdue, or this descriptor is readable."""
@@ -177,7 +152,7 @@ class Deferred:
                 for fd in (other, self.pipeline.connection._sock.fileno()):
                     poll.register(fd, wire.POLLIN)
                 poll.poll(TRUST * 1000)
-                self.last_look = 0.0
+                self.last_poll = 0.0
 
     def finish(self, write: Write, outcome: Any) -> Any:
         """Returns the job's second answer. An error of the store fails the task, as it would in the tracer."""
@@ -194,16 +169,16 @@ class Deferred:
 
     def do_the_rest(self, write: Write, outcome: Any) -> None:
         request, result = write.request, write.result
-        if outcome == results.STORED:  # the last part of a chord, which the script leaves uncounted
+        if outcome == STORED:  # the last part of a chord, which the script leaves uncounted
             OUTAGE.write(self.backend, partial(self.complete_chord, request, result), result)
         elif outcome is None and request.chord:  # the script may have counted it
-            results.finish_unanswered_part(self.backend, request, result)
+            redis_chords.finish_unanswered_part(self.backend, request, result)
         else:
-            self.celerys_mark_as_done(self.backend, request.id, result, request, True)
+            self.backend.mark_as_done(request.id, result, request, True)
 
     def complete_chord(self, request: Any, result: Any) -> None:
         """The main process may be doing the same."""
-        while not results.complete_chord(self.backend, request, result):
+        while not redis_chords.complete_chord(self.backend, request, result):
             wire.sleep(0.01)
 
 

@@ -9,11 +9,10 @@ from typing import Any
 from celery.app import base, defaults
 from celery.app.task import Context
 from celery.app.utils import Settings
-from celery.utils import threads
-from celery.utils.threads import Local
 from kombu.utils.objects import cached_property
 
-from ..compat.patch import Unavailable, replace, require_stock
+from ..compat.patch import Unavailable, replace_directly, require_stock
+from . import stacks
 from .path import FastPath
 
 #: Celery's headers that are no attribute of a request.
@@ -23,10 +22,10 @@ HEADERS = frozenset(("lang", "task", "argsrepr", "kwargsrepr", "compression"))
 def install(app: Any, path: FastPath) -> None:
     require_stock(Context, "_get_custom_headers")
     require_stock(base.Celery, "now")
+    for one in (base.Celery.backend, base.Celery._backend):
+        require_stock(one, "fget")
     require_stock(Settings, "find_option", "find_value_for_key", "get_by_parts")
     require_stock(cached_property, "__get__")
-    require_stock(Local, "__getattr__")
-    require_stock(threads._LocalStack.top, "fget")
     if base.datetime is not datetime or datetime.__module__ != "datetime":
         raise Unavailable("the clock is patched")
     path.bypasses(base, "datetime", "to_utc")
@@ -57,21 +56,18 @@ def install(app: Any, path: FastPath) -> None:
             pass
         return original_get(self, instance, owner)
 
-    def top(self: Any) -> Any:
-        """The current task or request. Celery reaches it by `__getattr__`, which follows a failed lookup."""
-        local = self._local
-        if type(local) is Local and Local.__getattr__ is original_getattr:
-            try:
-                return local.__storage__[local.__ident_func__()]["stack"][-1]
-            except LookupError:
-                return None
-        return original_top(self)
+    def backend(self: Any) -> Any:
+        """Celery asks its property `_backend` twice."""
+        is_per_thread = type(self)._backend is celerys_backend and self._backend_cache is None
+        found = getattr(self._local, "backend", None) if is_per_thread else None
+        return original_backend(self) if found is None else found
 
-    original_headers, original_now = replace(Context, _get_custom_headers), replace(base.Celery, now)
-    original_find, original_get = replace(Settings, find_value_for_key), cached_property.__get__
+    stacks.install()
+    original_backend, celerys_backend = base.Celery.backend.fget, base.Celery._backend
+    base.Celery.backend = base.Celery.backend.getter(backend)
+    original_headers, original_now = replace_directly(Context, _get_custom_headers), replace_directly(base.Celery, now)
+    original_find, original_get = replace_directly(Settings, find_value_for_key), cached_property.__get__
     cached_property.__get__ = __get__
-    original_getattr, original_top = Local.__getattr__, threads._LocalStack.top.fget
-    threads._LocalStack.top = property(top)
 
 
 @lru_cache(maxsize=64)

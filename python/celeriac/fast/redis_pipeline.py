@@ -64,7 +64,7 @@ class Pipeline(Generic[T]):
             self.read(len(self.unanswered))
 
     def read(self, at_least: int = 0) -> None:
-        """Waits for so many replies, and reads those that have arrived."""
+        """Waits for this number of replies, and reads those that have arrived."""
         with self.lock:
             try:
                 while self.unanswered and (at_least > 0 or self.connection.can_read(0)):

@@ -1,4 +1,4 @@
-"""Runs a Lua script on an idle connection of redis-py's pool, without the layers of its client.
+"""The Lua script that stores a state. It runs on an idle connection of redis-py's pool, without its client's layers.
 
 Addresses, TLS, logins and timeouts therefore stay redis-py's, and the worker has no further connection.
 """
@@ -6,57 +6,107 @@ Addresses, TLS, logins and timeouts therefore stay redis-py's, and the worker ha
 from __future__ import annotations
 
 import os
-from typing import Any
+from socket import MSG_PEEK
+from typing import Any, NamedTuple
 
 import redis
 
-ONE_KEY = b"*7\r\n%b$1\r\n1\r\n" + b"$%d\r\n%b\r\n" * 4
+#: A value of more bytes stays out of Lua. Redis would copy it beyond `maxmemory`, and serve nobody else meanwhile.
+LARGE = 1 << 20
+#: How long Redis keeps a last part that nobody counts.
+LAST_PART_SECONDS = 86400
+
+#: Which older value the script replaces: none, any, or one that is plainly no success.
+REPLACES_NOTHING, REPLACES_ANY, REPLACES_NO_SUCCESS = b"0", b"1", b"2"
+#: Its outcomes. A reply is the key, which shows whose reply it is, and one of these. The older value follows `OLDER`.
+STORED, COUNTED, OLDER, OLDER_IS_LARGE = b"s", b"c", b"o", b"l"
+#: The connection has failed, so the script may have run.
+UNANSWERED = b"?"
+
+#: The arguments are the value, its lifetime, and what it replaces.
+#: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
+STORE = f"""
+    local key, value, call = KEYS[1], ARGV[1], redis.call
+    if ARGV[3] ~= '1' then
+        local may = not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', key)
+        local length = may and tonumber(redis.pcall('STRLEN', key))
+        if length and length > {LARGE} then return key .. 'l' end
+        local old = length ~= 0 and call('GET', key)
+        local is_plain = old and ARGV[3] == '2' and value:find('SUCCESS', 1, true) and old:find('status', 1, true)
+        if old and old ~= '' and not (is_plain and not old:find('SUCCESS', 1, true)) then return key .. 'o' .. old end
+    end
+    if ARGV[2] == '0' then call('SET', key, value) else call('SETEX', key, ARGV[2], value) end
+    call('PUBLISH', key, value)
+"""
+#: It leaves the last part of a chord to Celery, which counts it and sends the body.
+COUNT = f"""
+    local size, added = tonumber(call('GET', KEYS[4])), tonumber(call('GET', KEYS[3])) or 0
+    if not size or call('ZCOUNT', KEYS[2], '-inf', '+inf') + 1 < size + added then
+        call('ZADD', KEYS[2], ARGV[5], ARGV[4])
+        if ARGV[2] ~= '0' then for index = 2, 4 do call('EXPIRE', KEYS[index], ARGV[2]) end end
+        return key .. 'c'
+    end
+    if KEYS[5] then call('SETEX', KEYS[5], {LAST_PART_SECONDS}, ARGV[4]) end
+"""
+#: Redis hashes the text at each call, so a result outside of a chord gets the shorter script.
+FOR_STATE, FOR_PART = (" ".join(f"{text} return key .. 's'".split()).encode() for text in (STORE, STORE + COUNT))
+ONE_KEY = b"*7\r\n$4\r\nEVAL\r\n$%d\r\n%b\r\n$1\r\n1\r\n" % (len(FOR_STATE), FOR_STATE) + b"$%d\r\n%b\r\n" * 4
+#: The connections without TLS, whose replies can be seen before they are read.
+UNENCRYPTED = (redis.Connection, redis.UnixDomainSocketConnection)
 
 
-class Unanswered(Exception):
-    """The connection has failed. The script may have run."""
+class Part(NamedTuple):
+    """What the script needs to count a result for its chord."""
+
+    #: Those of the parts, of their added number and of the size. A fourth gets the part if it is the last one.
+    keys: tuple[bytes, ...]
+    value: bytes
+    position: int
 
 
-class Script:
-    """A script that replies with a string. That begins with `KEYS[1]`, which shows that the reply is this call's."""
+NO_PART = Part((), b"", 0)
 
-    def __init__(self, source: str) -> None:
-        self.head = bulks([b"EVAL", " ".join(source.split()).encode()])
 
-    def command(self, keys: list[bytes], arguments: list[bytes]) -> bytes:
-        if len(keys) == 1 and len(arguments) == 3:  # a result outside of a chord
-            (key,), (first, second, third) = keys, arguments
-            return ONE_KEY % (self.head, len(key), key, len(first), first, len(second), second, len(third), third)
-        words = [b"%d" % len(keys), *keys, *arguments]
-        return b"*%d\r\n%b%b" % (2 + len(words), self.head, bulks(words))
+def command(key: bytes, value: bytes, expires: int | None, replaces: bytes, part: Part = NO_PART) -> bytes:
+    lifetime = b"%d" % (expires or 0)
+    if not part.keys:
+        return ONE_KEY % (len(key), key, len(value), value, len(lifetime), lifetime, 1, replaces)
+    keys, arguments = (key, *part.keys), (value, lifetime, replaces, part.value, b"%d" % part.position)
+    words = (b"EVAL", FOR_PART, b"%d" % len(keys), *keys, *arguments)
+    return b"*%d\r\n" % len(words) + b"".join([b"$%d\r\n%b\r\n" % (len(word), word) for word in words])
 
-    def run(self, pool: Any, keys: list[bytes], arguments: list[bytes]) -> bytes | None:
-        """The rest of the reply, or `None` if no connection is idle. Raises `Unanswered` and `redis.ResponseError`."""
-        if pool.pid != os.getpid():  # the connections are those of the process that has forked this one
+
+def run(pool: Any, command: bytes, key: bytes) -> bytes | None:
+    """Returns the outcome, or `None` if no connection is idle. Raises `redis.ResponseError`."""
+    if pool.pid != os.getpid():  # the connections are those of the process that has forked this one
+        return None
+    try:
+        connection = pool._available_connections.pop()
+    except IndexError:
+        return None
+    try:
+        if connection._sock is None:
             return None
-        command, idle = self.command(keys, arguments), pool._available_connections
-        try:
-            connection = idle.pop()
-        except IndexError:
-            return None
-        try:
-            if connection._sock is None:
-                return None
-            connection.send_packed_command([command])
-            reply = connection.read_response(disable_decoding=True)
-            if type(reply) is not bytes or not reply.startswith(keys[0]):
-                raise Unanswered
-            return reply[len(keys[0]) :]
-        except redis.ResponseError:
-            raise
-        except BaseException as error:  # a time limit too: the next command must not get this one's reply
-            connection.disconnect()
-            if isinstance(error, (redis.ConnectionError, redis.TimeoutError)):
-                raise Unanswered from None
-            raise
-        finally:
-            idle.append(connection)
+        connection.send_packed_command([command])
+        return read_outcome(connection, key)
+    except redis.ResponseError:
+        raise
+    except BaseException as error:  # a time limit too: the next command must not get this one's reply
+        connection.disconnect()
+        if isinstance(error, (redis.ConnectionError, redis.TimeoutError, OSError)):
+            return UNANSWERED
+        raise
+    finally:
+        pool._available_connections.append(connection)
 
 
-def bulks(words: list[bytes]) -> bytes:
-    return b"".join([b"$%d\r\n%b\r\n" % (len(word), word) for word in words])
+def read_outcome(connection: Any, key: bytes) -> bytes:
+    """The usual reply needs no parser. Any other stays in the socket for that of redis-py."""
+    usual, socket = b"$%d\r\n%b%b\r\n" % (len(key) + 1, key, STORED), connection._sock
+    if type(connection) in UNENCRYPTED and socket.recv(size := len(usual), MSG_PEEK) == usual:
+        os.read(socket.fileno(), size)
+        return STORED
+    reply = connection.read_response(disable_decoding=True)
+    if type(reply) is not bytes or not reply.startswith(key):
+        raise redis.ConnectionError("the reply is that of another command")
+    return reply[len(key) :]

@@ -27,7 +27,7 @@ def install(app: Any, path: FastPath) -> None:
     def saferepr(o: Any, maxlen: int | None = None, maxlevels: int = 3, seen: Any = None) -> Any:
         if maxlen and maxlevels and not seen and path.runs():
             try:
-                return plain_repr(o, maxlen, maxlevels, ())
+                return plain_repr(o, maxlen, maxlevels)
             except NotPlain:
                 pass
         return original(o, maxlen, maxlevels, seen)
@@ -35,42 +35,40 @@ def install(app: Any, path: FastPath) -> None:
     trace.saferepr = amqp.saferepr = saferepr
 
 
-def plain_repr(value: Any, room: int, levels: int, parents: tuple[int, ...]) -> str:
+def plain_repr(value: Any, room: int, levels: int) -> str:
     """What `celery/utils/saferepr.py` gives, if that is shorter than `room`."""
-    kind = type(value)
-    if kind is str and len(value) < room:
-        text: str = "'" + value.replace("'", "\\'") + "'"
-    elif kind in NUMBERS:
-        text = repr(value)
-    elif kind in BRACKETS and id(value) not in parents:
-        start, end = BRACKETS[kind]
-        inner = items(value, room, levels - 1, (*parents, id(value))) if levels > 0 else "..."
-        text = f"{start}{inner},)" if kind is tuple and len(value) == 1 else f"{start}{inner}{end}"
-    else:
-        raise NotPlain
+    text = repr_of(value, room, levels, ())
     if len(text) >= room:
         raise NotPlain
     return text
 
 
-def items(container: Any, room: int, levels: int, parents: tuple[int, ...]) -> str:
-    texts = []
-    is_dict, label = type(container) is dict, ""
-    for value in container:
-        if is_dict:
-            if type(value) is not str or "'" in value:
+def repr_of(value: Any, room: int, levels: int, parents: tuple[int, ...]) -> str:
+    """It gives up soon after the text has outgrown `room`."""
+    kind = type(value)
+    if kind in NUMBERS:
+        return repr(value)
+    if kind is str and len(value) < room:
+        return "'" + value.replace("'", "\\'") + "'"  # type: ignore[no-any-return]
+    if kind not in BRACKETS or (identity := id(value)) in parents:
+        raise NotPlain
+    items, label = "", ""
+    for item in value if levels > 0 else ():
+        if kind is dict:
+            if type(item) is not str or "'" in item:
                 raise NotPlain
-            label, value = f"'{value}': ", container[value]
-        kind = type(value)
+            label, item = f"'{item}': ", value[item]
         # The most frequent types save a call.
-        if kind is int:
-            text = f"{label}{value}"
-        elif kind is str and len(value) < room and "'" not in value:
-            text = f"{label}'{value}'"
+        if type(item) is int:
+            items += f", {label}{item}"
+        elif type(item) is str and (size := len(item)) < room and "'" not in item:
+            items += f", {label}'{item}'"
+            room -= size
         else:
-            text = label + plain_repr(value, room, levels, parents)
-        room -= len(text)
-        if room <= 0:
+            text = repr_of(item, room, levels - 1, (*parents, identity))
+            items += f", {label}{text}"
+            room -= len(text)
+        if (room := room - 1) <= 0:
             raise NotPlain
-        texts.append(text)
-    return ", ".join(texts)
+    start, end = ("(", ",)") if kind is tuple and len(value) == 1 else BRACKETS[kind]
+    return f"{start}{items[2:] if levels > 0 else '...'}{end}"

@@ -12,7 +12,7 @@ from celery.app import utils
 from celery.app.utils import Settings
 from celery.utils.collections import ChainMap, ConfigurationView, DictAttribute
 
-from ..compat.patch import replace, require_stock
+from ..compat.patch import hide_frames, replace_directly, require_stock
 from .path import FastPath
 
 MISSING = object()
@@ -39,27 +39,31 @@ def install() -> None:
         return list(dict.fromkeys(asked)), arguments
 
     def __getitem__(self: Any, key: Any) -> Any:
-        is_usual = type(self) is Settings and type(key) is str and self.key_t is None and self._keys == converters
-        if not (is_usual and path.runs()):
-            return original(self, key)
-        sources = self.maps
-        places, arguments = search(key, self.prefix, len(sources))
-        for index, name in places:
-            source = sources[index]
-            try:
-                if type(source) is dict:
-                    value = source.get(name, MISSING)
-                elif type(source) is DictAttribute:
-                    value = getattr(source.obj, name, MISSING)
-                else:
-                    value = source[name]
-            except KeyError:
-                continue
-            if value is not MISSING:
-                return value
-        raise KeyError(*arguments)
+        try:
+            is_usual = type(self) is Settings and type(key) is str and self.key_t is None and self._keys == converters
+            if not (is_usual and path.runs()):
+                return original(self, key)
+            sources = self.maps
+            places, arguments = search(key, self.prefix, len(sources))
+            for index, name in places:
+                if type(source := sources[index]) is dict:
+                    if name in source:
+                        return source[name]
+                elif (value := read(source, name)) is not MISSING:
+                    return value
+            raise KeyError(*arguments)
+        except Exception as error:
+            hide_frames(error)
+            raise
 
-    original = replace(Settings, __getitem__)
+    original = replace_directly(Settings, __getitem__)
+
+
+def read(source: Any, name: str) -> Any:
+    try:
+        return getattr(source.obj, name, MISSING) if type(source) is DictAttribute else source[name]
+    except KeyError:
+        return MISSING
 
 
 class EmptySource:

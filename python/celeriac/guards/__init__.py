@@ -11,12 +11,13 @@ from celery.app import trace
 from celery.utils.log import worker_logger
 
 from .. import wire
-from ..compat import policy
-from . import backend, chords, drops, errbacks, full, memory, outage, publishing, reachability, repeats
+from ..compat import installed, policy
+from ..compat.private_names import HELD_RESULTS
+from . import backend, chords, errbacks, full, memory, outage, publishing, reachability, repeats
 
 
 def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
-    """Guards the backend in a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
+    """Guards a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
     publishing.install(messenger)
     outage.OUTAGE.reset(messenger, page, holds=False)
     repeats.is_on = policy.of(app).skips_repeats
@@ -27,13 +28,28 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     except Exception:  # the first task reports it
         return
     try:
-        drops.install(store)
-        chords.install(store)
         full.install(app)
-        if backend.install(store):
-            outage.OUTAGE.reset(messenger, page)
+        outage.OUTAGE.holds = guard_store(store)
     except Exception as error:  # a backend that is none of Celery's classes
         worker_logger.warning("Results are neither held during an outage nor counted only once: %r", error)
+
+
+def install_for_celery_pool(app: Any) -> None:
+    """Celery's own pool gets only the guards that are no cure. Its children have no messenger."""
+    publishing.install(None)
+    backend.install(app.backend)
+    full.install(app)
+
+
+def guard_store(store: Any) -> bool:
+    """Returns whether results are held during its outages."""
+    rules = policy.of(store.app)
+    backend.install(store)
+    chords.follow(store.app, rules)
+    holds = rules.holds_results and reachability.can_be_asked(store) and not installed.lacks(HELD_RESULTS)
+    if holds:
+        outage.OUTAGE.lets_tasks_wait = rules.tasks_wait_for_store
+    return holds
 
 
 def follow_sentinel(app: Any) -> None:
@@ -61,9 +77,7 @@ def has_server(app: Any, kind: str) -> bool:
 def storing(task: Any, request: Any, holds: bool = True) -> Iterator[None]:
     """Guards the main process while it stores the outcome of a task."""
     reachability.drop_closed_connections()
-    drops.install(task.backend)
-    chords.install(task.backend)
-    token = outage.SETTLED.set((task, request) if holds and backend.install(task.backend) else None)
+    token = outage.SETTLED.set((task, request) if guard_store(task.backend) and holds else None)
     try:
         yield
     finally:
@@ -77,18 +91,17 @@ def finish() -> None:
 
 def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
     """Celery's `fast_trace_task`, which is looked up late because instrumentation libraries replace it."""
-    if repeats.may_be_revoked(name, request):
+    options: dict[str, Any] = {}
+    if repeats.may_have_past(request):
         repeats.check_revoked(name, task_id, request)
-    if repeats.may_be_repeated(request):
-        body = repeats.decoded(*body)
-        if outcome := repeats.continue_once(name, task_id, request, body[0][2] or {}):
-            return outcome
+        if repeats.may_be_repeated(request):
+            body = repeats.decoded(*body)
+            if outcome := repeats.continue_once(name, task_id, request, body[0][2] or {}):
+                return outcome
     if errbacks.HEADER in request:
         body = repeats.decoded(*body)
         options = errbacks.tracer_options(name, request, *body[0][:2])
-        outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
-    else:
-        outcome = trace.fast_trace_task(name, task_id, request, *body)
+    outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
     if outcome[0]:
         memory.release(outcome[1])
     return outcome

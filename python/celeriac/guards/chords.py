@@ -21,8 +21,9 @@ from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
-from ..compat import installed, policy
+from ..compat import installed
 from ..compat.patch import replace_once
+from ..compat.policy import Policy
 from ..compat.private_names import CHORD_GUARD
 from .outage import OUTAGE
 from .repeats import is_random
@@ -30,19 +31,14 @@ from .repeats import is_random
 #: The seconds between two looks at a claim.
 PAUSE = 0.2
 
+counts_once = waits_for_claims = False
+
 
 def install(backend: Any) -> None:
+    """The guards do nothing until `follow` has turned them on."""
     redis = sys.modules.get("celery.backends.redis")
-    if redis and isinstance(backend, redis.RedisBackend) and versions.IS_5_7 and returns_early(backend.app):
-        guard_claims(redis.RedisBackend)
-    rules = policy.of(backend.app)
-    if not (rules.skips_repeats or rules.recovers):
-        return
-    if installed.lacks(CHORD_GUARD):
-        return
     if redis and isinstance(backend, redis.RedisBackend):
-        if not versions.IS_5_7:
-            guard_redis(redis.RedisBackend)
+        (guard_claims if versions.IS_5_7 else guard_redis)(redis.RedisBackend)
     elif getattr(backend, "implements_incr", False) or hasattr(backend, "TaskModel"):
         for name, position in (("mark_as_done", 2), ("mark_as_failure", 3)):
             guard_counter(type(backend), name, position)
@@ -51,10 +47,12 @@ def install(backend: Any) -> None:
             guard_django(django.DatabaseBackend, django.ChordCounter)
 
 
-def returns_early(app: Any) -> bool:
-    """Whether a part can return before the visibility timeout, by which the claim has expired with Celery's worker."""
+def follow(app: Any, rules: Policy) -> None:
+    global counts_once, waits_for_claims
+    counts_once = (rules.skips_repeats or rules.recovers) and not installed.lacks(CHORD_GUARD)
+    # With Celery's worker, a part returns after the visibility timeout, by which its claim has expired.
     has_leases = any(kind in str(app.conf.broker_read_url) for kind in ("redis", "sentinel", "sqs"))
-    return has_leases and policy.of(app).returns_early
+    waits_for_claims = has_leases and rules.returns_early
 
 
 def guard_claims(cls: type) -> None:
@@ -63,7 +61,7 @@ def guard_claims(cls: type) -> None:
     def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
         # The main process counts a killed part, and must not wait.
         is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
-        if request.group and (request.delivery_info or {}).get("redelivered") and not is_killed:
+        if waits_for_claims and request.group and (request.delivery_info or {}).get("redelivered") and not is_killed:
             key = self.get_key_for_group(request.group, ".c")
             while self.client.get(key) not in (None, b"done", "done"):
                 with OUTAGE.pausing_time_limits():
@@ -78,7 +76,8 @@ def guard_counter(cls: type, name: str, position: int) -> None:
 
     def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
         request: Any = args[position] if len(args) > position else kwargs.get("request")
-        if _task_stack.top is not None and getattr(request, "chord", None) and is_lost(backend, request.id):
+        is_running_part = getattr(request, "chord", None) and _task_stack.top is not None
+        if counts_once and is_running_part and is_lost(backend, request.id):
             request.chord = None
         return original(backend, *args, **kwargs)
 
@@ -99,6 +98,8 @@ def guard_django(cls: type, model: Any) -> None:
     from django.db import router, transaction
 
     def on_chord_part_return(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
+        if not counts_once:
+            return original(self, request, *args, **kwargs)
         with transaction.atomic(using=router.db_for_write(model)):
             counter = model.objects.select_for_update().filter(group_id=request.group).first() if request.id else None
             if counter is not None:
@@ -113,6 +114,8 @@ def guard_django(cls: type, model: Any) -> None:
 
 def guard_redis(cls: type) -> None:
     def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
+        if not counts_once:
+            return original(self, request, state, result, *args, **kwargs)
         if not (request.id and request.group):
             return None
         is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))

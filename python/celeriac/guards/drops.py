@@ -6,44 +6,39 @@ checks read the count (`crates/python/src/host/worker_page.rs`), and the next re
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from time import monotonic_ns
 from typing import Any
 from zlib import crc32
 
 from celery import states
 
-from ..compat.patch import replace_once
 from ..messenger import worker_page
 from ..messenger.worker_page import DROPPED, DROPPED_TASK, DROPS, HAS_STORED, REFUSED
 from . import reachability
 
 
-def install(backend: Any) -> None:
-    """It has to come before the guard of outages, which hides the errors."""
+def store(backend: Any, call: Callable[[], Any], task_id: Any, state: Any) -> Any:
+    try:
+        answer = on_primary(backend, call)
+    except Exception as error:
+        if state in states.READY_STATES:
+            note_drop(task_id, error)
+        raise
+    if state in states.READY_STATES:
+        note_stored()
+    return answer
 
-    def store_result(backend: Any, *args: Any, **kwargs: Any) -> Any:
-        is_final = (args[2] if len(args) > 2 else kwargs.get("state")) in states.READY_STATES
-        try:
-            answer = store_on_primary(backend, args, kwargs)
-        except Exception as error:
-            if is_final:
-                note_drop(args[0] if args else kwargs.get("task_id"), error)
+
+def on_primary(backend: Any, call: Callable[[], Any]) -> Any:
+    try:
+        return call()
+    except Exception as error:
+        may_have_failed_over = reachability.is_from_replica(error) or reachability.is_moved(error)
+        if not may_have_failed_over or reachability.is_in_transaction(backend):
             raise
-        if is_final:
-            note_stored()
-        return answer
-
-    def store_on_primary(backend: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        try:
-            return original(backend, *args, **kwargs)
-        except Exception as error:
-            may_have_failed_over = reachability.is_from_replica(error) or reachability.is_moved(error)
-            if not may_have_failed_over or reachability.is_in_transaction(backend):
-                raise
-        reachability.leave_database(backend)
-        return original(backend, *args, **kwargs)
-
-    original = replace_once(type(backend), store_result)
+    reachability.leave_database(backend)
+    return call()
 
 
 def note_stored() -> None:

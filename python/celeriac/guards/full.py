@@ -18,10 +18,9 @@ from celery._state import _task_stack
 from celery.utils.log import worker_logger
 from kombu import Producer
 
-from ..compat.patch import replace_once
 from ..messenger import worker_page
 from ..messenger.worker_page import FULL_SEEN, FULL_SINCE, IS_DRAINING
-from .outage import OUTAGE
+from .outage import OUTAGE, Call
 from .reachability import answers_in
 
 #: The seconds between two questions to a full broker.
@@ -30,44 +29,36 @@ PAUSE = 0.5
 BACKLOG_SHARE = 0.1
 #: The nanoseconds for which tasks wait in that case.
 MAX_WAIT = 10 * 10**9
-#: A server that is full again within so many nanoseconds has been full all the time.
+#: A server that is full again within this time (in nanoseconds) has been full all the time.
 RELAPSE = 60 * 10**9
-#: The methods by which a task writes to the result store.
-WRITES = ("store_result", "on_chord_part_return", "save_group", "set_chord_size")
 
 
 def install(app: Any) -> None:
-    if not any(kind in str(app.conf.broker_read_url) for kind in ("redis", "sentinel")):
-        return
-    wrap(Producer, "publish")
-    redis = sys.modules.get("celery.backends.redis")
-    if redis and isinstance(app.backend, redis.RedisBackend):
-        for name in WRITES:
-            wrap(type(app.backend), name)
     BROKER.reset()
+    if any(kind in str(app.conf.broker_read_url) for kind in ("redis", "sentinel")):
+        redis = sys.modules.get("celery.backends.redis")
+        stores_in_redis = redis and isinstance(app.backend, redis.RedisBackend)
+        BROKER.writers = (Producer, type(app.backend)) if stores_in_redis else (Producer,)
 
 
-def wrap(cls: type, name: str) -> None:
-    def method(writer: Any, *args: Any, **kwargs: Any) -> Any:
-        is_repeated = False
-        while True:
-            try:
-                return original(writer, *args, **kwargs)
-            except Exception as error:
-                if not (is_refused(writer, error) and may_wait()):
-                    raise
-                # A broker that has room may have got it just now, so each write has a second attempt.
-                if not wait_for_room(_task_stack.top.app) and is_repeated:
-                    raise
-            is_repeated = True
-            if has_closed_channel(writer):
-                writer.revive(writer.connection)
-
-    method.__name__ = name
-    original = replace_once(cls, method)
+def wait_for_room(writer: Any, write: Call) -> Any:
+    """Repeats a write of a producer or a result backend until the broker takes it."""
+    is_repeated = False
+    while True:
+        try:
+            return write()
+        except Exception as error:
+            if not (isinstance(writer, BROKER.writers) and is_refused(writer, error) and may_wait()):
+                raise
+            # A broker that has room may have got it just now, so each write has a second attempt.
+            if not wait(_task_stack.top.app) and is_repeated:
+                raise
+        is_repeated = True
+        if has_closed_channel(writer):
+            writer.revive(writer.connection)
 
 
-def wait_for_room(app: Any) -> bool:
+def wait(app: Any) -> bool:
     """Returns whether it has waited."""
     if not BROKER.is_worth_waiting_for(app):
         return False
@@ -109,6 +100,8 @@ class Broker:
 
     def reset(self) -> None:
         self.lock = threading.Lock()
+        #: The classes whose writes may go to the broker's server. There are none unless that is Redis.
+        self.writers: tuple[Any, ...] = ()
         #: Until when the broker counts as full without a question.
         self.full_until = 0.0
 

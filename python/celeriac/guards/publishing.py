@@ -1,8 +1,9 @@
-"""Notes the messages that tasks send, and whether a broker has confirmed them. The messenger learns of each retry."""
+"""The one wrapper around the sending of a message. It notes whether the broker has confirmed it."""
 
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from kombu import Producer
@@ -10,32 +11,37 @@ from kombu import Producer
 from .. import wire
 from ..compat.patch import replace_once
 from ..messenger import sends
+from . import full
 
 #: Where this process reports. A later worker of the same process replaces it.
 messenger: wire.Packets | None = None
 
 
-def announce_retry(fields: Any) -> None:
-    """No verdict may fail a task whose retry waits in a queue, where nobody can find it."""
-    if messenger and isinstance(fields, dict) and fields.get("retries") and isinstance(fields.get("id"), str):
-        with suppress(OSError, ValueError):  # the worker has ended, or a task has forked this process
-            messenger.send(("retries", fields["id"]))
-
-
-def install(packets: wire.Packets) -> None:
+def install(packets: wire.Packets | None) -> None:
     global messenger
     messenger = packets
 
     def publish(producer: Any, *args: Any, **kwargs: Any) -> Any:
-        is_confirmed = False
-        # Protocol 1 has these fields in its body.
+        # Protocol 1 has the fields in its body.
         for fields in (kwargs.get("headers"), *args[:1]):
-            announce_retry(fields)
+            if isinstance(fields, dict) and fields.get("retries"):
+                announce_retry(fields.get("id"))
+        return full.wait_for_room(producer, partial(send, producer, args, kwargs))
+
+    def send(producer: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        is_confirmed = False
         try:
             answer = original(producer, *args, **kwargs)
-            is_confirmed = producer.connection is not None and sends.are_confirmed(producer.connection)
+            is_confirmed = (connection := producer.connection) is not None and sends.are_confirmed(connection)
             return answer
         finally:
             sends.note(is_confirmed)
 
     original = replace_once(Producer, publish)
+
+
+def announce_retry(task_id: Any) -> None:
+    """Recovery must not fail a task whose retry waits in a queue, where nobody can find it."""
+    if messenger and isinstance(task_id, str):
+        with suppress(OSError, ValueError):  # the worker has ended, or a task has forked this process
+            messenger.send(("retries", task_id))

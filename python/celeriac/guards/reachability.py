@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from contextlib import suppress
+from operator import attrgetter
 from typing import Any
 from uuid import UUID
 
@@ -39,7 +40,7 @@ OVERLOADED = re.compile(r"maxmemory|\b(MISCONF|NOREPLICAS|BUSY) ")
 
 def can_be_asked(backend: Any) -> bool:
     """Whether the backend has a store in which a worker can read results."""
-    return {"DisabledBackend", "RPCBackend"}.isdisjoint(cls.__name__ for cls in type(backend).__mro__)
+    return {"DisabledBackend", "RPCBackend"}.isdisjoint(map(attrgetter("__name__"), type(backend).__mro__))
 
 
 def is_unreachable(error: BaseException) -> bool:

@@ -23,6 +23,8 @@ from .reachability import can_be_asked
 
 #: The header of a chain's step or a chord's body that may have been sent before.
 AGAIN = "celeriac_again"
+#: The header of a resumable task that continues from a checkpoint.
+HANDOVERS = "celeriac_handovers"
 #: The states that only a worker stores.
 ARRIVED = states.READY_STATES | {states.STARTED, states.RETRY}
 
@@ -32,6 +34,11 @@ is_on = True
 
 def is_redelivered(request: dict[str, Any]) -> bool:
     return bool((request.get("delivery_info") or {}).get("redelivered"))
+
+
+def may_have_past(request: dict[str, Any]) -> bool:
+    """Most messages have just been sent, and their tasks run without a question."""
+    return bool(request.get("eta") or AGAIN in request or HANDOVERS in request or is_redelivered(request))
 
 
 def may_be_repeated(request: dict[str, Any]) -> bool:
@@ -62,15 +69,10 @@ def task_of(name: str) -> Any:
     return trace._localized[0][name]
 
 
-def may_be_revoked(name: str, request: dict[str, Any]) -> bool:
-    """Whether to ask the store. With Celery, a task that ignores its result runs while the store is silent."""
-    if "celeriac_handovers" in request:
-        return True
-    return bool(is_on and request.get("eta") and not ignores_result(task_of(name), request))
-
-
 def check_revoked(name: str, task_id: Any, request: dict[str, Any]) -> None:
-    meta = stored(task_of(name), task_id) if is_redelivered(request) or is_random(task_id) else {}
+    # With Celery, a task that ignores its result runs while the store is silent.
+    asks = HANDOVERS in request or (is_on and request.get("eta") and not ignores_result(task_of(name), request))
+    meta = stored(task_of(name), task_id) if asks and (is_redelivered(request) or is_random(task_id)) else {}
     if meta.get("status") == states.REVOKED and str(meta.get("result")) != "expired":
         raise StoredAsRevoked
 

@@ -17,7 +17,7 @@ from celery.utils.log import get_logger
 from kombu.exceptions import KombuError, OperationalError
 
 from .. import lost, versions
-from ..guards import chords, held, reachability
+from ..guards import guard_store, held, reachability
 
 #: The action that says that the task has failed now.
 FAILED = ("ack",)
@@ -47,7 +47,7 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
 def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ...], error: Exception) -> bool:
     """Returns false for a task that had ended."""
     backend = (task or worker.app).backend
-    chords.install(backend)
+    guard_store(backend)
     reachability.drop_closed_connections()
     meta = stored(backend, task_id) if reachability.can_be_asked(backend) else {}
     # Whoever has stored that state may also have called the errbacks, or sent the body of the chord.
@@ -70,22 +70,22 @@ def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool
 
     Returns `None` if only the result is missing, which its caller may have forgotten.
     """
-    from ..fast import redis_results  # other apps need not have redis-py
+    from ..fast import redis_chords  # other apps need not have redis-py
 
     task = worker.app.tasks[name]
     backend, (context, _) = task.backend, context_of(worker.app, call)
     is_stored = stored(backend, task_id)["status"] == states.SUCCESS
     if not context.chord:
         return is_stored or None
-    if not (last_part := backend.client.get(redis_results.last_part_key(backend, context))):
-        return is_stored or not redis_results.awaits_part(backend, context)
-    chords.install(backend)
+    if not (last_part := backend.client.get(redis_chords.last_part_key(backend, context))):
+        return is_stored or not redis_chords.awaits_part(backend, context)
+    guard_store(backend)
     context.called_directly = False
     # The child may have a connection that this process cannot open now, and Celery would fail the chord.
     with worker.app.producer_or_acquire() as producer:
         producer.connection.default_channel  # noqa: B018
     with held.as_current(task, context):
-        if not redis_results.complete_chord(backend, context, backend.decode(last_part)[3]):
+        if not redis_chords.complete_chord(backend, context, backend.decode(last_part)[3]):
             raise BlockingIOError("the child is counting this part")
     return True
 

@@ -68,8 +68,7 @@ class CeleryPool(Runner):
         else:
             REPORTER.start()
         with suppress(Exception):  # the report names the error
-            guards.drops.install(self.app.backend)  # Celery's banner loads it before the pool forks
-            guards.full.install(self.app)
+            guards.install_for_celery_pool(self.app)  # Celery's banner loads the backend before the pool forks
         self.pool.start()
         self.is_running = True
         self.pool.register_with_event_loop(self.worker.hub)

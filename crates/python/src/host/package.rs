@@ -32,7 +32,8 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &[u8])] = files! {
-    "__init__.py" "__main__.py" "answers.py" "application.py" "bootstrap.py" "child.py" "limits.py" "logs.py" "kept_revokes.py" "lost.py"
+    "__init__.py" "__main__.py" "answers.py" "application.py" "bootstrap.py" "child.py"
+    "kept_revokes.py" "limits.py" "logs.py" "lost.py"
     "options.py" "plain.py" "process.py" "pytest_plugin.py" "request.py" "spawn.py" "statedb.py" "versions.py" "wire.py"
     "aio/__init__.py" "aio/polling.py" "aio/replies.py" "aio/results.py" "aio/sending.py" "aio/subscriptions.py"
     "aio/threads.py" "aio/waiting.py" "aio/watcher.py"
@@ -52,8 +53,9 @@ const FILES: &[(&str, &[u8])] = files! {
     "coroutines/database/slots.py" "coroutines/database/threads.py"
     "fast/__init__.py" "fast/amqp_properties.py" "fast/deferral_rules.py" "fast/deferred.py" "fast/heap.py"
     "fast/local_lock.py" "fast/log_line.py" "fast/lookups.py" "fast/path.py" "fast/plugins.py" "fast/publishing.py"
-    "fast/redis_pipeline.py" "fast/redis_results.py" "fast/redis_script.py" "fast/reprs.py" "fast/sentry.py"
-    "fast/settings.py" "fast/tracers.py"
+    "fast/redis_chords.py" "fast/redis_pipeline.py" "fast/redis_results.py" "fast/redis_script.py"
+    "fast/redis_states.py" "fast/redis_values.py" "fast/reprs.py" "fast/sentry.py" "fast/settings.py"
+    "fast/stacks.py" "fast/tracers.py"
     "guards/__init__.py" "guards/backend.py" "guards/chords.py" "guards/drops.py" "guards/errbacks.py"
     "guards/failover.py" "guards/full.py" "guards/held.py" "guards/memory.py" "guards/outage.py"
     "guards/publishing.py" "guards/reachability.py" "guards/repeats.py" "guards/sentinel.py"

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import time
+from unittest import mock
 
 import redis
 from celery import Celery, Task, chord, signals
@@ -102,14 +103,13 @@ def pausing():
 def losing_the_reply():
     """The connection fails after Redis has run the next script."""
     connection = app.backend.client.connection_pool._available_connections[-1]
-    read = connection.read_response
+    socket = connection._sock
 
-    def fail(**options):
-        del connection.read_response
-        read(**options)
-        raise redis.ConnectionError
+    def fail(*_):
+        socket.recv(1)
+        raise ConnectionResetError
 
-    connection.read_response = fail
+    connection._sock = mock.Mock(wraps=socket, recv=fail)
     return "lost"
 
 

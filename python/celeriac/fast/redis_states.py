@@ -1,0 +1,136 @@
+"""Stores the state of a task in one round trip, where Celery reads and then writes (`celery/backends/redis.py`).
+
+Whatever fails here, Celery does again in its own way.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from contextlib import suppress
+from typing import Any
+
+import redis
+from celery.app.utils import Settings
+from celery.backends import base
+from celery.backends.redis import RedisBackend
+from celery.states import FAILURE, SUCCESS
+
+from ..compat.patch import Unavailable, replace, require_stock
+from . import redis_script, redis_values, sentry
+from .path import FastPath
+from .redis_script import LARGE, NO_PART, OLDER, REPLACES_ANY, REPLACES_NOTHING, STORED, Part
+
+#: The methods of the backend and of its client that the script bypasses.
+BACKEND = frozenset(
+    ("store_result", "_store_result", "on_chord_part_return", "_get_task_meta_for", "_set_with_state")
+).union(("get", "set", "_set", "ensure"), redis_values.BYPASSED)
+CLIENT = frozenset(("execute_command", "get", "pipeline"))
+#: What Redis says when it cannot write at the moment. Any other error means that it does not run the script.
+TRANSIENT = re.compile("maxmemory|read.?only|busy|misconf|noreplicas|masterdown|moved|wrongtype", re.IGNORECASE)
+
+#: The id under which this process has stored a state last.
+last_written: Any = None
+
+
+def install(backend: Any, path: FastPath) -> None:
+    if type(backend) is not RedisBackend:
+        raise Unavailable(f"the result backend is {type(backend).__name__}")
+    # Only an attribute that hides one of the class is a patch. Others are data, such as the serializer's `encoder`.
+    require_stock(backend, *(name for name in vars(backend) if hasattr(RedisBackend, name)))
+    for owner in RedisBackend.__mro__[:-1]:
+        require_stock(owner)
+    path.bypasses(base, "dumps")
+    path.bypasses(Settings, "find_value_for_key")
+    path.bypasses(redis.Redis, *CLIENT)
+    path.bypasses(redis.client.Pipeline, "execute", "execute_command", "expire", "publish", "set", "setex", "zadd")
+    path.bypasses(redis.ConnectionPool, "get_connection")
+    path.bypasses(redis.Connection, "read_response")
+
+    def _store_result(
+        self: Any, task_id: Any, result: Any, state: str, traceback: Any = None, request: Any = None, **kwargs: Any
+    ) -> Any:
+        """`encoded` is a list with a large value that the caller has already. Only the first attempt takes it."""
+        global last_written
+        last_written, encoded = task_id, kwargs.pop("encoded", None)
+        # A failure may have a lifetime of its own.
+        if state != FAILURE and may_use_script(self, path) and has_connection(self.client.connection_pool):
+            facts = task_id, result, state, traceback, request
+            value = encoded.pop() if encoded else redis_values.of_state(self, *facts)
+            if value is not None and len(value) > LARGE:
+                store_large(self, task_id, value, state)
+                return result
+            if value is not None and store(self, path, task_id, value) == STORED:
+                return result
+        return original(self, task_id, result, state, traceback, request, **kwargs)
+
+    original = replace(RedisBackend, _store_result)
+    path.bypasses(RedisBackend, *BACKEND)
+
+
+def may_use_script(backend: Any, path: FastPath) -> bool:
+    """Sentry would attach the commands of Celery to a later error of the task."""
+    return is_stock(backend, path) and not (path.is_watched and sentry.is_sending())
+
+
+def is_stock(backend: Any, path: FastPath) -> bool:
+    """Whether this is Celery's backend. Each thread has one, and a task may have its own."""
+    if type(backend) is not RedisBackend or not path.runs():
+        return False
+    client, metrics = backend.client, sys.modules.get("redis.observability.providers")
+    if type(client) is not redis.Redis or type(client.connection_pool) is not redis.ConnectionPool:
+        path.switch_off("the result backend has a custom Redis client")
+    elif not (BACKEND.isdisjoint(backend.__dict__) and CLIENT.isdisjoint(client.__dict__)):
+        path.switch_off("an instance of the result backend is patched")
+    elif "encoding" in client.connection_pool.connection_kwargs:
+        path.switch_off("the URL of the result backend has an encoding")
+    elif metrics and metrics.get_observability_instance().is_enabled():  # it needs no patch for that
+        path.switch_off("redis-py records metrics")
+    elif type(backend.expires or 0) is not int:
+        path.switch_off("result_expires is not an integer")
+    else:
+        return True
+    return False
+
+
+def has_connection(pool: Any) -> bool:
+    """Opens the first one. In Celery's way, a fresh process could replace the next attempt's success by its RETRY."""
+    if not pool._available_connections:
+        with suppress(redis.RedisError):
+            pool.release(pool.get_connection() if redis.VERSION >= (5, 3) else pool.get_connection("EVAL"))
+    return bool(pool._available_connections)
+
+
+def store(backend: Any, path: FastPath, task_id: Any, value: bytes, part: Part = NO_PART) -> bytes | None:
+    """Returns the script's outcome. As in Celery, a stored success stays, and that counts as stored."""
+    outcome = write(backend, path, task_id, value, REPLACES_NOTHING, part)
+    if not (outcome and outcome.startswith(OLDER)):
+        return outcome
+    if backend.decode_result(outcome[1:])["status"] == SUCCESS:
+        return STORED
+    return write(backend, path, task_id, value, REPLACES_ANY, part)
+
+
+def write(
+    backend: Any, path: FastPath, task_id: Any, value: bytes, replaces: bytes, part: Part = NO_PART
+) -> bytes | None:
+    """Runs the script once. Returns its outcome, or `None` if it has not run."""
+    global last_written
+    last_written, key = task_id, redis_values.key_of(backend, task_id)
+    command = redis_script.command(key, value, backend.expires, replaces, part)
+    try:
+        return redis_script.run(backend.client.connection_pool, command, key)
+    except redis.ResponseError as error:
+        notice_refusal(path, error)
+        return None
+
+
+def store_large(backend: Any, task_id: Any, value: bytes, state: str) -> None:
+    """The last steps of Celery's `_store_result`, which would encode the value again."""
+    if backend._get_task_meta_for(task_id)["status"] != SUCCESS:
+        backend._set_with_state(redis_values.key_of(backend, task_id), value, state)
+
+
+def notice_refusal(path: FastPath, error: Exception) -> None:
+    if not TRANSIENT.search(f"{type(error).__name__} {error}"):
+        path.switch_off(f"Redis refuses the script: {error}")

@@ -1,0 +1,65 @@
+"""The key and the value of a task's state, as Celery's backend makes them (`celery/backends/base.py`)."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import celery
+from celery.result import ResultBase
+from celery.states import SUCCESS
+from kombu.serialization import registry
+from kombu.utils import json as kombu_json
+from kombu.utils.encoding import bytes_to_str
+
+from .. import versions
+from ..compat.patch import package_of
+
+#: The methods of the backend that these functions bypass.
+BYPASSED = (
+    *("encode_result", "prepare_value", "_get_result_meta", "current_task_children", "encode", "_encode"),
+    *("get_key_for_task", "_get_key_for"),
+)
+#: Earlier versions have other clocks for `date_done`.
+HAS_APPS_CLOCK = celery.VERSION[:2] >= (5, 5)
+#: kombu makes a new encoder for each value.
+IS_JSON_STOCK = package_of(kombu_json.dumps) == "kombu" and package_of(json.dumps) == "json"
+KOMBUS_JSON, encode_json = IS_JSON_STOCK and kombu_json.dumps, kombu_json.JSONEncoder().encode
+
+
+def key_of(backend: Any, task_id: Any) -> bytes:
+    is_plain = type(task_id) is str and task_id
+    key: bytes = backend.task_keyprefix + task_id.encode() if is_plain else backend.get_key_for_task(task_id)
+    return key
+
+
+def of_success(backend: Any, task_id: Any, result: Any, request: Any) -> bytes | None:
+    """The same as `of_state`, for what a task has returned."""
+    app, is_plain = backend.app, HAS_APPS_CLOCK and type(task_id) is str and not isinstance(result, ResultBase)
+    if not is_plain or request._children or request.group or app.conf["result_extended"]:
+        return of_state(backend, task_id, backend.encode_result(result, SUCCESS), SUCCESS, None, request)
+    meta = {"status": SUCCESS, "result": result, "traceback": None, "children": [], "date_done": app.now().isoformat()}
+    if request.parent_id:
+        meta["parent_id"] = request.parent_id
+    meta["task_id"] = task_id
+    return encode(backend, meta)
+
+
+def of_state(backend: Any, task_id: Any, result: Any, state: str, traceback: Any, request: Any) -> bytes | None:
+    """The value, or `None` if it cannot be stored. Celery raises that error only if no success is stored."""
+    meta = backend._get_result_meta(result, state, traceback, request)
+    meta["task_id"] = bytes_to_str(task_id)
+    return encode(backend, meta)
+
+
+def encode(backend: Any, meta: dict[str, Any]) -> bytes | None:
+    try:
+        if versions.IS_5_7 and backend.compression:
+            text = backend.encode(meta)
+        else:
+            encoder = registry._encoders[backend.serializer].encoder
+            text = encode_json(meta) if encoder is KOMBUS_JSON else encoder(meta)
+        value = text.encode() if type(text) is str else text
+    except Exception:
+        return None
+    return value if type(value) is bytes and len(value) <= backend._MAX_STR_VALUE_SIZE else None
