@@ -11,7 +11,7 @@ import celery
 from billiard.einfo import ExceptionInfo
 from celery.exceptions import Reject
 from celeriac import answers
-from celeriac.child import ACK_TIMEOUT
+from celeriac.jobs import ACK_TIMEOUT
 from tests.harness import Host, alive, dumps, eventually, job, nameless_file, rights
 
 

@@ -12,6 +12,7 @@ from celery import platforms
 from celery.exceptions import Ignore, Reject, WorkerShutdown, WorkerTerminate
 
 from .. import child, guards, limits, wire
+from ..jobs import Jobs
 from ..messenger import calls
 from ..system import job_signals
 from ..system.processes import Processes
@@ -33,7 +34,7 @@ class Solo(InMainProcess):
         self.send_process_init()
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
-        self.jobs = child.Jobs(packets, child.page_of(page), exit_state="internal")
+        self.jobs = Jobs(packets, child.page_of(page), exit_state="internal")
         guards.install(self.app, packets, self.jobs.page)
         self.pid = os.getpid()
         os.register_at_fork(after_in_child=self.jobs.disown)
@@ -47,7 +48,7 @@ class Solo(InMainProcess):
             return
         self.is_readable = False
         try:
-            self.jobs.waiting = self.jobs.received(wait=False)
+            self.jobs.receive(wait=False)
         except BlockingIOError:  # the messenger has taken the packet back
             return
         try:
@@ -62,7 +63,7 @@ class Solo(InMainProcess):
         try:
             try:
                 jobs.begin(token)
-                outcome = True, jobs.tracer(token)(*job[1:])
+                outcome = True, guards.trace_job(*job[1:])
             finally:
                 jobs.page[limits.RUNNING] = 0  # no interrupt comes from here on
         except Interrupted:  # the messenger knows the reason, and has it stored

@@ -1,0 +1,201 @@
+"""The jobs of a process that runs one task after the other. `Jobs.run` is the life of each."""
+
+from __future__ import annotations
+
+import struct
+import sys
+from collections import deque
+from contextlib import suppress
+from socket import SO_RCVTIMEO, SOL_SOCKET
+from time import monotonic_ns, sleep
+from typing import TYPE_CHECKING, Any
+
+from billiard.compat import mem_rss
+from billiard.pool import EX_RECYCLE, READY, TASK
+
+from . import answers, guards, wire
+from .limits import BEGUN, HELD, MEASURES, RECALLED, RUNNING, SINCE, UNACKNOWLEDGED
+from .messenger.growth import Growth
+from .request import completed
+
+if TYPE_CHECKING:
+    from .fast.deferred import Deferred
+    from .fast.heap import Heap
+
+#: Answers wait for those of the same packet, unless these take longer than this (in nanoseconds).
+HOLD = 5_000_000
+#: The longest wait for an acknowledgement, in nanoseconds. Only a messenger that is frozen or gone takes so long.
+ACK_TIMEOUT = 2_000_000_000
+#: Marks a job on the page that is too short to wait for its acknowledgement.
+NO_WAIT = 1 << 63
+#: The size of the page, and where the copy of the held answers starts.
+PAGE, HELD_START = 4096, 80
+
+Job = tuple[Any, ...]
+
+
+class Jobs:
+    """billiard's loop takes it for its two queues: it gets jobs by `next`, and reports by `put`."""
+
+    def __init__(self, packets: wire.Packets, page: Any, watch_memory: bool = False, exit_state: str = "exit") -> None:
+        self.packets, self.page, self.watch_memory, self.exit_state = packets, page, watch_memory, exit_state
+        #: The jobs that have not begun, the next one last.
+        self.waiting: list[Job] = []
+        #: The answers that have not been sent, and when the job of the first one began.
+        self.answers: deque[Any] = deque()
+        self.held_since = 0
+        #: When the last job began. The time on the page moves while its limits pause.
+        self.began = 0
+        #: The last job. billiard's loop holds this list until the next one.
+        self.job: list[Any] = []
+        #: The last job's `MemoryError`. It ends Celery's worker, whose restart frees what has leaked.
+        self.memory_error: MemoryError | None = None
+        #: The name of the last task, if its growth is measured.
+        self.measured: str | None = None
+        self.growth = Growth(packets)
+        self.deferred: Deferred | None = None
+        self.heap: Heap | None = None
+        self.poll = wire.poll()
+        self.poll.register(packets.socket.fileno(), wire.POLLIN)
+
+    def run(self, token: int, *call: Any) -> None:
+        """An exception that escapes the tracer ends the job by `put`."""
+        self.begin(token)
+        outcome = guards.trace_job(*call)
+        self.end(token, True, outcome)
+
+    def begin(self, token: int) -> None:
+        """Names the job on the page, so that signals reach it and the messenger knows what a crash has hit."""
+        page, now = self.page, monotonic_ns()
+        if not self.answers:
+            self.held_since = now
+        elif now - self.held_since > HOLD or not self.copy_answers_to_page():
+            self.flush()
+            self.held_since = now
+        is_early = page[UNACKNOWLEDGED] & ~NO_WAIT == token
+        page[SINCE] = self.began = now
+        page[RUNNING] = token
+        page[BEGUN] += 1
+        if is_early:
+            self.wait_for_acknowledgement(token)
+
+    def wait_for_acknowledgement(self, token: int) -> None:
+        """Reports the start. Without `NO_WAIT`, the job runs once its acknowledgement has left: no kill repeats it."""
+        self.packets.send(("began", token, self.began))
+        while self.page[UNACKNOWLEDGED] == token and (waited := monotonic_ns() - self.began) < ACK_TIMEOUT:
+            if self.poll.poll(5) and self.page[UNACKNOWLEDGED] == token:  # another packet precedes `wake`
+                sleep(min(waited / 4e9, 0.005))
+            self.page[SINCE] = monotonic_ns()  # its time limits begin afterwards
+
+    def end(self, token: int, returned: bool, value: Any) -> None:
+        """Adds the answer for what the tracer has returned, or for the exception that has escaped it."""
+        self.page[RUNNING] = 0
+        if self.measured:
+            self.growth.end(token, self.measured)
+        rss = mem_rss() if self.watch_memory else 0
+        answer = answers.answer(token, returned, value, self.page[SINCE], rss, self.exit_state)
+        answer += answers.doubt(self.began)
+        self.memory_error = None
+        if answer[1] != "ok":
+            error = answers.exception(value[1] if returned else value)
+            self.memory_error = error if isinstance(error, MemoryError) else None
+        self.answers.append(answers.sent(answer) if self.deferred and self.deferred.token == token else answer)
+
+    def put(self, message: tuple[int, Any]) -> None:
+        kind, arguments = message
+        if kind == READY and not arguments[2][0]:
+            self.end(arguments[0], *arguments[2])
+
+    def next(self) -> tuple[int, Any]:
+        """The next job, as billiard frames it. Raises `SystemExit` when there will be none."""
+        if self.memory_error is not None:
+            sys.exit(EX_RECYCLE)
+        is_due = self.confirm()
+        while not (self.waiting and (job := self.take())):
+            self.flush()
+            if is_due and self.deferred:
+                try:
+                    self.receive(wait=False)
+                except BlockingIOError:
+                    self.deferred.wait(self.packets.socket.fileno())
+                is_due = self.confirm()
+            else:
+                try:
+                    self.receive()
+                except BlockingIOError:  # the timeout of `trim_when_idle`
+                    self.trim()
+        self.job = list(job)
+        return TASK, (job[0], None, self.run, self.job, {})
+
+    def trim_when_idle(self, heap: Heap | None) -> None:
+        """A timeout of the socket costs no system call for each job. The messenger never waits at this end."""
+        self.heap = heap
+        if heap:
+            timeout = struct.pack("ll", *divmod(int(heap.delay * 1e6), 10**6))
+            with suppress(OSError):  # a sandbox
+                self.packets.socket.setsockopt(SOL_SOCKET, SO_RCVTIMEO, timeout)
+
+    def trim(self) -> None:
+        """Returns memory to the system, once for each idle time."""
+        self.job.clear()
+        if self.heap:
+            self.heap.trim()
+            self.trim_when_idle(self.heap)
+        self.poll.poll()
+
+    def receive(self, wait: bool = True) -> None:
+        message = self.packets.receive(wait)
+        if message and message[0][0] == "run":
+            self.waiting = completed(message[0][1], message[1])[::-1]
+        elif not message or message[0][0] != "wake":
+            raise SystemExit(0)
+
+    def take(self) -> Job | None:
+        """The next of the jobs that have been received, unless it is recalled."""
+        if not self.waiting or self.waiting[-1][0] == self.page[RECALLED]:
+            self.give_back()
+            return None
+        job = self.waiting.pop()
+        self.measured = job[1] if self.page[MEASURES] else None
+        return job
+
+    def give_back(self) -> None:
+        """The jobs that wait are the messenger's again: another child may run them by now."""
+        left, self.waiting = self.waiting, []
+        if left:
+            self.page[RECALLED] = 0
+            self.packets.send(("left", tuple(job[0] for job in reversed(left))))
+
+    def confirm(self, wait: bool = False) -> bool:
+        """Adds the answers for results that the store has confirmed or refused. Returns whether more are due."""
+        if not (self.deferred and self.deferred.is_due()):
+            return False
+        for answer in self.deferred.outcomes(self.flush, wait):
+            self.answers.append(answer)
+        return self.deferred.is_due()
+
+    def copy_answers_to_page(self) -> bool:
+        """Shows the held answers to the messenger, because the next job may hang or crash. Returns whether they fit."""
+        data = wire.dumps(("done", tuple(self.answers)))
+        if (end := HELD_START + len(data)) > PAGE:
+            return False
+        self.page.obj[HELD_START:end] = data
+        self.page[HELD] = len(data)
+        return True
+
+    def flush(self, *_: Any) -> None:
+        """Sends the answers. It handles a signal, too, which may come at any time: each answer is taken once."""
+        ended = []
+        try:
+            while self.answers:
+                ended.append(self.answers.popleft())
+        except IndexError:
+            pass
+        for packet in answers.packets(ended) if ended else ():
+            self.packets.socket.send(packet)
+
+    def disown(self) -> None:
+        """In what a task has forked: it must neither run jobs nor write to the page."""
+        self.waiting, self.deferred, self.measured, self.heap = [], None, None, None
+        self.packets.close()
+        self.page = memoryview(bytearray(PAGE)).cast("Q")
