@@ -12,6 +12,9 @@ if "SENTRY" in os.environ:
 
     sentry_sdk.init(dsn="", spotlight=False)
 
+if "CALLS" in os.environ:
+    import calls  # noqa: F401
+
 app = Celery("celery_app", broker=os.environ["BROKER"], backend=os.environ.get("BACKEND"))
 app.conf.update(task_acks_late="ACKS_LATE" in os.environ, broker_connection_retry_on_startup=True)
 if "NAMESPACE" in os.environ:
