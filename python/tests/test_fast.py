@@ -80,7 +80,7 @@ def restore_after(test, members):
 
 
 def install_lookups(test):
-    restore_after(test, {Context: "_get_custom_headers", Celery: "now", Settings: "find_value_for_key"})
+    restore_after(test, {Context: "_get_custom_headers", Celery: "now"})
     restore_after(test, {cached_property: "__get__", Celery: "backend"})
     for name in ("top", "__len__", "push", "pop"):
         restore_after(test, {_LocalStack: name})
@@ -160,20 +160,17 @@ class Values(unittest.TestCase):
                 plain += bool(ours)
         self.assertGreater(plain, 500)
 
-    def test_headers_times_settings_and_cached_values_are_celerys(self):
+    def test_headers_times_backends_and_cached_values_are_celerys(self):
         app = Celery(set_as_current=False, config_source={"timezone": "Asia/Kolkata"})
         requests = [{"id": "1", "lang": "py"}, {"z": 1, "task": "t", "a": 2, "get": 3, "compression": "zlib"}]
 
         def seen():
             headers = [Context(request, args=()).headers for request in requests]
-            settings = []
-            for app.conf.result_extended in (True, False):
-                settings += app.conf.find_value_for_key("extended", "result"), app.conf.find_value_for_key("timezone")
             fresh = Celery(set_as_current=False)
             cached = fresh.amqp is fresh.amqp, type(fresh.amqp), type(Celery.amqp), fresh.backend is fresh.backend
             with ThreadPoolExecutor() as other:
                 cached += (other.submit(lambda: fresh.backend).result() is fresh.backend,)
-            return repr(headers), app.now().tzinfo, type(app.now()), settings, cached
+            return repr(headers), app.now().tzinfo, type(app.now()), cached
 
         before, expected = app.now(), seen()
         install_lookups(self)

@@ -1,14 +1,12 @@
-"""What Celery looks up for every task: its request and own headers, the time, the name of a setting, cached values."""
+"""What Celery looks up for every task: its request and own headers, the time, the backend, cached values."""
 
 from __future__ import annotations
 
 from datetime import datetime
-from functools import lru_cache
 from typing import Any
 
-from celery.app import base, defaults
+from celery.app import base
 from celery.app.task import Context
-from celery.app.utils import Settings
 from kombu.utils.objects import cached_property
 
 from ..compat.patch import Unavailable, replace_directly, require_stock
@@ -24,7 +22,6 @@ def install(app: Any, path: FastPath) -> None:
     require_stock(base.Celery, "now")
     for one in (base.Celery.backend, base.Celery._backend):
         require_stock(one, "fget")
-    require_stock(Settings, "find_option", "find_value_for_key", "get_by_parts")
     require_stock(cached_property, "__get__")
     if base.datetime is not datetime or datetime.__module__ != "datetime":
         raise Unavailable("the clock is patched")
@@ -44,10 +41,6 @@ def install(app: Any, path: FastPath) -> None:
     def now(self: Any) -> Any:
         return datetime.now(self.timezone) if path.runs() else original_now(self)
 
-    def find_value_for_key(self: Any, name: str, namespace: str = "celery") -> Any:
-        is_stock = type(self) is Settings and path.state == "on"
-        return self[setting_of(name, namespace)] if is_stock else original_find(self, name, namespace)
-
     def __get__(self: Any, instance: Any, owner: Any = None) -> Any:
         """kombu takes a lock even to read a value that exists."""
         try:
@@ -66,10 +59,4 @@ def install(app: Any, path: FastPath) -> None:
     original_backend, celerys_backend = base.Celery.backend.fget, base.Celery._backend
     base.Celery.backend = base.Celery.backend.getter(backend)
     original_headers, original_now = replace_directly(Context, _get_custom_headers), replace_directly(base.Celery, now)
-    original_find, original_get = replace_directly(Settings, find_value_for_key), cached_property.__get__
-    cached_property.__get__ = __get__
-
-
-@lru_cache(maxsize=64)
-def setting_of(name: str, namespace: str) -> str:
-    return "_".join(filter(None, defaults.find(name, namespace)[:-1]))
+    original_get = replace_directly(cached_property, __get__)

@@ -22,9 +22,10 @@ BYPASSED = (
 )
 #: Earlier versions have other clocks for `date_done`.
 HAS_APPS_CLOCK = celery.VERSION[:2] >= (5, 5)
-#: kombu makes a new encoder for each value.
-IS_JSON_STOCK = package_of(kombu_json.dumps) == "kombu" and package_of(json.dumps) == "json"
-KOMBUS_JSON, encode_json = IS_JSON_STOCK and kombu_json.dumps, kombu_json.JSONEncoder().encode
+#: kombu's `dumps`, unless the app has changed it. It makes a new encoder for each value, where one can serve all.
+KOMBUS_JSON, JSON = None, kombu_json.JSONEncoder()
+if (package_of(kombu_json.dumps), package_of(json.dumps), package_of(JSON)) == ("kombu", "json", "kombu"):
+    KOMBUS_JSON = kombu_json.dumps
 
 
 def key_of(backend: Any, task_id: Any) -> bytes:
@@ -35,10 +36,14 @@ def key_of(backend: Any, task_id: Any) -> bytes:
 
 def of_success(backend: Any, task_id: Any, result: Any, request: Any) -> bytes | None:
     """The same as `of_state`, for what a task has returned."""
-    app, is_plain = backend.app, HAS_APPS_CLOCK and type(task_id) is str and not isinstance(result, ResultBase)
-    if not is_plain or request._children or request.group or app.conf["result_extended"]:
+    app = backend.app
+    if not HAS_APPS_CLOCK or type(task_id) is not str or isinstance(result, ResultBase) or app.conf["result_extended"]:
         return of_state(backend, task_id, backend.encode_result(result, SUCCESS), SUCCESS, None, request)
-    meta = {"status": SUCCESS, "result": result, "traceback": None, "children": [], "date_done": app.now().isoformat()}
+    children = [child.as_tuple() for child in request._children] if request._children else []
+    meta = {"status": SUCCESS, "result": result, "traceback": None, "children": children}
+    meta["date_done"] = app.now().isoformat()
+    if request.group:
+        meta["group_id"] = request.group
     if request.parent_id:
         meta["parent_id"] = request.parent_id
     meta["task_id"] = task_id
@@ -58,7 +63,7 @@ def encode(backend: Any, meta: dict[str, Any]) -> bytes | None:
             text = backend.encode(meta)
         else:
             encoder = registry._encoders[backend.serializer].encoder
-            text = encode_json(meta) if encoder is KOMBUS_JSON else encoder(meta)
+            text = JSON.encode(meta) if encoder is KOMBUS_JSON else encoder(meta)
         value = text.encode() if type(text) is str else text
     except Exception:
         return None
