@@ -127,7 +127,8 @@ fn the_path_outlives_a_closed_connection_a_full_server_and_a_time_limit() {
         let before = calls(&store, "eval");
         let seen = run(&project, "print([run(started, number) for number in range(3)], paths())");
         assert_eq!(seen, format!("[0, 1, 2] {ALL_ON}"), "after {after}: {}", worker.log());
-        assert!(calls(&store, "eval") >= before + 6, "after {after}");
+        // Each task stores two states. The first write may meet a closed connection.
+        assert!(calls(&store, "eval") >= before + 5, "after {after}");
     };
     works("the start");
     store.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
