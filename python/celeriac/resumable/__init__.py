@@ -17,7 +17,7 @@ The pure Python wheel has this package too, so of celeriac it imports only `own_
 | `workers` | how celeriac's worker and Celery's stop a task |
 | `task` | what `resumable=True` adds to a task |
 | `testing` | hands one call over at every checkpoint |
-| `interruptions`, `pytest_option` | interrupt all calls of a test suite |
+| `pytest_option` | interrupts all calls of a test suite |
 """
 
 from .cleanup import is_handover

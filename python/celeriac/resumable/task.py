@@ -26,7 +26,7 @@ from .workers import CeleryWorker, worker_of
 
 #: What runs an eager call. A test helper replaces it.
 EAGER: ContextVar[Callable[[Any, Callable[[], Any]], Any]] = ContextVar("eager")
-#: In a test suite, what interrupts every call (`interruptions.py`).
+#: In a test suite, what interrupts every call (`pytest_option.py`).
 INTERRUPTERS: list[Any] = []
 
 

@@ -78,7 +78,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "resumable/saver.py" "resumable/scope.py" "resumable/sources.py" "resumable/states.py" "resumable/steps.py"
     "resumable/store.py" "resumable/stored_run.py" "resumable/task.py" "resumable/testing.py" "resumable/threads.py"
     "resumable/transactions.py" "resumable/uncommitted.py" "resumable/workers.py"
-    "resumable/interruptions.py" "resumable/pytest_option.py" "resumable/sqlalchemy_hooks.py"
+    "resumable/pytest_option.py" "resumable/sqlalchemy_hooks.py"
     "resumable/queries/__init__.py" "resumable/queries/cursors.py" "resumable/queries/order_check.py"
     "resumable/queries/pager.py" "resumable/queries/querysets.py" "resumable/queries/selects.py"
     "start/__init__.py" "start/beat.py" "start/celerys.py" "start/check.py" "start/command.py" "start/demo.py"
