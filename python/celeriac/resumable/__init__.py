@@ -11,7 +11,7 @@ The pure Python wheel has this package too, so of celeriac it imports only `own_
 | `key_order` | notices sources that skip items |
 | `stored_run` | on a worker: when checkpoints are stored, and where the task stops |
 | `message` | whether a message continues a call |
-| `record`, `saver`, `store`, `threads` | the checkpoints in the result store |
+| `record`, `saver`, `store` | the checkpoints in the result store |
 | `transactions`, `uncommitted`, `orm_hooks`, `sqlalchemy_hooks` | whether the task has work that is not committed |
 | `observers` | keeps Sentry and OpenTelemetry from taking a handover for an error |
 | `workers` | how celeriac's worker and Celery's stop a task |

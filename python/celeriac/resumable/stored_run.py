@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from time import monotonic
-from typing import Any
+from typing import Any, TypeVar
 
 from celery.exceptions import Ignore, Retry
 from celery.utils.log import get_logger
@@ -16,8 +17,10 @@ from .record import Record, new_record
 from .run import CheckpointError, Interrupted, Run
 from .saver import Saver
 from .store import Store
-from .threads import in_thread, outside_of_loop
+from .transactions import django_connections
 from .workers import HANDOVER, REVOKED, Worker
+
+T = TypeVar("T")
 
 logger = get_logger("celery.app.trace")
 
@@ -214,3 +217,22 @@ class StoredRun(Run):
 def is_of_task(error: BaseException) -> bool:
     """Whether it is the task's own error, and not an interruption in some wrapper."""
     return isinstance(error, (Exception, SystemExit)) and not isinstance(error.__cause__, Interrupted)
+
+
+def outside_of_loop(function: Callable[..., T], *args: Any) -> T:
+    """Django refuses queries in the thread of an event loop."""
+    return in_thread(function, *args).result() if asyncio._get_running_loop() else function(*args)
+
+
+def in_thread(function: Callable[..., T], *args: Any) -> Future[T]:
+    def work() -> T:
+        try:
+            return function(*args)
+        finally:
+            for connection in django_connections():
+                connection.close()
+
+    thread = ThreadPoolExecutor(1)
+    future = thread.submit(work)
+    thread.shutdown(wait=False)
+    return future

@@ -76,7 +76,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "resumable/__init__.py" "resumable/cleanup.py" "resumable/key_order.py" "resumable/loops.py" "resumable/message.py"
     "resumable/observers.py" "resumable/orm_hooks.py" "resumable/position.py" "resumable/record.py" "resumable/run.py"
     "resumable/saver.py" "resumable/scope.py" "resumable/sources.py" "resumable/states.py" "resumable/steps.py"
-    "resumable/store.py" "resumable/stored_run.py" "resumable/task.py" "resumable/testing.py" "resumable/threads.py"
+    "resumable/store.py" "resumable/stored_run.py" "resumable/task.py" "resumable/testing.py"
     "resumable/transactions.py" "resumable/uncommitted.py" "resumable/workers.py"
     "resumable/pytest_option.py" "resumable/sqlalchemy_hooks.py"
     "resumable/queries/__init__.py" "resumable/queries/cursors.py" "resumable/queries/order_check.py"
