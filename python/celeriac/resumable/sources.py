@@ -47,8 +47,9 @@ class Source:
     def fetch(self) -> Iterable[Pair]:
         raise NotImplementedError
 
-    def async_fetch(self) -> AsyncIterator[Pair]:
-        raise NotImplementedError
+    async def async_fetch(self) -> AsyncIterator[Pair]:
+        for pair in self.fetch():
+            yield pair
 
     def cursor(self, key: Any) -> Any:
         """Where to continue after this item, or `None` if it is known to be the last."""
@@ -80,13 +81,15 @@ class Query(Source):
         self.pager.ends = ends
 
     def fetch(self) -> Iterable[Pair]:
-        page = self.pager.fetch_again(self.begun) if self.begun else self.pager.fetch(self.last, self.size)
-        return self.pairs(*page)
+        return self.pairs(*self.next_page())
 
     async def async_fetch(self) -> AsyncIterator[Pair]:
-        page = self.pager.async_fetch_again(self.begun) if self.begun else self.pager.async_fetch(self.last, self.size)
-        for pair in self.pairs(*await page):
+        page = await self.pager.call(self.next_page)
+        for pair in self.pairs(*page):
             yield pair
+
+    def next_page(self) -> tuple[list[Any], list[Any]]:
+        return self.pager.fetch_again(self.begun) if self.begun else self.pager.fetch(self.last, self.size)
 
     def pairs(self, items: list[Any], keys: list[Any]) -> Iterable[Pair]:
         self.has_more = bool(items or self.begun)
@@ -130,10 +133,6 @@ class Sequence(Source):
             yield self.items[index], index + 1
             if len(self.items) != self.length:
                 raise CheckpointError(f"{self.name!r}: the list has changed during its loop; pass a copy")
-
-    async def async_fetch(self) -> AsyncIterator[Pair]:
-        for pair in self.fetch():
-            yield pair
 
 
 class Pages(Source):

@@ -128,12 +128,6 @@ class Pager(ABC):
         keys = [key for key in self.keys if self.identity(key) in found]
         return [found[self.identity(key)] for key in keys], keys
 
-    async def async_fetch(self, cursor: Any, size: int) -> Page:
-        return await self.call(lambda: self.fetch(cursor, size))
-
-    async def async_fetch_again(self, cursors: list[Any]) -> Page:
-        return await self.call(lambda: self.fetch_again(cursors))
-
     def cursor(self, key: Any) -> list[Any]:
         values = list(map(encode, key)) if len(self.terms) > 1 else [encode(key)]
         return [*values, {"moves": self.moves}] if self.moves else values
