@@ -3,6 +3,6 @@
 | module | purpose |
 |---|---|
 | `link`, `shield` | the messenger, and signals during its requests |
-| `monitor` | the commands `monitor` and `failed` |
+| `monitor` | the commands `monitor`, `failed`, `limits` and `show` |
 | `answers` | what the monitor asks of the app |
 """

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import os
-import sys
 from functools import partial
 from typing import Any
 
@@ -40,9 +39,7 @@ def run(app: Any, words: list[str]) -> None:
         "not_exported": notes,
     }
     link = Link("export-messenger", {**monitor.facts(app, words, None), "export": plain(export)}, get_logger(__name__))
-    while link.is_open:
-        link.serve(1)
-    sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")
+    link.serve_command()
 
 
 def forget_this_machine() -> None:

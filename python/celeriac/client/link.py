@@ -5,18 +5,19 @@ from __future__ import annotations
 import logging
 import os
 import signal
+import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from queue import SimpleQueue
-from typing import Any
+from typing import Any, NoReturn
 
 from .. import wire
 from ..messenger.program import start_messenger
 from ..report.credentials import ask_provider
 from .shield import shield
 
-#: Seconds after which code of the app counts as hung. The pulses stop then, and another instance takes over.
+#: Seconds after which code of the app counts as hung. The heartbeats stop then, and another instance takes over.
 HUNG = 300
 #: Seconds that the messenger may take to hand over.
 STOP_TIMEOUT = 2.5
@@ -50,9 +51,9 @@ class Link:
         self.is_open = True
         self.stream = wire.Stream(fd)
         self.send(start)
-        wire.start_new_thread(self.pulse, ())
+        wire.start_new_thread(self.send_heartbeats, ())
 
-    def pulse(self) -> None:
+    def send_heartbeats(self) -> None:
         """Runs in a thread, so that a slow call of the app is not taken for a frozen process."""
         signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         while self.is_open:
@@ -69,6 +70,12 @@ class Link:
         """Afterwards it is known who publishes, and that the health checks are served."""
         while self.is_open and not {"publishes", "standalone"} & self.heard.keys():
             self.serve(1)
+
+    def serve_command(self) -> NoReturn:
+        """Serves a messenger that runs one command, and exits with its code."""
+        while self.is_open:
+            self.serve(1)
+        sys.exit(f"Error: {self.heard.get('standalone', 'the messenger has ended')}")
 
     def serve(self, timeout: float) -> None:
         """Waits for a message for at most this many seconds, and handles it."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import signal
 import sys
+from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
 
 from celery.backends.base import DisabledBackend
@@ -37,6 +39,18 @@ def run(app: Any, words: list[str], beat_name: Any) -> None:
     if not signals:
         sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")
     sys.exit(0 if words[0] == "monitor" else 128 + signals[0])
+
+
+def purge_limited(app: Any, queues: Iterable[str]) -> bool:
+    """Extends a purge to the tasks of those queues that wait in the limit store.
+
+    Returns whether that has succeeded. The messenger prints the number of tasks, or its error.
+    """
+    words = ["limits", "purge", *(f"--queue={queue}" for queue in queues)]
+    link = Link("monitor-messenger", facts(app, words, None), get_logger("celeriac.monitor"))
+    with suppress(SystemExit):
+        link.serve_command()
+    return link.heard.get("exit") == 0
 
 
 def facts(app: Any, words: list[str], beat_name: Any) -> Any:

@@ -112,7 +112,7 @@ class Requests:
         self.follow_receivers()
         process_signals.forward_early(self.worker)
         if self.worker.purge and own_setting(app := self.worker.app, "celeriac_limits_url"):
-            from ..client.purge import purge_limited
+            from ..client.monitor import purge_limited
 
             name_program(self.link.options)
             if not purge_limited(app, app.amqp.queues.consume_from):

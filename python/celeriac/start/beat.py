@@ -109,7 +109,4 @@ def run_schedule(app: Any, words: list[str]) -> None:
         except Exception as error:  # a broken release is a reason to pause
             print(f"Not all tasks and their queues are known: {error!r}", file=sys.stderr)
         facts.update(deployment_facts(app))
-    link = start.messenger(facts)
-    while link.is_open:
-        link.serve(1)
-    sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")
+    start.messenger(facts).serve_command()

@@ -114,7 +114,7 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
 
 
 def purge_with_limited(purge: Callable[..., None], app: Any, /, **options: Any) -> None:
-    from ..client.purge import purge_limited
+    from ..client.monitor import purge_limited
 
     queues = set(options["queues"] or app.amqp.queues) - set(options["exclude_queues"] or ())
     purge(**options)

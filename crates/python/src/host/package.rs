@@ -41,7 +41,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "beat/service.py" "beat/shared.py" "beat/start.py"
     "check/__init__.py" "check/main.py" "check/prerequisites.py" "check/redis_rights.py" "check/store.py"
     "client/__init__.py" "client/answers.py" "client/deployment.py" "client/export.py" "client/link.py"
-    "client/monitor.py" "client/purge.py" "client/result_url.py" "client/routes.py" "client/shield.py" "client/twins.py"
+    "client/monitor.py" "client/result_url.py" "client/routes.py" "client/shield.py" "client/twins.py"
     "compat/__init__.py" "compat/imports.py"
     "compat/installed.py" "compat/lazy.py" "compat/own_settings.py" "compat/patch.py" "compat/policy.py"
     "compat/preloaded.py" "compat/private_names.py" "compat/receivers.py"
