@@ -14,7 +14,7 @@ from .compat import imports
 from .compat.own_settings import own_flag
 
 REVOKING = ("revoke", "terminate", "revoke_by_stamped_headers")
-#: Workers use the first of these that their user may use (`crates/redis/src/namespace.rs`).
+#: A worker keeps its own keys under the first of these that it may use (`crates/redis/src/namespace.rs`).
 NAMESPACES = ("celeriac.", "_kombu.binding_celeriac.", "_kombu.binding._celeriac.")
 #: Its first write lets it run on a full Redis. `crates/redis/src/lua/notes.lua` has the same limit.
 ADD_NOTE = """

@@ -10,6 +10,7 @@ from typing import Any
 
 from kombu import Connection
 
+from ..kept_revokes import NAMESPACES
 from ..report.connection import alternate
 
 #: The commands of `crates/redis` besides those for channels. Each has as many arguments as it needs, after its key.
@@ -18,8 +19,6 @@ COMMANDS = {
     "LTRIM": 2, "PEXPIRE": 1, "RPUSH": 1, "SADD": 1, "SET": 1, "SMEMBERS": 0, "SREM": 1, "ZADD": 2, "ZRANGE": 2,
     "ZRANGEBYSCORE": 2, "ZREM": 1, "ZSCAN": 1, "ZSCORE": 1,
 }  # fmt: skip
-#: A worker keeps its own keys under the first of these that it may use (`crates/redis/src/namespace.rs`).
-NAMESPACES = ("celeriac.", "_kombu.binding_celeriac.", "_kombu.binding._celeriac.")
 OWN_KEYS = ("owners", "queues", "exchanges", "owner.name", "consumers.name", "bound.name")
 
 

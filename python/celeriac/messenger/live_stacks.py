@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from inspect import CO_COROUTINE
 from itertools import dropwhile
+from traceback import walk_stack
 from types import BuiltinFunctionType, FrameType
 from typing import Any
 
@@ -98,11 +99,8 @@ def innermost_frames() -> Iterator[FrameType]:
             yield frame
 
 
-def outermost_first(frame: FrameType | None) -> Frames:
-    frames = []
-    while frame:
-        frames.append(frame)
-        frame = frame.f_back
+def outermost_first(innermost: FrameType) -> Frames:
+    frames = [frame for frame, _ in walk_stack(innermost)]
     return frames[::-1]
 
 

@@ -6,7 +6,6 @@ import gc
 import os
 import signal
 from contextlib import suppress
-from typing import Any
 
 from billiard.context import ForkProcess
 from billiard.util import PR_SET_PDEATHSIG
@@ -52,9 +51,7 @@ class Prefork(Runner):
 
 
 class Spawn(Prefork):
-    def __init__(self, worker: Any, name: str) -> None:
-        super().__init__(worker, name)
-        self.spawned = 0
+    spawned = 0
 
     def start(self, processes: Processes) -> None:
         super().start(processes)
