@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from functools import partial, wraps
+from functools import partial
 from importlib import import_module
 from typing import Any
 
 from ..compat.imports import install as install
+from ..compat.patch import replace_directly
 from ..pools import ALIASES
 
 
@@ -53,29 +54,23 @@ def change_beat(module: Any) -> None:
 
 
 def change_service(module: Any) -> None:
-    start = module.Service.start
-
-    @wraps(start)
-    def warn_and_start(service: Any, *args: Any, **kwargs: Any) -> Any:
+    def start(service: Any, *args: Any, **kwargs: Any) -> Any:
         from ..beat.service import Service
 
         if not isinstance(service, Service):
             print("celeriac: cannot take over the program's own beat service. Start only one.", file=sys.stderr)
-        return start(service, *args, **kwargs)
+        return original(service, *args, **kwargs)
 
-    module.Service.start = warn_and_start
+    original = replace_directly(module.Service, start)
 
 
 def change_loader(module: Any) -> None:
     from ..compat.own_settings import with_type
 
-    parse = module.BaseLoader.cmdline_config_parser
+    def cmdline_config_parser(loader: Any, args: Any, *others: Any, **options: Any) -> Any:
+        return original(loader, list(map(with_type, args)), *others, **options)
 
-    @wraps(parse)
-    def parse_own_settings(loader: Any, args: Any, *others: Any, **options: Any) -> Any:
-        return parse(loader, list(map(with_type, args)), *others, **options)
-
-    module.BaseLoader.cmdline_config_parser = parse_own_settings
+    original = replace_directly(module.BaseLoader, cmdline_config_parser)
 
 
 CHANGES: dict[str, Callable[[Any], None]] = {
