@@ -19,7 +19,7 @@ from celery._state import _task_stack
 from celery.utils.log import worker_logger
 
 from . import callers, database, declared, loops, retries, soft_limits
-from .call import CURRENT, Call, follow_tracer, traced_request
+from .call import CURRENT, Call, follow_tracer, requests_of, traced_request
 from .functions import APP, WORKER, function_of, has_synchronous_call, is_async, layers, own_calls
 
 #: The package's `WAITERS`, which the pools fill without importing this module.
@@ -119,7 +119,7 @@ def is_ours(task: Any, value: Any, caller: FrameType, is_outermost: bool) -> boo
         return False  # to wait for `apply()` would block the worker's loop
     if awaited_by == WORKER:
         return declared.is_called_by_celery(task)
-    is_traced = _task_stack.top is task and traced_request(task) is not None
+    is_traced = awaits_all or (_task_stack.top is task and traced_request(requests_of(task)) is not None)
     return callers.expect_outcome(caller, task, is_traced, awaits_all)
 
 

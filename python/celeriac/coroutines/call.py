@@ -40,10 +40,10 @@ class Call:
     shares_loop = shares_thread = False
 
     def __init__(self, task: Any, awaitable: Any) -> None:
-        request = requests_of(task)[0]
-        self.name, self.id, self.is_eager = task.name, request.id, request.is_eager
+        requests = requests_of(task)
+        self.name, self.id, self.is_eager = task.name, requests[0].id, requests[0].is_eager
         self.is_declared = bool(getattr(task, "celeriac_awaited_by", None))
-        self.request = traced_request(task)
+        self.request = traced_request(requests)
         if self.request is not None:
             self.request.celeriac_is_awaited = True
         self.awaitable = awaitable
@@ -136,9 +136,12 @@ def requests_of(task: Any) -> list[Any]:
     return getattr(task.request_stack, "stack", None) or [task.request]
 
 
-def traced_request(task: Any) -> Any:
+def traced_request(requests: list[Any]) -> Any:
     """That of the innermost tracer, or `None` if the task has only been called directly."""
-    return next((each for each in reversed(requests_of(task)) if not each.called_directly), None)
+    for request in reversed(requests):
+        if not request.called_directly:
+            return request
+    return None
 
 
 def call_of(task: asyncio.Task[Any] | None) -> Call | None:

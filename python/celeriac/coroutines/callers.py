@@ -39,7 +39,7 @@ def expect_outcome(frame: FrameType | None, task: Any, is_traced: bool, awaits_a
     while frame and not frame.f_code.co_flags & (CO_COROUTINE | CO_GENERATOR | CO_ASYNC_GENERATOR):
         code, module = frame.f_code, str(frame.f_globals.get("__name__"))
         if code.co_name == "trace_task" and module == "celery.app.trace":
-            return is_traced or awaits_all
+            return is_traced
         if code.co_name == "_call_task_errbacks" or module == "celery.app.builtins":
             return True
         is_harmless = module.startswith(TRANSPARENT) or leaves_alone(code, frame.f_lasti)

@@ -10,7 +10,7 @@ from typing import Any
 from celery._state import _task_stack
 from celery.backends.base import Backend
 
-from .call import traced_request
+from .call import requests_of, traced_request
 
 #: The names of the errbacks that Celery is calling.
 ERRBACKS: ContextVar[tuple[str, ...]] = ContextVar("celeriac.errbacks", default=())
@@ -19,7 +19,7 @@ MAPS = ("celery.map", "celery.starmap")
 
 def is_called_by_celery(task: Any) -> bool:
     """Whether Celery calls it as a task, as an errback or for `map`. Any other caller gets the coroutine."""
-    request = traced_request(task) if _task_stack.top is task else None
+    request = traced_request(requests_of(task)) if _task_stack.top is task else None
     if request is not None:
         # An `async def __call__` is already being awaited, and awaits the function itself.
         return not request.get("celeriac_is_awaited") and (request.is_eager or not asyncio._get_running_loop())

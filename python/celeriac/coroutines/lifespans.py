@@ -119,8 +119,8 @@ class Holder:
 
 async def open_all() -> None:
     """A task runs without those that cannot open, and gets their error only if it asks for them."""
-    loop = asyncio.get_running_loop()
     for declared in _declared:
+        loop = asyncio.get_running_loop()
         holder = _holders.get((declared, loop)) or Holder(declared, loop)
         if holder.opened.done():
             continue

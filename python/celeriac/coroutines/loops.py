@@ -53,7 +53,7 @@ def run(task: Any, call: Call) -> None:
     """Returns when the call is done."""
     loop, pid = take(call), os.getpid()
     try:
-        has_state = tracer_thread.is_wanted() and tracer_thread.may_have_state(task)
+        has_state = database.has_asgiref() and tracer_thread.may_have_state(task)
         if asyncio._get_running_loop():  # an eager call in a coroutine
             run_in_other_thread(loop, call, has_state)
         else:

@@ -110,10 +110,6 @@ class TracerThread:
             self.waiting.popleft()[0].cancel()
 
 
-def is_wanted() -> bool:
-    return "asgiref.sync" in sys.modules
-
-
 def may_have_state(task: Any) -> bool:
     """Whether the app may keep something for the task's functions in this thread, which has a loop of its own."""
     if connections.are_configured():  # the coroutine itself may choose a tenant, or the view around an eager call

@@ -2,13 +2,24 @@
 
 Celery's tracer is synchronous, and never runs on the loop. It is suspended while its coroutine is there: on a lane that
 it shares with others (`lanes.py`, `sharing.py`), or else in a thread of its own, like that of a synchronous task.
+
+| thread | step | what happens |
+|---|---|---|
+| `Jobs` | `submit` | chooses a lane or a thread for the tracer |
+| the tracer's | `trace` | calls the tracer, and that the task's wrapper (`coroutines/awaiting.py`) |
+| | `wait_for` | passes the coroutine to the loop, and suspends the tracer |
+| `EventLoop` | `RunningJob.start` | runs the coroutine |
+| | `RunningJob.on_done` | resumes the tracer, which stores the result and answers |
 """
 
 from __future__ import annotations
 
+import asyncio
 import threading
+from collections import defaultdict, deque
 from collections.abc import Callable
 from contextlib import suppress
+from contextvars import Context
 from functools import lru_cache, partial
 from queue import Empty, SimpleQueue
 from time import monotonic
@@ -20,7 +31,7 @@ from celery.utils.threads import get_ident  # the current greenlet, if that pack
 
 from .. import limits, wire
 from ..compat.own_settings import own_setting
-from ..coroutines import database, is_coroutine_task, loops, tracer_thread
+from ..coroutines import loops
 from ..coroutines.call import Call
 from ..coroutines.tracer_thread import TracerThread
 from ..guards import repeats
@@ -28,8 +39,7 @@ from ..system.processes import Processes
 from ..versions import ignores_result
 from .green.backends import share_redis_connections
 from .loop_watch import LoopWatch
-from .sharing import Sharing, keeps_thread_state
-from .thread_notes import names_of
+from .sharing import Sharing, needs_tracer_thread, warn_of_time_limits
 from .threads import Job, Threads
 
 if TYPE_CHECKING:
@@ -88,18 +98,13 @@ class RunningJob:
             if self.call.tracer_thread:
                 self.call.tracer_thread.interrupt(error)
 
-    def wait_for(self, call: Call) -> None:
-        """In the tracer's thread. It returns early at the hard limit."""
-        own = call.tracer_thread
-        while (call in self.unfinished or (own and own.waiting)) and call not in self.overdue:
-            self.tracer.suspend()
-            if own:
-                own.run_next()
+    def serve_cleanup(self, call: Call) -> None:
+        """In the tracer's thread, after the hard limit: runs the functions with which the coroutine cleans up."""
         deadline = monotonic() + CLEANUP_TIMEOUT
         with suppress(Empty):
-            while own and call in self.unfinished and (seconds := deadline - monotonic()) > 0:
-                self.tracer.suspend(timeout=seconds)  # type: ignore[call-arg]
-                own.run_next()
+            while call.tracer_thread and call in self.unfinished and (seconds := deadline - monotonic()) > 0:
+                self.tracer.suspend(timeout=seconds)
+                call.tracer_thread.run_next()
 
 
 class Coroutines(Threads):
@@ -111,11 +116,14 @@ class Coroutines(Threads):
         self.by_tracer: dict[Any, RunningJob] = {}
         self.sharing = Sharing(self.app)
         #: By `ignore_result`, so that a stalled store delays no task that does not use it.
-        self.lanes: dict[bool, Lanes] = {}
+        self.lanes: dict[bool, Lanes] = defaultdict(self.create_lanes)
+        #: What other threads ask of the loop, in their order, and whether the loop is already woken for it.
+        self.inbox: deque[Callable[[], None]] = deque()
+        self.is_woken = False
         self.is_open = False
 
     def start(self, processes: Processes) -> None:
-        self.loop, self.is_open = loops.create(), True
+        self.loop, self.is_open = asyncio.new_event_loop(), True
         run = partial(loops.run_until, self.loop, lambda: not self.is_open)
         self.loop_thread = threading.Thread(target=run, name="EventLoop", daemon=True)
         self.loop_thread.start()
@@ -137,22 +145,20 @@ class Coroutines(Threads):
 
     def submit(self, job: Job) -> None:
         running = self.running[job[0]] = RunningJob(job)
-        # The tracer reports a body that cannot be decoded, and `Threads` a lack of threads.
-        with suppress(Exception):
+        try:
             if self.sharing.applies_to(job[1]):
                 job = (*job[:4], *repeats.decoded(*job[4:]))
                 if not (job[4][2] or {}).get("errbacks"):  # the tracer calls them, and they may block
-                    return self.lanes_for(job).submit(job)
+                    return self.lanes[ignores_result(self.app.tasks[job[1]], job[3])].submit(job)
+        except Exception:  # the tracer reports a body that cannot be decoded, and `Threads` a lack of threads
+            pass
         running.tracer = OwnThread()
         super().submit(job)
 
-    def lanes_for(self, job: Job) -> Lanes:
-        key = ignores_result(self.app.tasks[job[1]], job[3])
-        if key not in self.lanes:
-            from .lanes import Lanes  # it needs greenlet
+    def create_lanes(self) -> Lanes:
+        from .lanes import Lanes  # it needs greenlet
 
-            self.lanes[key] = Lanes(f"Tracers-{len(self.lanes)}", self.run_on_lane)
-        return self.lanes[key]
+        return Lanes(f"Tracers-{len(self.lanes)}", self.run_on_lane)
 
     def run_on_lane(self, job: Job) -> None:
         self.running[job[0]].tracer = get_ident()
@@ -186,8 +192,13 @@ class Coroutines(Threads):
             call.tracer_thread = TracerThread(call, job.tracer.resume)
         job.unfinished.append(call)
         self.in_loop(job.start, call, self.loop)
-        job.wait_for(call)
+        functions = call.tracer_thread
+        while (call in job.unfinished or (functions and functions.waiting)) and call not in job.overdue:
+            job.tracer.suspend()
+            if functions:
+                functions.run_next()
         if call in job.overdue and job.outcome:
+            job.serve_cleanup(call)
             raise job.outcome
         if not self.is_open:  # the loop's end has cancelled it, and its message may be with another worker
             raise Ignore()
@@ -207,8 +218,20 @@ class Coroutines(Threads):
                 worker_logger.warning("%s[%s] keeps running: a thread cannot be stopped", job.name, job.id)
 
     def in_loop(self, function: Callable[..., None], *args: Any) -> None:
-        with suppress(RuntimeError):  # the worker has ended
-            self.loop.call_soon_threadsafe(function, *args)
+        """Requests share a wake-up, because each is a system call, during which another thread takes the GIL."""
+        self.inbox.append(partial(function, *args))
+        if not self.is_woken:
+            self.is_woken = True
+            with suppress(RuntimeError):  # the worker has ended
+                self.loop.call_soon_threadsafe(self.run_inbox, context=Context())  # it serves other tasks too
+
+    def run_inbox(self) -> None:
+        self.is_woken = False
+        for _ in range(len(self.inbox)):
+            try:
+                self.inbox.popleft()()
+            except Exception:  # the other requests must not wait for the next wake-up
+                worker_logger.exception("Cannot start or cancel a coroutine")
 
     def close(self) -> None:
         super().close()
@@ -233,11 +256,6 @@ class Coroutines(Threads):
         return bool(self.running)
 
 
-def needs_tracer_thread(task: Any) -> bool:
-    """Other tasks are better off without it: they can end at a time limit while a function still runs."""
-    return tracer_thread.is_wanted() and not database.has_one_thread(task.app) and keeps_thread_state(task)
-
-
 def share_keys(*dictionaries: Any) -> None:
     """Each request arrives with its own copies of the same names, a tenth of a waiting task's memory."""
     for each in filter(None, dictionaries):
@@ -250,22 +268,3 @@ def share_keys(*dictionaries: Any) -> None:
 def first_seen(*keys: str) -> tuple[str, ...]:
     """`sys.intern` would keep any sender's names for good in Python 3.12."""
     return keys
-
-
-def warn_of_time_limits(worker: Any) -> None:
-    def has_limit(owner: Any) -> bool:
-        return bool(owner.time_limit or owner.soft_time_limit)
-
-    tasks = (task for name, task in worker.app.tasks.items() if not name.startswith("celery."))
-    limited = [task for task in tasks if has_limit(task) or has_limit(worker)]
-    if synchronous := [task for task in limited if not is_coroutine_task(task)]:
-        worker_logger.warning(
-            "Time limits cannot stop synchronous tasks in the pool asyncio. Run these in the pool prefork: %s",
-            names_of(synchronous),
-        )
-    if held := [task for task in limited if is_coroutine_task(task) and needs_tracer_thread(task)]:
-        worker_logger.warning(
-            "In the pool asyncio, a task with synchronous hooks outlasts its time limit while a function of "
-            "sync_to_async blocks in anything but a query: %s. Pass thread_sensitive=False for such a function.",
-            names_of(held),
-        )

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextvars import Context
 from functools import partial
+from operator import attrgetter
 from queue import SimpleQueue
-from threading import Thread
+from threading import Lock, Thread
 from typing import Any
 
 from celery.utils.log import worker_logger
@@ -32,11 +33,12 @@ class Lanes:
 
     def submit(self, job: Any) -> None:
         """Raises `RuntimeError` if a thread cannot be started."""
-        lane = min(self.lanes, key=lambda lane: (lane.is_busy, lane.load()), default=None)
-        if lane is None or (lane.load() and len(self.lanes) < LANES):
+        lane = min(self.lanes, key=attrgetter("is_busy", "load"), default=None)
+        if lane is None or (lane.load and len(self.lanes) < LANES):
             lane = Lane(f"{self.name}-{len(self.lanes)}", self.function)
             self.lanes.append(lane)
-        lane.submitted += 1
+        with lane.counting:
+            lane.load += 1
         lane.steps.put(partial(lane.begin, job))
 
     def close(self) -> None:
@@ -50,22 +52,20 @@ class Lane:
         self.function = function
         self.steps: SimpleQueue[Callable[[], Any]] = SimpleQueue()
         self.spare: list[Caller] = []
-        #: Two counters, because two threads write them.
-        self.submitted = self.ended = 0
+        #: The calls that have not ended. Two threads change the number.
+        self.load, self.counting = 0, Lock()
         self.is_open, self.is_busy = True, False
         Thread(target=self.run, name=name, daemon=True).start()
 
-    def load(self) -> int:
-        return self.submitted - self.ended
-
     def run(self) -> None:
-        while self.is_open or self.load():
+        while self.is_open or self.load:
             step = self.steps.get()
             self.is_busy = True
             try:
                 step()
             except BaseException:  # the other calls need this thread
-                self.ended += 1
+                with self.counting:
+                    self.load -= 1
                 worker_logger.exception("Cannot finish a task")
             self.is_busy = False
             del step  # it may hold large arguments
@@ -85,21 +85,21 @@ class Caller(greenlet):
     def __init__(self, lane: Lane) -> None:
         super().__init__()
         self.lane = lane
+        #: Lets the lane go on with other calls.
+        self.suspend = self.parent.switch
 
     def run(self) -> None:
+        lane = self.lane
         while True:
             if self.job is not None:  # a late `resume` may wake a spare one
-                self.lane.function(self.job)
+                lane.function(self.job)
                 self.job = self.gr_context = None
-                self.lane.ended += 1
-                if len(self.lane.spare) >= SPARE:
+                with lane.counting:
+                    lane.load -= 1
+                if len(lane.spare) >= SPARE:
                     return
-                self.lane.spare.append(self)
+                lane.spare.append(self)
             self.suspend()
-
-    def suspend(self) -> None:
-        """Lets the lane go on with other calls."""
-        self.parent.switch()
 
     def resume(self) -> None:
         """Any thread may call it, even before `suspend`."""

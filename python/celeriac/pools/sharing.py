@@ -11,8 +11,9 @@ from typing import Any
 from celery.utils.log import worker_logger
 from celery.utils.threads import get_ident
 
-from ..coroutines import is_coroutine_task
+from ..coroutines import database, is_coroutine_task
 from ..coroutines.hooks import SIGNALS, app_hook, has_code_around
+from .thread_notes import names_of
 
 
 class Sharing:
@@ -56,10 +57,34 @@ class Sharing:
             worker_logger.warning("%s", text)
 
 
-def keeps_thread_state(task: Any) -> bool:
-    """Whether the app's code may have left something in the tracer's thread for the coroutine's functions."""
+def needs_tracer_thread(task: Any) -> bool:
+    """Whether the app's code may have left something in the tracer's thread for the functions of `sync_to_async`.
+
+    Other tasks are better off without that thread: they can end at a time limit while a function still runs.
+    """
     option = getattr(task, "shares_thread", None)
-    return not option and (option is False or has_code_around(task))
+    if option or not database.has_asgiref() or database.has_one_thread(task.app):
+        return False
+    return option is False or has_code_around(task)
+
+
+def warn_of_time_limits(worker: Any) -> None:
+    def has_limit(owner: Any) -> bool:
+        return bool(owner.time_limit or owner.soft_time_limit)
+
+    tasks = (task for name, task in worker.app.tasks.items() if not name.startswith("celery."))
+    limited = [task for task in tasks if has_limit(task) or has_limit(worker)]
+    if synchronous := [task for task in limited if not is_coroutine_task(task)]:
+        worker_logger.warning(
+            "Time limits cannot stop synchronous tasks in the pool asyncio. Run these in the pool prefork: %s",
+            names_of(synchronous),
+        )
+    if held := [task for task in limited if is_coroutine_task(task) and needs_tracer_thread(task)]:
+        worker_logger.warning(
+            "In the pool asyncio, a task with synchronous hooks outlasts its time limit while a function of "
+            "sync_to_async blocks in anything but a query: %s. Pass thread_sensitive=False for such a function.",
+            names_of(held),
+        )
 
 
 def name_of(function: Any) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import threading
-from contextlib import suppress
 from queue import SimpleQueue
 from threading import Semaphore, Thread
 from time import monotonic_ns
@@ -86,9 +85,11 @@ class Threads(InMainProcess):
         self.jobs.put(None)  # for the next thread
 
     def send(self, packets: list[bytes]) -> None:
-        with suppress(OSError):  # the worker has ended
+        try:
             for packet in packets:
                 self.packets.socket.send(packet)
+        except OSError:  # the worker has ended
+            pass
 
     def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
         """A thread cannot be stopped."""

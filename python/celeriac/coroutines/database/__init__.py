@@ -54,6 +54,10 @@ def import_asgiref() -> bool:
     """If a coroutine were the first to import it, its functions would run in asgiref's own thread."""
     with suppress(ImportError):
         import_module("asgiref.sync")
+    return has_asgiref()
+
+
+def has_asgiref() -> bool:
     return "asgiref.sync" in sys.modules
 
 
