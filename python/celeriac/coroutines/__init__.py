@@ -9,7 +9,8 @@
 | `callers` | infers that for a task without it |
 | `retries` | applies `autoretry_for` within an `async def __call__` |
 | `call` | one coroutine: its context, its interruption and its outcome |
-| `loops` | the loop of each thread |
+| `loops` | keeps the loop of each thread, and closes it |
+| `running` | runs one coroutine on that loop |
 | `hooks` | finds the app's synchronous code around a coroutine |
 | `tracer_thread` | runs the functions of `sync_to_async` in the tracer's thread |
 | `stand_in` | runs that thread's loop meanwhile |

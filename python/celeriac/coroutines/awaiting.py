@@ -18,7 +18,7 @@ from typing import Any
 from celery._state import _task_stack
 from celery.utils.log import worker_logger
 
-from . import callers, database, declared, loops, retries, soft_limits
+from . import callers, database, declared, retries, running, soft_limits
 from .call import CURRENT, Call, follow_tracer, requests_of, traced_request
 from .functions import APP, WORKER, function_of, has_synchronous_call, is_async, layers, own_calls
 
@@ -151,7 +151,7 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
             if wait_for(call):
                 break
         else:
-            loops.run(task, call)
+            running.run(task, call)
         return call.outcome()
     finally:
         database.finish(call)

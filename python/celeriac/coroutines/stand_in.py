@@ -20,7 +20,7 @@ import asyncio
 import re
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from typing import Any
@@ -28,9 +28,7 @@ from typing import Any
 from ..system import job_signals
 from . import database, thread_locals
 from .call import Call
-
-Loop = asyncio.AbstractEventLoop
-Runner = Callable[[Loop, Callable[[], bool]], None]
+from .loops import Loop, current_loop, run_until
 
 #: A function pauses the loop for at most so many seconds.
 PAUSE = 0.01
@@ -49,9 +47,9 @@ def obstacle() -> str | None:
 
 
 @contextmanager
-def standing_in(call: Call, loop: Loop, run_until: Runner) -> Iterator[None]:
+def standing_in(call: Call, loop: Loop) -> Iterator[None]:
     """Surrounds one function in the owner, which has stopped the loop."""
-    stand_in = StandIn(call, loop, run_until)
+    stand_in = StandIn(call, loop)
     call.loop_thread = None
     try:
         stand_in.start()
@@ -65,8 +63,8 @@ def standing_in(call: Call, loop: Loop, run_until: Runner) -> Iterator[None]:
 class StandIn:
     """The owner creates it, and calls `start` and `recall`. The other methods run in the stand-in's thread."""
 
-    def __init__(self, call: Call, loop: Loop, run_until: Runner) -> None:
-        self.call, self.loop, self.run_until = call, loop, run_until
+    def __init__(self, call: Call, loop: Loop) -> None:
+        self.call, self.loop = call, loop
         self.owner, self.loan = threading.get_ident(), thread_locals.offer()
         self.thread = threading.Thread(target=self.run, name="EventLoop", daemon=True)
         self.pause = 0 if asgiref_needs_running_loop() else PAUSE
@@ -94,7 +92,7 @@ class StandIn:
             with self.loan.taken(database.thread_bound()), known_to_asgiref_as(self.owner):
                 self.loop.call_soon(self.has_loop.set)
                 self.loop.call_soon(self.watch_for_signal)
-                self.run_until(self.loop, self.is_recalled.is_set)
+                run_until(self.loop, self.is_recalled.is_set)
         finally:
             self.has_loop.set()  # after an error, the owner must not wait for good
 
@@ -134,14 +132,6 @@ def hidden_loop() -> Iterator[None]:
         yield
     finally:
         asyncio.set_event_loop(loop)
-
-
-def current_loop() -> Loop | None:
-    if sys.version_info < (3, 14):  # `get_event_loop` would create one
-        return getattr(getattr(asyncio.get_event_loop_policy(), "_local", None), "_loop", None)
-    with suppress(RuntimeError):
-        return asyncio.get_event_loop()
-    return None
 
 
 @contextmanager

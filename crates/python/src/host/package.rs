@@ -49,7 +49,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "coroutines/declared.py" "coroutines/functions.py" "coroutines/lifespans.py" "coroutines/loops.py"
     "coroutines/retries.py" "coroutines/signals.py" "coroutines/soft_limits.py" "coroutines/stand_in.py"
     "coroutines/hooks.py" "coroutines/kind.py" "coroutines/thread_locals.py" "coroutines/tracer_thread.py"
-    "coroutines/database/__init__.py" "coroutines/database/connections.py" "coroutines/database/session.py"
+    "coroutines/running.py" "coroutines/database/__init__.py" "coroutines/database/connections.py" "coroutines/database/session.py"
     "coroutines/database/slots.py" "coroutines/database/threads.py"
     "fast/__init__.py" "fast/amqp_properties.py" "fast/deferral_rules.py" "fast/deferred.py" "fast/heap.py"
     "fast/local_lock.py" "fast/log_line.py" "fast/lookups.py" "fast/path.py" "fast/plugins.py" "fast/publishing.py"

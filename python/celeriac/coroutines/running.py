@@ -1,0 +1,119 @@
+"""Runs one coroutine to its end, on the loop of the thread that calls it. The pool asyncio has its own way."""
+
+from __future__ import annotations
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from inspect import CO_COROUTINE, getclosurevars
+from queue import SimpleQueue
+from traceback import walk_tb
+from typing import Any
+
+from billiard.common import _should_have_exited
+from celery.exceptions import WorkerShutdown, WorkerTerminate
+
+from . import database, loops, stand_in, tracer_thread
+from .call import Call
+from .loops import CLOSE_TIMEOUT, Loop
+from .signals import interrupting
+from .tracer_thread import TracerThread
+
+#: The turns that a loop gets before a task, in which pools notice the connections that were closed meanwhile.
+CATCH_UP_TURNS = 3
+
+
+def run(task: Any, call: Call) -> None:
+    with loops.checked_out(call) as loop:
+        has_state = database.has_asgiref() and tracer_thread.may_have_state(task)
+        if asyncio._get_running_loop():  # an eager call in a coroutine
+            return run_in_other_thread(loop, call, has_state)
+        if has_state and not stand_in.obstacle():
+            call.tracer_thread = TracerThread(call, partial(stand_in.wake_owner, loop))
+        run_on(loop, call, call.tracer_thread)
+
+
+def run_in_other_thread(loop: Loop, call: Call, has_state: bool) -> None:
+    with ThreadPoolExecutor(1) as thread:
+        if not has_state:
+            return thread.submit(run_on, loop, call, None).result()
+        wakes: SimpleQueue[None] = SimpleQueue()
+        functions = call.tracer_thread = TracerThread(call, partial(wakes.put, None))
+        running = thread.submit(run_on, loop, call, None)
+        running.add_done_callback(lambda _: functions.wake())
+        try:
+            while functions.waiting or not running.done():
+                wakes.get()
+                functions.run_next(tracer_thread.outside_of_loop)
+        finally:
+            functions.close()
+    return running.result()
+
+
+def run_on(loop: Loop, call: Call, functions: TracerThread | None) -> None:
+    """With `functions`, this is the tracer's thread, and the loop stops for each of them."""
+    is_done = is_cleaning_up = False
+
+    def start(turns: int) -> None:
+        if turns:
+            loop.call_soon(start, turns - 1)
+        elif call.tracer is not None:
+            call.start(loop).add_done_callback(end)
+
+    def end(task: Any) -> None:
+        # They would pause with their locks and transactions, and go on within the next task.
+        if left := [each for each in asyncio.all_tasks(loop) if is_abandoned(each) and each.cancel()]:
+            loop.create_task(asyncio.wait(left, timeout=CLOSE_TIMEOUT)).add_done_callback(stop)
+        else:
+            stop(task)
+
+    def stop(_: Any) -> None:
+        nonlocal is_done
+        is_done = True
+        stand_in.wake_owner(loop)
+
+    standing_in = partial(stand_in.standing_in, call, loop)
+    with interrupting(call, loop):
+        start(CATCH_UP_TURNS)
+        while not is_done or (functions and functions.waiting):
+            try:
+                if functions and functions.waiting:
+                    loop.stop()  # it gets one turn between two functions
+                loop.run_forever()
+                raised = functions.run_next(standing_in) if functions else None
+                if raised is not None and is_shutdown(raised):  # its awaiter may have gone
+                    raise raised
+            except BaseException as error:
+                if loop.is_running():  # a signal has ended the wait for the stand-in
+                    raise
+                if is_stray_exit(error):
+                    loops.log_escape(error)
+                    continue
+                # A signal handler has raised it. The coroutine may clean up, until the next one does.
+                call.interrupt(error)
+                if is_cleaning_up or call.task is None or call.task.done():
+                    raise
+                is_cleaning_up = True
+
+
+def is_abandoned(task: Any) -> bool:
+    """Whether only a `gather` that has failed waits for it. Other background tasks may serve a pool of connections."""
+    callbacks = [callback for callback, _ in getattr(task, "_callbacks", None) or ()]
+    gathers = [each for each in callbacks if "gather.<locals>._done_callback" in getattr(each, "__qualname__", "")]
+    outers = (getclosurevars(each).nonlocals.get("outer") for each in gathers)
+    return bool(gathers) and gathers == callbacks and all(outer and outer.done() for outer in outers)
+
+
+def is_shutdown(error: BaseException) -> bool:
+    is_exit = isinstance(error, SystemExit) and _should_have_exited[0]
+    return bool(is_exit) or isinstance(error, (WorkerShutdown, WorkerTerminate))
+
+
+def is_stray_exit(error: BaseException) -> bool:
+    """Whether a child task or callback has raised it. That may be another task's, so it ends only its awaiter."""
+    if _should_have_exited[0] or isinstance(error, (WorkerShutdown, WorkerTerminate)):
+        return False
+    codes = [frame.f_code for frame, _ in walk_tb(error.__traceback__)]
+    names = {code.co_name.rpartition(".")[2] for code in codes}
+    is_callback = "_run" in names and "_invoke_signals" not in names  # uvloop calls signal handlers in a callback
+    return is_callback or any(code.co_flags & CO_COROUTINE for code in codes)
