@@ -2,12 +2,10 @@
 
 | module | job |
 |---|---|
-| `functions` | finds a task's functions; an app without coroutines imports no other |
-| `kind` | tells whether the worker will await a task |
+| `functions` | finds a task's functions, and who awaits them; an app without coroutines imports no other |
 | `awaiting` | wraps a task's function, and awaits what it returns to the tracer |
-| `declared` | tells which calls are awaited, for a task with the option `awaited_by` |
-| `callers` | infers that for a task without it |
-| `retries` | applies `autoretry_for` within an `async def __call__` |
+| `declared` | tells which calls are awaited, and retries them, for a task with the option `awaited_by` |
+| `callers` | infers which are awaited for a task without it |
 | `call` | one coroutine: its context, its interruption and its outcome |
 | `loops` | keeps the loop of each thread, and closes it |
 | `running` | runs one coroutine on that loop |
@@ -29,9 +27,8 @@ from contextlib import contextmanager
 from functools import wraps
 from typing import Any
 
-from .functions import MAX_LAYERS as MAX_LAYERS
 from .functions import WORKER, awaited_by, function_of, has_coroutine, has_synchronous_call, is_async
-from .kind import is_coroutine_task as is_coroutine_task
+from .functions import is_coroutine_task as is_coroutine_task
 
 #: The ways of the running pools to wait for a `Call`. If none returns true, the loop of the calling thread runs it.
 WAITERS: list[Callable[[Any], bool]] = []

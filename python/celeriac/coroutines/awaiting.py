@@ -18,7 +18,7 @@ from typing import Any
 from celery._state import _task_stack
 from celery.utils.log import worker_logger
 
-from . import callers, database, declared, retries, running, soft_limits
+from . import callers, database, declared, running, soft_limits
 from .call import CURRENT, Call, follow_tracer, requests_of, traced_request
 from .functions import APP, WORKER, function_of, has_synchronous_call, is_async, layers, own_calls
 
@@ -29,8 +29,9 @@ waiters: list[Any] = []
 class Awaiting(partial):  # type: ignore[type-arg]
     """`iscoroutinefunction` looks through a `partial`, so the app still finds its `async def`."""
 
-    __slots__ = ("is_checked", "task")
-    is_checked: bool
+    __slots__ = ("checked", "task")
+    #: The names of the tasks that `warn_if_unawaited` has seen. A method may serve several.
+    checked: set[str]
     task: Any
 
     @classmethod
@@ -40,7 +41,7 @@ class Awaiting(partial):  # type: ignore[type-arg]
         if type(function) is MethodType and sys.version_info < (3, 12):  # it would unwrap this, and show `self`
             with suppress(TypeError, ValueError):
                 vars(self)["__signature__"] = signature(function)
-        self.task, self.is_checked = task, False
+        self.task, self.checked = task, set()
         return self
 
     def __getattr__(self, name: str) -> Any:
@@ -53,8 +54,8 @@ class Awaiting(partial):  # type: ignore[type-arg]
         task = args[0] if self.task is None else self.task
         if not is_ours(task, value, sys._getframe(1), is_outermost=self.task is None or not task.celeriac_has_call):
             return value
-        if not self.is_checked:
-            self.is_checked = self.task is not None  # a method may serve several tasks
+        if task.name not in self.checked:
+            self.checked.add(task.name)
             warn_if_unawaited(task, None if self.task is None else self.__wrapped__)
         return outcome_of(task, value)
 
@@ -71,7 +72,8 @@ def install(task: Any, awaits_all: bool, awaited_by: str | None) -> None:
     task.celeriac_awaited_by, task.celeriac_has_call = awaited_by, bool(calls)
     follow_tracer(task.request_stack)
     database.import_asgiref()
-    soft_limits.pass_asgiref()
+    if asgiref := sys.modules.get("asgiref.sync"):
+        soft_limits.pass_asgiref(asgiref.SyncToAsync)
     database.bound_of(task.app)  # a wrong value stops the start
     if awaited_by:
         declared.follow_errbacks()
@@ -81,7 +83,7 @@ def install(task: Any, awaits_all: bool, awaited_by: str | None) -> None:
     if awaits_all or awaited_by or all(isfunction(unwrap(call)) for call in calls):
         wrap_function(task)
     if awaited_by == WORKER and calls:
-        retries.install(task)
+        declared.follow_retries(task)
 
 
 def wrap_function(task: Any) -> None:
@@ -132,10 +134,7 @@ def warn_if_unawaited(task: Any, function: Any) -> None:
                 "decorator's blocks. Make the decorator's wrapper an async def.",
                 task.name,
             )
-    elif not (getattr(task, "celeriac_awaited_by", None) or vars(task).get("celeriac_has_warned")):
-        task.celeriac_has_warned = True
-        if not has_synchronous_call(task):
-            return
+    elif not getattr(task, "celeriac_awaited_by", None) and has_synchronous_call(task):
         worker_logger.warning(
             "The __call__ of %s has returned its coroutine unawaited, so that runs outside of the call's blocks, and "
             'without automatic retries. Give the task the option awaited_by="worker".',

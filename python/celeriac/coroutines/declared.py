@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from contextvars import ContextVar
 from functools import cache, wraps
-from typing import Any
+from inspect import iscoroutine
+from typing import Any, NamedTuple
 
 from celery._state import _task_stack
 from celery.backends.base import Backend
 
-from .call import requests_of, traced_request
+from .call import CURRENT, requests_of, traced_request
 
 #: The names of the errbacks that Celery is calling.
 ERRBACKS: ContextVar[tuple[str, ...]] = ContextVar("celeriac.errbacks", default=())
@@ -45,3 +46,37 @@ def follow_errbacks() -> None:
             ERRBACKS.reset(token)
 
     Backend._call_task_errbacks = call
+
+
+class Failure(NamedTuple):
+    error: BaseException
+
+
+def follow_retries(task: Any) -> None:
+    """Applies `autoretry_for` under an `async def __call__`. Without the option, that may send the retry itself.
+
+    Celery's wrapper is synchronous, and has returned by the time the coroutine fails. So it is called again, and the
+    function within it raises that failure at once.
+    """
+    if not hasattr(task, "_orig_run") or vars(task).get("celeriac_retries_late"):
+        return
+    function, task.celeriac_retries_late = task._orig_run, True
+
+    @wraps(function)
+    def run(*args: Any, **kwargs: Any) -> Any:
+        if args and type(args[0]) is Failure:
+            raise args[0].error
+        value, call = function(*args, **kwargs), CURRENT.get(None)
+        is_awaited_by_worker = call is not None and call.request is task.request
+        return retrying(task, value) if is_awaited_by_worker and iscoroutine(value) else value
+
+    task._orig_run = run
+
+
+async def retrying(task: Any, coroutine: Any) -> Any:
+    try:
+        return await coroutine
+    except GeneratorExit:
+        raise
+    except BaseException as error:
+        return task.run(Failure(error))

@@ -1,4 +1,4 @@
-"""Finds a task's functions under their decorators, and its option `awaited_by`."""
+"""Finds a task's functions under their decorators, and tells who awaits them."""
 
 from __future__ import annotations
 
@@ -25,6 +25,20 @@ def awaited_by(task: Any) -> str | None:
     if value not in (None, WORKER, APP):
         raise ImproperlyConfigured(f'{name} must be "worker" or "app", not {value!r}')
     return value
+
+
+def is_coroutine_task(task: Any) -> bool:
+    """Whether it is an `async def` that no decorator or base class seems to run. Only a call shows this for certain."""
+    if declared := awaited_by(task):
+        return declared == WORKER and has_coroutine(task)
+    outer: list[Any] = []
+    for layer in (*layers(*own_calls(task)), *layers(function_of(task))):
+        if is_async(layer):
+            from .callers import may_run_coroutines
+
+            return not any(may_run_coroutines(each, task) for each in outer)
+        outer.append(layer)
+    return False
 
 
 def function_of(task: Any) -> Any:

@@ -10,8 +10,7 @@ from celery import signals
 from celery.app import trace
 
 from ..compat.patch import package_of
-from .functions import MAX_LAYERS
-from .kind import is_coroutine_task
+from .functions import MAX_LAYERS, is_coroutine_task
 
 #: Their hooks do not block, and keep their state in the request or in context variables.
 HARMLESS = frozenset(("celeriac", "celery", "ddtrace", "django_structlog", "opentelemetry", "sentry_sdk"))

@@ -31,14 +31,9 @@ def pass_task_groups() -> None:
         group._is_base_error = lambda self, error: isinstance(error, SoftLimitCancellation) or original(self, error)
 
 
-def pass_asgiref() -> None:
-    """`sync_to_async`, and with it each query of Django, answers a cancellation with a new one."""
-    if module := sys.modules.get("asgiref.sync"):
-        restore_limit_in(module.SyncToAsync)
-
-
 @cache
-def restore_limit_in(adapter: Any) -> None:
+def pass_asgiref(adapter: Any) -> None:
+    """`sync_to_async`, and with it each query of Django, answers a cancellation with a new one."""
     original = adapter.__call__
 
     @wraps(original)

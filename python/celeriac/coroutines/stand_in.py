@@ -22,7 +22,6 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from functools import cache
 from typing import Any
 
 from ..system import job_signals
@@ -49,19 +48,29 @@ def obstacle() -> str | None:
 @contextmanager
 def standing_in(call: Call, loop: Loop) -> Iterator[None]:
     """Surrounds one function in the owner, which has stopped the loop."""
-    stand_in = StandIn(call, loop)
+    stand_in, current = StandIn(call, loop), current_loop()
     call.loop_thread = None
     try:
-        stand_in.start()
-        with hidden_loop():
-            yield
+        with suppress(RuntimeError):  # the system allows no more threads, so the loop waits
+            stand_in.thread.start()
+            if not stand_in.pause:
+                stand_in.has_loop.wait()
+        if current is not None:  # the function must neither run this loop, nor unset it by `asyncio.run`
+            asyncio.set_event_loop(None)
+        yield
     finally:
-        stand_in.recall()
+        if current is not None:
+            asyncio.set_event_loop(current)
+        stand_in.is_recalled.set()
+        if stand_in.thread.is_alive():
+            loop.call_soon_threadsafe(stand_in.stop)
+            stand_in.thread.join()
+        stand_in.loan.settle()
         call.loop_thread = stand_in.owner
 
 
 class StandIn:
-    """The owner creates it, and calls `start` and `recall`. The other methods run in the stand-in's thread."""
+    """The owner creates it, and its methods run in the stand-in's thread."""
 
     def __init__(self, call: Call, loop: Loop) -> None:
         self.call, self.loop = call, loop
@@ -70,19 +79,6 @@ class StandIn:
         self.pause = 0 if asgiref_needs_running_loop() else PAUSE
         self.has_loop, self.is_recalled = threading.Event(), threading.Event()
         self.was_signalled = job_signals.is_signalled()
-
-    def start(self) -> None:
-        with suppress(RuntimeError):  # the system allows no more threads, so the loop waits
-            self.thread.start()
-            if not self.pause:
-                self.has_loop.wait()
-
-    def recall(self) -> None:
-        self.is_recalled.set()
-        if self.thread.is_alive():
-            self.loop.call_soon_threadsafe(self.stop)
-            self.thread.join()
-        self.loan.settle()
 
     def run(self) -> None:
         if self.is_recalled.wait(self.pause):
@@ -122,22 +118,9 @@ def wake_owner(loop: Loop) -> None:
 
 
 @contextmanager
-def hidden_loop() -> Iterator[None]:
-    """The function must neither run the thread's current loop, nor unset it by `asyncio.run`."""
-    if (loop := current_loop()) is None:
-        yield
-        return
-    asyncio.set_event_loop(None)
-    try:
-        yield
-    finally:
-        asyncio.set_event_loop(loop)
-
-
-@contextmanager
 def known_to_asgiref_as(owner: int) -> Iterator[None]:
     """asgiref's `Local` shows a value only in the thread that has set it."""
-    follow_stand_ins()
+    vars(sys.modules["asgiref.local"])["threading"] = Threading()
     _owners[threading.get_ident()] = owner
     try:
         yield
@@ -154,8 +137,3 @@ class Threading:
     @staticmethod
     def get_ident() -> int:
         return _owners.get(ident := threading.get_ident(), ident)
-
-
-@cache
-def follow_stand_ins() -> None:
-    vars(sys.modules["asgiref.local"])["threading"] = Threading()

@@ -15,7 +15,6 @@ from billiard.exceptions import SoftTimeLimitExceeded
 
 from . import connections
 from .connections import Connections, is_open
-from .slots import Slots
 
 #: Statements that only read or write rows, or delimit a transaction. Any other may leave something in the connection.
 PLAIN = re.compile(
@@ -32,7 +31,8 @@ class Session:
     """The tracer lends its connections, and takes them back. In between, one thread at a time runs queries."""
 
     has_begun = has_state = False
-    slots: Slots | None = None
+    #: The `Slots` of its loop, if other tasks use that too.
+    slots: Any = None
     #: Whether the tracer has left its connections to the queries for good, and whether the last query has ended.
     is_abandoned = has_ended = False
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from time import monotonic
-from typing import Protocol
 
 from celery.utils.log import worker_logger
+
+from .session import Session
 
 SETTING = "celeriac_django_connections"
 #: A task keeps its connections for so many seconds after a query, because another one often follows.
@@ -17,25 +18,17 @@ GRACE = 0.005
 STALL = 5.0
 
 
-class Holder(Protocol):
-    raise_if_interrupted: Callable[[], None]
-
-    def may_reconnect(self) -> bool: ...
-
-    def close_opened(self) -> None: ...
-
-
 class Slots:
     def __init__(self, bound: int) -> None:
         self.bound = bound
         #: Since when each has made no query, or `None` while it makes one.
-        self.holders: dict[Holder, float | None] = {}
+        self.holders: dict[Session, float | None] = {}
         self.changed = threading.Condition()
         #: Only one of the waiting tasks watches the others.
         self.turn = threading.Lock()
         self.has_warned = False
 
-    def acquire(self, holder: Holder) -> None:
+    def acquire(self, holder: Session) -> None:
         if holder in self.holders:
             return
         with self.turn_of(holder), self.changed:
@@ -58,7 +51,7 @@ class Slots:
             self.holders[holder] = None
 
     @contextmanager
-    def turn_of(self, holder: Holder) -> Iterator[None]:
+    def turn_of(self, holder: Session) -> Iterator[None]:
         while not self.turn.acquire(timeout=STALL / 5):
             holder.raise_if_interrupted()
         try:
@@ -66,13 +59,13 @@ class Slots:
         finally:
             self.turn.release()
 
-    def note(self, holder: Holder, is_idle: bool) -> None:
+    def note(self, holder: Session, is_idle: bool) -> None:
         with self.changed:
             if holder in self.holders:
                 self.holders[holder] = monotonic() if is_idle else None
                 self.changed.notify()
 
-    def release(self, holder: Holder) -> None:
+    def release(self, holder: Session) -> None:
         with self.changed:
             self.holders.pop(holder, None)
             self.changed.notify()
