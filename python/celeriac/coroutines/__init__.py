@@ -27,11 +27,8 @@ from contextlib import contextmanager
 from functools import wraps
 from typing import Any
 
-from .functions import WORKER, awaited_by, function_of, has_coroutine, has_synchronous_call, is_async
+from .functions import WAITERS, WORKER, awaited_by, function_of, has_coroutine, has_synchronous_call, is_async
 from .functions import is_coroutine_task as is_coroutine_task
-
-#: The ways of the running pools to wait for a `Call`. If none returns true, the loop of the calling thread runs it.
-WAITERS: list[Callable[[Any], bool]] = []
 
 
 def prepare(app: Any, awaits_all: bool = False) -> None:
@@ -45,7 +42,6 @@ def prepare_task(task: Any, awaits_all: bool = False) -> None:
     if awaits_all or declared == WORKER or has_coroutine(task):
         from . import awaiting
 
-        awaiting.waiters = WAITERS
         awaiting.install(task, awaits_all, declared)
 
 

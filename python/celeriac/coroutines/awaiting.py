@@ -20,10 +20,7 @@ from celery.utils.log import worker_logger
 
 from . import callers, database, declared, running, soft_limits
 from .call import CURRENT, Call, follow_tracer, requests_of, traced_request
-from .functions import APP, WORKER, function_of, has_synchronous_call, is_async, layers, own_calls
-
-#: The package's `WAITERS`, which the pools fill without importing this module.
-waiters: list[Any] = []
+from .functions import APP, WAITERS, WORKER, function_of, has_synchronous_call, is_async, layers, own_calls
 
 
 class Awaiting(partial):  # type: ignore[type-arg]
@@ -146,7 +143,7 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
     call = Call(task, awaitable)
     try:
         database.prepare(task, call)
-        for wait_for in () if CURRENT.get(None) else waiters:
+        for wait_for in () if CURRENT.get(None) else WAITERS:
             if wait_for(call):
                 break
         else:

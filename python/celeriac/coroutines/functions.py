@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from inspect import iscoroutinefunction
 from types import FunctionType
@@ -15,6 +15,8 @@ from ..compat.own_settings import own_setting
 WORKER, APP = "worker", "app"
 #: How many decorators are looked through.
 MAX_LAYERS = 32
+#: The ways of the running pools to wait for a `Call`. If none returns true, the loop of the calling thread runs it.
+WAITERS: list[Callable[[Any], bool]] = []
 
 
 def awaited_by(task: Any) -> str | None:

@@ -130,10 +130,6 @@ class Coroutines(Threads):
         share_redis_connections(self.app, self.is_in_own_thread, CONNECTIONS)
         self.send_process_init()
 
-    def is_in_own_thread(self) -> bool:
-        job = self.by_tracer.get(get_ident())
-        return job is not None and isinstance(job.tracer, OwnThread)
-
     def update_tasks(self) -> None:
         super().update_tasks()
         self.sharing.forget()
@@ -155,11 +151,6 @@ class Coroutines(Threads):
         running.tracer = OwnThread()
         super().submit(job)
 
-    def create_lanes(self) -> Lanes:
-        from .lanes import Lanes  # it needs greenlet
-
-        return Lanes(f"Tracers-{len(self.lanes)}", self.run_on_lane)
-
     def run_on_lane(self, job: Job) -> None:
         self.running[job[0]].tracer = get_ident()
         request, properties = job[3], job[3].get("properties") or {}
@@ -178,10 +169,6 @@ class Coroutines(Threads):
             while running.unfinished and self.has_permit(job[1]):
                 running.tracer.suspend()
             del self.running[job[0]], self.by_tracer[get_ident()]
-
-    def has_permit(self, name: str) -> bool:
-        is_limited = any(getattr(self.app.tasks[name], limit, None) for limit in ("unique", "concurrency_limit"))
-        return is_limited and bool(own_setting(self.app, "celeriac_limits_url"))
 
     def wait_for(self, call: Call) -> bool:
         """Suspends the tracer until the call has ended. At the hard limit, it does not wait for the cleanup."""
@@ -204,19 +191,6 @@ class Coroutines(Threads):
             raise Ignore()
         return True
 
-    def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
-        for job in filter(None, map(self.running.get, tokens)):
-            job.outcome = limits.CANCELLED[kind](argument)
-            if kind == "hard":
-                job.overdue = tuple(job.unfinished)
-            # Before the tracer goes on, or this would hit an errback.
-            self.in_loop(job.interrupt, limits.CANCELLED[kind](argument))
-            if job.overdue:
-                job.tracer.resume()
-            is_held = not job.overdue or any(call.tracer_thread and call.tracer_thread.running for call in job.overdue)
-            if kind == "hard" and is_held and isinstance(job.tracer, OwnThread):
-                worker_logger.warning("%s[%s] keeps running: a thread cannot be stopped", job.name, job.id)
-
     def in_loop(self, function: Callable[..., None], *args: Any) -> None:
         """Requests share a wake-up, because each is a system call, during which another thread takes the GIL."""
         self.inbox.append(partial(function, *args))
@@ -232,6 +206,19 @@ class Coroutines(Threads):
                 self.inbox.popleft()()
             except Exception:  # the other requests must not wait for the next wake-up
                 worker_logger.exception("Cannot start or cancel a coroutine")
+
+    def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
+        for job in filter(None, map(self.running.get, tokens)):
+            job.outcome = limits.CANCELLED[kind](argument)
+            if kind == "hard":
+                job.overdue = tuple(job.unfinished)
+            # Before the tracer goes on, or this would hit an errback.
+            self.in_loop(job.interrupt, limits.CANCELLED[kind](argument))
+            if job.overdue:
+                job.tracer.resume()
+            is_held = not job.overdue or any(call.tracer_thread and call.tracer_thread.running for call in job.overdue)
+            if kind == "hard" and is_held and isinstance(job.tracer, OwnThread):
+                worker_logger.warning("%s[%s] keeps running: a thread cannot be stopped", job.name, job.id)
 
     def close(self) -> None:
         super().close()
@@ -251,6 +238,19 @@ class Coroutines(Threads):
             loops.close(self.loop)
             for job in waiting:
                 job.tracer.resume()
+
+    def is_in_own_thread(self) -> bool:
+        job = self.by_tracer.get(get_ident())
+        return job is not None and isinstance(job.tracer, OwnThread)
+
+    def create_lanes(self) -> Lanes:
+        from .lanes import Lanes  # it needs greenlet
+
+        return Lanes(f"Tracers-{len(self.lanes)}", self.run_on_lane)
+
+    def has_permit(self, name: str) -> bool:
+        is_limited = any(getattr(self.app.tasks[name], limit, None) for limit in ("unique", "concurrency_limit"))
+        return is_limited and bool(own_setting(self.app, "celeriac_limits_url"))
 
     def has_abandoned_tasks(self) -> bool:
         return bool(self.running)

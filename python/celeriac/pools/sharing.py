@@ -6,6 +6,7 @@ its end. On a shared thread, that would stall other tasks or mix their data. Onl
 
 from __future__ import annotations
 
+from functools import cache, partial
 from typing import Any
 
 from celery.utils.log import worker_logger
@@ -22,7 +23,7 @@ class Sharing:
         self.decided: dict[str, bool] = {}
         #: The receivers at the time of these decisions. An app may connect more at any time.
         self.receivers: list[Any] = []
-        self.logged: set[str] = set()
+        self.log_once = cache(partial(worker_logger.warning, "%s"))
 
     def applies_to(self, name: str) -> bool:
         if self.receivers != [signal.receivers for signal in SIGNALS]:
@@ -50,11 +51,6 @@ class Sharing:
             "block nor keep a lock or thread-local state, give it the option shares_thread=True."
         )
         return False
-
-    def log_once(self, text: str) -> None:
-        if text not in self.logged:
-            self.logged.add(text)
-            worker_logger.warning("%s", text)
 
 
 def needs_tracer_thread(task: Any) -> bool:

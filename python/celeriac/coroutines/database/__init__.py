@@ -69,7 +69,7 @@ def thread_bound() -> list[Any]:
 
 def prepare(task: Any, call: Call) -> None:
     """In the tracer's thread."""
-    if not has_asgiref():
+    if "asgiref.sync" not in sys.modules:
         return
     if connections.are_configured():
         call.session = Session(connections.of_thread())
