@@ -15,7 +15,6 @@ from .fast import tracers
 from .jobs import PAGE, Jobs
 from .messenger.live_stacks import REPORTER
 from .compat import policy
-from .request import completed as completed
 
 
 def page_of(fd):

@@ -12,7 +12,8 @@ from typing import Any
 from billiard.einfo import ExceptionInfo
 from celery.utils.log import worker_logger
 
-from .. import answers, child, guards, messenger, wire
+from .. import answers, guards, messenger, wire
+from ..request import completed
 from .runner import InMainProcess
 
 Job = tuple[Any, ...]
@@ -46,7 +47,7 @@ class Threads(InMainProcess):
             while message := self.receive():
                 (kind, *arguments), fds = message
                 if kind == "run":
-                    for job in child.completed(arguments[0], fds):
+                    for job in completed(arguments[0], fds):
                         self.submit(job)
                 elif kind == "cancel":
                     self.cancel(*arguments)
