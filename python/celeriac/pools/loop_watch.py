@@ -44,7 +44,7 @@ class LoopWatch:
                 packets.send(self.look())
 
     def answer(self) -> None:
-        self.base = outermost_first(sys._getframe().f_back)
+        self.base = outermost_first(sys._getframe(1))
         self.has_answered = True
 
     def look(self) -> tuple[str, ...]:
