@@ -86,7 +86,7 @@ pub async fn decompress(body: &EncodedBody, limit: usize) -> Result<Bytes, Decod
 }
 
 /// `None` unless the body is compressed, valid and small.
-fn decompress_small(body: &EncodedBody, limit: usize) -> Option<Bytes> {
+pub(crate) fn decompress_small(body: &EncodedBody, limit: usize) -> Option<Bytes> {
     let compression =
         Compression::from_name(body.compression.as_deref()?).filter(|_| body.data.len() <= SMALL / 8)?;
     compression.decompress(&body.data, limit.min(SMALL)).ok().map(Bytes::from)

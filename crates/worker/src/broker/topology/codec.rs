@@ -66,6 +66,10 @@ pub async fn decode(
         _ => {
             // For pickle, `decode` would only say that Rust cannot read it.
             accept.check(&body.content_type).map_err(|error| error.to_string())?;
+            let body = match offload::decompress_small(&body, accept.max_size) {
+                Some(data) => EncodedBody { data, compression: None, ..body },
+                None => body,
+            };
             let decoded = if offload::may_be_large(&body) {
                 // Commands come one at a time, and must not queue behind the bodies of tasks.
                 let accept = accept.for_commands();
