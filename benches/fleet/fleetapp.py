@@ -1,11 +1,10 @@
-"""Tasks that sleep. As a program, it sends those of a scenario and compares their waits with the ideal ones."""
+"""Tasks that sleep. As a program, it sends a mix of them and compares their waits with the ideal ones."""
 
 from __future__ import annotations
 
 import heapq
 import json
 import random
-import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -65,12 +64,11 @@ def span(runs: list[list[float]]) -> float:
 
 
 if __name__ == "__main__":
-    durations, pause = (mixed(), 0.13) if sys.argv[1] == "mixed" else ([12.0] * 8, 0.0)
+    durations, pause = mixed(), 0.13
     zero = time.time()
     for count, duration in enumerate(durations):
         time.sleep(max(0, zero + count * pause - time.time()))
         sleep.delay(time.time(), duration)
-    print("sent", flush=True)
     while len(real := read("runs")) < len(durations):
         time.sleep(0.1)
     Path("figures").write_text(json.dumps([wait(real), wait(ideal(real)), span(real), span(ideal(real))]))

@@ -1,35 +1,26 @@
 //! Measures celeriac beside its peers, in one run: machines differ and are noisy, ratios hold.
 //!
-//! A benchmark is a line of [`BENCHMARKS`]. It lists its rows, and [`driver`] measures and prints them. Only `chatter`,
-//! `shapes` and `monitor` have reports of their own.
+//! A benchmark is a line of [`BENCHMARKS`]. It lists its rows, and [`driver`] measures and prints them. Only `chatter`
+//! and `monitor` have reports of their own.
 
 mod beat;
 mod chatter;
-mod cloud;
 mod coroutines;
 mod countdown;
 pub mod cpu;
-mod drain;
 mod driver;
 mod fill;
 mod fleet;
-mod green;
-mod idle;
-mod latency;
 mod library;
 mod limits;
 mod monitor;
-mod noop;
 mod options;
 mod programs;
 mod readme;
-mod redis_cluster;
 mod resumable;
 mod sender;
-mod shapes;
-mod sqlite;
-mod state;
 pub mod table;
+mod throughput;
 mod workloads;
 
 use anyhow::{Context, Result};
@@ -40,53 +31,29 @@ use self::options::Options;
 type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
 
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 23] = [
+const BENCHMARKS: [Benchmark; 11] = [
     ("readme", "--count 10000 --rounds 3 --program -", readme::readme,
         "the README's table: a Python app with default settings, and with adaptive delivery"),
     ("resumable", "--count 100000 --rounds 3 --program -", resumable::resumable,
-        "a task with so many items in a chord, under 20 deploys and under kills; what an item costs"),
+        "a task with `--count` items in a chord, under 20 deploys and under kills; what an item costs"),
     ("workloads", "--count 6000 --rounds 3 --delay 0 --program - --earlier -", workloads::workloads,
         "Python apps with results, logs, events, Django and workflows; on Redis also Taskiq and Dramatiq. \
          Latency, and the memory of a large app. `--delay` adds microseconds to each round trip, and \
          `--earlier` another build of celeriac"),
-    ("fleet", "--rounds 1 --program -", fleet::fleet,
-        "how long tasks of 0.1 s and 12 s wait among four workers, and how soon new workers help"),
-    ("shapes", "--seed 160 --count 30 --program -", shapes::shapes,
-        "how busy the slots are in random deployments"),
     ("limits", "--count 2000 --backlog 100000 --unlimited 20000 --rounds 3 --program -", limits::limits,
         "limits for the whole cluster: beside a lock with retries, a rate, a backlog under one key, tasks without limits"),
-    ("hosted", "--count 40000 --rounds 3 --seconds 60", noop::hosted,
-        "a Python app on RabbitMQ: speed, latency when idle and at 100 tasks/s, start, memory"),
-    ("throughput", "--count 40000 --rounds 3", noop::throughput,
+    ("throughput", "--count 100000 --rounds 3 --program -", throughput::throughput,
         "tasks in Rust on RabbitMQ, beside rusty-celery and a client that only reads and acknowledges"),
-    ("redis", "--count 40000 --rounds 3 --size 300", noop::redis,
-        "a Python app and tasks in Rust on Redis; what an idle cluster of this size says there"),
-    ("sqlite", "--count 40000 --rounds 3", sqlite::sqlite,
-        "tasks in Rust through one SQLite file, with two workers and results"),
-    ("events", "--count 40000 --rounds 3", noop::events,
-        "the CPU time of a task with its three events, and without"),
-    ("growth", "--count 40000 --rounds 3", noop::growth,
-        "time and memory with ten times as many tasks, and ten times their size"),
-    ("startup", "--rounds 3", noop::startup,
-        "tasks in Rust: from the start to the line `ready.`, and idle memory"),
-    ("earlier", "--folder . --count 40000 --rounds 5", noop::earlier,
-        "this build beside the release builds `celeriac` and `hello` in a folder; without `hello`, both are builds of pip"),
-    ("green", "--rounds 3", green::green,
-        "1,000 tasks that each sleep 1 s, in the pools gevent and eventlet"),
     ("coroutines", "--count 5000 --rounds 3 --program -", coroutines::coroutines,
-        "1,000 and 10,000 `async def` tasks at once, and so many more, beside Taskiq: CPU time, threads, connections, memory"),
-    ("countdown", "--count 1000000 --celery 50000 --seconds 60 --size 0 --rounds 1", countdown::countdown,
+        "1,000 and 10,000 `async def` tasks at once, and `--count` more, beside Taskiq: CPU time, threads, connections, memory"),
+    ("countdown", "--count 1000000 --celery 50000 --seconds 60 --size 0 --rounds 1 --program -", countdown::countdown,
         "tasks that wait for their time, and fewer for Celery: memory, and how late they and others start"),
-    ("cloud", "--count 100000 --backlog 0 --seconds 120 --rounds 3", cloud::cloud,
-        "the emulators of Pub/Sub and SQS: a backlog's speed, each task runs once, requests when idle"),
     ("library", "--count 30000 --rounds 3", library::library,
         "the Rust library beside apalis: speed and cold build; a chord of 10,000 beside Celery"),
-    ("beat", "--count 10000 --rounds 3", beat::beat,
-        "so many periodic tasks a minute, spread out or all at once: lateness, CPU, memory"),
-    ("state", "--count 40000 --rounds 3", state::state,
-        "the events of so many tasks on 5,000 workers, fed to the cluster's state"),
+    ("beat", "--count 10000 --rounds 3 --program -", beat::beat,
+        "`--count` periodic tasks a minute, spread out or all at once: lateness, CPU, memory"),
     ("monitor", "--count 1000000 --rounds 3 --program -", monitor::monitor,
-        "the same events for Flower and for the monitor, which keeps so many tasks"),
+        "the same events for Flower and for the monitor, which keeps `--count` tasks"),
     ("chatter", "--brokers rabbitmq,redis --sizes 1000 --contenders this,released \
                  --storms rest,long,freeze,cut,deploy,kill,revokes --limit 90 --calm 10 --seconds 10 --backlog 0 \
                  --points this:10,this:100,released:100,celery:10,celery:40 --redis-seconds 240 \

@@ -3,7 +3,7 @@
 use celeriac_testkit::{Moto, Process, Pubsub, Python};
 
 const PUBSUB_ADMIN: &str = include_str!("cloud/pubsub_admin.py");
-const SQS_QUEUE: &str = "QueueUrl=sqs.get_queue_url(QueueName='celery')['QueueUrl']";
+const DELETE_ON_SQS: &str = "sqs.delete_queue(QueueUrl=sqs.get_queue_url(QueueName='celery')['QueueUrl'])";
 
 /// An emulator of one's own.
 pub enum Cloud {
@@ -68,23 +68,11 @@ impl Cloud {
         }
     }
 
-    /// How many tasks are in the queue. Pub/Sub does not reveal those that a worker holds.
-    pub fn tasks(&self) -> usize {
-        let count = match self {
-            Cloud::Pubsub(_) => self.administer("peek"),
-            Cloud::Sqs(server) => server.boto(&format!(
-                "found = sqs.get_queue_attributes({SQS_QUEUE}, AttributeNames=['All'])['Attributes']\n\
-                 print(sum(int(count) for name, count in found.items() if name.startswith('ApproximateNumber')))"
-            )),
-        };
-        count.trim().parse().expect("the script prints a number")
-    }
-
     /// Deletes the queue with its tasks.
     pub fn delete_queue(&self) {
         match self {
             Cloud::Pubsub(_) => self.administer("delete"),
-            Cloud::Sqs(server) => server.boto(&format!("sqs.delete_queue({SQS_QUEUE})")),
+            Cloud::Sqs(server) => server.boto(DELETE_ON_SQS),
         };
     }
 

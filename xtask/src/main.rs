@@ -19,7 +19,6 @@ mod openssl;
 mod parity;
 mod publishable;
 mod released;
-mod runs;
 mod setup;
 mod snippets;
 mod test;

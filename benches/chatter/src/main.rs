@@ -8,14 +8,14 @@ mod witness;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use celeriac::App;
+use celeriac::{App, Value};
 
 /// What the examples have, for the same memory.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[celeriac::task(name = "tasks.noop")]
-async fn noop() {}
+async fn noop(#[args] _any: Vec<Value>) {}
 
 #[celeriac::task(name = "tasks.sleep")]
 async fn sleep(seconds: u64) {

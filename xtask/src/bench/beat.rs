@@ -10,7 +10,7 @@ use celeriac_testkit::{Process, Python, TempDir};
 use super::cpu;
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{both, build_as_pip, celery};
+use super::programs::{COMMAND, both, celery, chosen};
 use super::table::quantile;
 use crate::broker::Broker;
 use crate::files::workspace_file;
@@ -26,7 +26,7 @@ const PARTS: [(&str, &str, u32); 4] = [
 const STARTUP: Duration = Duration::from_secs(10);
 
 pub fn beat(options: &Options) -> Result<()> {
-    let (count, celeriac) = (options.get("--count")?, build_as_pip()?);
+    let (count, celeriac) = (options.get("--count")?, chosen(options, COMMAND)?);
     let row = |(name, broker, spread)| {
         Row::new(name, both(&celeriac), move |program| {
             minute(&Broker::start(broker), *program, count, spread)

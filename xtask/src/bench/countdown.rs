@@ -2,53 +2,54 @@
 
 use std::collections::HashSet;
 use std::net::{Ipv4Addr, UdpSocket};
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use celeriac_testkit::Process;
+use celeriac_testkit::{Process, workspace_root};
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{Worker, build_as_pip};
+use super::programs::{COMMAND, celery, chosen};
 use super::sender::Sender;
 use super::table::quantile;
 use super::{cpu, fill::QUEUE};
 use crate::broker::Broker;
 
 const TASK: &str = "tasks.ping";
-/// So many become due each second.
+/// The number of tasks that become due each second.
 const RATE: u32 = 500;
 /// Time between two tasks that have no time to wait for.
 const PACE: Duration = Duration::from_millis(50);
 /// The numbers of these begin here.
 const OTHERS: u32 = 1 << 30;
-/// So many messages are sent and taken in each second, however slow the machine is.
+/// The messages that are sent and taken in each second, however slow the machine is.
 const TAKEN: u32 = 3_000;
 /// How long nothing may come.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn countdown(options: &Options) -> Result<()> {
     let (many, few): (u32, u32) = (options.get("--count")?, options.get("--celery")?);
     let (seconds, size) = (options.get("--seconds")?, options.get("--size")?);
-    let celeriac = Worker::Python(Some(build_as_pip()?));
+    let celeriac = chosen(options, COMMAND)?;
     let rows = Broker::NAMES.map(|broker| {
         let all = [
-            ("Celery", Worker::CELERY, few),
-            ("celeriac", celeriac.clone(), few),
-            ("celeriac", celeriac.clone(), many),
+            ("Celery", None, few),
+            ("celeriac", Some(&*celeriac), few),
+            ("celeriac", Some(&*celeriac), many),
         ];
         let contenders = all.into_iter().filter(|(.., count)| *count > 0);
         let contenders =
             contenders.map(|(name, worker, count)| (format!("{name}, {count}"), (worker, count)));
-        Row::new(broker, contenders, move |(worker, count)| round(broker, worker, *count, seconds, size))
+        Row::new(broker, contenders, move |(worker, count)| round(broker, *worker, *count, seconds, size))
     });
     run(options, rows.into())
 }
 
 /// Tasks become due for `seconds`. Each gets a text of this `size`.
-fn round(broker: &str, worker: &Worker, count: u32, seconds: u32, size: usize) -> Result<Figures> {
+fn round(broker: &str, program: Option<&Path>, count: u32, seconds: u32, size: usize) -> Result<Figures> {
     let server = Broker::start(broker);
     let mut sender = Sender::open(&server)?;
     let padding = "x".repeat(size);
@@ -65,8 +66,11 @@ fn round(broker: &str, worker: &Worker, count: u32, seconds: u32, size: usize) -
     }
     sender.flush()?;
     let reports = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
-    reports.set_read_timeout(Some(PATIENCE))?;
-    let mut worker = worker.on(&server, &[]);
+    reports.set_read_timeout(Some(TIMEOUT))?;
+    let mut worker = celery(program);
+    worker.args(["-A", "countdownapp", "worker", "-l", "warning", "-c", "2"]);
+    worker.current_dir(workspace_root().join("benches/countdown"));
+    worker.env("CELERY_BROKER_URL", server.url(server.port()));
     let worker = Process::start(worker.env("REPORT", reports.local_addr()?.port().to_string()));
     let started = Instant::now();
     while sender.left()? > 0 && Utc::now() < first {
@@ -89,7 +93,7 @@ fn round(broker: &str, worker: &Worker, count: u32, seconds: u32, size: usize) -
     ])
 }
 
-/// How late so many tasks start after their time, and how late others that are sent meanwhile, in seconds.
+/// How late `count` tasks start after their time, and how late others that are sent meanwhile, in seconds.
 fn listen(
     reports: &UdpSocket,
     mut sender: Sender,

@@ -10,7 +10,7 @@ use celeriac_testkit::{Process, Python, RabbitMq, Redis, TempDir};
 use super::cpu;
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{celery, chosen};
+use super::programs::{COMMAND, celery, chosen};
 use crate::files::workspace_file;
 
 const DEADLINE: Duration = Duration::from_secs(600);
@@ -28,7 +28,7 @@ type Scenario = (&'static str, usize, &'static str, &'static str);
 
 pub fn limits(options: &Options) -> Result<()> {
     use Contender::{Celeriac, Celery, WithoutStore};
-    let celeriac = chosen(options)?;
+    let celeriac = chosen(options, COMMAND)?;
     let (celeriac, server) = (&celeriac, &RabbitMq::start_plain());
     let row = |scenario: Scenario, contenders: Vec<(&str, Contender)>| {
         let count: u32 = options.get(scenario.3)?;

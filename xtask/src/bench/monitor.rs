@@ -8,7 +8,7 @@ use celeriac_testkit::{Process, TempDir, workspace_root};
 use serde_json::Value;
 
 use super::options::Options;
-use super::programs::chosen;
+use super::programs::{COMMAND, chosen};
 use super::table::{median, print};
 use crate::broker::Broker;
 use crate::setup::setup;
@@ -29,7 +29,7 @@ const HEAD: [&str; 7] = [
 /// When a program does not build or does not run.
 pub fn monitor(options: &Options) -> Result<()> {
     options.select(vec!["monitor"], |name| name)?;
-    let (celeriac, python) = (chosen(options)?, setup()?);
+    let (celeriac, python) = (chosen(options, COMMAND)?, setup()?);
     let (broker, files, source) =
         (Broker::start("rabbitmq"), TempDir::new(), workspace_root().join("benches/monitor"));
     let mut command = Command::new(&python);

@@ -35,7 +35,7 @@ pub fn readme(options: &Options) -> Result<()> {
         Row::new("speed", networks, move |(contender, delay)| site(*contender, *delay).drain(count)),
         Row::new("memory", contenders, move |contender| site(*contender, 0).memory()).once(),
         Row::new("waiting", contenders, |contender| {
-            fleet::round(server, python, &programs.celeriac, *contender, "mixed", fleet::WORKERS)
+            fleet::waits(server, python, &programs.celeriac, *contender)
         })
         .once(),
         Row::new("gossip", workers, |program| Ok(gossip(python, *program))).once(),

@@ -11,7 +11,7 @@ use celeriac_testkit::{Postgres, Process, Python, RabbitMq, Redis, Signal, TempD
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{both, celery, chosen, start_until_ready};
+use super::programs::{COMMAND, both, celery, chosen, start_until_ready};
 use crate::files::workspace_file;
 
 const DEADLINE: Duration = Duration::from_secs(900);
@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(900);
 const GRACE: Duration = Duration::from_secs(3);
 
 pub fn resumable(options: &Options) -> Result<()> {
-    let (count, celeriac) = (options.get("--count")?, chosen(options)?);
+    let (count, celeriac) = (options.get("--count")?, chosen(options, COMMAND)?);
     let (server, workers) = (&RabbitMq::start_plain(), both(&celeriac));
     let sizes = [count, 100 * count].map(|count| (format!("{count} items"), count));
     let tables = [("SQLite", false, count), ("SQLite", false, 10 * count), ("PostgreSQL", true, 10 * count)]

@@ -2,7 +2,6 @@
 
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::net::{Ipv4Addr, TcpStream};
-use std::sync::OnceLock;
 
 use anyhow::{Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -10,17 +9,6 @@ use celeriac_testkit::AmqpProbe;
 
 use crate::bench::fill::{QUEUE, body, id, publish_at};
 use crate::broker::Broker;
-
-/// The RabbitMQ or the Redis of all rounds, without tasks. A new server would be slow in the first seconds.
-pub fn emptied(name: &str) -> Result<&'static Broker> {
-    static SERVERS: [OnceLock<Broker>; 2] = [const { OnceLock::new() }; 2];
-    let broker = SERVERS[usize::from(name == "redis")].get_or_init(|| Broker::start(name));
-    match broker {
-        Broker::Redis(server) => drop(server.cli(&["FLUSHALL"])),
-        _ => Sender::open(broker).map(|_| broker.delete_queue())?,
-    }
-    Ok(broker)
-}
 
 /// One connection.
 pub enum Sender {
@@ -80,22 +68,14 @@ impl Sender {
     pub fn left(&mut self) -> Result<u32> {
         match self {
             Sender::Amqp(probe) => Ok(probe.queue(QUEUE).map_or(0, |queue| queue.depth)),
-            Sender::Redis { .. } => self.ask_redis(&format!("LLEN {QUEUE}")),
+            Sender::Redis { answers, commands, .. } => {
+                write!(commands, "LLEN {QUEUE}\r\n")?;
+                commands.flush()?;
+                let mut line = String::new();
+                answers.read_line(&mut line)?;
+                Ok(line.trim().trim_start_matches(':').parse()?)
+            }
         }
-    }
-
-    /// The same with those that workers hold. Only Redis counts these at once.
-    pub fn unfinished(&mut self) -> Result<u32> {
-        Ok(self.left()? + self.ask_redis("HLEN unacked")?)
-    }
-
-    fn ask_redis(&mut self, command: &str) -> Result<u32> {
-        let Sender::Redis { answers, commands, .. } = self else { return Ok(0) };
-        write!(commands, "{command}\r\n")?;
-        commands.flush()?;
-        let mut line = String::new();
-        answers.read_line(&mut line)?;
-        Ok(line.trim().trim_start_matches(':').parse()?)
     }
 }
 

@@ -89,8 +89,6 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("celeriac-chatter", &["celeriac"]),
-    ("celeriac-load", &["celeriac"]),
-    ("celeriac-state-load", &["celeriac-cluster", "celeriac-protocol"]),
     ("celeriac-macro-errors", &[]),
     ("celeriac-operations", &[]),
     (
@@ -133,12 +131,10 @@ const IMPURE: [&str; 12] = [
 ];
 
 /// Binaries and what never leaves the workspace; libraries have error types.
-const ANYHOW: [&str; 7] = [
+const ANYHOW: [&str; 5] = [
     "celeriac-chatter",
     "celeriac-cli",
-    "celeriac-load",
     "celeriac-released",
-    "celeriac-state-load",
     "celeriac-testkit",
     "xtask",
 ];

@@ -9,11 +9,8 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::workspace_root;
 
 use crate::bench::options::Options;
-use crate::bench::programs::{build_as_pip, build_chatter, celery, target};
+use crate::bench::programs::{COMMAND, RUST_WORKER, build_as_pip, celery, target};
 use crate::released::{LATEST, optimized};
-
-const WORKER: &str = "celeriac-chatter";
-const COMMAND: &str = "celeriac";
 
 /// Whose fleet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +82,7 @@ impl Programs {
             "-" => build(),
             given => fs::canonicalize(given).with_context(|| format!("{option} {given}")),
         };
-        let build = || build_as_pip().and_then(|_| build_chatter()).map(|()| target("pip"));
+        let build = || build_as_pip(COMMAND).and_then(|_| build_as_pip(RUST_WORKER)).map(|_| target("pip"));
         Ok(Self {
             this: folder("--this", contenders.iter().any(|one| one.is_judged()), build)?,
             released: folder("--released", contenders.contains(&Contender::Released), || optimized(LATEST))?,
@@ -104,7 +101,7 @@ impl Programs {
             Contender::Signed => {
                 (celery(Some(&self.command(contender)?)), vec!["-A", "signedapp", "worker", "-P", "solo"])
             }
-            _ => (Command::new(self.find(contender, WORKER)?), vec!["-b", url, "worker", "-c", "1"]),
+            _ => (Command::new(self.find(contender, RUST_WORKER)?), vec!["-b", url, "worker", "-c", "1"]),
         };
         command.args(options).args(["-l", "info"]);
         if matches!(contender, Contender::Stream | Contender::Classic) {

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::catalog::{Contender, Workload};
 use crate::bench::options::Options;
-use crate::bench::programs::chosen;
+use crate::bench::programs::{COMMAND, chosen};
 use crate::setup::{setup, tools};
 
 const TASKIQ: &str = "-m taskiq worker taskiq_app:broker --workers 2 --log-level WARNING";
@@ -27,7 +27,7 @@ pub struct Programs {
 impl Programs {
     /// Builds celeriac as `pip install` does, and installs the others.
     pub fn install(options: &Options) -> Result<Self> {
-        let celeriac = chosen(options)?;
+        let celeriac = chosen(options, COMMAND)?;
         let python = setup()?;
         let earlier = options.get::<PathBuf>("--earlier").ok().filter(|path| path != Path::new("-"));
         Ok(Programs {
