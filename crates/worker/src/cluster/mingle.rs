@@ -5,8 +5,8 @@
 //! that the watchers do not know.
 
 mod hello;
-mod patience;
 mod talk;
+mod timeouts;
 mod watchers;
 
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use tokio::task::JoinSet;
 pub(super) use self::hello::greet;
 use self::hello::{Greeting, NOT_ACCEPTED, log_errors, send_hello};
 pub(crate) use self::hello::{is_for_all, monotonic, watched};
-use self::patience::Occasion;
 use self::talk::Answer;
+use self::timeouts::Occasion;
 use self::watchers::Found;
 use crate::settings::GossipMode;
 use crate::shared::{Consumer, Include, Step};

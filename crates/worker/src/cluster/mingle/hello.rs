@@ -10,7 +10,7 @@ use celeriac_protocol::{Map, Message, Revoked, Value};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::patience::{Occasion, Patience, TIMEOUT};
+use super::timeouts::{Occasion, TIMEOUT, Timeouts};
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
 use crate::broker::topology::decode;
@@ -65,12 +65,12 @@ pub(super) async fn send_hello(
 ) -> Result<Option<Synced>, Error> {
     let (question, begun) = (Question::new(), Instant::now());
     let mut mailbox = question.listen(consumer).await?;
-    let patience = Patience { occasion, lag: begun.elapsed() };
-    let published = patience.confirmation(consumer, publish_hello(consumer, &question, greeting)).await;
+    let timeouts = Timeouts { occasion, lag: begun.elapsed() };
+    let published = timeouts.confirmation(consumer, publish_hello(consumer, &question, greeting)).await;
     let ticket = question.ticket;
     let synced = match published {
         Ok(Published::Accepted) => {
-            let synced = gather(consumer, &mut mailbox, &ticket, patience.for_answer()).await;
+            let synced = gather(consumer, &mut mailbox, &ticket, timeouts.for_answer()).await;
             let consumer = consumer.clone();
             // Celery's workers may be busy. Their revoked ids are useful later, too.
             late.spawn(async move {

@@ -1,38 +1,43 @@
-//! A starting worker's questions about revokes, and its wait for the pages of an answer.
+//! A starting worker asks for the cluster's revoked ids, and waits for the answer. `watchers.rs` decides whom it asks.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | question | a message with digests of this worker's revoked ids |
+//! | page | one message of an answer, with ids for which the digests differ |
+//! | beat | the leader's heartbeat. A broadcast one only names the leader; a direct one confirms a question. |
+//! | receipt | the broker's report that a message has a receiver. Some brokers always give one. |
+//! | greeter | another starting worker that has found no leader. It asks all workers, and then leads. |
+//!
+//! The state has three parts: [`Reach`] says whether a question has arrived, [`Leader`] who leads, and [`Phase`] whom this
+//! worker waits for.
+
+mod channel;
+mod states;
 
 use std::collections::HashSet;
 use std::time::Duration;
 
-use celeriac_broker::{Error, Published};
 use celeriac_cluster::NodeId;
 use celeriac_cluster::membership::limits::MAX_MEMBERS;
 use celeriac_cluster::membership::message::{Beat, Key, Message, Revokes};
 use celeriac_cluster::membership::revocations::Reconciliation;
 use celeriac_protocol::Revoked;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use super::patience::Patience;
+use self::channel::Channel;
+pub(super) use self::channel::Obstacle;
+use self::channel::Received::{Broadcast, Direct};
+pub(super) use self::states::Reach;
+use self::states::{Leader, Phase};
+use super::timeouts::Timeouts;
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
-use crate::broker::topology::roster_of;
-use crate::cluster::exchange::{is_refused, publish};
 use crate::shared::{ClusterMailbox, Consumer};
 
-/// The silence after which a worker that has begun to answer counts as gone.
-pub(super) const SILENCE: Duration = Duration::from_secs(5);
-/// How long a worker that greets all others may take to become the leader.
-const GREETER: Duration = Duration::from_secs(30);
-/// How long all of this may take, whatever arrives.
-const LIMIT: Duration = Duration::from_secs(180);
-
-/// Why nobody can be asked.
-pub(super) enum Obstacle {
-    /// The broker refuses the cluster exchange.
-    Refused,
-    /// The broker accepts no messages.
-    Blocked,
-    Failed(Error),
-}
+/// How long a worker that has the question may take for its next page.
+pub(super) const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a greeter may take to become the leader.
+const GREETER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A complete answer.
 pub(super) struct Answer {
@@ -40,61 +45,38 @@ pub(super) struct Answer {
     pub(super) strangers: bool,
     /// The ids that its sender has lacked.
     pub(super) news: Revoked,
-    /// Whether it is empty, and may come from a leader that gives such an answer when it is busy.
-    pub(super) is_doubtful: bool,
-}
-
-/// Who has received the questions so far.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
-    Nobody,
-    /// The broker accepts all messages, and no leader or watcher has been heard.
-    Unknown,
-    Somebody,
+    /// Whether it is empty, and no leader has confirmed the question. A busy leader of an old version answers like that.
+    pub(super) is_unconfirmed: bool,
 }
 
 pub(super) struct Talk<'a> {
     consumer: &'a Consumer,
-    mailbox: Mailbox,
-    patience: Patience,
+    channel: Channel<'a>,
+    timeouts: Timeouts,
     reconciliation: Reconciliation,
-    /// The last beat that has arrived.
-    beat: Option<Beat>,
     reach: Reach,
-    /// The leaders that were asked by their own keys.
-    asked: HashSet<NodeId>,
-    /// Whether a leader has confirmed the question with a beat.
-    is_confirmed: bool,
-    has_page: bool,
-    has_greeter: bool,
-    /// Whether a beat has arrived since the last look.
-    has_beat: bool,
-    /// Whether the questions so far are given up, so that each new leader is asked at once.
-    is_overdue: bool,
-    end: Instant,
+    leader: Leader,
+    phase: Phase,
+    /// The leaders that have got the question, so that their further beats cause no other.
+    asked_leaders: HashSet<NodeId>,
 }
 
 impl<'a> Talk<'a> {
-    pub(super) fn new(consumer: &'a Consumer, mailbox: Mailbox, patience: Patience) -> Self {
+    pub(super) fn new(consumer: &'a Consumer, mailbox: Mailbox, timeouts: Timeouts) -> Self {
         Talk {
             consumer,
-            mailbox,
-            patience,
+            channel: Channel::new(consumer, mailbox, timeouts),
+            timeouts,
             reconciliation: begin(consumer).0,
-            beat: None,
             reach: Reach::Nobody,
-            asked: HashSet::new(),
-            is_confirmed: false,
-            has_page: false,
-            has_greeter: false,
-            has_beat: false,
-            is_overdue: false,
-            end: Instant::now() + LIMIT,
+            leader: Leader::Unknown,
+            phase: Phase::Searching,
+            asked_leaders: HashSet::new(),
         }
     }
 
     pub(super) fn into_mailbox(self) -> ClusterMailbox {
-        ClusterMailbox { mailbox: self.mailbox, beat: self.beat }
+        ClusterMailbox { mailbox: self.channel.into_mailbox(), beat: self.leader.into_beat() }
     }
 
     pub(super) fn reach(&self) -> Reach {
@@ -102,179 +84,177 @@ impl<'a> Talk<'a> {
     }
 
     /// Whether a worker has received any question.
-    pub(super) fn is_asked(&self) -> bool {
-        self.reach == Reach::Somebody
+    pub(super) fn has_receiver(&self) -> bool {
+        self.reach >= Reach::Reported
     }
 
-    /// Asks for the revokes that this worker lacks. Returns whether the question has a receiver.
+    /// The leader's own key if it is known, because a new leader does not listen to the common one yet.
+    pub(super) fn leader_key(&self) -> Key {
+        self.leader.beat().map_or(Key::Lead, |beat| Key::Node(beat.node))
+    }
+
+    /// The number of members, or 0 before the first beat.
+    pub(super) fn cluster_size(&self) -> usize {
+        self.leader.beat().map_or(0, |beat| beat.size)
+    }
+
+    /// Sends the question. Returns whether it has got a receipt.
     pub(super) async fn ask(&mut self, key: Key) -> Result<bool, Obstacle> {
-        let has_receiver = self.send(key, &begin(self.consumer).1).await?;
-        if has_receiver && (self.reach == Reach::Nobody || self.beat.is_some()) {
-            self.reach = Reach::Somebody;
+        let has_receipt = self.channel.send(key, &question(self.consumer)).await?;
+        // A beat shows that somebody is there, even if receipts prove nothing.
+        if has_receipt && (self.reach != Reach::Unknown || self.leader.beat().is_some()) {
+            self.reach = self.reach.max(Reach::Reported);
         }
-        Ok(has_receiver)
+        Ok(has_receipt)
     }
 
-    /// After a silence, finds out what the broker's receipts are worth.
-    pub(super) async fn doubt(&mut self) -> Result<(), Obstacle> {
+    /// If no worker has been heard, tests whether the broker gives a receipt even for a message to nobody.
+    pub(super) async fn test_receipts(&mut self) -> Result<(), Obstacle> {
         let node = self.consumer.cluster.node;
-        let has_sign_of_life = self.beat.is_some() || self.has_page;
-        if !has_sign_of_life && self.send(Key::Node(node.nobody()), &Message::Probe { node }).await? {
+        let has_heard_anyone = self.leader.beat().is_some() || self.reach == Reach::Proven;
+        if !has_heard_anyone && self.channel.send(Key::Node(node.nobody()), &Message::Probe { node }).await? {
             self.reach = Reach::Unknown;
         }
         Ok(())
     }
 
-    /// Tells the other starting workers that this one greets all workers, and will then lead.
+    /// Tells the other starting workers that this one is a greeter.
     pub(super) async fn announce_greeting(&mut self) -> Result<(), Obstacle> {
-        self.send(Key::Change, &Message::Probe { node: self.consumer.cluster.node }).await.map(drop)
+        self.channel.send(Key::Change, &Message::Probe { node: self.consumer.cluster.node }).await.map(drop)
     }
 
-    /// Waits for an answer until this silence, or for as long as pages arrive. It also asks each leader that appears.
-    pub(super) async fn answer(&mut self, silence: Duration) -> Result<Option<Answer>, Obstacle> {
-        let mut deadline = Instant::now() + silence;
+    /// Waits for a complete answer. Each sign that one is coming replaces `timeout` by a new one.
+    pub(super) async fn answer(&mut self, timeout: Duration) -> Result<Option<Answer>, Obstacle> {
+        let mut deadline = Instant::now() + timeout;
         loop {
-            let allowed = match self.next(deadline).await? {
-                Some((Message::Revokes(page), true)) => match self.on_page(&page).await {
+            let new_timeout = match self.channel.receive(deadline).await? {
+                Some(Direct(Message::Revokes(page))) => match self.on_page(&page).await {
                     Some(answer) => return Ok(Some(answer)),
-                    None => Some(SILENCE),
+                    None => Some(PAGE_TIMEOUT),
                 },
-                Some((Message::Beat(beat), true)) => {
-                    self.asked.extend((self.asked.len() < MAX_MEMBERS).then_some(beat.node));
-                    (self.beat, self.is_confirmed, self.has_beat) = (Some(beat), true, true);
-                    self.reach = Reach::Somebody;
-                    Some(SILENCE)
+                Some(Direct(Message::Beat(beat))) => {
+                    self.on_confirmation(beat);
+                    Some(PAGE_TIMEOUT)
                 }
-                Some((Message::Beat(beat), false)) => {
-                    (self.beat, self.has_beat) = (Some(beat), true);
-                    // An earlier question may have reached it.
-                    ((!self.is_asked() || self.is_overdue) && self.ask_new_leader().await?).then_some(SILENCE)
-                }
-                Some((Message::Probe { .. }, _)) if !self.is_asked() => {
-                    self.has_greeter = true;
-                    Some(GREETER)
+                Some(Broadcast(Message::Beat(beat))) => self.on_beat(beat).await?.then_some(PAGE_TIMEOUT),
+                Some(Direct(Message::Probe { .. }) | Broadcast(Message::Probe { .. }))
+                    if !self.has_receiver() =>
+                {
+                    self.phase = Phase::BehindGreeter;
+                    Some(GREETER_TIMEOUT)
                 }
                 Some(_) => None,
-                None if self.ask_new_leader().await? => Some(SILENCE),
+                None if self.ask_new_leader().await? => Some(PAGE_TIMEOUT),
                 None => return Ok(None),
             };
-            if let Some(allowed) = allowed {
-                let next = Instant::now() + self.patience.stretch(allowed);
-                // The caller asks an overdue leader again at the deadline, so its pause must not shrink.
-                deadline = if self.is_overdue { deadline.max(next) } else { next };
+            if let Some(timeout) = new_timeout {
+                let next = Instant::now() + self.timeouts.stretch(timeout);
+                // The caller asks an overdue leader again at the deadline, so its backoff must not shrink.
+                deadline = if self.phase.is_overdue() { deadline.max(next) } else { next };
             }
-        }
-    }
-
-    /// Asks the sender of the last beat, once. Returns whether it has received the question.
-    async fn ask_new_leader(&mut self) -> Result<bool, Obstacle> {
-        match self.beat.as_ref().map(|beat| beat.node) {
-            Some(leader) if Instant::now() < self.end && self.asked.insert(leader) => {
-                self.is_confirmed = false;
-                self.ask(Key::Node(leader)).await
-            }
-            _ => Ok(false),
         }
     }
 
     /// Whether the leader's digest shows other revokes than this worker has. `None` if no beat arrives.
-    pub(super) async fn leader_differs(&mut self, silence: Duration) -> Result<Option<bool>, Obstacle> {
-        let Message::Compare(ours) = begin(self.consumer).1 else { return Ok(None) };
-        let differs = |beat: &Option<Beat>| beat.as_ref().map(|beat| Reconciliation::differs(&ours, beat));
-        let deadline = Instant::now() + silence;
-        if differs(&self.beat) != Some(false)
-            && self.send(self.leader(), &Message::Probe { node: ours.node }).await?
+    pub(super) async fn leader_differs(&mut self, timeout: Duration) -> Result<Option<bool>, Obstacle> {
+        let Message::Compare(ours) = question(self.consumer) else { return Ok(None) };
+        let differs = |leader: &Leader| leader.beat().map(|beat| Reconciliation::differs(&ours, beat));
+        let deadline = Instant::now() + timeout;
+        // The last beat may be stale, so a probe asks for a direct one.
+        if differs(&self.leader) != Some(false)
+            && self.channel.send(self.leader_key(), &Message::Probe { node: ours.node }).await?
         {
-            while let Some((message, is_direct)) = self.next(deadline).await? {
-                if let Message::Beat(beat) = message {
-                    self.beat = Some(beat);
-                    if is_direct {
+            while let Some(received) = self.channel.receive(deadline).await? {
+                match received {
+                    Direct(Message::Beat(beat)) => {
+                        self.leader.hear(beat);
                         break;
                     }
+                    Broadcast(Message::Beat(beat)) => self.leader.hear(beat),
+                    _ => {}
                 }
             }
         }
-        Ok(differs(&self.beat))
+        Ok(differs(&self.leader))
     }
 
-    /// A new leader has only its own key.
-    pub(super) fn leader(&self) -> Key {
-        self.beat.as_ref().map_or(Key::Lead, |beat| Key::Node(beat.node))
-    }
-
-    /// The number of members, as far as a leader has told it.
-    pub(super) fn size(&self) -> usize {
-        self.beat.as_ref().map_or(0, |beat| beat.size)
-    }
-
-    /// The usual time for an answer is over.
+    /// Notes that the usual time for an answer has ended. Each new leader then gets the question at once.
     pub(super) fn set_overdue(&mut self) {
-        (self.is_overdue, self.has_beat) = (true, false);
+        self.phase = Phase::LeaderSilent;
     }
 
-    /// Whether a leader has sent a beat since the last call.
+    /// Whether an overdue leader has sent a beat since the last call.
     pub(super) fn take_beat(&mut self) -> bool {
-        std::mem::take(&mut self.has_beat) && Instant::now() < self.end
+        self.step(Phase::LeaderBusy, Phase::LeaderSilent)
     }
 
-    /// Whether another worker has announced its greeting since the last call.
+    /// Whether a greeter has announced itself since the last call.
     pub(super) fn take_greeter(&mut self) -> bool {
-        std::mem::take(&mut self.has_greeter) && Instant::now() < self.end
+        self.step(Phase::BehindGreeter, Phase::Searching)
     }
 
-    /// Adds the ids of a page. After the last one, it sends the leader those that it lacks.
+    /// Leaves the phase `from`. Returns whether the worker was in it, and still has time to wait.
+    fn step(&mut self, from: Phase, to: Phase) -> bool {
+        if self.phase != from {
+            return false;
+        }
+        self.phase = to;
+        self.channel.has_time_left()
+    }
+
+    /// Adds the ids of a page. After the last one, it sends the leader the ids that the leader lacks.
     async fn on_page(&mut self, page: &Revokes) -> Option<Answer> {
         let consumer = self.consumer;
-        (self.reach, self.has_page) = (Reach::Somebody, true);
+        self.reach = Reach::Proven;
         consumer.clock().adjust(page.clock);
         let deltas = consumer.revokes.change_ids(|ids| self.reconciliation.on_page(page, ids, now()))?;
-        let (mut news, mut is_taken) = (Revoked::default(), true);
+        let (mut news, mut can_send) = (Revoked::default(), true);
         for delta in &deltas {
             if let Message::Delta { ids } = delta {
                 ids.iter().for_each(|(id, _)| _ = news.add(id, now()));
             }
-            // Otherwise the leader notices the difference by the digests of later comparisons.
-            is_taken = is_taken && self.send(self.leader(), delta).await.is_ok();
+            // After a failure, the leader notices the difference by the digests of later questions.
+            can_send = can_send && self.channel.send(self.leader_key(), delta).await.is_ok();
         }
-        let is_doubtful = page.buckets.is_empty() && !self.is_confirmed;
-        Some(Answer { strangers: page.strangers, news, is_doubtful })
+        let is_unconfirmed = page.buckets.is_empty() && !matches!(self.leader, Leader::Confirmed(_));
+        Some(Answer { strangers: page.strangers, news, is_unconfirmed })
     }
 
-    /// Returns whether the message has a receiver.
-    async fn send(&self, key: Key, message: &Message) -> Result<bool, Obstacle> {
-        let publishing = publish(self.consumer, key, message, true);
-        match self.patience.confirmation(self.consumer, publishing).await {
-            Ok(published) => Ok(published == Published::Accepted),
-            Err(error) if is_refused(&error) => Err(Obstacle::Refused),
-            // A full broker still delivers tasks.
-            Err(Error::NotAccepted(_)) => Err(Obstacle::Blocked),
-            Err(error) => Err(Obstacle::Failed(error)),
+    fn on_confirmation(&mut self, beat: Beat) {
+        if self.asked_leaders.len() < MAX_MEMBERS {
+            self.asked_leaders.insert(beat.node);
         }
+        self.reach = Reach::Proven;
+        self.leader = Leader::Confirmed(beat);
+        self.phase = self.phase.after_beat();
     }
 
-    /// The next message before a deadline, and whether it is for this worker alone. The roster follows later.
-    async fn next(&mut self, deadline: Instant) -> Result<Option<(Message, bool)>, Obstacle> {
-        let (consumer, deadline) = (self.consumer, deadline.min(self.end));
-        let lost = || Obstacle::Failed(Error::Lost("the queue for answers is gone".to_owned()));
-        // What has arrived goes before the deadline, but not before the end.
-        while Instant::now() < self.end
-            && let Ok(delivery) = timeout_at(deadline, self.mailbox.recv()).await
-        {
-            let delivery = delivery.ok_or_else(lost)?;
-            self.mailbox.done_soon(delivery.tag).await.map_err(Obstacle::Failed)?;
-            if roster_of(&delivery.message.headers).is_some() {
-                continue;
+    /// Handles a broadcast beat. Returns whether its sender has got a new question.
+    async fn on_beat(&mut self, beat: Beat) -> Result<bool, Obstacle> {
+        self.leader.hear(beat);
+        self.phase = self.phase.after_beat();
+        // An earlier question may have reached this leader, so it gets the usual time first.
+        if self.has_receiver() && !self.phase.is_overdue() {
+            return Ok(false);
+        }
+        self.ask_new_leader().await
+    }
+
+    /// Asks the sender of the last beat, unless it has the question. Returns whether a new one has got a receipt.
+    async fn ask_new_leader(&mut self) -> Result<bool, Obstacle> {
+        match self.leader.beat().map(|beat| beat.node) {
+            Some(node) if self.channel.has_time_left() && self.asked_leaders.insert(node) => {
+                self.leader.unconfirm();
+                self.ask(Key::Node(node)).await
             }
-            let Ok(message) = consumer.cluster.exchange.decode(&delivery.message).await else {
-                consumer.counters.ignored_cluster.count();
-                continue;
-            };
-            consumer.traffic.received(message.kind());
-            let is_direct = *delivery.routing_key == Key::Node(consumer.cluster.node).to_string();
-            return Ok(Some((message, is_direct)));
+            _ => Ok(false),
         }
-        Ok(None)
     }
+}
+
+/// The question, with the digests of the ids that this worker has now.
+fn question(consumer: &Consumer) -> Message {
+    begin(consumer).1
 }
 
 fn begin(consumer: &Consumer) -> (Reconciliation, Message) {

@@ -19,8 +19,8 @@ use celeriac_cluster::NodeId;
 use celeriac_cluster::membership::message::Key;
 use tokio::time::{Instant, sleep};
 
-use super::patience::{Occasion, Patience, TIMEOUT};
-use super::talk::{Answer, Obstacle, Reach, SILENCE, Talk};
+use super::talk::{Answer, Obstacle, PAGE_TIMEOUT, Reach, Talk};
+use super::timeouts::{Occasion, TIMEOUT, Timeouts};
 use crate::base::backoff::{Backoff, late_share};
 use crate::cluster::exchange::is_refused;
 use crate::shared::Consumer;
@@ -63,9 +63,9 @@ pub(super) async fn ask(consumer: &Arc<Consumer>, occasion: Occasion) -> Result<
         Err(error) if is_refused(&error) => return Ok(Found::Refused),
         opened => opened?,
     };
-    let patience = Patience { occasion, lag: begun.elapsed() };
-    let mut talk = Talk::new(consumer, mailbox, patience);
-    let found = match search(consumer, &mut talk, patience).await {
+    let timeouts = Timeouts { occasion, lag: begun.elapsed() };
+    let mut talk = Talk::new(consumer, mailbox, timeouts);
+    let found = match search(consumer, &mut talk, timeouts).await {
         Ok(found) => Ok(found),
         Err(Obstacle::Blocked) => Ok(Found::Blocked),
         Err(Obstacle::Refused) => Ok(Found::Refused),
@@ -78,26 +78,26 @@ pub(super) async fn ask(consumer: &Arc<Consumer>, occasion: Occasion) -> Result<
     found
 }
 
-async fn search(consumer: &Consumer, talk: &mut Talk<'_>, patience: Patience) -> Result<Found, Obstacle> {
-    let (short, is_busy) = (patience.for_answer(), consumer.cluster.is_broker_busy());
+async fn search(consumer: &Consumer, talk: &mut Talk<'_>, timeouts: Timeouts) -> Result<Found, Obstacle> {
+    let (short, is_busy) = (timeouts.for_answer(), consumer.cluster.is_broker_busy());
     let long =
-        if patience.occasion == Occasion::Outage { short } else { patience.stretch(SILENCE - TIMEOUT) };
+        if timeouts.occasion == Occasion::Outage { short } else { timeouts.stretch(PAGE_TIMEOUT - TIMEOUT) };
     if talk.ask(Key::Lead).await? {
-        match checked_answer(talk, short, patience, false).await? {
+        match checked_answer(talk, short, timeouts, false).await? {
             Some(answer) => return Ok(Found::Answer(answer)),
-            None => talk.doubt().await?,
+            None => talk.test_receipts().await?,
         }
     }
     talk.ask(Key::Watchers).await?;
     if talk.reach() != Reach::Nobody {
-        let silence = if talk.is_asked() { long } else { short };
-        if let Some(answer) = checked_answer(talk, silence, patience, true).await? {
+        let timeout = if talk.has_receiver() { long } else { short };
+        if let Some(answer) = checked_answer(talk, timeout, timeouts, true).await? {
             return Ok(Found::Answer(answer));
         }
     }
     let peers = peers(consumer);
-    let is_large = talk.size().max(peers.len() + 1) >= LARGE;
-    if !peers.is_empty() && (is_busy || is_large || !talk.is_asked()) {
+    let is_large = talk.cluster_size().max(peers.len() + 1) >= LARGE;
+    if !peers.is_empty() && (is_busy || is_large || !talk.has_receiver()) {
         for peer in peers.into_iter().take(PEERS) {
             if talk.ask(Key::Node(peer)).await? {
                 return Ok(talk.answer(short).await?.map_or(Found::NoPeer, Found::Answer));
@@ -105,39 +105,39 @@ async fn search(consumer: &Consumer, talk: &mut Talk<'_>, patience: Patience) ->
         }
         return Ok(Found::NoPeer);
     }
-    let mut pauses = is_busy && patience.occasion != Occasion::Outage;
+    let mut pauses = is_busy && timeouts.occasion != Occasion::Outage;
     while pauses {
-        let pause = MAX_PAUSE.min(LAGS * patience.lag).mul_f64(late_share(CROWD));
-        if let Some(answer) = checked_answer(talk, pause, patience, false).await? {
+        let pause = MAX_PAUSE.min(LAGS * timeouts.lag).mul_f64(late_share(CROWD));
+        if let Some(answer) = checked_answer(talk, pause, timeouts, false).await? {
             return Ok(Found::Answer(answer));
         }
         // All have waited for the same greeter, which has not become the leader.
         pauses = talk.take_greeter();
         // A worker without heartbeats never leads.
-        if !pauses && consumer.settings.heartbeat && !talk.is_asked() {
+        if !pauses && consumer.settings.heartbeat && !talk.has_receiver() {
             talk.announce_greeting().await?;
         }
     }
-    if !talk.is_asked() {
+    if !talk.has_receiver() {
         return Ok(Found::Nobody);
     }
-    if patience.occasion == Occasion::Outage || !is_busy && talk.size() < LARGE {
+    if timeouts.occasion == Occasion::Outage || !is_busy && talk.cluster_size() < LARGE {
         return Ok(Found::Silence);
     }
-    Ok(wait_for_leader(talk, patience).await?.map_or(Found::Silence, Found::Answer))
+    Ok(wait_for_leader(talk, timeouts).await?.map_or(Found::Silence, Found::Answer))
 }
 
 /// Waits for a leader that has received the question, for as long as it sends beats.
-async fn wait_for_leader(talk: &mut Talk<'_>, patience: Patience) -> Result<Option<Answer>, Obstacle> {
+async fn wait_for_leader(talk: &mut Talk<'_>, timeouts: Timeouts) -> Result<Option<Answer>, Obstacle> {
     tracing::info!("mingle: waiting for the revoked tasks of a busy leader");
     talk.set_overdue();
     // Without any beat, only the broker's lag suggests that the leader is alive.
-    let first = if talk.size() > 0 { RETRY } else { RETRY.min(LAGS * patience.lag) };
+    let first = if talk.cluster_size() > 0 { RETRY } else { RETRY.min(LAGS * timeouts.lag) };
     let (mut pauses, mut silent) = (Backoff::new(first, LONGEST_RETRY), 0);
     loop {
-        let answer = checked_answer(talk, pauses.next(), patience, false).await?;
+        let answer = checked_answer(talk, pauses.next(), timeouts, false).await?;
         silent = if talk.take_beat() { 0 } else { silent + 1 };
-        if answer.is_some() || silent == SILENT_RETRIES || !talk.ask(talk.leader()).await? {
+        if answer.is_some() || silent == SILENT_RETRIES || !talk.ask(talk.leader_key()).await? {
             return Ok(answer);
         }
     }
@@ -147,19 +147,19 @@ async fn wait_for_leader(talk: &mut Talk<'_>, patience: Patience) -> Result<Opti
 /// answer that `may_be_watchers` counts also while the leader is silent.
 async fn checked_answer(
     talk: &mut Talk<'_>,
-    silence: Duration,
-    patience: Patience,
+    timeout: Duration,
+    timeouts: Timeouts,
     may_be_watchers: bool,
 ) -> Result<Option<Answer>, Obstacle> {
-    let (short, long) = (patience.for_answer(), patience.stretch(SILENCE));
-    let (mut answer, mut pauses) = (talk.answer(silence).await?, Backoff::new(short, 4 * short));
-    while answer.as_ref().is_some_and(|answer| answer.is_doubtful) {
+    let (short, long) = (timeouts.for_answer(), timeouts.stretch(PAGE_TIMEOUT));
+    let (mut answer, mut pauses) = (talk.answer(timeout).await?, Backoff::new(short, 4 * short));
+    while answer.as_ref().is_some_and(|answer| answer.is_unconfirmed) {
         match talk.leader_differs(if may_be_watchers { short } else { long }).await? {
             Some(true) => sleep(pauses.next()).await,
             Some(false) => break,
             None => return Ok(answer.filter(|_| may_be_watchers)),
         }
-        talk.ask(talk.leader()).await?;
+        talk.ask(talk.leader_key()).await?;
         answer = talk.answer(long).await?;
     }
     Ok(answer)

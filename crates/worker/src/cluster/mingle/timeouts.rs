@@ -25,13 +25,13 @@ pub(super) enum Occasion {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct Timeouts {
     pub(super) occasion: Occasion,
     /// How long the broker has taken to open the queue for the answers, which needs a few round trips.
     pub(super) lag: Duration,
 }
 
-impl Patience {
+impl Timeouts {
     pub(super) fn stretch(self, time: Duration) -> Duration {
         time + self.lag
     }
