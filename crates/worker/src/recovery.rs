@@ -45,7 +45,7 @@
 //! | `unrecorded` | the file of a worker that could not write its last entries |
 //! | `withdrawal` | removes the records of such a worker |
 //! | `asker` | asks about a redelivered task, for `consume/suspects.rs` |
-//! | `lookout` | takes the role of the judge when the log has none |
+//! | `poller` | polls the log, and takes the role of the judge when it has none |
 //! | `reader` | reads the log as the judge |
 //! | `judge` | decides, without I/O |
 //! | `verdict` | fails a task, or reports that its outcome is unknown |
@@ -55,8 +55,8 @@
 mod asker;
 mod judge;
 mod lag;
-mod lookout;
 mod other_runs;
+mod poller;
 mod reader;
 mod referrals;
 mod reporter;
@@ -65,7 +65,7 @@ mod verdict;
 mod withdrawal;
 
 pub(crate) use self::asker::Asker;
-pub(crate) use self::lookout::judge_when_needed;
+pub(crate) use self::poller::judge_when_needed;
 pub(crate) use self::referrals::take_referrals;
 pub(crate) use self::reporter::report_during;
 pub(crate) use self::verdict::fail_lost;
