@@ -13,14 +13,13 @@
 //! | `deployment` | what belongs to that app on a shared broker |
 //! | `collect` | loops that follow events and ask workers and the broker |
 //! | `history` | tasks, totals and changes of the cluster, in SQLite |
-//! | `cluster`, `queues`, `due`, `absence`, `allowance`, `metrics` | what is only true now, in memory |
+//! | `cluster`, `queues`, `due`, `missing_queue`, `allowance`, `metrics` | what is only true now, in memory |
 //! | `monitor` | the state that all parts share |
 //! | `answers` | what a task does, what waits, and what is slow |
 //! | `actions` | what an operator can do |
 //! | `web` | access rules, pages and Flower's API |
 //! | `failed`, `limits`, `show`, `terminal` | the commands, and their output |
 
-mod absence;
 mod actions;
 mod allowance;
 mod answers;
@@ -34,6 +33,7 @@ mod failed;
 mod history;
 mod limits;
 mod metrics;
+mod missing_queue;
 mod monitor;
 mod options;
 mod queues;

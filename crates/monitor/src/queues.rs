@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::absence::Absence;
 use crate::due::Due;
 use crate::history::{State, Step};
+use crate::missing_queue::MissingQueueBackoff;
 
 /// The most queues. The broker is asked about each.
 const MAX_QUEUES: usize = 500;
@@ -33,7 +33,7 @@ struct Sample {
 
 #[derive(Debug, Default)]
 pub struct Queue {
-    pub absence: Absence,
+    pub backoff: MissingQueueBackoff,
     pub due: Due,
     named: f64,
     current: Sample,
@@ -156,8 +156,8 @@ impl Queues {
     }
 
     pub fn count(&mut self, name: &str, step: Step, now: f64) {
-        let Some(Queue { current, absence, .. }) = self.name(name, now) else { return };
-        absence.note(false, now);
+        let Some(Queue { current, backoff, .. }) = self.name(name, now) else { return };
+        backoff.note(false, now);
         match step {
             Step::Received => current.received += 1,
             Step::Ended { state: State::Succeeded, .. } => current.succeeded += 1,

@@ -134,7 +134,7 @@ fn names(monitor: &Monitor) -> Vec<String> {
 async fn sample(monitor: &Monitor, name: &str) -> Result<Option<QueueLoad>, Error> {
     let is_missing = {
         let live = monitor.live();
-        live.queues.0.get(name).is_some_and(|queue| queue.absence.lasts(now()))
+        live.queues.0.get(name).is_some_and(|queue| queue.backoff.is_waiting(now()))
             && !live.cluster.online().any(|(_, worker)| worker.consumes(name))
     };
     if is_missing {
@@ -143,7 +143,7 @@ async fn sample(monitor: &Monitor, name: &str) -> Result<Option<QueueLoad>, Erro
     let load = load(&monitor.client, name).await?;
     let quirks = monitor.client.producer().publisher().transport().quirks();
     if let Some(queue) = monitor.live().queues.0.get_mut(name) {
-        queue.absence.note(quirks.logs_missing_queues && load.is_none(), now());
+        queue.backoff.note(quirks.logs_missing_queues && load.is_none(), now());
     }
     Ok(Some(load.unwrap_or_default()))
 }

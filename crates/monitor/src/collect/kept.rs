@@ -1,37 +1,38 @@
-//! Corrects which tasks the history marks as kept, and adds those of which no event has arrived.
+//! Keeps the history in line with the store of failed tasks.
 //!
-//! Events mark most tasks. A queue can only be read from its start, so the larger the store is, the less often it is read.
+//! | term | meaning |
+//! |---|---|
+//! | store | the queue in which workers keep the messages of failed tasks, for a retry |
+//! | mark | the history's note that a task is in the store |
+//! | scan | a reading of the whole store, which corrects all marks |
+//! | budget | the number of messages that a scan may read now |
+//!
+//! Events set most marks, but an event can be lost, and workers delete old messages without one. So each round counts the
+//! marks and the messages, which is cheap. A queue can only be read from its start, so a larger store gets fewer scans.
+
+mod budget;
+mod marks;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use celeriac_protocol::{Map, Value};
-use celeriac_worker::failed::{FailedStore, FailedTask, Reader};
+use celeriac_worker::failed::FailedStore;
 use celeriac_worker::wall::now;
 
-use crate::absence::Absence;
+use self::budget::{Counts, MAX_AGE, Scan};
 use crate::error::Error;
-use crate::history::{Attempt, State, Task, Writer, tasks};
+use crate::history::tasks;
+use crate::missing_queue::MissingQueueBackoff;
 use crate::monitor::Monitor;
 
-/// After this long, the marks may be wrong although their number is right.
-const MAX_AGE: Duration = Duration::from_secs(600);
-/// How many messages may be read for each failure. This also bounds the marks of tasks that workers have deleted.
-const PER_FAILURE: f64 = 10.0;
-/// How many may be read a second on average: while the number of marks is right, while it is wrong, and while somebody
-/// watches as well.
-const RATE_IF_RIGHT: f64 = 0.1;
-const RATE_IF_WRONG: f64 = 1.0;
-const RATE_IF_WATCHED: f64 = 20.0;
-/// How many marks stay while the store cannot be read. The limits of the history spare marked tasks.
+/// How many marks stay while the store cannot be read. They need a bound, because the history's limits exempt marked tasks.
 const MAX_UNCHECKED: u32 = 10_000;
-/// The most new tasks in one transaction.
-const AT_ONCE: usize = 500;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let Ok(store) = monitor.client.producer().failed_store() else { return };
-    let mut follower = Follower { store, absence: Absence::default(), last: None, has_differed: false };
+    let mut follower =
+        Follower { store, missing: MissingQueueBackoff::default(), last_scan: None, counts: Counts::Equal };
     let mut backoff = Duration::ZERO;
     loop {
         let start = Instant::now();
@@ -46,7 +47,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         } else {
             backoff = Duration::ZERO;
         }
-        // Reading a large store takes at most a tenth of the time.
+        // Scans of a large store take at most a tenth of the time.
         tokio::time::sleep((start.elapsed() * 9).min(Duration::from_secs(60)) + backoff).await;
         monitor.pause(2, 30).await;
     }
@@ -54,113 +55,54 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
 
 struct Follower {
     store: FailedStore,
-    absence: Absence,
-    last: Option<Reading>,
-    /// Whether the number of marks was wrong in the last round too. Once means only that an event is on its way.
-    has_differed: bool,
-}
-
-struct Reading {
-    at: Instant,
-    /// The monitor's number of failures at that time.
-    failures: u64,
-    /// Messages of tasks that are kept twice.
-    duplicates: u64,
+    /// The store's queue may not exist.
+    missing: MissingQueueBackoff,
+    last_scan: Option<Scan>,
+    counts: Counts,
 }
 
 impl Follower {
+    /// Counts marks and messages, and scans the store if it may have changed and the budget covers it.
     async fn round(&mut self, monitor: &Monitor) -> Result<(), Error> {
         let marked = monitor.history.read(tasks::all_kept).await?;
-        if marked == 0 && self.absence.lasts(now()) {
+        if marked == 0 && self.missing.is_waiting(now()) {
             return Ok(());
         }
         let failures = monitor.live().failures;
-        let count = self.store.count().await?;
-        self.absence.note(count.is_none() && self.store.quirks().logs_missing_queues, now());
-        let count = count.unwrap_or(0);
-        let allowed = match &self.last {
-            _ if count == 0 && marked == 0 => return Ok(()),
-            None => u64::MAX,
-            Some(last) => {
-                let (differs, age) = (count != marked + last.duplicates, last.at.elapsed());
-                let is_wrong = std::mem::replace(&mut self.has_differed, differs) && differs;
-                if !differs && failures == last.failures && age < MAX_AGE {
-                    return Ok(());
-                }
-                let rate = match (is_wrong, monitor.is_watched()) {
-                    (false, _) => RATE_IF_RIGHT,
-                    (true, false) => RATE_IF_WRONG,
-                    (true, true) => RATE_IF_WATCHED,
-                };
-                ((failures - last.failures) as f64 * PER_FAILURE + age.as_secs_f64() * rate) as u64
-            }
-        };
-        if count > allowed {
+        let stored = self.count_messages().await?;
+        if stored == 0 && marked == 0 {
             return Ok(());
         }
-        let marked = HashSet::from_iter(monitor.history.read(tasks::kept).await?);
-        let mut reader = self.store.read().await?;
-        // The count has lacked the tasks that another reader held.
-        let compared =
-            if reader.left() > allowed { None } else { Some(compare(monitor, &mut reader, marked).await) };
-        reader.close().await;
-        if let Some(duplicates) = compared.transpose()? {
-            self.last = Some(Reading { at: Instant::now(), failures, duplicates });
+        let budget = match &self.last_scan {
+            None => Some(u64::MAX),
+            Some(last) => {
+                self.counts = self.counts.next(stored == marked + last.duplicates);
+                budget::since(last, failures, self.counts, monitor.is_watched())
+            }
+        };
+        if let Some(budget) = budget.filter(|budget| stored <= *budget)
+            && let Some(duplicates) = self.scan(monitor, budget).await?
+        {
+            self.last_scan = Some(Scan { ended: Instant::now(), failures, duplicates });
         }
         Ok(())
     }
-}
 
-/// Makes the marks agree with the store. Returns the number of duplicates.
-async fn compare(monitor: &Monitor, reader: &mut Reader, mut gone: HashSet<String>) -> Result<u64, Error> {
-    let (mut seen, mut new, mut duplicates) = (HashSet::new(), Vec::new(), 0);
-    while let Some(mut failed) = reader.next().await? {
-        let id = &failed.message.headers.id;
-        if !seen.insert(id.clone()) {
-            duplicates += 1;
-        } else if !gone.remove(id) {
-            failed.message.body.data = Default::default();
-            new.push(failed);
-        }
-        if new.len() == AT_ONCE {
-            update(monitor, std::mem::take(&mut new), HashSet::new()).await?;
-        }
+    async fn count_messages(&mut self) -> Result<u64, Error> {
+        let count = self.store.count().await?;
+        self.missing.note(count.is_none() && self.store.quirks().logs_missing_queues, now());
+        Ok(count.unwrap_or(0))
     }
-    update(monitor, new, gone).await.map(|()| duplicates)
-}
 
-async fn update(monitor: &Monitor, new: Vec<FailedTask>, gone: HashSet<String>) -> Result<(), Error> {
-    let update = move |writer: &mut Writer| {
-        gone.iter().try_for_each(|id| writer.update(id, |task| task.is_kept = false))?;
-        new.iter().try_for_each(|failed| writer.upsert(&failed.message.headers.id, |task| add(task, failed)))
-    };
-    Ok(monitor.history.write(update).await?)
-}
-
-fn add(task: &mut Task, failed: &FailedTask) {
-    let headers = &failed.message.headers;
-    (task.is_kept, task.was_kept) = (true, true);
-    task.describe(&Map::from_iter([
-        ("name", Value::from(headers.name())),
-        ("queue", failed.queue.as_str().into()),
-        ("app", failed.app.as_deref().into()),
-        ("args", headers.argsrepr.as_deref().into()),
-        ("kwargs", headers.kwargsrepr.as_deref().into()),
-        ("root_id", headers.root_id.as_deref().into()),
-        ("parent_id", headers.parent_id.as_deref().into()),
-    ]));
-    if task.state() == State::Failed || task.at > failed.failed {
-        return;
+    /// Returns the number of duplicates, or `None` if the store exceeds the budget after all.
+    async fn scan(&self, monitor: &Monitor, budget: u64) -> Result<Option<u64>, Error> {
+        let marked = HashSet::from_iter(monitor.history.read(tasks::kept).await?);
+        let mut reader = self.store.read().await?;
+        // The count has lacked the messages that another reader held.
+        let fits = reader.left() <= budget;
+        let duplicates =
+            if fits { marks::correct(monitor, &mut reader, marked).await.map(Some) } else { Ok(None) };
+        reader.close().await;
+        duplicates
     }
-    task.at = failed.failed;
-    if task.attempts.last().is_none_or(|attempt| attempt.worker != failed.worker || attempt.ended.is_some()) {
-        task.attempts.push(Attempt {
-            worker: failed.worker.clone(),
-            retries: headers.retries,
-            ended_by: Some(failed.failed),
-            ..Attempt::default()
-        });
-    }
-    task.end(State::Failed, &failed.exception, Some(&failed.traceback));
-    task.check_at = None;
 }

@@ -5,15 +5,15 @@ const MAX_PAUSE: f64 = 300.0;
 
 /// When a queue was first and last found missing, in seconds since 1970.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Absence(Option<(f64, f64)>);
+pub struct MissingQueueBackoff(Option<(f64, f64)>);
 
-impl Absence {
+impl MissingQueueBackoff {
     pub fn note(&mut self, is_missing: bool, now: f64) {
         self.0 = is_missing.then(|| (self.0.map_or(now, |(first, _)| first), now));
     }
 
-    /// Whether the queue is assumed to be still missing: for as long again as it has been.
-    pub fn lasts(&self, now: f64) -> bool {
+    /// Whether the next question must wait. The pause is as long as the queue has been missing.
+    pub fn is_waiting(&self, now: f64) -> bool {
         self.0.is_some_and(|(first, last)| (last..last + (last - first).min(MAX_PAUSE)).contains(&now))
     }
 }
@@ -24,15 +24,15 @@ mod tests {
 
     #[test]
     fn a_missing_queue_is_asked_for_every_five_minutes_at_last() {
-        let (mut absence, mut questions) = (Absence::default(), 0);
+        let (mut backoff, mut questions) = (MissingQueueBackoff::default(), 0);
         for now in (0..86_400).step_by(2).map(f64::from) {
-            if !absence.lasts(now) {
-                absence.note(true, now);
+            if !backoff.is_waiting(now) {
+                backoff.note(true, now);
                 questions += 1;
             }
         }
         assert!((288..300).contains(&questions), "{questions}");
-        absence.note(false, 86_400.0);
-        assert!(!absence.lasts(86_400.0));
+        backoff.note(false, 86_400.0);
+        assert!(!backoff.is_waiting(86_400.0));
     }
 }
