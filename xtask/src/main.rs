@@ -12,6 +12,7 @@ mod dice;
 mod dist;
 mod files;
 mod fuzz;
+mod launcher;
 mod lint;
 mod moved_task;
 mod neighbours;

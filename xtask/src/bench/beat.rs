@@ -1,19 +1,18 @@
 //! Many periodic tasks a minute, sent by `celery beat` and by `celeriac beat`.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::{Process, Python, TempDir};
+use celeriac_testkit::{Process, Python};
 
 use super::cpu;
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{COMMAND, both, celery, chosen};
+use super::programs::{COMMAND, both, chosen};
 use super::table::quantile;
 use crate::broker::Broker;
-use crate::files::workspace_file;
+use crate::launcher::{Launcher, finish};
 
 /// Each part: its name, its broker, and the seconds over which the entries are spread.
 const PARTS: [(&str, &str, u32); 4] = [
@@ -37,22 +36,16 @@ pub fn beat(options: &Options) -> Result<()> {
 
 /// The CPU time is that since the scheduler's start.
 fn minute(broker: &Broker, program: Option<&Path>, count: u32, spread: u32) -> Result<Figures> {
-    let files = TempDir::new();
-    files.write("beatapp.py", workspace_file("benches/beat/beatapp.py"));
     let start = (SystemTime::now() + STARTUP).duration_since(UNIX_EPOCH)?.as_secs();
-    let command = |mut command: Command, args: &[&str]| {
-        command.args(args).current_dir(files.path()).env("CELERY_BROKER_URL", broker.url(broker.port()));
-        command
-            .env("COUNT", count.to_string())
-            .env("START", start.to_string())
-            .env("SPREAD", spread.to_string());
-        Process::start(&command)
-    };
-    let receiver = command(Python::find().command(), &["beatapp.py"]);
-    let scheduler = command(celery(program), &["-A", "beatapp", "beat"]);
-    ensure!(receiver.wait(Duration::from_secs(200)).success(), "{}", receiver.log());
+    let numbers = [("COUNT", count.into()), ("START", start), ("SPREAD", spread.into())];
+    let launcher = Launcher::as_in_tests(&Python::find())
+        .with_file("benches/beat/beatapp.py")
+        .env("CELERY_BROKER_URL", broker.url(broker.port()))
+        .envs(numbers.map(|(name, number)| (name, number.to_string())));
+    let receiver = Process::start(&launcher.python("beatapp.py"));
+    let scheduler = Process::start(&launcher.celery(program, "-A beatapp beat"));
+    let late: Vec<f64> = serde_json::from_str(&finish(&receiver, Duration::from_secs(200))?)?;
     ensure!(scheduler.exit_status().is_none(), "{}", scheduler.log());
-    let late: Vec<f64> = serde_json::from_str(&receiver.stdout())?;
     let [p50, p99] = [0.5, 0.99].map(|share| quantile(&late, share) * 1000.0);
     Ok(vec![
         ("sent", late.len() as f64),

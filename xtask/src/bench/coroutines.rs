@@ -1,20 +1,18 @@
 //! Thousands of waiting coroutines in one process: the pool asyncio beside Taskiq.
 
-use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::fs;
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use celeriac_testkit::{Process, Redis, TempDir, workspace_root};
+use anyhow::Result;
+use celeriac_testkit::{Process, Redis};
 
 use super::cpu;
 use super::driver::{Figures, Row, run};
 use super::options::Options;
 use super::workloads::programs::Programs;
 use crate::cargo::output;
+use crate::launcher::{Launcher, wait_for_tasks};
 
-const DEADLINE: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(20);
 const TASKIQ: &str = "-m taskiq worker waiting:broker --workers 1 --log-level WARNING --max-async-tasks";
 const CELERIAC: &str = "-A waiting worker -P asyncio -c";
@@ -35,32 +33,21 @@ pub fn coroutines(options: &Options) -> Result<()> {
 /// From the first start to the last result. Any part of that could have more starts than ends, or fewer.
 fn round(programs: &Programs, variable: Option<&str>, at_once: u64, count: u64) -> Result<Figures> {
     let is_taskiq = variable == Some("TASKIQ");
-    let (redis, files) = (Redis::start_without_fsync(), TempDir::new());
-    let tally = files.write("tally", "");
-    let command = |program: &Path, line: &str, number: u64| {
-        let mut command = Command::new(program);
-        command.args(line.split(' ')).arg(number.to_string());
-        command.current_dir(workspace_root().join("benches/coroutines"));
-        command.env("BROKER", redis.url(0)).env("BACKEND", redis.url(1));
-        command.env("TALLY", &tally).env("AT_ONCE", at_once.to_string());
-        command.env("CELERY_WORKER_EXECUTABLE", &programs.python).envs(variable.map(|name| (name, "1")));
-        command
-    };
+    let (redis, launcher) = (Redis::start_without_fsync(), Launcher::new(&programs.python));
+    let tally = launcher.files.write("tally", "");
+    let launcher = launcher
+        .in_folder("benches/coroutines")
+        .envs([("BROKER", redis.url(0)), ("BACKEND", redis.url(1)), ("AT_ONCE", at_once.to_string())])
+        .env("TALLY", &tally)
+        .envs(variable.map(|name| (name, "1")));
     let (python, program, line) = if is_taskiq {
         (&programs.peers, &programs.peers, TASKIQ)
     } else {
         (&programs.python, &programs.celeriac, CELERIAC)
     };
-    output(&mut command(python, "waiting.py", count))?;
-    let (worker, start) = (Process::start(&command(program, line, at_once)), Instant::now());
-    let wait_for = |tasks: u64, counted: &dyn Fn() -> Result<u64>| {
-        while counted()? < tasks {
-            let goes_on = worker.exit_status().is_none() && start.elapsed() < DEADLINE;
-            ensure!(goes_on, "only {} of {tasks} tasks:\n{}", counted()?, worker.log());
-            thread::sleep(POLL);
-        }
-        Ok(())
-    };
+    output(&mut launcher.command(python, &format!("waiting.py {count}")))?;
+    let worker = Process::start(&launcher.command(program, &format!("{line} {at_once}")));
+    let wait_for = |tasks, counted: &dyn Fn() -> Result<u64>| wait_for_tasks(&worker, tasks, POLL, counted);
     let started = || Ok(fs::metadata(&tally)?.len());
     wait_for(1, &started)?;
     let before = cpu::seconds(worker.id());

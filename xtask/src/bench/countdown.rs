@@ -7,16 +7,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use celeriac_testkit::{Process, workspace_root};
+use celeriac_testkit::{Process, Python};
 use chrono::{DateTime, SecondsFormat, TimeDelta, Utc};
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{COMMAND, celery, chosen};
+use super::programs::{COMMAND, chosen};
 use super::sender::Sender;
 use super::table::quantile;
 use super::{cpu, fill::QUEUE};
 use crate::broker::Broker;
+use crate::launcher::Launcher;
 
 const TASK: &str = "tasks.ping";
 /// The number of tasks that become due each second.
@@ -67,11 +68,11 @@ fn round(broker: &str, program: Option<&Path>, count: u32, seconds: u32, size: u
     sender.flush()?;
     let reports = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     reports.set_read_timeout(Some(TIMEOUT))?;
-    let mut worker = celery(program);
-    worker.args(["-A", "countdownapp", "worker", "-l", "warning", "-c", "2"]);
-    worker.current_dir(workspace_root().join("benches/countdown"));
-    worker.env("CELERY_BROKER_URL", server.url(server.port()));
-    let worker = Process::start(worker.env("REPORT", reports.local_addr()?.port().to_string()));
+    let launcher = Launcher::as_in_tests(&Python::find())
+        .in_folder("benches/countdown")
+        .env("CELERY_BROKER_URL", server.url(server.port()))
+        .env("REPORT", reports.local_addr()?.port().to_string());
+    let worker = Process::start(&launcher.celery(program, "-A countdownapp worker -l warning -c 2"));
     let started = Instant::now();
     while sender.left()? > 0 && Utc::now() < first {
         thread::sleep(PACE);

@@ -1,17 +1,16 @@
 //! Limits for the whole cluster, on RabbitMQ with a store in Redis, beside Celery with a lock in Redis.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use celeriac_testkit::{Process, Python, RabbitMq, Redis, TempDir};
+use anyhow::{Context, Result};
+use celeriac_testkit::{Process, Python, RabbitMq, Redis};
 
 use super::cpu;
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{COMMAND, celery, chosen};
-use crate::files::workspace_file;
+use super::programs::{COMMAND, chosen};
+use crate::launcher::{Launcher, finish};
 
 const DEADLINE: Duration = Duration::from_secs(600);
 
@@ -65,31 +64,30 @@ fn round(
     scenario: Scenario,
     count: u32,
 ) -> Result<Figures> {
-    let ((row, workers, processes, _), vhost, redis, dir) =
-        (scenario, server.vhost(), Redis::start(), TempDir::new());
+    let ((row, workers, processes, _), vhost, redis) = (scenario, server.vhost(), Redis::start());
     let (program, variant, store) = match contender {
         Contender::Celery(variant) => (None, variant, String::new()),
         Contender::Celeriac(variant) => (Some(celeriac), variant, redis.url(1)),
         Contender::WithoutStore => (Some(celeriac), "-", String::new()),
     };
-    dir.write("limitsapp.py", workspace_file("benches/limits/limitsapp.py"));
-    let start = |command: &mut Command| {
-        command.current_dir(dir.path()).env("CELERY_BROKER_URL", vhost.url());
-        Process::start(command.env("REDIS", redis.url(0)).env("CELERIAC_LIMITS_URL", &store))
-    };
-    let client = start(Python::find().command().args(["limitsapp.py", row, variant, &count.to_string()]));
+    let launcher = Launcher::as_in_tests(&Python::find()).with_file("benches/limits/limitsapp.py").envs([
+        ("CELERY_BROKER_URL", vhost.url()),
+        ("REDIS", redis.url(0)),
+        ("CELERIAC_LIMITS_URL", store),
+    ]);
+    let client = Process::start(&launcher.python(&format!("limitsapp.py {row} {variant} {count}")));
     client.wait_for_line("sent", DEADLINE);
-    let options = ["-A", "limitsapp", "worker", "-l", "warning", "-c", processes, "-n"];
+    let line = |number| format!("-A limitsapp worker -l warning -c {processes} -n w{number}@h");
     let workers: Vec<_> =
-        (0..workers).map(|number| start(celery(program).args(options).arg(format!("w{number}@h")))).collect();
+        (0..workers).map(|number| Process::start(&launcher.celery(program, &line(number)))).collect();
     let memory = |line| {
         client.wait_for_line(line, DEADLINE);
         cpu::resident(cpu::messaging(workers[0].id())).unwrap_or(f64::NAN)
     };
     let sizes =
         if row == "backlog" { ["stored 0", "stored 1", "stored 2"].map(memory).into() } else { Vec::new() };
-    ensure!(client.wait(DEADLINE).success(), "the client failed:\n{}", client.log());
-    let figures: Vec<f64> = serde_json::from_str(client.stdout().lines().last().context("no figures")?)?;
+    let figures: Vec<f64> =
+        serde_json::from_str(finish(&client, DEADLINE)?.lines().last().context("no figures")?)?;
     let of_backlog = ["another key starts after: p50, ms", "most, ms", "MiB at a tenth", "at half", "at all"];
     let names = if row == "backlog" { &of_backlog[..] } else { &["tasks/s"] };
     Ok(names.iter().copied().zip(figures.into_iter().chain(sizes)).collect())

@@ -1,16 +1,16 @@
 //! The same events for Flower and for `celeriac monitor`. `benches/monitor/measure.py` measures them.
 
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use celeriac_testkit::{Process, TempDir, workspace_root};
+use anyhow::Result;
+use celeriac_testkit::{Process, workspace_root};
 use serde_json::Value;
 
 use super::options::Options;
 use super::programs::{COMMAND, chosen};
 use super::table::{median, print};
 use crate::broker::Broker;
+use crate::launcher::{Launcher, finish};
 use crate::setup::setup;
 
 const HEAD: [&str; 7] = [
@@ -30,17 +30,13 @@ const HEAD: [&str; 7] = [
 pub fn monitor(options: &Options) -> Result<()> {
     options.select(vec!["monitor"], |name| name)?;
     let (celeriac, python) = (chosen(options, COMMAND)?, setup()?);
-    let (broker, files, source) =
-        (Broker::start("rabbitmq"), TempDir::new(), workspace_root().join("benches/monitor"));
-    let mut command = Command::new(&python);
-    command
-        .arg(source.join("measure.py"))
-        .arg(celeriac)
-        .args([options.get::<String>("--count")?, options.get("--rounds")?]);
-    command.current_dir(files.path()).env("PYTHONPATH", source).env("CELERY_WORKER_EXECUTABLE", &python);
-    let process = Process::start(command.env("CELERY_BROKER_URL", broker.url(broker.port())));
-    ensure!(process.wait(Duration::from_secs(3600)).success(), "{}", process.log());
-    let [flower, ours]: [Value; 2] = serde_json::from_str(&process.stdout())?;
+    let (broker, source) = (Broker::start("rabbitmq"), workspace_root().join("benches/monitor"));
+    let launcher =
+        Launcher::new(python).env("PYTHONPATH", &source).env("CELERY_BROKER_URL", broker.url(broker.port()));
+    let numbers = [options.get::<String>("--count")?, options.get("--rounds")?];
+    let process =
+        Process::start(launcher.python("").arg(source.join("measure.py")).arg(celeriac).args(numbers));
+    let [flower, ours]: [Value; 2] = serde_json::from_str(&finish(&process, Duration::from_secs(3600))?)?;
     let rate = |figures: &Value, batch: usize| {
         median(figures["rates"][batch].as_array().into_iter().flatten().filter_map(Value::as_f64).collect())
     };

@@ -2,17 +2,16 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::{Postgres, Process, Python, RabbitMq, Redis, Signal, TempDir, Vhost, eventually};
+use celeriac_testkit::{Postgres, Process, Python, RabbitMq, Redis, Signal, Vhost, eventually};
 
 use super::driver::{Figures, Row, run};
 use super::options::Options;
-use super::programs::{COMMAND, both, celery, chosen, start_until_ready};
-use crate::files::workspace_file;
+use super::programs::{COMMAND, both, chosen};
+use crate::launcher::{Launcher, finish, start_worker};
 
 const DEADLINE: Duration = Duration::from_secs(900);
 /// The time between SIGTERM and SIGKILL. As in a real deploy, it is far shorter than the task.
@@ -25,45 +24,51 @@ pub fn resumable(options: &Options) -> Result<()> {
     let tables = [("SQLite", false, count), ("SQLite", false, 10 * count), ("PostgreSQL", true, 10 * count)]
         .map(|(name, on_postgres, count)| (format!("{name}, {count} rows"), (on_postgres, count)));
     let rows = vec![
-        Row::new("deploys", workers, move |program| Site::new(server, *program).interrupt(count, 20, GRACE))
-            .once(),
-        Row::new("kills", workers, move |program| {
-            Site::new(server, *program).interrupt(count, 2, Duration::ZERO)
+        Row::new("deploys", workers, move |program| {
+            Export::new(server, *program).interrupt(count, 20, GRACE)
         })
         .once(),
-        Row::new("cost", sizes, |count| Site::new(server, Some(&celeriac)).cost(*count)),
+        Row::new("kills", workers, move |program| {
+            Export::new(server, *program).interrupt(count, 2, Duration::ZERO)
+        })
+        .once(),
+        Row::new("cost", sizes, |count| Export::new(server, Some(&celeriac)).cost(*count)),
         Row::new("queryset", tables, |(on_postgres, count)| {
             let database = on_postgres.then(Postgres::start);
-            Site::new(server, Some(&celeriac)).queryset(database.as_ref(), *count)
+            Export::new(server, Some(&celeriac)).queryset(database.as_ref(), *count)
         }),
     ];
     run(options, rows)
 }
 
-struct Site<'a> {
+/// An app with a long task, and its servers.
+struct Export<'a> {
     program: Option<&'a Path>,
     app: &'static str,
-    vhost: Vhost,
-    redis: Redis,
-    dir: TempDir,
+    launcher: Launcher,
+    _servers: (Vhost, Redis),
 }
 
-impl<'a> Site<'a> {
+impl<'a> Export<'a> {
     fn new(server: &RabbitMq, program: Option<&'a Path>) -> Self {
-        let dir = TempDir::new();
-        dir.write("exportapp.py", workspace_file("benches/resumable/exportapp.py"));
-        Site { program, app: "exportapp", vhost: server.vhost(), redis: Redis::start(), dir }
+        let (vhost, redis) = (server.vhost(), Redis::start());
+        let launcher = Launcher::as_in_tests(&Python::find())
+            .with_file("benches/resumable/exportapp.py")
+            .with_file("benches/resumable/rowsapp.py")
+            .envs([("CELERY_BROKER_URL", vhost.url()), ("CELERY_RESULT_BACKEND", redis.url(0))]);
+        Export { program, app: "exportapp", launcher, _servers: (vhost, redis) }
     }
 
-    /// Replaces the task's worker so many times.
+    /// Replaces the task's worker again and again.
     fn interrupt(&self, count: u64, times: u64, grace: Duration) -> Result<Figures> {
         // Each item notes its number and its time.
-        let done = || fs::metadata(self.dir.path().join("items")).map_or(0, |file| file.len() / 16);
-        let (mut old, client, mut longest) = (self.worker(0)?, self.client("export", count), Duration::ZERO);
+        let done =
+            || fs::metadata(self.launcher.files.path().join("items")).map_or(0, |file| file.len() / 16);
+        let (mut old, client, mut longest) = (self.worker(0), self.client("export", count), Duration::ZERO);
         for number in 1..=times {
             let due = done() + count / times / 2;
             eventually(DEADLINE, "items", || (done() >= due - count / times / 4).then_some(()));
-            let new = self.worker(number)?;
+            let new = self.worker(number);
             eventually(DEADLINE, "items", || (done() >= due || client.exit_status().is_some()).then_some(()));
             ensure!(client.exit_status().is_none(), "the task has ended before deploy {number}");
             let since = Instant::now();
@@ -79,40 +84,30 @@ impl<'a> Site<'a> {
     }
 
     fn cost(&self, count: u64) -> Result<Figures> {
-        let _worker = self.worker(0)?;
+        let _worker = self.worker(0);
         figures(&self.client("cost", count), &["an item beyond a plain loop, us", "peak RSS, MiB"])
     }
 
     fn queryset(mut self, database: Option<&Postgres>, count: u64) -> Result<Figures> {
         self.app = "rowsapp";
-        self.dir.write("rowsapp.py", workspace_file("benches/resumable/rowsapp.py"));
-        self.dir.write("database-url", database.map(|server| server.url("postgres")).unwrap_or_default());
-        let _worker = self.worker(0)?;
+        self.launcher
+            .files
+            .write("database-url", database.map(|server| server.url("postgres")).unwrap_or_default());
+        let _worker = self.worker(0);
         let names = ["iterator(), s", "each() / iterator()", "the same, ordered by a time", "peak RSS, MiB"];
         figures(&self.client("compare", count), &names)
     }
 
-    fn worker(&self, number: u64) -> Result<Process> {
-        let arguments = ["-A", self.app, "worker", "-l", "info", "-c", "2", "-n", &format!("w{number}@h")];
-        Ok(start_until_ready(self.here(celery(self.program).args(arguments)))?.0)
+    fn worker(&self, number: u64) -> Process {
+        let line = format!("-A {} worker -l info -c 2 -n w{number}@h", self.app);
+        start_worker(&self.launcher.celery(self.program, &line))
     }
 
     fn client(&self, scenario: &str, count: u64) -> Process {
-        Process::start(self.here(Python::find().command().args([
-            "-m",
-            self.app,
-            scenario,
-            &count.to_string(),
-        ])))
-    }
-
-    fn here<'c>(&self, command: &'c mut Command) -> &'c mut Command {
-        command.env("CELERY_BROKER_URL", self.vhost.url()).env("CELERY_RESULT_BACKEND", self.redis.url(0));
-        command.current_dir(self.dir.path())
+        Process::start(&self.launcher.python(&format!("-m {} {scenario} {count}", self.app)))
     }
 }
 
 fn figures(client: &Process, names: &[&'static str]) -> Result<Figures> {
-    ensure!(client.wait(DEADLINE).success(), "the client failed:\n{}", client.log());
-    Ok(names.iter().copied().zip(serde_json::from_str::<Vec<f64>>(&client.stdout())?).collect())
+    Ok(names.iter().copied().zip(serde_json::from_str::<Vec<f64>>(&finish(client, DEADLINE)?)?).collect())
 }

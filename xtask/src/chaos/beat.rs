@@ -2,7 +2,7 @@
 //! and cut off, and the broker restarts or loses their data. Afterwards the ids in the queue are compared with those of
 //! the runs that were due.
 
-mod site;
+mod schedulers;
 
 use std::path::Path;
 use std::thread;
@@ -10,7 +10,7 @@ use std::thread;
 use anyhow::{Context, Result, anyhow, bail};
 use serde_json::Value;
 
-use self::site::{ENTRIES, FROZEN, Fault, Site, now};
+use self::schedulers::{ENTRIES, FROZEN, Fault, Schedulers, now};
 use crate::bench::table::print;
 use crate::broker::Broker;
 use crate::released::{LATEST, command_of};
@@ -66,7 +66,8 @@ fn round(
     [python, released]: [&Path; 2],
 ) -> Result<(Vec<String>, bool)> {
     use Fault::{BrokerRestarted, CutOff, DataLost, Deployed, Frozen, Killed, Stopped, Upgraded};
-    let mut site = Site::start((name != "sqlite").then(|| Broker::start(name)), python, released)?;
+    let mut schedulers =
+        Schedulers::start((name != "sqlite").then(|| Broker::start(name)), python, released)?;
     let faults = match name {
         "sqlite" => &[Killed, Frozen, Stopped, Deployed][..],
         "redis" => &[Killed, Frozen, CutOff, Stopped, BrokerRestarted, Deployed, DataLost],
@@ -75,10 +76,10 @@ fn round(
     let mut starts = Vec::new();
     for fault in [Upgraded].iter().chain(faults.iter().cycle()).take(times) {
         starts.push((now(), *fault));
-        site.inject(*fault)?;
-        site.wait_until_current()?;
+        schedulers.inject(*fault)?;
+        schedulers.wait_until_current()?;
     }
-    let tally = site.finish()?;
+    let tally = schedulers.finish()?;
     let [due, missing] = ["due", "missing"].map(|name| tally[name].as_u64().unwrap_or(u64::MAX));
     let listed = |name: &str| tally[name].as_array().into_iter().flatten();
     // The number and the kind of the last fault before a task was sent.

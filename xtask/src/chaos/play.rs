@@ -78,7 +78,7 @@ fn run(site: &Site) -> Result<()> {
         if deployment.calls.iter().any(|call| call.sticks) {
             // By then no worker consumes any more.
             sleep(LINGER);
-            site.files.write("over", "");
+            site.launcher.files.write("over", "");
         }
     });
     finish(&site.client(&["collect"]))
@@ -116,7 +116,7 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
     let hits_servers =
         step.faults.iter().any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Limits));
     let mut gate =
-        (holders > 0 || hits_servers && !step.jobs.is_empty()).then(|| site.files.write("gate", ""));
+        (holders > 0 || hits_servers && !step.jobs.is_empty()).then(|| site.launcher.files.write("gate", ""));
     let client = (!step.jobs.is_empty()).then(|| site.client(&["send", &number.to_string()]));
     if gate.is_some() {
         client.iter().try_for_each(finish)?;

@@ -131,13 +131,8 @@ const IMPURE: [&str; 12] = [
 ];
 
 /// Binaries and what never leaves the workspace; libraries have error types.
-const ANYHOW: [&str; 5] = [
-    "celeriac-chatter",
-    "celeriac-cli",
-    "celeriac-released",
-    "celeriac-testkit",
-    "xtask",
-];
+const ANYHOW: [&str; 5] =
+    ["celeriac-chatter", "celeriac-cli", "celeriac-released", "celeriac-testkit", "xtask"];
 
 /// A line for each arrow that points up.
 pub fn check(graph: &Graph) -> Vec<String> {

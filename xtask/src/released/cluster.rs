@@ -5,17 +5,17 @@
 mod leases;
 mod limits;
 mod membership;
-mod site;
+mod mixed;
 
 use std::path::Path;
 
 use anyhow::{Result, bail};
 
-use self::site::Site;
+use self::mixed::MixedCluster;
 use super::deployment::in_parallel;
 use crate::broker::Broker;
 
-type Check = fn(&Site<'_>) -> Result<()>;
+type Check = fn(&MixedCluster<'_>) -> Result<()>;
 
 /// Names, the brokers on which they run, and what they do.
 const CHECKS: [(&str, &[&str], Check); 3] = [
@@ -45,14 +45,14 @@ pub fn check(released: &Path, current: &Path, python: &Path) -> Result<()> {
     let mut failed = 0;
     for broker in Broker::NAMES {
         for (first, programs) in [("the released", [released, current]), ("this", [current, released])] {
-            let site = Site::start(broker, programs, python);
+            let cluster = MixedCluster::start(broker, programs, python);
             for (name, brokers, check) in CHECKS {
                 if !brokers.contains(&broker) {
                     continue;
                 }
-                let outcome = check(&site);
+                let outcome = check(&cluster);
                 let shown = outcome.as_ref().map_or_else(|error| format!("{error:?}"), |()| "ok".to_owned());
-                println!("{}, {first} version first, {name}: {shown}", site.title());
+                println!("{}, {first} version first, {name}: {shown}", cluster.title());
                 failed += usize::from(outcome.is_err());
             }
         }

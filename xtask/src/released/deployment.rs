@@ -1,16 +1,16 @@
 //! An empty broker and a working folder, and the programs of one version on them.
 
 use std::path::Path;
-use std::process::Command;
 use std::rc::Rc;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use celeriac_testkit::{Process, Redis, Signal, TempDir, Vhost, rabbitmq, workspace_root};
+use celeriac_testkit::{Process, Redis, Vhost, rabbitmq, workspace_root};
 use serde_json::Value;
 
 use super::build::{CELERIAC, HELLO, PERIODIC};
+use crate::launcher::{Launcher, finish, start_worker};
 
 pub const DEADLINE: Duration = Duration::from_secs(120);
 /// The brokers that have ledgers.
@@ -27,30 +27,38 @@ pub enum Server {
 #[derive(Clone)]
 pub struct Deployment<'a> {
     pub server: Rc<Server>,
-    pub folder: Rc<TempDir>,
+    pub launcher: Launcher,
     pub programs: &'a Path,
-    pub python: &'a Path,
 }
 
 impl<'a> Deployment<'a> {
     /// Starts one of [`BROKERS`].
-    pub fn new(broker: &str, programs: &'a Path, python: &'a Path) -> Self {
+    pub fn new(broker: &str, programs: &'a Path, python: &Path) -> Self {
         let server = match broker {
             "rabbitmq" => Server::RabbitMq(rabbitmq().vhost()),
             "redis" => Server::Redis(Redis::start()),
             _ => Server::Sqlite,
         };
-        Deployment { server: Rc::new(server), folder: Rc::new(TempDir::new()), programs, python }
+        let url = match &server {
+            Server::RabbitMq(vhost) => vhost.url(),
+            Server::Redis(server) => server.url(0),
+            Server::Sqlite => "sqla+sqlite:///broker.sqlite".to_owned(),
+        };
+        let launcher = Launcher::new(python)
+            .env("CELERY_BROKER_URL", url)
+            .env("PYTHONDONTWRITEBYTECODE", "1")
+            .env("PYTHONPATH", workspace_root().join("tests/released/python"));
+        Deployment { server: Rc::new(server), launcher, programs }
     }
 
     /// Starts a program. Spaces separate the arguments.
     pub fn start(&self, program: &str, line: &str) -> Process {
-        Process::start(self.command(&self.programs.join(program)).args(line.split_whitespace()))
+        Process::start(&self.launcher.command(self.programs.join(program), line))
     }
 
     /// What a program prints.
     pub fn run(&self, program: &str, line: &str) -> Result<String> {
-        output(&self.start(program, line)).with_context(|| format!("{program} {line}"))
+        finish(&self.start(program, line), DEADLINE).with_context(|| format!("{program} {line}"))
     }
 
     /// The rows that a command of `celeriac` prints as JSON.
@@ -60,7 +68,7 @@ impl<'a> Deployment<'a> {
 
     /// Runs a module of `tests/released/python`, and returns what it prints.
     pub fn script(&self, args: &[&str]) -> Result<String> {
-        output(&Process::start(self.command(self.python).arg("-m").args(args)))
+        finish(&Process::start(self.launcher.python("-m").args(args)), DEADLINE)
     }
 
     /// A worker in Rust that is ready.
@@ -70,25 +78,9 @@ impl<'a> Deployment<'a> {
 
     /// A worker of any program that is ready. The `global` options precede the command.
     pub fn worker_of(&self, program: &str, global: &str, options: &str) -> Process {
-        let worker = self.start(
-            program,
-            &format!("{global} worker -l info -n w@released --without-mingle --without-gossip {options}"),
-        );
-        worker.wait_for_line(" ready.", DEADLINE);
-        worker
-    }
-
-    fn command(&self, program: &Path) -> Command {
-        let url = match &*self.server {
-            Server::RabbitMq(vhost) => vhost.url(),
-            Server::Redis(server) => server.url(0),
-            Server::Sqlite => "sqla+sqlite:///broker.sqlite".to_owned(),
-        };
-        let mut command = Command::new(program);
-        command.current_dir(self.folder.path()).env("CELERY_BROKER_URL", url);
-        command.env("CELERY_WORKER_EXECUTABLE", self.python).env("PYTHONDONTWRITEBYTECODE", "1");
-        command.env("PYTHONPATH", workspace_root().join("tests/released/python"));
-        command
+        let line =
+            format!("{global} worker -l info -n w@released --without-mingle --without-gossip {options}");
+        start_worker(&self.launcher.command(self.programs.join(program), &line))
     }
 }
 
@@ -112,21 +104,10 @@ pub fn in_parallel(names: &[&str], work: impl Fn(&str) -> Result<()> + Sync) -> 
     Ok(())
 }
 
-/// Ends a process in order.
-pub fn stop(process: &Process) -> Result<()> {
-    process.signal(Signal::TERM);
-    output(process).map(drop)
-}
-
 /// Checks that an object has all fields of an earlier one. It may have more.
 pub fn keeps_fields(earlier: &Value, later: &Value) -> Result<()> {
     for (name, value) in earlier.as_object().context("an object")? {
         ensure!(later[name] == *value, "{name} has changed: {earlier} is now {later}");
     }
     Ok(())
-}
-
-fn output(process: &Process) -> Result<String> {
-    ensure!(process.wait(DEADLINE).success(), "{}", process.log());
-    Ok(process.stdout().trim().to_owned())
 }

@@ -8,10 +8,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use celeriac_testkit::{Process, Signal, TempDir, eventually};
+use celeriac_testkit::{Process, eventually};
 use serde_json::Value;
 
 use crate::cargo::{output, run};
+use crate::launcher::{Launcher, start_worker, stop};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const FILES: [&str; 3] = ["queue.sqlite", "results.sqlite", "state.sqlite"];
@@ -31,14 +32,14 @@ for name in sys.argv[1:]:
 /// # Errors
 /// When the program does not do its work.
 pub fn write(hello: &Path, to: &Path) -> Result<()> {
-    let folder = TempDir::new();
-    let site = Site { hello, folder: folder.path() };
-    let mut expected = site.first_worker()?;
-    expected.extend(site.killed_worker()?);
+    let writer = Writer { hello, launcher: Launcher::new("python3") };
+    let folder = &writer.launcher.files;
+    let mut expected = writer.first_worker()?;
+    expected.extend(writer.killed_worker()?);
     let lines: String = expected.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
     fs::create_dir_all(to)?;
     fs::write(to.join("expected.txt"), lines)?;
-    run(Command::new("python3").args(["-c", CHECKPOINT]).args(FILES).current_dir(folder.path()))?;
+    run(writer.launcher.python("-c").arg(CHECKPOINT).args(FILES))?;
     for name in FILES {
         fs::copy(folder.path().join(name), to.join(name))?;
     }
@@ -51,13 +52,13 @@ pub fn write(hello: &Path, to: &Path) -> Result<()> {
 
 type Expected = Vec<(&'static str, String)>;
 
-/// The folder that the program works in.
-struct Site<'a> {
+/// A released program, and the folder that it works in.
+struct Writer<'a> {
     hello: &'a Path,
-    folder: &'a Path,
+    launcher: Launcher,
 }
 
-impl Site<'_> {
+impl Writer<'_> {
     /// A worker that ends in order: results of every kind, revokes, clock and counters.
     fn first_worker(&self) -> Result<Expected> {
         let revoked = self.call(&["tasks.add", "--args", "[1, 1]", "--queue", "later"])?;
@@ -78,8 +79,7 @@ impl Site<'_> {
         // Each question moves it. A worker without the file would not get as far.
         while clock()? < Some(CLOCK) {}
         let clock = CLOCK.to_string();
-        worker.signal(Signal::TERM);
-        ensure!(worker.wait(DEADLINE).success(), "{}", worker.log());
+        stop(&worker)?;
         Ok(vec![
             ("revoked", revoked),
             ("succeeded", succeeded),
@@ -116,9 +116,10 @@ impl Site<'_> {
     }
 
     fn run(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(self.hello);
-        command.args(["--broker", "sqlite:queue.sqlite", "--result-backend", "sqlite:results.sqlite"]);
-        command.args(args).current_dir(self.folder);
+        let mut command = self
+            .launcher
+            .command(self.hello, "--broker sqlite:queue.sqlite --result-backend sqlite:results.sqlite");
+        command.args(args);
         command
     }
 
@@ -130,9 +131,7 @@ impl Site<'_> {
 
     fn worker(&self, name: &str, options: &[&str]) -> Process {
         let args = ["worker", "--loglevel", "info", "--hostname", name, "result_expires=None"];
-        let worker = Process::start(&self.run(&[&args[..], options].concat()));
-        worker.wait_for_line(" ready.", DEADLINE);
-        worker
+        start_worker(self.run(&args).args(options))
     }
 
     fn inspect(&self, node: &str, question: &str) -> Result<Value> {

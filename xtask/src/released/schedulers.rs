@@ -6,7 +6,8 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use celeriac_testkit::{Process, eventually};
 
-use super::deployment::{DEADLINE, Deployment, SCHEDULERS, Server, on_each_broker, stop};
+use super::deployment::{DEADLINE, Deployment, SCHEDULERS, Server, on_each_broker};
+use crate::launcher::stop;
 
 const LEADING: &str = "beat: Leading";
 

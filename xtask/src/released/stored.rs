@@ -65,14 +65,14 @@ pub fn write(commit: &str, programs: &Path, python: &Path) -> Result<()> {
         for (name, _, write, _) in parts(commit, broker) {
             expected[name] = write(&site).context(name)?;
         }
-        site.folder.write(EXPECTED, format!("{expected:#}\n"));
+        site.launcher.files.write(EXPECTED, format!("{expected:#}\n"));
         // AMQP cannot list queues or their arguments.
         let queues = match &*site.server {
             Server::RabbitMq(vhost) => rabbitmq().management(&format!("queues/{}", vhost.name())),
             _ => json!([]),
         };
         site.script(&["snapshot", "save", &queues.to_string()])?;
-        copy(site.folder.path(), &folder(commit, broker))
+        copy(site.launcher.files.path(), &folder(commit, broker))
     })?;
     check(commit, programs, python)
 }
@@ -85,7 +85,7 @@ pub fn check(commit: &str, programs: &Path, python: &Path) -> Result<()> {
     on_each_broker(|broker| {
         let (site, stored) = (Deployment::new(broker, programs, python), folder(commit, broker));
         let expected: Value = serde_json::from_slice(&fs::read(stored.join(EXPECTED))?)?;
-        copy(&stored, site.folder.path())?;
+        copy(&stored, site.launcher.files.path())?;
         site.script(&["snapshot", "load"])?;
         for (name, _, _, check) in parts(commit, broker) {
             check(&site, &expected[name]).with_context(|| format!("the {name} of {commit}"))?;

@@ -7,7 +7,8 @@ use anyhow::{Context, Result};
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let port = std::env::args().nth(1).context("the broker's port")?.parse()?;
-    let connection = Connection::open(&OpenConnectionArguments::new("127.0.0.1", port, "guest", "guest")).await?;
+    let connection =
+        Connection::open(&OpenConnectionArguments::new("127.0.0.1", port, "guest", "guest")).await?;
     let channel = connection.open_channel(None).await?;
     channel.basic_qos(BasicQosArguments::new(0, 1000, false)).await?;
     let (_, mut deliveries) = channel.basic_consume_rx(BasicConsumeArguments::new("celery", "bare")).await?;

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-
-use celeriac_testkit::workspace_root;
+use celeriac_testkit::Python;
 
 use crate::bench::options::Options;
-use crate::bench::programs::{COMMAND, RUST_WORKER, build_as_pip, celery, target};
+use crate::bench::programs::{COMMAND, RUST_WORKER, build_as_pip, target};
+use crate::launcher::Launcher;
 use crate::released::{LATEST, optimized};
 
 /// Whose fleet.
@@ -96,19 +96,20 @@ impl Programs {
 
     /// A worker that runs one task at a time, and otherwise has its defaults. `keys` is the folder of the signing key.
     pub fn worker(&self, contender: Contender, url: &str, keys: &Path) -> Result<Command> {
-        let (mut command, options) = match contender {
-            Contender::Celery => (celery(None), vec!["-A", "pyapp", "worker", "-P", "solo"]),
+        let launcher = Launcher::as_in_tests(&Python::find()).in_folder("benches/chatter");
+        let launcher = launcher.env("BROKER", url).env("KEYS", keys).env("TZ", "UTC");
+        let mut command = match contender {
+            Contender::Celery => launcher.celery(None, "-A pyapp worker -P solo -l info"),
             Contender::Signed => {
-                (celery(Some(&self.command(contender)?)), vec!["-A", "signedapp", "worker", "-P", "solo"])
+                launcher.command(self.command(contender)?, "-A signedapp worker -P solo -l info")
             }
-            _ => (Command::new(self.find(contender, RUST_WORKER)?), vec!["-b", url, "worker", "-c", "1"]),
+            _ => {
+                launcher.command(self.find(contender, RUST_WORKER)?, &format!("-b {url} worker -c 1 -l info"))
+            }
         };
-        command.args(options).args(["-l", "info"]);
         if matches!(contender, Contender::Stream | Contender::Classic) {
             command.args(["--gossip", contender.name()]);
         }
-        command.env("BROKER", url).env("KEYS", keys).env("TZ", "UTC");
-        command.current_dir(workspace_root().join("benches/chatter"));
         Ok(command)
     }
 

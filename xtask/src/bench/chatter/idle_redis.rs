@@ -5,10 +5,10 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::Redis;
+use celeriac_testkit::{Python, Redis};
 
-use crate::bench::programs::{celery, start_until_ready};
 use crate::bench::table::print;
+use crate::launcher::{Launcher, start_worker};
 
 const DAY: f64 = 86_400.0;
 /// The name of each setup, its user of Redis, and the options of its two workers.
@@ -23,12 +23,12 @@ const SETUPS: [(&str, &str, &[&str]); 4] = [
 pub fn measure(celeriac: &Path, settle: Duration, span: Duration) -> Result<()> {
     let server = Redis::start();
     server.cli(&["ACL", "SETUSER", "plain", "on", ">word", "~*", "&*", "+@all", "-client|tracking"]);
-    let mut workers = Vec::new();
+    let (launcher, mut workers) = (Launcher::as_in_tests(&Python::find()), Vec::new());
     for (_, login, options) in SETUPS {
-        for mut command in [None, Some(celeriac)].map(celery) {
+        for program in [None, Some(celeriac)] {
             let url = format!("redis://{login}127.0.0.1:{}/{}", server.port(), workers.len());
-            command.args(["-A", "pyapp", "worker", "-l", "info", "-c", "1"]).args(options);
-            workers.push(start_until_ready(command.env("BROKER", url))?.0);
+            let mut command = launcher.celery(program, "-A pyapp worker -l info -c 1");
+            workers.push(start_worker(command.args(options).env("BROKER", url)));
         }
     }
     thread::sleep(settle);

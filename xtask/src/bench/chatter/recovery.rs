@@ -7,15 +7,15 @@ use std::time::Duration;
 use anyhow::Result;
 use celeriac_testkit::{Process, Python, RabbitMq, eventually};
 
-use crate::bench::programs::{celery, start_until_ready};
 use crate::bench::table::print;
+use crate::launcher::{Launcher, start_worker};
 
 const WORKERS: usize = 2;
 const TASKS: usize = 80;
 const SEND: &str =
     "import sys, pyapp\nfor _ in range(int(sys.argv[1])): pyapp.sleep.delay(float(sys.argv[2]))";
 /// These would send messages of their own.
-const QUIET: [&str; 3] = ["--without-gossip", "--without-mingle", "--without-heartbeat"];
+const QUIET: &str = "--without-gossip --without-mingle --without-heartbeat";
 
 /// Runs short tasks and then long ones, on Celery's workers and on celeriac's with and without recovery.
 pub fn measure(celeriac: &Path) -> Result<()> {
@@ -27,24 +27,13 @@ pub fn measure(celeriac: &Path) -> Result<()> {
     ];
     let mut rows = Vec::new();
     for (name, program, recovery, is_late) in setups {
-        let (server, mut workers) = (RabbitMq::start_counted(), Vec::new());
-        for number in 0..WORKERS {
-            let mut command = celery(program);
-            command.args([
-                "-A",
-                "pyapp",
-                "worker",
-                "-l",
-                "info",
-                "-c",
-                "4",
-                "-n",
-                &format!("w{number}@bench"),
-            ]);
-            command.args(QUIET).env("BROKER", server.url()).env("CELERIAC_RECOVERY", recovery);
-            command.env("ACKS_LATE", if is_late { "1" } else { "0" });
-            workers.push(start_until_ready(&command)?.0);
-        }
+        let server = RabbitMq::start_counted();
+        let launcher = Launcher::as_in_tests(&Python::find())
+            .env("BROKER", server.url())
+            .envs([("CELERIAC_RECOVERY", recovery), ("ACKS_LATE", if is_late { "1" } else { "0" })]);
+        let line = |number| format!("-A pyapp worker -l info -c 4 -n w{number}@bench {QUIET}");
+        let workers: Vec<_> =
+            (0..WORKERS).map(|number| start_worker(&launcher.celery(program, &line(number)))).collect();
         let costs = ["0.1", "1.5"].map(|seconds| run(&server, &workers, seconds));
         rows.push([&[name.to_owned()][..], &costs.concat()].concat());
     }

@@ -3,10 +3,11 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use celeriac_testkit::{Process, Python, workspace_root};
+use celeriac_testkit::{Process, Python};
 
 use super::package::{self, finish};
 use crate::bench::driver::Row;
+use crate::launcher::Launcher;
 
 const PARTS: u32 = 10_000;
 
@@ -36,10 +37,12 @@ impl Contender {
     fn seconds(self) -> Result<f64> {
         let server = package::redis();
         let url = server.url(0);
+        let launcher =
+            Launcher::as_in_tests(&Python::find()).in_folder("benches/library").env("BROKER", &url);
         let (worker, client) = match self {
             Self::Celery => (
-                python(&url, &["-m", "celery", "-A", "chordapp", "worker", "-c", "2", "-l", "warning"]),
-                python(&url, &["chordapp.py", &PARTS.to_string()]),
+                launcher.celery(None, "-A chordapp worker -c 2 -l warning"),
+                launcher.python(&format!("chordapp.py {PARTS}")),
             ),
             Self::Celeriac { concurrency } => (rust("work", &url, concurrency), rust("send", &url, PARTS)),
         };
@@ -48,13 +51,6 @@ impl Contender {
         ensure!(worker.exit_status().is_none(), "the worker ended:\n{}", worker.log());
         Ok(printed.trim().parse()?)
     }
-}
-
-fn python(url: &str, args: &[&str]) -> Command {
-    let mut command = Python::find().command();
-    command.args(args).current_dir(workspace_root().join("benches/library"));
-    command.env("BROKER", url).env("C_FORCE_ROOT", "1");
-    command
 }
 
 fn rust(what: &str, url: &str, number: u32) -> Command {

@@ -3,10 +3,11 @@
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 use celeriac_testkit::{Process, Redis, workspace_root};
 
 use crate::cargo::{cargo, run};
+use crate::launcher;
 
 const TARGET: &str = "target/library";
 const DEADLINE: Duration = Duration::from_secs(600);
@@ -64,9 +65,7 @@ pub fn program(name: &str) -> Command {
 
 /// Runs a program to its end, and returns what it printed.
 pub fn finish(command: &Command) -> Result<String> {
-    let process = Process::start(command);
-    ensure!(process.wait(DEADLINE).success(), "{command:?} failed:\n{}", process.log());
-    Ok(process.stdout())
+    launcher::finish(&Process::start(command), DEADLINE).with_context(|| format!("{command:?}"))
 }
 
 /// A server without the log of commands, which is also off in Redis's default configuration.

@@ -1,4 +1,4 @@
-//! The workers and their clients.
+//! Where the contenders are installed, and how their workers start.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,12 +8,12 @@ use anyhow::Result;
 use super::catalog::{Contender, Workload};
 use crate::bench::options::Options;
 use crate::bench::programs::{COMMAND, chosen};
+use crate::launcher::Launcher;
 use crate::setup::{setup, tools};
 
 const TASKIQ: &str = "-m taskiq worker taskiq_app:broker --workers 2 --log-level WARNING";
 const DRAMATIQ: &str = "-m dramatiq dramatiq_app --processes 2";
 
-/// Where the contenders are installed.
 pub struct Programs {
     /// The interpreter that has the newest Celery.
     pub python: PathBuf,
@@ -39,47 +39,22 @@ impl Programs {
     }
 
     /// A worker. The peers have two processes.
-    pub fn worker(&self, contender: Contender, workload: &Workload) -> Command {
-        let celery = [&["-A", workload.app, "worker", "-l", workload.level], workload.options].concat();
-        let serial = |option| workload.has_serial_peers.then_some([option, "1"]).into_iter().flatten();
-        let (program, arguments) = match contender {
-            Contender::Celery => (&self.python, [&["-m", "celery"], &celery[..]].concat()),
-            Contender::Celeriac | Contender::Adaptive => (&self.celeriac, celery),
-            Contender::Earlier => (self.earlier.as_ref().unwrap_or(&self.celeriac), celery),
-            Contender::Taskiq => {
-                (&self.peers, TASKIQ.split(' ').chain(serial("--max-async-tasks")).collect())
-            }
-            Contender::Dramatiq => (&self.peers, DRAMATIQ.split(' ').chain(serial("--threads")).collect()),
+    pub fn worker(&self, launcher: &Launcher, contender: Contender, workload: &Workload) -> Command {
+        let celery =
+            format!("-A {} worker -l {} {}", workload.app, workload.level, workload.options.join(" "));
+        let peer = |line: &str, concurrency: &str| match workload.has_serial_peers {
+            true => launcher.command(&self.peers, &format!("{line} {concurrency} 1")),
+            false => launcher.command(&self.peers, line),
         };
-        let mut command = Command::new(program);
-        command.args(arguments).env("CELERY_WORKER_EXECUTABLE", &self.python).envs(contender.delivery());
+        let mut command = match contender {
+            Contender::Celery => launcher.celery(None, &celery),
+            Contender::Celeriac | Contender::Adaptive => launcher.command(&self.celeriac, &celery),
+            Contender::Earlier => launcher.command(self.earlier.as_ref().unwrap_or(&self.celeriac), &celery),
+            Contender::Taskiq => peer(TASKIQ, "--max-async-tasks"),
+            Contender::Dramatiq => peer(DRAMATIQ, "--threads"),
+        };
         // Dramatiq's default for 8 threads. With that for one, it would mostly sleep.
-        command.env("dramatiq_queue_prefetch", "16");
-        command
-    }
-
-    /// The client that sends so many tasks.
-    pub fn sender(&self, contender: Contender, workload: &Workload, count: u32) -> Command {
-        let script = match contender {
-            Contender::Celery | Contender::Celeriac | Contender::Adaptive | Contender::Earlier => {
-                return self.client(&["send", workload.shape, &count.to_string()]);
-            }
-            Contender::Taskiq => "taskiq_app.py",
-            Contender::Dramatiq => "dramatiq_app.py",
-        };
-        let mut command = Command::new(&self.peers);
-        command.args([script, &count.to_string()]);
-        command
-    }
-
-    /// The client of the Celery app.
-    pub fn client(&self, arguments: &[&str]) -> Command {
-        self.script("celery_client.py", arguments)
-    }
-
-    pub fn script(&self, file: &str, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.python);
-        command.arg(file).args(arguments);
+        command.env("dramatiq_queue_prefetch", "16").envs(contender.delivery());
         command
     }
 }

@@ -79,7 +79,7 @@ fn on_worker(site: &Site, Fault { kind, seconds, .. }: Fault, worker: usize) -> 
             pipe.inspect(|pipe| pipe.stall(seconds));
         }
         Kind::ConsumeAnew => finish(&site.client(&["consume_anew"]))?,
-        Kind::SetClock(offset) => drop(site.files.write("clock", format!("{offset:+}"))),
+        Kind::SetClock(offset) => drop(site.launcher.files.write("clock", format!("{offset:+}"))),
         _ => bail!("{kind:?} is no fault of a worker"),
     }
     Ok(())

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use crate::chaos::plan::{Call, Deployment, EXPIRES, Kept, RETRY_AFTER, TIME_LIMIT};
 
-pub fn write(deployment: &Deployment) -> TempDir {
-    let files = TempDir::new();
+pub fn write(deployment: &Deployment, files: &TempDir) {
     let calls: Vec<_> = deployment.calls.iter().map(|call| describe(deployment, call)).collect();
     let expires = deployment.calls.iter().any(|call| call.expires)
         || deployment.policy.iter().any(|policy| policy.get("message-ttl").is_some());
@@ -46,7 +45,6 @@ pub fn write(deployment: &Deployment) -> TempDir {
             step.jobs.iter().map(|job| json!([job.is_chord, job.calls.start, job.calls.end])).collect();
         files.write(&format!("jobs-{number}.json"), jobs.to_string());
     }
-    files
 }
 
 pub fn queue_name(queue: usize) -> String {

@@ -1,5 +1,6 @@
 //! A worker's output goes through a pipe, as in a container, so that its reader can stall.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -19,17 +20,15 @@ impl LogPipe {
         LogPipe { reader: Process::start(Command::new("cat").arg(&path)), path }
     }
 
-    /// A command that becomes the one in its further arguments, with all output in the pipe.
-    pub fn writer(&self) -> Command {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", r#"exec "$@" >"$0" 2>&1"#]).arg(&self.path);
-        shell
+    /// The start of a command line that becomes the rest of it, with all output in the pipe.
+    pub fn writer(&self) -> [&OsStr; 4] {
+        ["sh".as_ref(), "-c".as_ref(), r#"exec "$@" >"$0" 2>&1"#.as_ref(), self.path.as_ref()]
     }
 
     /// Stops the reader, and fills the pipe with empty lines, so that the very next write blocks.
     pub fn stall(&self, seconds: f64) {
         self.reader.signal(Signal::STOP);
-        let filler = Process::start(self.writer().args(["yes", ""]));
+        let filler = Process::start(Command::new("env").args(self.writer()).args(["yes", ""]));
         sleep(seconds);
         filler.kill();
         self.reader.signal(Signal::CONT);

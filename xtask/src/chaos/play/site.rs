@@ -7,8 +7,8 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use celeriac_testkit::{Marked, Process, Signal, TempDir};
+use anyhow::Result;
+use celeriac_testkit::{Marked, Process, Signal};
 
 use super::files::{self, queue_name, store_of};
 use super::log_pipe::LogPipe;
@@ -18,6 +18,7 @@ use super::servers::Servers;
 use crate::bench::cpu;
 use crate::chaos::history::{History, Life, NEVER, now, sleep};
 use crate::chaos::plan::{Coroutines, Deployment, Kind, Program, Store, Worker};
+use crate::launcher::{self, Launcher};
 
 /// The seconds that a client, or the start of all workers, may take.
 pub const DEADLINE: f64 = 300.0;
@@ -63,12 +64,14 @@ pub struct Site<'a> {
     history: Mutex<History>,
     /// The file of the notes, and its unfinished line.
     notes: Mutex<(BufReader<File>, String)>,
-    pub files: TempDir,
+    pub launcher: Launcher,
 }
 
 impl<'a> Site<'a> {
     pub fn start(deployment: &'a Deployment, programs: &'a Programs) -> Result<Self> {
-        let (files, servers) = (files::write(deployment), Servers::start(deployment));
+        let (launcher, servers) = (Launcher::new(&programs.python), Servers::start(deployment));
+        let files = &launcher.files;
+        files::write(deployment, files);
         let workers = 0..deployment.workers.len();
         let networks: Vec<_> =
             workers.clone().map(|worker| Network::new(&servers, worker, deployment)).collect();
@@ -89,7 +92,7 @@ impl<'a> Site<'a> {
             servers,
             history: Mutex::default(),
             notes: Mutex::new((BufReader::new(File::open(files.path().join("notes"))?), String::new())),
-            files,
+            launcher,
         };
         if deployment.store == Store::Sql || deployment.broker == "sqlite" {
             finish(&site.client(&["prepare"]))?;
@@ -108,14 +111,13 @@ impl<'a> Site<'a> {
 
     /// Starts a command of `client.py`.
     pub fn client(&self, args: &[&str]) -> Process {
-        let mut client = Command::new(&self.programs.python);
-        client.arg("client.py").args(args).current_dir(self.files.path());
+        let mut client = self.launcher.python("client.py");
         let mut ports = self.servers.ports();
         if args == ["forget"] {
             // It outlasts a failover.
             ports.store = self.networks.last().and_then(|network| network.ports().store);
         }
-        Process::start(client.envs(self.servers.variables(&ports, self.files.path())))
+        Process::start(client.args(args).envs(self.servers.variables(&ports, self.folder())))
     }
 
     pub fn start_worker(&self, worker: usize) {
@@ -129,7 +131,7 @@ impl<'a> Site<'a> {
             is_killed: false,
         });
         if self.deployment.has_fault(Kind::StallLog) {
-            lock(&self.pipes).push(Arc::new(LogPipe::open(self.files.path().join(format!("log-{life}")))));
+            lock(&self.pipes).push(Arc::new(LogPipe::open(self.folder().join(format!("log-{life}")))));
         }
         processes.push(Arc::new(Process::start(&self.command(worker, life))));
         drop(processes);
@@ -175,7 +177,7 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Sends SIGTERM, and SIGKILL after so many seconds.
+    /// Sends SIGTERM, and SIGKILL after `grace` seconds.
     pub fn stop(&self, worker: usize, grace: f64, is_replaced: bool) {
         let Some((life, process)) = self.take(worker) else { return };
         let stopped = now();
@@ -215,7 +217,7 @@ impl<'a> Site<'a> {
             let worker = lock(&self.history).lives[life].worker;
             fs::write(folder.join(format!("w{worker}-{life}.log")), self.log(life, process))?;
         }
-        Ok(fs::copy(self.files.path().join("notes"), folder.join("notes")).map(drop)?)
+        Ok(fs::copy(self.folder().join("notes"), folder.join("notes")).map(drop)?)
     }
 
     pub fn runs_celery(&self, program: Program) -> bool {
@@ -234,14 +236,19 @@ impl<'a> Site<'a> {
         self.pipe(life).map_or_else(|| process.log(), |pipe| pipe.log())
     }
 
+    fn folder(&self) -> &Path {
+        self.launcher.files.path()
+    }
+
     fn mark(&self, life: usize) -> String {
-        format!("{}/{life}", self.files.path().display())
+        format!("{}/{life}", self.folder().display())
     }
 
     fn command(&self, worker: usize, life: usize) -> Command {
         let (deployment, name) = (self.deployment, format!("w{worker}-{life}"));
         let Worker { program, concurrency, queues, .. } = &deployment.workers[worker];
-        let mut command = self.pipe(life).map_or_else(|| Command::new("env"), |pipe| pipe.writer());
+        let mut command = self.launcher.command("env", "");
+        command.args(self.pipe(life).iter().flat_map(|pipe| pipe.writer()));
         if deployment.are_apart {
             command.arg("unshare").args(APART).arg(&name);
         }
@@ -253,17 +260,8 @@ impl<'a> Site<'a> {
             false => store_of(deployment, *queue) == store,
         };
         let code: Vec<_> = (0..deployment.queues).filter(has_code).collect();
-        command.args([
-            "-A",
-            "app",
-            "worker",
-            "-l",
-            "info",
-            "-n",
-            &format!("{name}@%h"),
-            "-Q",
-            &names(queues),
-        ]);
+        command.args(["-A", "app", "worker", "-l", "info"]);
+        command.args(["-n", &format!("{name}@%h"), "-Q", &names(queues)]);
         let (pool, function) = match deployment.coroutines {
             None => (deployment.pool, "work"),
             Some(_) if self.runs_celery(*program) => (deployment.pool, "work_in_new_loop"),
@@ -271,7 +269,7 @@ impl<'a> Site<'a> {
             Some(Coroutines::InAsyncioPool) => ("asyncio", "async_work"),
         };
         command.env("TASK_FUNCTION", function);
-        command.args(["-P", pool, "-c", &concurrency.to_string()]).current_dir(self.files.path());
+        command.args(["-P", pool, "-c", &concurrency.to_string()]);
         if deployment.are_strangers {
             command.args(["--without-mingle", "--without-gossip"]);
         }
@@ -284,11 +282,10 @@ impl<'a> Site<'a> {
             .env("CODE", names(&code))
             .env("STORE", store.to_string());
         command.env("LIFE", life.to_string()).env(MARK, self.mark(life));
-        command.env("CELERY_WORKER_EXECUTABLE", &self.programs.python).env("C_FORCE_ROOT", "1");
         if deployment.faults().any(|fault| matches!(fault.kind, Kind::SetClock(_))) {
             command.env("LD_PRELOAD", FAKETIME).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
             command
-                .env("FAKETIME_TIMESTAMP_FILE", self.files.path().join("clock"))
+                .env("FAKETIME_TIMESTAMP_FILE", self.folder().join("clock"))
                 .env("FAKETIME_CACHE_DURATION", "1");
         }
         command
@@ -297,9 +294,7 @@ impl<'a> Site<'a> {
 
 /// Waits for the success of a client.
 pub fn finish(client: &Process) -> Result<()> {
-    let status = client.wait(Duration::from_secs_f64(DEADLINE));
-    ensure!(status.success(), "a client has failed:\n{}", client.log());
-    Ok(())
+    launcher::finish(client, Duration::from_secs_f64(DEADLINE)).map(drop)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

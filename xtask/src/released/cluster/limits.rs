@@ -6,15 +6,16 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use celeriac_testkit::eventually;
 
+use crate::launcher::stop;
 use crate::released::build::CELERIAC;
-use crate::released::deployment::{DEADLINE, Deployment, stop};
+use crate::released::deployment::{DEADLINE, Deployment};
 
 pub fn deploy(store: &str, [first, second]: [&Path; 2], python: &Path) -> Result<()> {
     let site = Deployment::new(store, first, python);
     let start = |programs| Deployment { programs, ..site.clone() }.worker_of(CELERIAC, "-A tenants", "-c 4");
     let notes = |count: usize| {
         eventually(DEADLINE, &format!("{count} tasks end"), || {
-            let notes = fs::read_to_string(site.folder.path().join("runs")).ok();
+            let notes = fs::read_to_string(site.launcher.files.path().join("runs")).ok();
             notes.filter(|notes| notes.matches("end").count() >= count)
         })
     };
@@ -25,7 +26,7 @@ pub fn deploy(store: &str, [first, second]: [&Path; 2], python: &Path) -> Result
     eventually(DEADLINE, "the calls that were sent twice are dropped", || {
         ((old.log() + &new.log()).matches("duplicate of").count() == 20).then_some(())
     });
-    site.folder.write("proceed", "");
+    site.launcher.files.write("proceed", "");
     notes(100);
     stop(&old)?;
     notes(200);

@@ -3,8 +3,9 @@
 use anyhow::{Result, ensure};
 use serde_json::Value;
 
+use crate::launcher::stop;
 use crate::released::build::{CELERIAC, HELLO};
-use crate::released::deployment::{Deployment, stop};
+use crate::released::deployment::Deployment;
 
 pub const FILE: &str = "celeriac.json";
 

@@ -7,8 +7,9 @@ use anyhow::{Context, Result};
 use celeriac_testkit::{Process, eventually, free_port};
 use serde_json::Value;
 
+use crate::launcher::stop;
 use crate::released::build::{CELERIAC, HELLO};
-use crate::released::deployment::{DEADLINE, Deployment, keeps_fields, stop};
+use crate::released::deployment::{DEADLINE, Deployment, keeps_fields};
 
 /// Has the monitor record a success and a failure. Returns all tasks that it knows.
 pub fn write(site: &Deployment<'_>) -> Result<Value> {

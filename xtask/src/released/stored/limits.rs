@@ -6,8 +6,9 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::{Process, eventually};
 use serde_json::Value;
 
+use crate::launcher::stop;
 use crate::released::build::CELERIAC;
-use crate::released::deployment::{DEADLINE, Deployment, keeps_fields, stop};
+use crate::released::deployment::{DEADLINE, Deployment, keeps_fields};
 
 pub fn write(site: &Deployment<'_>) -> Result<Value> {
     let worker = start(site);
@@ -25,7 +26,7 @@ pub fn check(site: &Deployment<'_>, expected: &Value) -> Result<()> {
     site.script(&["crm", "fourth", "third"])?;
     let third = expected["next"][1].as_str().context("an id")?;
     worker.wait_for_line(&format!("duplicate of {third}"), DEADLINE);
-    site.folder.write("proceed", "");
+    site.launcher.files.write("proceed", "");
     worker.wait_for_line(": 'fourth'", DEADLINE);
     let order = started(site)?;
     ensure!(
@@ -40,7 +41,7 @@ fn start(site: &Deployment<'_>) -> Process {
 }
 
 fn started(site: &Deployment<'_>) -> Result<String> {
-    Ok(fs::read_to_string(site.folder.path().join("started"))?)
+    Ok(fs::read_to_string(site.launcher.files.path().join("started"))?)
 }
 
 /// The key as `limits show` prints it, with only the ids of its tasks, because their ages change.

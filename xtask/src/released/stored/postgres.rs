@@ -26,7 +26,7 @@ pub fn begin_in_django(site: &Deployment<'_>) -> Result<Value> {
 /// Loads the tables into an empty database, and runs the second part and the body.
 pub fn finish(site: &Deployment<'_>, expected: &Value) -> Result<()> {
     let database = postgres().fresh_database();
-    postgres().sql(&database, &fs::read_to_string(site.folder.path().join(DUMP)).context(DUMP)?);
+    postgres().sql(&database, &fs::read_to_string(site.launcher.files.path().join(DUMP)).context(DUMP)?);
     let scheme = expected["scheme"].as_str().context("a scheme")?;
     finish_chord_in(site, &format!("{scheme}+{}", postgres().url(&database)), &expected["result"])
 }
@@ -38,6 +38,6 @@ fn begin(site: &Deployment<'_>, scheme: &str, database: &str) -> Result<Value> {
     let dump = output(Command::new("pg_dump").args(options).arg(url))?;
     // Settings and psql's own commands depend on the version of PostgreSQL.
     let is_needed = |line: &&str| !["\n", "--", "SET ", "\\"].iter().any(|start| line.starts_with(start));
-    site.folder.write(DUMP, dump.split_inclusive('\n').filter(is_needed).collect::<String>());
+    site.launcher.files.write(DUMP, dump.split_inclusive('\n').filter(is_needed).collect::<String>());
     Ok(json!({ "scheme": scheme, "result": result }))
 }

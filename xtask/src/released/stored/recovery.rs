@@ -4,8 +4,9 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::eventually;
 use serde_json::Value;
 
+use crate::launcher::stop;
 use crate::released::build::HELLO;
-use crate::released::deployment::{DEADLINE, Deployment, stop};
+use crate::released::deployment::{DEADLINE, Deployment};
 
 /// With another default queue it is another app, so the workers of the other parts do not read its log.
 const OPTIONS: &str = "-c 2 task_default_queue=lost celeriac_lost_after=1";

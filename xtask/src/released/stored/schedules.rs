@@ -4,8 +4,9 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::{Process, eventually};
 use serde_json::{Value, json};
 
+use crate::launcher::stop;
 use crate::released::build::{CELERIAC, HELLO};
-use crate::released::deployment::{DEADLINE, Deployment, SCHEDULERS, stop};
+use crate::released::deployment::{DEADLINE, Deployment, SCHEDULERS};
 
 /// An entry of each scheduler that runs only on request.
 const PAUSED: [&str; 2] = ["clean-uploads", "invoices"];

@@ -6,8 +6,9 @@ use anyhow::{Context, Result, ensure};
 use celeriac_testkit::eventually;
 use serde_json::{Value, json};
 
+use crate::launcher::stop;
 use crate::released::build::{CELERIAC, HELLO};
-use crate::released::deployment::{DEADLINE, Deployment, keeps_fields, stop};
+use crate::released::deployment::{DEADLINE, Deployment, keeps_fields};
 
 const RESULTS: &str = "sqlite:results.sqlite";
 const WITH_STATE: &str = "-Q again --statedb state";
@@ -42,7 +43,7 @@ pub fn acknowledge(site: &Deployment<'_>) -> Result<Value> {
     let id = site.script(&["shop", "redeliver"])?;
     let worker = site.worker(WITH_STATE);
     worker.wait_for_line(" succeeded ", DEADLINE);
-    let file = site.folder.path().join("state.acknowledged");
+    let file = site.launcher.files.path().join("state.acknowledged");
     let lines =
         eventually(DEADLINE, "an acknowledgement", || fs::read(&file).ok().filter(|lines| !lines.is_empty()));
     // The file stays as a kill would leave it, and the broker gets no leases that have to expire.

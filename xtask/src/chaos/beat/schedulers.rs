@@ -6,12 +6,13 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use celeriac_testkit::{Process, Proxy, Signal, TempDir, eventually};
+use celeriac_testkit::{Process, Proxy, Signal, eventually};
 use serde_json::Value;
 
 use crate::broker::Broker;
 use crate::cargo::output;
 use crate::files::workspace_file;
+use crate::launcher::Launcher;
 
 pub const FROZEN: Duration = Duration::from_secs(30);
 const CUT_OFF: Duration = Duration::from_secs(12);
@@ -38,11 +39,11 @@ pub enum Fault {
 }
 
 /// Three schedulers, each behind a proxy of its own unless the broker is a file.
-pub struct Site<'a> {
+pub struct Schedulers<'a> {
     instances: Vec<Process>,
     proxies: Vec<Proxy>,
     broker: Option<Broker>,
-    files: TempDir,
+    launcher: Launcher,
     python: &'a Path,
     /// What new instances run, and the argument of their entries.
     program: PathBuf,
@@ -51,17 +52,18 @@ pub struct Site<'a> {
     entries: Vec<Value>,
 }
 
-impl<'a> Site<'a> {
+impl<'a> Schedulers<'a> {
     pub fn start(broker: Option<Broker>, python: &'a Path, program: &Path) -> Result<Self> {
         let proxies = broker.iter().flat_map(|broker| [broker.port(); 3]).map(Proxy::start).collect();
-        let (instances, files, program, entries) =
-            (Vec::new(), TempDir::new(), program.to_owned(), Vec::new());
-        let mut site = Site { instances, proxies, broker, files, python, program, release: 0, entries };
-        site.files.write("proj.py", workspace_file("tests/operations/tests/apps/periodic.py"));
-        site.instances = (0..3).map(|index| site.start_instance(index)).collect();
-        site.leader();
-        site.entries = site.list()?;
-        Ok(site)
+        let (instances, launcher, program, entries) =
+            (Vec::new(), Launcher::new(python), program.to_owned(), Vec::new());
+        launcher.files.write("proj.py", workspace_file("tests/operations/tests/apps/periodic.py"));
+        let mut schedulers =
+            Schedulers { instances, proxies, broker, launcher, python, program, release: 0, entries };
+        schedulers.instances = (0..3).map(|index| schedulers.start_instance(index)).collect();
+        schedulers.leader();
+        schedulers.entries = schedulers.list()?;
+        Ok(schedulers)
     }
 
     /// Stops the schedulers, and compares the queue with the runs that were due.
@@ -69,39 +71,28 @@ impl<'a> Site<'a> {
         let end = now();
         self.wait_until_current()?;
         self.instances.iter().for_each(stop);
-        let arguments = ["proj.py".to_owned(), serde_json::to_string(&self.entries)?, end.to_string()];
-        Ok(serde_json::from_str(&output(self.command(self.python, self.url(None)).args(arguments))?)?)
+        let arguments = [serde_json::to_string(&self.entries)?, end.to_string()];
+        Ok(serde_json::from_str(&output(self.command(self.python, None, "proj.py").args(arguments))?)?)
     }
 
     /// The broker, through the proxy of an instance or directly.
     fn url(&self, instance: Option<usize>) -> String {
         match &self.broker {
             Some(broker) => broker.url(instance.map_or(broker.port(), |index| self.proxies[index].port())),
-            None => format!("sqla+sqlite:///{}", self.files.path().join("broker.db").display()),
+            None => format!("sqla+sqlite:///{}", self.launcher.files.path().join("broker.db").display()),
         }
     }
 
-    fn command(&self, program: &Path, url: String) -> Command {
-        let mut command = Command::new(program);
-        command.current_dir(self.files.path()).env("CELERY_BROKER_URL", url);
-        command.env(
-            "SCHEDULE",
-            format!(
-                "for number in range({ENTRIES}): add(str(number), 0.95 + number / 100, args=[{}])",
-                self.release
-            ),
-        );
-        command
-    }
-
-    fn celeriac(&self, instance: Option<usize>) -> Command {
-        let mut command = self.command(&self.program, self.url(instance));
-        command.env("CELERY_WORKER_EXECUTABLE", self.python);
+    fn command(&self, program: &Path, instance: Option<usize>, line: &str) -> Command {
+        let entry = format!("add(str(number), 0.95 + number / 100, args=[{}])", self.release);
+        let mut command = self.launcher.command(program, line);
+        command.env("CELERY_BROKER_URL", self.url(instance));
+        command.env("SCHEDULE", format!("for number in range({ENTRIES}): {entry}"));
         command
     }
 
     fn start_instance(&self, index: usize) -> Process {
-        let instance = Process::start(self.celeriac(Some(index)).args(["-A", "proj", "beat", "-l", "info"]));
+        let instance = Process::start(&self.command(&self.program, Some(index), "-A proj beat -l info"));
         instance.wait_for_line("sends the tasks of", DEADLINE);
         instance
     }
@@ -116,7 +107,7 @@ impl<'a> Site<'a> {
     }
 
     fn list(&self) -> Result<Vec<Value>> {
-        Ok(serde_json::from_str(&output(self.celeriac(None).args(["schedule", "list", "--json"]))?)?)
+        Ok(serde_json::from_str(&output(&mut self.command(&self.program, None, "schedule list --json"))?)?)
     }
 
     /// Waits until a leader sends, and has sent all runs that were due by then. Otherwise the next fault would be blamed

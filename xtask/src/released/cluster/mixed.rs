@@ -11,21 +11,22 @@ use serde_json::Value;
 
 use crate::broker::Broker;
 use crate::cargo::output;
+use crate::launcher::start_worker;
 
 /// How long a cluster may take to notice something.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A broker of its own, and the program `hello` of each version, the one whose workers come first before the other.
-pub struct Site<'a> {
+pub struct MixedCluster<'a> {
     broker: Broker,
     programs: [&'a Path; 2],
     python: &'a Path,
 }
 
-impl<'a> Site<'a> {
+impl<'a> MixedCluster<'a> {
     /// Starts the broker.
     pub fn start(broker: &str, programs: [&'a Path; 2], python: &'a Path) -> Self {
-        Site { broker: Broker::start(broker), programs, python }
+        MixedCluster { broker: Broker::start(broker), programs, python }
     }
 
     /// The broker's name.
@@ -40,10 +41,9 @@ impl<'a> Site<'a> {
     /// A worker that is ready. Those with odd numbers are of the first version, the others of the second.
     pub fn worker(&self, number: usize, options: &[&str]) -> Process {
         let mut command = self.hello(self.programs[(number + 1) % 2]);
-        command.args(["worker", "--loglevel", "debug", "--hostname", &name(number)]).args(options);
-        let worker = Process::start(&command);
-        worker.wait_for_line(" ready.", DEADLINE);
-        worker
+        start_worker(
+            command.args(["worker", "--loglevel", "debug", "--hostname", &name(number)]).args(options),
+        )
     }
 
     fn hello(&self, program: &Path) -> Command {

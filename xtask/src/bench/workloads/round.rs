@@ -1,39 +1,39 @@
 //! One contender on one workload, with an empty broker and an empty store.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use anyhow::{Context, Result, ensure};
-use celeriac_testkit::{Process, Proxy, RabbitMq, Redis, TempDir, Vhost, workspace_root};
+use anyhow::{Context, Result};
+use celeriac_testkit::{Process, Proxy, RabbitMq, Redis, Vhost};
 
 use super::catalog::{Contender, Store, Workload};
 use super::programs::Programs;
 use crate::bench::cpu;
 use crate::bench::driver::Figures;
 use crate::cargo::output;
+use crate::launcher::{Launcher, wait_for_tasks};
 
 const POLL: Duration = Duration::from_millis(5);
 /// Enough for children to start, to finish, and to notice that they are idle.
 const REST: Duration = Duration::from_secs(3);
-const DEADLINE: Duration = Duration::from_secs(600);
 
-pub struct Site<'a> {
+pub struct Round<'a> {
     workload: &'a Workload,
     contender: Contender,
     programs: &'a Programs,
     rabbitmq: &'a RabbitMq,
-    vhost: Vhost,
+    _vhost: Vhost,
     redis: Redis,
-    /// The ports of the servers, each with the network between it and the worker.
-    network: Vec<(u16, Proxy)>,
+    /// The servers' URLs for a worker, which lead through the proxies. Clients connect directly.
+    worker_urls: Vec<(&'static str, String)>,
+    _proxies: Vec<(u16, Proxy)>,
     /// Each task appends a byte to this file.
     tally: PathBuf,
-    _files: TempDir,
+    launcher: Launcher,
 }
 
-impl<'a> Site<'a> {
+impl<'a> Round<'a> {
     pub fn new(
         workload: &'a Workload,
         contender: Contender,
@@ -41,18 +41,34 @@ impl<'a> Site<'a> {
         rabbitmq: &'a RabbitMq,
         delay: Duration,
     ) -> Self {
-        let (files, vhost, redis) = (TempDir::new(), rabbitmq.vhost(), Redis::start());
+        let (launcher, vhost, redis) = (Launcher::new(&programs.python), rabbitmq.vhost(), Redis::start());
+        let mut urls = vec![("BROKER", if workload.is_on_redis { redis.url(0) } else { vhost.url() })];
+        match workload.store {
+            Store::None => {}
+            Store::Redis => urls.push(("BACKEND", redis.url(1))),
+            Store::Rpc => urls.push(("BACKEND", "rpc://".to_owned())),
+        }
+        let tally = launcher.files.write("tally", "");
+        let launcher = launcher.in_folder("benches/workloads").env("TALLY", &tally);
+        let launcher = launcher.envs(urls.clone()).envs(workload.variables.iter().copied());
         let ports = [rabbitmq.port(), redis.port()].into_iter().filter(|_| !delay.is_zero());
-        Site {
-            network: ports.map(|port| (port, Proxy::with_delay(port, delay))).collect(),
+        let proxies: Vec<_> = ports.map(|port| (port, Proxy::with_delay(port, delay))).collect();
+        let through = |url: String, (port, proxy): &(u16, Proxy)| {
+            url.replace(&format!(":{port}/"), &format!(":{}/", proxy.port()))
+        };
+        let worker_urls =
+            urls.into_iter().map(|(name, url)| (name, proxies.iter().fold(url, through))).collect();
+        Round {
             workload,
             contender,
             programs,
             rabbitmq,
-            vhost,
+            _vhost: vhost,
             redis,
-            tally: files.write("tally", ""),
-            _files: files,
+            worker_urls,
+            _proxies: proxies,
+            tally,
+            launcher,
         }
     }
 
@@ -75,12 +91,13 @@ impl<'a> Site<'a> {
         self.wait_for(count / 50 * 50, &worker)?; // the largest shape has 50 tasks
         let [tasks, cpu, servers] = [0, 1, 2].map(|index| last[index] - first[index]);
         drop(worker);
+        let floor = self.script(&format!("celery_client.py floor {count} {}", self.workload.level))?;
         Ok(vec![
             ("tasks/s", tasks / seconds),
             ("CPU a task, us", cpu / tasks * 1e6),
             ("of the servers, us", servers / tasks * 1e6),
             // With its hooks and its log call, in a plain loop.
-            ("task alone, us", self.ask(&["floor", &count.to_string(), self.workload.level])?),
+            ("task alone, us", floor.trim().parse()?),
         ])
     }
 
@@ -90,14 +107,14 @@ impl<'a> Site<'a> {
         let worker = self.worker(&[]);
         self.wait_for(100, &worker)?;
         let before = cpu::seconds(worker.id());
-        output(self.here(&mut self.programs.client(&["pace", &count.to_string()])))?;
+        self.script(&format!("celery_client.py pace {count}"))?;
         self.wait_for(100 + count, &worker)?;
         Ok(vec![("CPU a task, us", (cpu::seconds(worker.id()) - before) / f64::from(count) * 1e6)])
     }
 
     /// `delay().get()` on an idle worker of each of the workload's contenders.
     pub fn round_trips(&self) -> Result<Vec<Figures>> {
-        let (mut client, mut workers) = (self.programs.client(&["round-trip"]), Vec::new());
+        let (mut client, mut workers) = (self.launcher.python("celery_client.py round-trip"), Vec::new());
         for contender in self.workload.contenders {
             let name = format!("{contender:?}");
             workers.push(self.worker_of(*contender, &["-Q", &name, "-n", &name]));
@@ -107,7 +124,7 @@ impl<'a> Site<'a> {
             let (time, cpu) = line.split_once(' ').context("the client must print two figures")?;
             Ok(vec![("delay().get(), us", time.parse()?), ("the client's CPU time, us", cpu.parse()?)])
         };
-        output(self.here(&mut client))?.lines().map(figures).collect()
+        output(&mut client)?.lines().map(figures).collect()
     }
 
     /// All processes of a worker with four children, after 1,000 tasks.
@@ -120,7 +137,7 @@ impl<'a> Site<'a> {
 
     /// All processes of the large app with 16 children.
     pub fn large_memory(&self) -> Result<Figures> {
-        self.large_client(&["create"])?;
+        self.script("large_app.py create")?;
         let worker = self.worker(&["-c", "16"]);
         let after = |kind, count| {
             self.run_large(kind, count, &worker).map(|()| cpu::proportional_together(worker.id()))
@@ -136,7 +153,7 @@ impl<'a> Site<'a> {
 
     /// A task of the large app, with the start and the end of its child.
     pub fn new_child(&self) -> Result<Figures> {
-        self.large_client(&["create"])?;
+        self.script("large_app.py create")?;
         let worker = self.worker(&["-c", "1", "--max-tasks-per-child", "1"]);
         let after =
             |count| self.run_large("pages", count, &worker).map(|()| cpu::seconds_with_ended(worker.id()));
@@ -146,18 +163,26 @@ impl<'a> Site<'a> {
 
     fn run_large(&self, kind: &str, count: u32, worker: &Process) -> Result<()> {
         let done = u32::try_from(fs::metadata(&self.tally)?.len())?;
-        self.large_client(&[kind, &count.to_string()])?;
+        self.script(&format!("large_app.py {kind} {count}"))?;
         self.wait_for(done + count, worker)?;
         thread::sleep(REST);
         Ok(())
     }
 
-    fn large_client(&self, arguments: &[&str]) -> Result<()> {
-        output(self.here(&mut self.programs.script("large_app.py", arguments))).map(drop)
+    /// Sends the workload's tasks.
+    fn fill(&self, count: u32) -> Result<()> {
+        let (launcher, peers) = (&self.launcher, &self.programs.peers);
+        let mut sender = match self.contender {
+            Contender::Taskiq => launcher.command(peers, "taskiq_app.py"),
+            Contender::Dramatiq => launcher.command(peers, "dramatiq_app.py"),
+            _ => launcher.python(&format!("celery_client.py send {}", self.workload.shape)),
+        };
+        output(sender.arg(count.to_string())).map(drop)
     }
 
-    fn fill(&self, count: u32) -> Result<()> {
-        output(self.here(&mut self.programs.sender(self.contender, self.workload, count))).map(drop)
+    /// Runs a script of `benches/workloads`, and returns what it prints.
+    fn script(&self, line: &str) -> Result<String> {
+        output(&mut self.launcher.python(line))
     }
 
     fn worker(&self, options: &[&str]) -> Process {
@@ -165,48 +190,12 @@ impl<'a> Site<'a> {
     }
 
     fn worker_of(&self, contender: Contender, options: &[&str]) -> Process {
-        let mut worker = self.programs.worker(contender, self.workload);
-        self.here(worker.args(options));
-        for (name, url) in self.urls() {
-            let through = |url: String, (port, proxy): &(u16, Proxy)| {
-                url.replace(&format!(":{port}/"), &format!(":{}/", proxy.port()))
-            };
-            worker.env(name, self.network.iter().fold(url, through));
-        }
-        Process::start(&worker)
+        let mut worker = self.programs.worker(&self.launcher, contender, self.workload);
+        Process::start(worker.args(options).envs(self.worker_urls.clone()))
     }
 
-    fn ask(&self, arguments: &[&str]) -> Result<f64> {
-        Ok(output(self.here(&mut self.programs.client(arguments)))?.trim().parse()?)
-    }
-
-    /// Returns how many tasks have run, once these are so many.
+    /// Waits until at least this number of tasks has run, and returns the actual one.
     fn wait_for(&self, tasks: u32, worker: &Process) -> Result<f64> {
-        let start = Instant::now();
-        loop {
-            let done = fs::metadata(&self.tally)?.len();
-            if done >= tasks.into() {
-                return Ok(done as f64);
-            }
-            let goes_on = worker.exit_status().is_none() && start.elapsed() < DEADLINE;
-            ensure!(goes_on, "{:?} has run only {done} tasks:\n{}", self.contender, worker.log());
-            thread::sleep(POLL);
-        }
-    }
-
-    fn urls(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let broker = if self.workload.is_on_redis { self.redis.url(0) } else { self.vhost.url() };
-        let backend = match self.workload.store {
-            Store::None => None,
-            Store::Redis => Some(self.redis.url(1)),
-            Store::Rpc => Some("rpc://".to_owned()),
-        };
-        [("BROKER", broker)].into_iter().chain(backend.map(|url| ("BACKEND", url)))
-    }
-
-    fn here<'c>(&self, command: &'c mut Command) -> &'c mut Command {
-        command.current_dir(workspace_root().join("benches/workloads"));
-        command.env("TALLY", &self.tally).env("C_FORCE_ROOT", "1");
-        command.envs(self.urls()).envs(self.workload.variables.iter().copied())
+        Ok(wait_for_tasks(worker, tasks.into(), POLL, || Ok(fs::metadata(&self.tally)?.len()))? as f64)
     }
 }
