@@ -3,13 +3,14 @@
 pub mod catalog;
 pub mod programs;
 pub mod round;
+mod system_calls;
 
 use std::time::Duration;
 
 use anyhow::Result;
 use celeriac_testkit::RabbitMq;
 
-use self::catalog::{BARE, Contender, LARGE, PACED, RESULTS, WORKLOADS, Workload};
+use self::catalog::{BARE, COUNTED, Contender, LARGE, PACED, RESULTS, WORKLOADS, Workload};
 use self::programs::Programs;
 use self::round::Round;
 use super::driver::{Figures, Row, run};
@@ -28,6 +29,8 @@ pub fn workloads(options: &Options) -> Result<()> {
     };
     let drained =
         WORKLOADS.iter().map(|workload| row(workload.name, workload, |round, count| round.drain(count)));
+    let counted =
+        COUNTED.iter().map(|workload| row(workload.name, workload, |round, _| round.calls()).once());
     let names = RESULTS.contenders.iter().map(|contender| format!("{contender:?}")).collect();
     let others = [
         row(PACED.name, &PACED, |round, count| round.pace(count / 6)),
@@ -39,5 +42,5 @@ pub fn workloads(options: &Options) -> Result<()> {
         row(LARGE.name, &LARGE, |round, _| round.large_memory()),
         row("new-child", &LARGE, |round, _| round.new_child()),
     ];
-    run(options, drained.chain(others).collect())
+    run(options, drained.chain(counted).chain(others).collect())
 }

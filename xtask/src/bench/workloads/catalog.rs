@@ -80,6 +80,14 @@ const PRODUCTION: Workload = Workload {
     ..RESULTS
 };
 
+const OBSERVED: Workload = Workload {
+    name: "observed",
+    variables: &[ACKS_LATE, DJANGO, NAMESPACE, ("OBSERVED", "1")],
+    ..PRODUCTION
+};
+
+const CHAINS: Workload = Workload { name: "chains", shape: "chain", level: "info", ..RESULTS };
+
 /// All contenders acknowledge a message after its task.
 const REDIS: Workload = Workload {
     name: "redis",
@@ -108,13 +116,9 @@ pub const WORKLOADS: [Workload; 15] = [
     Workload { name: "logged", store: Store::None, level: "info", ..RESULTS },
     RESULTS,
     PRODUCTION,
-    Workload {
-        name: "observed",
-        variables: &[ACKS_LATE, DJANGO, NAMESPACE, ("OBSERVED", "1")],
-        ..PRODUCTION
-    },
+    OBSERVED,
     Workload { name: "sentry", variables: &[("SENTRY", "1")], level: "info", ..RESULTS },
-    Workload { name: "chains", shape: "chain", level: "info", ..RESULTS },
+    CHAINS,
     Workload { name: "chords", shape: "chord", level: "info", ..RESULTS },
     Workload { name: "fan-out", shape: "fan-out", level: "info", ..RESULTS },
     Workload { name: "rpc", store: Store::Rpc, ..RESULTS },
@@ -123,4 +127,11 @@ pub const WORKLOADS: [Workload; 15] = [
     Workload { name: "redis-early", is_on_redis: true, ..RESULTS },
     REDIS,
     Workload { name: "redis-serial", has_serial_peers: true, ..REDIS },
+];
+
+/// Those whose calls are counted.
+pub const COUNTED: [Workload; 3] = [
+    Workload { name: "calls", contenders: &[Celery, Celeriac], ..REDIS },
+    Workload { name: "calls-observed", contenders: &[Celery, Celeriac], ..OBSERVED },
+    Workload { name: "calls-chains", contenders: &[Celery, Celeriac], ..CHAINS },
 ];

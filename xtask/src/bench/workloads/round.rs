@@ -9,6 +9,7 @@ use celeriac_testkit::{Process, Proxy, RabbitMq, Redis, Vhost};
 
 use super::catalog::{Contender, Store, Workload};
 use super::programs::Programs;
+use super::system_calls;
 use crate::bench::cpu;
 use crate::bench::driver::Figures;
 use crate::cargo::output;
@@ -98,6 +99,24 @@ impl<'a> Round<'a> {
             ("of the servers, us", servers / tasks * 1e6),
             // With its hooks and its log call, in a plain loop.
             ("task alone, us", floor.trim().parse()?),
+        ])
+    }
+
+    /// What one child calls for a task. Unlike times, these counts repeat.
+    pub fn calls(&self) -> Result<Figures> {
+        let count = system_calls::LAST as u32 + 50;
+        self.fill(count)?;
+        let [in_python, log] = ["calls", "strace"].map(|name| self.launcher.files.write(name, ""));
+        let mut worker = self.programs.worker(&self.launcher, self.contender, self.workload);
+        worker.args(["-c", "1"]).env("CALLS", &in_python);
+        let worker = Process::start(&system_calls::traced(&worker, &log));
+        self.wait_for(count, &worker)?;
+        let [child, others] =
+            system_calls::for_a_task(&fs::read_to_string(log)?, &self.tally.to_string_lossy())?;
+        Ok(vec![
+            ("Python calls in the child", fs::read_to_string(in_python)?.parse()?),
+            ("its system calls", child),
+            ("those of other processes", others),
         ])
     }
 
