@@ -64,8 +64,13 @@ impl Map {
 /// Keeps the order of the entries. A repeated key has its first position and its last value, as in Python.
 impl<K: Into<Cow<'static, str>>> FromIterator<(K, Value)> for Map {
     fn from_iter<I: IntoIterator<Item = (K, Value)>>(entries: I) -> Self {
-        let entries: Vec<(Cow<'static, str>, Value)> =
-            entries.into_iter().map(|(key, value)| (key.into(), value)).collect();
+        Map::from_entries(entries.into_iter().map(|(key, value)| (key.into(), value)).collect())
+    }
+}
+
+impl Map {
+    /// Like `FromIterator`, but it keeps the memory of the entries.
+    pub(crate) fn from_entries(entries: Vec<(Cow<'static, str>, Value)>) -> Self {
         if is_unique(&entries) {
             return Map(entries);
         }
@@ -84,15 +89,23 @@ impl<K: Into<Cow<'static, str>>> FromIterator<(K, Value)> for Map {
     }
 }
 
-/// Compares all pairs only for few keys, because a malicious body may have a million.
+/// Compares pairs only among few keys, because a malicious body may have a million.
 fn is_unique(entries: &[(Cow<'static, str>, Value)]) -> bool {
     if entries.len() < 32 {
-        let mut keys = entries.iter();
-        return std::iter::from_fn(|| keys.next().map(|entry| (&entry.0, keys.clone())))
-            .all(|(key, mut later)| later.all(|(other, _)| other != key));
+        // Most keys differ in their length or an end, and are then compared with no other.
+        let mut seen = [false; 256];
+        return entries.iter().enumerate().all(|(at, (key, _))| {
+            let may_repeat = std::mem::replace(&mut seen[usize::from(fingerprint(key))], true);
+            !may_repeat || entries[..at].iter().all(|(other, _)| other != key)
+        });
     }
     let mut seen = HashSet::with_capacity(entries.len());
     entries.iter().all(|(key, _)| seen.insert(key))
+}
+
+fn fingerprint(key: &str) -> u8 {
+    let (first, last) = (key.bytes().next().unwrap_or(0), key.bytes().next_back().unwrap_or(0));
+    (key.len() as u8).wrapping_mul(37) ^ first ^ last.rotate_left(3)
 }
 
 impl IntoIterator for Map {
@@ -123,7 +136,7 @@ impl PartialEq for Map {
 
 macro_rules! known {
     ($($length:literal: $($name:literal)*,)*) => {
-        /// The names in task messages, signatures, results, events and control requests. They are grouped by
+        /// The names in task messages and their envelopes, signatures, results, events and control requests. They are grouped by
         /// length because that is faster.
         fn known(text: &str) -> Option<&'static str> {
             match text.len() {
@@ -143,17 +156,19 @@ macro_rules! known {
 known! {
     2: "id",
     3: "eta" "pid",
-    4: "lang" "task" "args" "uuid" "name" "type" "freq",
+    4: "body" "lang" "task" "args" "uuid" "name" "type" "freq",
     5: "group" "chain" "chord" "clock" "queue",
     6: "active" "method" "sw_ver" "sw_sys" "ticket" "shadow" "origin" "stamps" "kwargs" "status" "result",
-    7: "loadavg" "pattern" "matcher" "runtime" "expires" "retries" "root_id" "options" "task_id",
-    8: "celeriac" "exchange" "sw_ident" "argsrepr" "errbacks" "reply_to" "children" "__type__" "hostname",
+    7: "headers" "loadavg" "pattern" "matcher" "runtime" "expires" "retries" "root_id" "options" "task_id",
+    8: "priority" "celeriac" "exchange" "sw_ident" "argsrepr" "errbacks" "reply_to" "children" "__type__" "hostname",
     9: "arguments" "processed" "timestamp" "utcoffset" "exception" "timelimit" "parent_id" "callbacks" "immutable" "traceback" "date_done" "__value__",
-    10: "kwargsrepr",
+    10: "kwargsrepr" "properties",
     11: "destination" "routing_key" "group_index" "compression",
-    12: "subtask_type",
-    13: "ignore_result",
+    12: "subtask_type" "content-type" "delivery_tag",
+    13: "ignore_result" "body_encoding" "delivery_info" "delivery_mode",
+    14: "correlation_id",
     15: "stamped_headers",
+    16: "content-encoding",
     21: "replaced_task_nesting",
 }
 
@@ -164,4 +179,14 @@ fn known_keys_are_not_allocated() {
         assert!(matches!(Map::key(name), Cow::Borrowed(key) if key == *name), "{name}");
     }
     assert!(matches!(Map::key("x-mine"), Cow::Owned(key) if key == "x-mine"));
+}
+
+#[cfg(test)]
+#[test]
+fn a_repeated_key_is_told_from_a_similar_one() {
+    let map =
+        |keys: &[&'static str]| keys.iter().zip(0..).map(|(key, at)| (*key, Value::Int(at))).collect::<Map>();
+    assert_eq!(map(&["abc", "axc", ""]).len(), 3);
+    let repeated = map(&["abc", "", "axc", "abc", ""]);
+    assert_eq!((repeated.len(), repeated.get("abc")), (3, Some(&Value::Int(3))));
 }
