@@ -25,6 +25,8 @@ use std::borrow::Cow;
 pub use accept::{Accept, Foreign};
 pub use compression::Compression;
 pub use error::{DecodeError, EncodeError, UnknownSerializer};
+#[doc(hidden)]
+pub use json::{JsonToken, scan_plain_json};
 pub(crate) use node::Node;
 pub use serializer::{PICKLE, Serializer};
 pub use text::to_utf8;

@@ -4,6 +4,7 @@ mod envelope;
 mod read;
 mod write;
 
+pub use read::{JsonToken, scan_plain_json};
 pub(crate) use read::{check, parts, read, read_task};
 pub(super) use write::{write, write_node};
 

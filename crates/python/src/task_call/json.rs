@@ -3,14 +3,15 @@
 //! kombu's way to `json.loads` is a quarter of what a short task costs a child.
 
 use bytes::Bytes;
-use celeriac_protocol::codec::{self, Accept, Serializer};
-use celeriac_protocol::{EncodedBody, Value};
+use celeriac_protocol::codec::{self, JsonToken};
 
 use super::error::CallError;
-use crate::host::marshal::dumps;
+use crate::host::marshal::Writer;
 
 /// Longer bodies are decoded by Python: there the decoding itself is what costs, not the code around it.
 const MAX_DECODED: usize = 4 << 10;
+/// Deeper bodies are decoded by Python too.
+const MAX_DECODED_DEPTH: usize = 128;
 /// Longer bodies are not checked, since that would delay all other tasks.
 const MAX_CHECKED: usize = 1 << 20;
 /// A body has arguments, keyword arguments, and options such as callbacks.
@@ -37,36 +38,25 @@ pub fn decode(text: &Bytes) -> Result<Option<Vec<u8>>, CallError> {
 }
 
 /// The marshalled value, or `None` where it would differ from what Python decodes.
-fn decode_plain(text: &Bytes) -> Option<Vec<u8>> {
-    let body = EncodedBody {
-        content_type: Serializer::Json.content_type().to_owned(),
-        content_encoding: "utf-8".to_owned(),
-        compression: None,
-        data: text.clone(),
-    };
-    let value = codec::decode(&body, &Accept::default()).ok()?;
-    let has_parts = value.as_list().is_some_and(|parts| parts.len() == PARTS);
-    if has_parts && is_plain(&value) { dumps(&value).ok() } else { None }
-}
-
-/// Whether a value has only JSON's own types, and no text with lone surrogates, which only Python can represent.
-fn is_plain(value: &Value) -> bool {
-    let is_whole = |text: &str| !text.contains(char::REPLACEMENT_CHARACTER);
-    match value {
-        Value::Null | Value::Bool(_) | Value::Int(_) | Value::BigInt(_) | Value::Float(_) => true,
-        Value::String(text) => is_whole(text),
-        Value::List(items) => items.iter().all(is_plain),
-        Value::Map(map) => map.iter().all(|(key, value)| is_whole(key) && is_plain(value)),
-        _ => false,
-    }
+fn decode_plain(text: &[u8]) -> Option<Vec<u8>> {
+    let (mut writer, mut lists) = (Writer::with_capacity(2 * text.len()), Vec::new());
+    let parts = codec::scan_plain_json(text, MAX_DECODED_DEPTH, &mut |token| match token {
+        JsonToken::Text(text) => _ = writer.str(text),
+        JsonToken::Scalar(value) => _ = writer.value(value),
+        JsonToken::List => lists.push(writer.begin_list()),
+        JsonToken::ListEnd(count) => _ = lists.pop().map(|place| writer.end_list(place, count)),
+        JsonToken::Dict => _ = writer.dict(),
+        JsonToken::DictEnd => _ = writer.end(),
+    })?;
+    writer.finish().ok().filter(|_| parts == PARTS)
 }
 
 #[cfg(test)]
 mod tests {
-    use celeriac_protocol::Map;
+    use celeriac_protocol::{Map, Value};
 
     use super::*;
-    use crate::host::marshal::loads;
+    use crate::host::marshal::{dumps, loads};
 
     #[test]
     fn a_body_that_is_not_json_is_refused() {
@@ -89,8 +79,23 @@ mod tests {
     }
 
     #[test]
+    fn a_decoded_body_has_the_values_of_its_json() {
+        let deep = |depth: usize| format!("[{}{}, {{}}, {{}}]", "[".repeat(depth - 1), "]".repeat(depth - 1));
+        for text in [
+            r#" [ [ [], [[1, 2], "é"], {"a": [3]} ] , {"a": 1, "b": 2, "a": 3} , null ] "#,
+            r#"[[{"__type__": "a"}, {"__type__": "a", "__value__": 1, "more": 2}], {}, {}]"#,
+            &deep(MAX_DECODED_DEPTH),
+        ] {
+            let value = codec::carry_json(text.as_bytes()).unwrap();
+            let decoded = decode_plain(text.as_bytes()).unwrap();
+            assert!(decoded == dumps(&value).unwrap() || loads(&decoded) == Ok(value), "{text}");
+        }
+        assert_eq!(decode_plain(deep(MAX_DECODED_DEPTH + 1).as_bytes()), None);
+    }
+
+    #[test]
     fn plain_json_is_decoded_and_the_rest_is_left_to_python() {
-        let read = |text: &'static str| decode_plain(&Bytes::from_static(text.as_bytes()));
+        let read = |text: &'static str| decode_plain(text.as_bytes());
         let text =
             r#"[[-0, 18446744073709551616, 0.1, -1e999, true, null, "\u00e9\ud83d\ude00"], {"a": {}}, []]"#;
         let list = [
@@ -110,6 +115,14 @@ mod tests {
             r#"[[{"__type__": "unheard-of", "__value__": 1}], {}, {}]"#,
             r#"[["\ud800"], {}, {}]"#,
             r#"[[], {"\udfff": 1}, {}]"#,
+            r#"[[{"__value__": 1, "__type__": "a", "\u005f_type__": "b"}], {}, {}]"#,
+            "[[\"\u{fffd}\"], {}, {}]",
+            "[[1,], {}, {}]",
+            "[[,1], {}, {}]",
+            "[[1 2], {}, {}]",
+            r#"[[], {"a": 1,}, {}]"#,
+            r#"[[], {"a": 1 "b": 2}, {}]"#,
+            "[[}, {}, {}]",
             "[[], {}, {}] ]",
             "5",
             "[[], {}]",

@@ -3,10 +3,12 @@
 //! rounds these.
 
 pub(crate) mod parts;
+mod plain;
 mod task;
 
 use std::borrow::Cow;
 
+pub use self::plain::{JsonToken, scan_plain_json};
 pub(crate) use self::task::read_task;
 use super::{NAME, envelope};
 use crate::codec::{DecodeError, Foreign, integer};
@@ -170,7 +172,7 @@ impl<'a> Reader<'a> {
                 return if has_odd_key {
                     Ok(self.unread(start))
                 } else {
-                    self.open(entries.into_iter().collect(), start)
+                    self.open(Map::from_entries(entries), start)
                 };
             }
             if !self.take(b',') {

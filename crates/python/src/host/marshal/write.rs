@@ -33,6 +33,11 @@ impl Writer {
         Writer::default()
     }
 
+    /// An empty writer with memory for so many bytes.
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
+        Writer { buffer: Vec::with_capacity(bytes), ..Writer::default() }
+    }
+
     /// `None`.
     pub fn none(&mut self) -> &mut Self {
         self.code(code::NONE)
@@ -66,22 +71,22 @@ impl Writer {
 
     /// Text.
     pub fn str(&mut self, text: &str) -> &mut Self {
-        self.code(code::STR).count(text.len()).raw(text.as_bytes())
+        self.counted(code::STR, text.len()).raw(text.as_bytes())
     }
 
     /// `bytes`.
     pub fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
-        self.code(code::BYTES).count(bytes.len()).raw(bytes)
+        self.counted(code::BYTES, bytes.len()).raw(bytes)
     }
 
     /// A tuple of the next `count` values.
     pub fn tuple(&mut self, count: usize) -> &mut Self {
-        self.code(code::TUPLE).count(count)
+        self.counted(code::TUPLE, count)
     }
 
     /// A list of the next `count` values.
     pub fn list(&mut self, count: usize) -> &mut Self {
-        self.code(code::LIST).count(count)
+        self.counted(code::LIST, count)
     }
 
     /// The beginning of a dict.
@@ -148,7 +153,7 @@ impl Writer {
                 let json = codec::encode(value, Serializer::Json, None);
                 self.has_json = true;
                 self.large |= json.is_err();
-                self.code(code::FROZENSET).count(1).bytes(&json.unwrap_or_default().data)
+                self.counted(code::FROZENSET, 1).bytes(&json.unwrap_or_default().data)
             }
         }
     }
@@ -156,6 +161,20 @@ impl Writer {
     /// A dict of the app's values.
     pub(crate) fn carried_map(&mut self, map: &Map) -> &mut Self {
         map.iter().fold(self.dict(), |writer, (key, value)| writer.str(key).carried(value)).end()
+    }
+
+    /// A list whose length is not known yet. Returns the place for [`end_list`](Writer::end_list).
+    pub(crate) fn begin_list(&mut self) -> usize {
+        self.list(0).buffer.len()
+    }
+
+    /// Sets the length of that list.
+    pub(crate) fn end_list(&mut self, place: usize, count: usize) -> &mut Self {
+        let count = self.count(count);
+        if let Some(length) = self.buffer.get_mut(..place).and_then(<[u8]>::last_chunk_mut) {
+            *length = count;
+        }
+        self
     }
 
     /// Whether Python has anything to unpack.
@@ -184,9 +203,14 @@ impl Writer {
         self
     }
 
-    fn count(&mut self, count: usize) -> &mut Self {
+    fn counted(&mut self, code: u8, count: usize) -> &mut Self {
+        let [a, b, c, d] = self.count(count);
+        self.raw(&[code, a, b, c, d])
+    }
+
+    fn count(&mut self, count: usize) -> [u8; 4] {
         let counted = i32::try_from(count);
         self.large |= counted.is_err();
-        self.raw(&counted.unwrap_or_default().to_le_bytes())
+        counted.unwrap_or_default().to_le_bytes()
     }
 }
