@@ -47,6 +47,8 @@ pub struct Job<'a> {
 const MAX_INLINE: usize = 32 << 10;
 /// A job that is still larger, by its headers or decoded arguments, is sent as a memfd as a whole.
 const MAX_FRAME: usize = 48 << 10;
+/// Most jobs have fewer bytes.
+const USUAL_FRAME: usize = 2 << 10;
 
 /// A job as it is sent.
 pub(super) struct Frame<'a> {
@@ -57,7 +59,7 @@ pub(super) struct Frame<'a> {
 
 impl<'a> Job<'a> {
     pub(super) fn frame(&self) -> Result<Frame<'a>, HostError> {
-        let mut writer = Writer::new();
+        let mut writer = Writer::with_capacity(USUAL_FRAME);
         let call = &self.call;
         writer.tuple(7);
         writer.uint(self.token).str(call.name).str(call.id).raw(call.request);

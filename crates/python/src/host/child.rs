@@ -342,27 +342,28 @@ impl Child {
 
     /// Sends as many jobs as fit into one packet, and returns their number.
     pub(crate) fn send_packet(&self, jobs: &[Job<'_>]) -> Result<usize, HostError> {
-        let (mut count, mut frames, mut beside) = (0, Vec::new(), Vec::new());
+        let (mut size, mut frames, mut beside) = (OVERHEAD, Vec::new(), Vec::new());
         for job in jobs {
             let frame = match job.frame() {
                 Ok(frame) => frame,
-                Err(error) if count == 0 => return Err(error),
+                Err(error) if frames.is_empty() => return Err(error),
                 Err(_) => break,
             };
-            if OVERHEAD + frames.len() + frame.in_packet.len() > PACKET
-                || beside.len() + frame.beside.len() > MAX_FDS
-            {
+            if size + frame.in_packet.len() > PACKET || beside.len() + frame.beside.len() > MAX_FDS {
                 break;
             }
-            count += 1;
-            frames.extend(frame.in_packet);
+            size += frame.in_packet.len();
+            frames.push(frame.in_packet);
             beside.extend(frame.beside);
         }
-        let mut writer = Writer::new();
-        writer.tuple(2).str("run").tuple(count).raw(&frames);
+        let mut writer = Writer::with_capacity(size);
+        writer.tuple(2).str("run").tuple(frames.len());
+        for frame in &frames {
+            writer.raw(frame);
+        }
         let memory = beside.iter().map(|bytes| memory(bytes)).collect::<io::Result<Vec<_>>>()?;
         let fds: Vec<_> = memory.iter().map(AsFd::as_fd).collect();
-        Ok(if self.packets.send(&writer.finish()?, &fds)? { count } else { 0 })
+        Ok(if self.packets.send(&writer.finish()?, &fds)? { frames.len() } else { 0 })
     }
 
     fn send_message(&self, message: &mut Writer) -> Result<(), HostError> {

@@ -8,6 +8,8 @@ use crate::host::marshal::{MarshalError, Writer};
 
 /// The key that spares Python the search for packed values in all other requests (`python/celeriac/request.py`).
 const PACKED: &str = "celeriac_packed";
+/// Most requests have fewer bytes.
+const USUAL_SIZE: usize = 1024;
 
 /// The marshalled request of a message.
 ///
@@ -20,7 +22,7 @@ pub fn marshal(
     origin: &Origin,
     hostname: &str,
 ) -> Result<Vec<u8>, MarshalError> {
-    let mut writer = Writer::new();
+    let mut writer = Writer::with_capacity(USUAL_SIZE);
     writer.dict();
     let mut extra = None;
     for (key, value) in headers.iter() {

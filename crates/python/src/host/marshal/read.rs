@@ -9,6 +9,8 @@ use super::{code, integer};
 
 /// No report is nested deeper, and the stack is large enough for it.
 const MAX_DEPTH: usize = 100;
+/// A list gets memory for at most so many items before they are read.
+const MAX_RESERVED: usize = 64;
 
 /// Reads one value. Tuples and lists both become [`Value::List`]. Keys that are not text are converted as in JSON.
 ///
@@ -50,11 +52,15 @@ impl<'a> Reader<'a> {
     fn items(&mut self, depth: usize) -> Result<Value, MarshalError> {
         let depth = depth.checked_sub(1).ok_or(MarshalError::Deep)?;
         let count = self.count()?;
-        // Each item takes at least one byte, so this limits the allocation to what has arrived.
+        // Each item takes at least one byte, so a longer list has not arrived.
         if count > self.rest.len() {
             return Err(MarshalError::Short);
         }
-        (0..count).map(|_| self.value(depth)).collect::<Result<_, _>>().map(Value::List)
+        let mut items = Vec::with_capacity(count.min(MAX_RESERVED));
+        for _ in 0..count {
+            items.push(self.value(depth)?);
+        }
+        Ok(Value::List(items))
     }
 
     fn dict(&mut self, depth: usize) -> Result<Value, MarshalError> {
@@ -81,7 +87,8 @@ impl<'a> Reader<'a> {
 
     /// Text. A lone surrogate, which Python allows, becomes a replacement character.
     fn text(&mut self) -> Result<String, MarshalError> {
-        Ok(String::from_utf8_lossy(self.counted()?).into_owned())
+        let bytes = self.counted()?;
+        Ok(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), str::to_owned))
     }
 
     fn long(&mut self) -> Result<Value, MarshalError> {
