@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use celeriac_worker::RequestInfo;
+use futures_util::future::poll_immediate;
 use tokio::sync::{Notify, oneshot};
 
 use super::child_tracker::ChildTracker;
@@ -186,22 +187,29 @@ impl Driver {
     async fn follow(self: &Arc<Self>, id: ChildId, child: Arc<Child>, mut exited: oneshot::Receiver<i32>) {
         let acks_at_once = !self.state.lock().scheduler.sends_ahead;
         let status = loop {
-            tokio::select! {
-                biased;
-                message = child.receive() => match message {
-                    Ok(message) => self.message(id, message),
-                    Err(error) => {
-                        // A task has tampered with the socket, so the child can no longer be trusted.
-                        tracing::error!("Killing child pid:{}: {error}", child.pid());
-                        let _ = child.kill();
-                        break exited.await;
+            let mut next = std::pin::pin!(child.receive());
+            let message = match poll_immediate(&mut next).await {
+                Some(message) => {
+                    // A quick child always has another message, which must not keep its acknowledgements from leaving.
+                    if acks_at_once {
+                        tokio::task::yield_now().await;
                     }
+                    message
+                }
+                None => tokio::select! {
+                    biased;
+                    message = next => message,
+                    status = &mut exited => break status,
                 },
-                status = &mut exited => break status,
-            }
-            // A quick child always has another message, which must not keep its acknowledgements from leaving.
-            if acks_at_once {
-                tokio::task::yield_now().await;
+            };
+            match message {
+                Ok(message) => self.message(id, message),
+                Err(error) => {
+                    // A task has tampered with the socket, so the child can no longer be trusted.
+                    tracing::error!("Killing child pid:{}: {error}", child.pid());
+                    let _ = child.kill();
+                    break exited.await;
+                }
             }
         };
         while let Ok(Some(message)) = child.try_receive() {
