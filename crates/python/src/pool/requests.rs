@@ -1,6 +1,6 @@
 //! The requests that the pool has and has not settled.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value};
@@ -14,7 +14,7 @@ use super::settle;
 /// Requests that wait or run, by the tokens of their jobs.
 pub struct Requests {
     parts: Arc<ExecutorContext>,
-    held: HashMap<Token, HeldRequest>,
+    held: BTreeMap<Token, HeldRequest>,
     last: Token,
     load: watch::Sender<usize>,
 }
@@ -42,12 +42,12 @@ struct LoadGuard(watch::Sender<usize>);
 
 impl Requests {
     pub fn new(parts: Arc<ExecutorContext>) -> Self {
-        Requests { parts, held: HashMap::new(), last: 0, load: watch::Sender::new(0) }
+        Requests { parts, held: BTreeMap::new(), last: 0, load: watch::Sender::new(0) }
     }
 
     /// Counts a request until it is dropped.
     pub fn hold(&self, request: Box<Request>) -> HeldRequest {
-        self.load.send_modify(|load| *load += 1);
+        change_load(&self.load, 1);
         HeldRequest {
             request,
             is_started: false,
@@ -60,7 +60,7 @@ impl Requests {
         }
     }
 
-    /// How many requests are not settled.
+    /// How many requests are not settled. The receiver is notified only when that becomes 0.
     pub fn load(&self) -> watch::Receiver<usize> {
         self.load.subscribe()
     }
@@ -130,6 +130,14 @@ impl Requests {
 
 impl Drop for LoadGuard {
     fn drop(&mut self) {
-        self.0.send_modify(|load| *load -= 1);
+        change_load(&self.0, -1);
     }
+}
+
+/// Wakes the receivers only at 0, since they wait for nothing else.
+fn change_load(load: &watch::Sender<usize>, change: isize) {
+    load.send_if_modified(|load| {
+        *load = load.saturating_add_signed(change);
+        *load == 0
+    });
 }

@@ -192,7 +192,10 @@ impl SessionAcks {
         if self.sent.receiver_count() > 0 {
             tokio::task::yield_now().await;
         }
-        self.sent.send_replace(number);
+        self.sent.send_if_modified(|sent| {
+            *sent = number;
+            self.sent.receiver_count() > 0
+        });
         (&mut sending).await;
         sending.take_output().unwrap_or(Ok(()))
     }

@@ -1,6 +1,6 @@
 //! The jobs that have not ended.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::timers::{Timer, Timers};
@@ -9,7 +9,7 @@ use crate::pool::job::{ChildId, Interrupt, Job, Token};
 /// All jobs, and the order in which those without a child wait for one. Whatever waits is in the table.
 #[derive(Default)]
 pub struct Jobs {
-    by_token: HashMap<Token, Assignment>,
+    by_token: BTreeMap<Token, Assignment>,
     waiting: VecDeque<Token>,
 }
 
