@@ -1,9 +1,10 @@
 //! Renews the leases of a session, so that no Python worker takes them for abandoned.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use celeriac_broker::Error;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::session_leases::SessionLeases;
 use crate::error::is_temporary;
@@ -22,6 +23,8 @@ pub(super) struct LeaseRenewal {
     remaining: Vec<u64>,
     /// When the next batch is due.
     next: Instant,
+    /// Waits for that time. The session asks after each step, and a new timer would be registered each time.
+    timer: Option<Pin<Box<Sleep>>>,
     /// Time between two batches.
     pause: Duration,
     max_round: Duration,
@@ -34,6 +37,7 @@ impl LeaseRenewal {
         LeaseRenewal {
             remaining: Vec::new(),
             next: Instant::now(),
+            timer: None,
             pause: Duration::ZERO,
             max_round: visibility_timeout / 4,
             is_refused: false,
@@ -41,8 +45,8 @@ impl LeaseRenewal {
     }
 
     /// Waits until a batch is to be renewed.
-    pub async fn due(&self) {
-        sleep_until(self.next).await;
+    pub async fn due(&mut self) {
+        self.timer.get_or_insert_with(|| Box::pin(sleep_until(self.next))).await;
     }
 
     /// Renews a batch. `held` returns all leases, for the next round.
@@ -55,7 +59,7 @@ impl LeaseRenewal {
             self.remaining = held();
             self.pause = pause(self.remaining.len(), self.max_round);
         }
-        self.next = Instant::now() + self.pause;
+        (self.next, self.timer) = (Instant::now() + self.pause, None);
         // Leases that have ended since the start of the round are ignored by the script.
         let batch = self.remaining.split_off(self.remaining.len().saturating_sub(BATCH));
         match leases.renew(&batch).await {

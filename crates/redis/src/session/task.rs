@@ -41,7 +41,9 @@ pub(super) async fn run(mut consumer: Consumer, mut commands: mpsc::UnboundedRec
 async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Command>) -> Result<(), End> {
     let (renews, can_fetch, is_in_line) =
         (consumer.renews_leases(), consumer.can_fetch(), consumer.is_in_line());
-    let polls = consumer.queues.has_lists || consumer.line.has_ended();
+    // A poll has nothing to find out while a fetch only waits for room.
+    let is_open = !consumer.polling.is_due || consumer.polling.is_refused;
+    let polls = is_open && (consumer.queues.has_lists || consumer.line.has_ended());
     tokio::select! {
         biased;
         // Comes first: however busy the session is, no lease may expire.
