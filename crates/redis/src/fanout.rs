@@ -6,7 +6,7 @@
 
 mod deduplicator;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ struct Routes {
     /// The session and the queue of each subscription.
     channels: HashMap<Channel, Vec<(u64, Arc<str>)>>,
     /// All queues that are bound to a fan-out exchange.
-    queues: HashSet<String>,
+    queues: BTreeSet<String>,
     /// How long messages of a queue may wait until a session has room.
     ttls: HashMap<String, Duration>,
 }

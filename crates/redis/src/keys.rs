@@ -124,7 +124,7 @@ impl Keys {
         format!("^{}$", words.collect::<Vec<_>>().join(r"\."))
     }
 
-    /// The constants that precede every script.
+    /// The constants that precede `common.lua`.
     pub fn lua(&self) -> String {
         let Options { global_keyprefix, sep, priority_steps, .. } = &self.options;
         let steps = priority_steps.iter().map(u8::to_string).collect::<Vec<_>>().join(", ");

@@ -7,6 +7,7 @@
 use std::sync::OnceLock;
 
 use crate::keys::Keys;
+use crate::options::Order;
 
 /// A script, and the hash by which Redis knows it after the first call.
 #[derive(Debug)]
@@ -18,6 +19,10 @@ pub(crate) struct Script {
 }
 
 impl Script {
+    fn new(code: String, keys: &[&String]) -> Self {
+        Script { code, hash: OnceLock::new(), keys: keys.iter().copied().cloned().collect() }
+    }
+
     /// A connection uses few of the scripts, so it computes no hash in advance.
     pub fn hash(&self) -> &str {
         self.hash.get_or_init(|| redis::Script::new(&self.code).get_hash().to_owned())
@@ -68,20 +73,20 @@ macro_rules! lua {
 
 impl Scripts {
     pub fn new(keys: &Keys) -> Self {
-        let head = keys.lua() + lua!("common");
+        let head = keys.lua() + lua!("basics", "common");
         let [owners, queues, exchanges, aired] =
             &["owners", "queues", "exchanges", "aired"].map(|name| keys.own(name));
         let (unacked, index) = (&keys.unacked(), &keys.unacked_index());
         let deadlines = keys.has_deadlines.then(|| keys.prefixed("_kombu.binding_deadlines"));
         // A full Redis refuses it if its first write adds something.
-        let plain = |code: &str, keys: &[&String]| {
-            let (code, keys) = (format!("{head}{code}"), keys.iter().copied().cloned().collect());
-            Script { code, hash: OnceLock::new(), keys }
-        };
+        let plain = |code: &str, keys: &[&String]| Script::new(format!("{head}{code}"), keys);
         // Frees memory or moves messages between keys. It also gets the key of the owners.
         let always = |code: &str, keys: &[&String]| {
             plain(&format!("{EVEN_WHEN_FULL}{code}"), &[&[owners], keys].concat())
         };
+        let (steps, evenly) =
+            (keys.options.priority_steps.len(), keys.options.queue_order_strategy == Order::RoundRobin);
+        let fetching = lua!("basics", "handover", "settle_and_fetch");
         Scripts {
             carry_leases: always(lua!("carry_leases"), &[unacked, index]),
             commit: plain(lua!("routing", "publishing", "commit"), &[queues, exchanges]),
@@ -110,7 +115,10 @@ impl Scripts {
             renew_leases: always(lua!("renew_leases"), &[index]),
             replace_lease: plain(lua!("replace_lease"), &[unacked]),
             requeue: always(lua!("routing", "requeue"), &[queues, unacked, index]),
-            settle_and_fetch: always(lua!("handover", "settle_and_fetch"), &[queues, unacked, index]),
+            settle_and_fetch: Script::new(
+                format!("local STEPS, EVENLY = {steps}, {evenly}\n{fetching}"),
+                &[owners, queues, unacked, index],
+            ),
             shared_queues: always(lua!("queues", "shared_queues"), &[queues]),
             unlock: always(lua!("unlock"), &[]),
             untrack_bindings: always(lua!("queues", "untrack_bindings"), &[]),

@@ -40,13 +40,6 @@ fn add_owners(server: &Redis, place: &str, count: usize, silence: i64) {
     assert_eq!(answer.trim(), "");
 }
 
-/// A number of `INFO`; the sum if several lines have it.
-fn statistic(server: &Redis, section: &str, name: &str) -> u64 {
-    let info = server.cli(&["INFO", section]);
-    let number = |rest: &str| rest.split([',', '\r']).next().unwrap().parse::<u64>().unwrap();
-    info.split(name).skip(1).map(number).sum()
-}
-
 /// The time of an owner, in seconds from now.
 fn lead(server: &Redis, owner: &str) -> i64 {
     let script = "return redis.call('ZSCORE', 'celeriac.owners', ARGV[1]) / 1000 - redis.call('TIME')[1]";

@@ -6,6 +6,7 @@
 mod conformance;
 mod expiry;
 mod faults;
+mod fetching;
 mod fleet;
 mod leases;
 mod ledgers;

@@ -87,6 +87,13 @@ pub fn ask(server: &Redis, database: &str, command: &[&str]) -> String {
     server.cli(&[&["-n", database], command].concat()).trim().to_owned()
 }
 
+/// A number of `INFO`; the sum if several lines have it.
+pub fn statistic(server: &Redis, section: &str, name: &str) -> u64 {
+    let info = server.cli(&["INFO", section]);
+    let number = |rest: &str| rest.split([',', '\r']).next().unwrap().parse::<u64>().unwrap();
+    info.split(name).skip(1).map(number).sum()
+}
+
 /// The database of a URL.
 pub fn database(url: &str) -> &str {
     url.rsplit('/').next().unwrap()

@@ -12,6 +12,9 @@ use crate::scripts::Script;
 const NEEDS_KEYS: &[u8] = b"\0keys";
 /// How often a script may ask for keys. It needs up to five calls, and more while others change what it reads.
 const MAX_CALLS: usize = 20;
+/// Most calls fit into this size, and so need not grow.
+const USUAL_ARGUMENTS: usize = 32;
+const USUAL_BYTES: usize = 512;
 
 impl RedisClient {
     /// Runs a script. It may run again after a failure.
@@ -31,7 +34,8 @@ impl RedisClient {
         arguments: impl Fn(&mut Cmd) -> &mut Cmd,
     ) -> Result<Value, Error> {
         for _ in 0..MAX_CALLS {
-            match self.run(script, keys, &arguments, error).await? {
+            let names: Vec<_> = keys.iter().map(String::as_str).collect();
+            match self.run(script, &names, &arguments, error).await? {
                 Value::Array(needed) if needs_keys(&needed) => {
                     *keys = needed.into_iter().skip(1).filter_map(text).collect();
                 }
@@ -45,7 +49,7 @@ impl RedisClient {
     pub async fn call_or_lose(
         &self,
         script: &Script,
-        keys: &[String],
+        keys: &[&str],
         arguments: impl Fn(&mut Cmd) -> &mut Cmd,
     ) -> Result<Value, Error> {
         self.run(script, keys, arguments, error_of_partial_script).await
@@ -54,7 +58,7 @@ impl RedisClient {
     async fn run(
         &self,
         script: &Script,
-        keys: &[String],
+        keys: &[&str],
         arguments: impl Fn(&mut Cmd) -> &mut Cmd,
         convert: fn(&str, &RedisError) -> Error,
     ) -> Result<Value, Error> {
@@ -71,11 +75,11 @@ impl RedisClient {
     async fn evaluate(
         &self,
         script: &Script,
-        keys: &[String],
+        keys: &[&str],
         arguments: impl Fn(&mut Cmd) -> &mut Cmd,
     ) -> RedisResult<Value> {
         let call = |command: &str, code: &str| {
-            let mut call = Cmd::new();
+            let mut call = Cmd::with_capacity(USUAL_ARGUMENTS, USUAL_BYTES);
             call.arg(command).arg(code).arg(script.keys.len() + keys.len()).arg(&script.keys).arg(keys);
             arguments(&mut call);
             call

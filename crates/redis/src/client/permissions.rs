@@ -41,11 +41,11 @@ impl RedisClient {
     }
 
     /// The error for a script that Redis has denied, or in which it has denied a command.
-    pub(super) async fn script_denial(&self, script: &Script, keys: &[String], failed: &RedisError) -> Error {
+    pub(super) async fn script_denial(&self, script: &Script, keys: &[&str], failed: &RedisError) -> Error {
         let subject = match commands_at_error(&script.code, &failed.to_string()) {
             Some(commands) => commands,
             None if concerns_a_key(failed) => {
-                let keys = script.keys.iter().chain(keys);
+                let keys = script.keys.iter().map(String::as_str).chain(keys.iter().copied());
                 let probes =
                     keys.map(async |key| (!self.may_use(key).await.ok()?).then(|| format!("{key:?}")));
                 let denied: Vec<_> = join_all(probes).await.into_iter().flatten().take(MAX_NAMED).collect();

@@ -50,10 +50,15 @@ pub(crate) fn read(tag: &str, lease: &[u8], keys: &Keys, mark: Mark) -> Option<R
 }
 
 /// A name as a JSON string.
-pub(crate) fn json_string(name: &str) -> Vec<u8> {
+fn json_string(name: &str) -> Vec<u8> {
     let name = Value::from(name);
     // Encoding a string cannot fail.
     codec::encode(&name, Serializer::Json, None).map(|body| body.data.to_vec()).unwrap_or_default()
+}
+
+/// What follows the message in a lease of this queue.
+pub(crate) fn suffix(queue: &str) -> Vec<u8> {
+    [b", \"\", ", json_string(queue).as_slice(), b"]"].concat()
 }
 
 /// kombu takes `None` for an empty name.

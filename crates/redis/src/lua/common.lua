@@ -1,4 +1,5 @@
--- Precedes every script. Before it stand PREFIX, OWN, SEP, STEPS, UNACKED, INDEX and HAS_DEADLINES (`keys.rs`).
+-- Precedes all scripts but the one that fetches. Before it stand `basics.lua`, and PREFIX, OWN, SEP, STEPS, UNACKED, INDEX and
+-- HAS_DEADLINES (`keys.rs`).
 local BINDING, PERMANENT = PREFIX .. '_kombu.binding.', PREFIX .. '_kombu.binding_permanent.'
 local DEADLINES = PREFIX .. '_kombu.binding_deadlines'
 -- OWNERS: a sorted set of all owners with the time of their last heartbeat in ms, 0 when they are being reaped. The time
@@ -11,9 +12,6 @@ local OWNERS, OWNED, CONSUMERS, BOUND = OWN .. 'owners', OWN .. 'owner.', OWN ..
 local QUEUES, EXCHANGES = OWN .. 'queues', OWN .. 'exchanges'
 -- An owner whose last heartbeat is older than this, in ms, is suspected to be dead.
 local DEAD = 6000
--- The limit of one answer in bytes. Redis closes a socket that subscribes to channels when more than 32 MB of answers wait
--- for it, or more than 8 MB for a minute. A single message that is larger is fetched over a socket of its own.
-local MAX_BYTES = 4194304
 
 -- A script may only use the keys in KEYS, and the caller cannot know those that follow from stored data. So before its first
 -- change a script names each of them with `need`. If one is missing it returns `needed`, and is called again with these keys.
@@ -39,17 +37,6 @@ local function list(queue, step)
         return PREFIX .. queue
     end
     return PREFIX .. queue .. SEP .. step
-end
-
--- The time of a lease, rounded up to whole seconds: Redis compares each new score with others, and integers compare several
--- times as fast as fractions.
-local function lease_time()
-    return redis.call('TIME')[1] + 1
-end
-
-local function millis()
-    local time = redis.call('TIME')
-    return time[1] * 1000 + math.floor(time[2] / 1000)
 end
 
 local function is_alive(owner)

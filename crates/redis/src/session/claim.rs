@@ -18,7 +18,7 @@ use redis::{RedisResult, Value};
 
 use crate::client::within;
 use crate::connection_state::ConnectionState;
-use crate::leases::format::json_string;
+use crate::leases::format::suffix;
 use crate::taken;
 
 /// It is not called by its hash, since Redis may forget scripts while the socket is blocked.
@@ -60,7 +60,7 @@ impl Claim {
             list,
             handover: keys.handover(queue),
             tag: format!("{consumer}.{}", FIRST_NUMBER + number),
-            suffix: [b", \"\", ", json_string(queue).as_slice(), b"]"].concat(),
+            suffix: suffix(queue),
             consumers: keys.consumers(queue),
             consumer,
             lease: (session, FIRST_NUMBER + number),

@@ -1,6 +1,6 @@
 //! Takes messages from the queues of a session, delivers them, and settles them.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -251,14 +251,14 @@ impl Consumer {
         }
         // A notification that came meanwhile may concern a message of this batch, which is no miss.
         self.read_notifications();
-        let mut taken = HashMap::new();
-        for (index, messages) in &batch.groups {
-            let Some((queue, _)) = queues.get(*index) else { continue };
-            self.line.served(queue);
-            *taken.entry(&*queue.name).or_default() += messages.len();
-        }
+        let served = || {
+            batch.groups.iter().filter_map(|(index, messages)| Some((&queues.get(*index)?.0, messages.len())))
+        };
+        served().for_each(|(queue, _)| self.line.served(queue));
         if self.connection.client.keys.options.queue_order_strategy == Order::RoundRobin {
-            self.queues.rotate(&taken);
+            self.queues.rotate(|name| {
+                served().filter(|(queue, _)| *queue.name == *name).map(|(_, count)| count).sum()
+            });
         }
     }
 

@@ -1,6 +1,6 @@
 //! The deliveries that a session has not settled yet, and how many more the prefetch limit allows. Without any I/O.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ pub(super) const MAX_FETCH: usize = 256;
 
 pub(super) struct HeldDeliveries {
     pub prefetch: Prefetch,
-    queues: HashMap<Arc<str>, HeldOfQueue>,
+    queues: BTreeMap<Arc<str>, HeldOfQueue>,
     /// Deliveries without a lease, by tag.
     others: BTreeMap<u64, Held>,
     /// The number of all deliveries.
@@ -20,7 +20,7 @@ pub(super) struct HeldDeliveries {
     /// Leases whose messages are still being fetched.
     being_fetched: BTreeSet<u64>,
     /// How many deliveries of each queue do not count towards the prefetch limit.
-    exempt: HashMap<Arc<str>, usize>,
+    exempt: BTreeMap<Arc<str>, usize>,
     last_tag: u64,
 }
 
@@ -33,11 +33,15 @@ struct HeldOfQueue {
     leased: RoaringTreemap,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub(super) struct ConsumedQueue {
     pub name: Arc<str>,
     /// Its messages need no settlement, so they are not leased.
     pub no_ack: bool,
+    /// The keys of its lists, in the order in which they are served.
+    pub lists: Arc<[String]>,
+    /// What follows the message in each of its leases.
+    pub suffix: Arc<[u8]>,
 }
 
 /// An unsettled delivery, or a settled one that still counts towards the prefetch limit.
@@ -73,11 +77,11 @@ impl HeldDeliveries {
     pub fn new(prefetch: Prefetch) -> Self {
         HeldDeliveries {
             prefetch,
-            queues: HashMap::new(),
+            queues: BTreeMap::new(),
             others: BTreeMap::new(),
             count: 0,
             being_fetched: BTreeSet::new(),
-            exempt: HashMap::new(),
+            exempt: BTreeMap::new(),
             last_tag: 0,
         }
     }
@@ -256,7 +260,7 @@ mod tests {
     }
 
     fn queue() -> ConsumedQueue {
-        ConsumedQueue { name: "a".into(), no_ack: false }
+        ConsumedQueue { name: "a".into(), no_ack: false, lists: Arc::default(), suffix: Arc::default() }
     }
 
     #[test]

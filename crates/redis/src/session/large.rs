@@ -12,7 +12,7 @@ use super::held::{ConsumedQueue, HeldDeliveries};
 use super::opened::OpenedMessage;
 use super::polling::Polling;
 use crate::connection_state::ConnectionState;
-use crate::leases::format::json_string;
+use crate::leases::format::suffix;
 use crate::leases::large;
 
 /// Time before the second attempt to fetch a message. It doubles with each failure, up to the limit.
@@ -155,7 +155,7 @@ impl LargeMessages {
 
 /// The message of a lease, which is `[message, "", queue]`.
 fn payload(lease: Vec<u8>, queue: &str) -> Option<Bytes> {
-    let end = lease.len().checked_sub(json_string(queue).len() + b", \"\", ]".len())?;
+    let end = lease.len().checked_sub(suffix(queue).len())?;
     (end > 0).then(|| Bytes::from(lease).slice(1..end))
 }
 

@@ -117,7 +117,7 @@ impl Line {
 
     /// Adds the lists of a queue that has so many consumers.
     pub fn add(&mut self, queue: &ConsumedQueue, consumers: usize) {
-        for (step, list) in self.connection.client.keys.lists(&queue.name).enumerate() {
+        for (step, list) in queue.lists.iter().enumerate() {
             self.last_number += 1;
             self.places.push(Place {
                 queue: queue.clone(),
@@ -127,7 +127,7 @@ impl Line {
                     self.session,
                     self.last_number,
                     &queue.name,
-                    list,
+                    list.clone(),
                 )),
                 is_changed: false,
                 is_muted: false,
@@ -177,7 +177,7 @@ impl Line {
 
     /// Records that a fetch has taken messages of a queue.
     pub fn served(&mut self, queue: &ConsumedQueue) {
-        for place in self.places.iter_mut().filter(|place| place.queue == *queue) {
+        for place in self.places.iter_mut().filter(|place| place.queue.name == queue.name) {
             (place.is_changed, place.misses) = (false, 0);
             place.turn = place.turn.filter(|_| place.wait.is_some() || place.is_crowded());
         }
@@ -186,8 +186,11 @@ impl Line {
     /// Records that a fetch has left a queue empty.
     pub fn emptied(&mut self, queue: &ConsumedQueue) {
         let steps = self.connection.client.keys.options.priority_steps.len();
-        let changed: Vec<_> =
-            self.places.iter_mut().filter(|place| place.is_changed && place.queue == *queue).collect();
+        let changed: Vec<_> = self
+            .places
+            .iter_mut()
+            .filter(|place| place.is_changed && place.queue.name == queue.name)
+            .collect();
         // The hourly sweep touches all lists at once.
         let is_sweep = steps > 1 && changed.len() == steps;
         for place in changed {

@@ -95,7 +95,7 @@ impl Polling {
         // A new list and a deleted queue cancel out in one count, so only every second poll counts the queues.
         self.counted_queues = is_notified || !self.counted_queues;
         let counted = if self.counted_queues { queues } else { &[] };
-        let lists = queues.iter().flat_map(|queue| client.keys.lists(&queue.name));
+        let lists = queues.iter().flat_map(|queue| queue.lists.iter().cloned());
         let keys: Vec<_> =
             lists.chain(counted.iter().map(|queue| client.keys.consumers(&queue.name))).collect();
         self.is_due = client.count_existing(&keys).await? != Some(counted.len());

@@ -1,6 +1,5 @@
 //! The queues that a session consumes, and its registration as their consumer.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use celeriac_broker::{Error, Subscription};
@@ -10,6 +9,7 @@ use super::line::Line;
 use super::polling::Polling;
 use crate::connection_state::ConnectionState;
 use crate::fanout::FanoutSubscriptions;
+use crate::leases::format::suffix;
 use crate::owner::shared_queues::empty_handover;
 use crate::reply::number;
 use crate::signals::Signals;
@@ -45,8 +45,8 @@ impl ConsumedQueues {
     }
 
     /// Moves those that have delivered most to the end, as kombu does after each message (`kombu/utils/scheduling.py`).
-    pub fn rotate(&mut self, taken: &HashMap<&str, usize>) {
-        self.queues.sort_by_key(|queue| taken.get(&*queue.name));
+    pub fn rotate(&mut self, taken: impl Fn(&str) -> usize) {
+        self.queues.sort_by_cached_key(|queue| taken(&queue.name));
     }
 
     /// Starts to consume a queue, unless the session does already.
@@ -61,7 +61,12 @@ impl ConsumedQueues {
             return Ok(());
         }
         let client = &self.connection.client;
-        let queue = ConsumedQueue { name: name.into(), no_ack: subscription.no_ack };
+        let queue = ConsumedQueue {
+            name: name.into(),
+            no_ack: subscription.no_ack,
+            lists: client.keys.lists(name).collect(),
+            suffix: suffix(name).into(),
+        };
         // A queue without acknowledgements has replies for one client, and is not worth more sockets.
         let has_line = !queue.no_ack && !self.fanout.has_queue(name);
         if has_line {
@@ -124,8 +129,7 @@ impl ConsumedQueues {
     fn watch_lists(&mut self) {
         let has_lists = self.with_lists().next().is_some();
         self.has_lists = has_lists;
-        let keys = &self.connection.client.keys;
-        self.signals.watch(self.with_lists().flat_map(|queue| keys.lists(&queue.name)));
+        self.signals.watch(self.with_lists().flat_map(|queue| queue.lists.iter().cloned()));
     }
 
     async fn leave(&self, name: &str) -> Result<(), Error> {

@@ -13,10 +13,9 @@ use super::claim::Claim;
 use super::held::{ConsumedQueue, HeldDeliveries};
 use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
-use crate::leases::format::json_string;
+use crate::leases::format::suffix;
 use crate::leases::{self, MAX_ENDED};
-use crate::options::Order;
-use crate::reply::{array, number};
+use crate::reply::{array, number, text};
 use crate::{owner, taken};
 
 /// Takes, renews and ends leases. A delivery's tag is the last part of its lease's tag.
@@ -28,6 +27,7 @@ pub(super) struct SessionLeases {
 }
 
 /// What one script has taken.
+#[derive(Default)]
 pub(super) struct Batch {
     /// Whether the lists have more messages.
     pub has_more: bool,
@@ -80,19 +80,20 @@ impl SessionLeases {
         queues: &[(ConsumedQueue, usize)],
     ) -> Result<Batch, Error> {
         let client = &self.connection.client;
-        let keys = &client.keys;
-        let claimed = claims.iter().flat_map(|claim| [claim.list.clone(), claim.handover.clone()]);
-        let lists: Vec<_> =
-            claimed.chain(queues.iter().flat_map(|(queue, _)| keys.lists(&queue.name))).collect();
-        let is_fair = keys.options.queue_order_strategy == Order::RoundRobin;
-        let call = client.call_or_lose(&client.scripts.settle_and_fetch, &lists, |call| {
-            call.arg(&self.prefix).arg(held.next_tag()).arg(held.total_room());
-            call.arg(u8::from(is_fair)).arg(finished.len()).arg(finished).arg(claims.len());
-            for Claim { tag, list, handover, suffix, .. } in claims {
-                call.arg(tag).arg(list).arg(handover).arg(suffix);
+        let claimed = claims.iter().flat_map(|claim| [&claim.list, &claim.handover]);
+        let lists = claimed.chain(queues.iter().flat_map(|(queue, _)| &*queue.lists));
+        let keys: Vec<_> = lists.map(String::as_str).collect();
+        let call = client.call_or_lose(&client.scripts.settle_and_fetch, &keys, |call| {
+            call.arg(&self.connection.owner).arg(&self.prefix).arg(held.next_tag()).arg(held.total_room());
+            call.arg(finished.len()).arg(claims.len());
+            for tag in finished {
+                call.arg(self.name(*tag));
+            }
+            for claim in claims {
+                call.arg(&claim.tag).arg(&claim.suffix);
             }
             for (queue, room) in queues {
-                call.arg(&*queue.name).arg(json_string(&queue.name)).arg(room).arg(u8::from(queue.no_ack));
+                call.arg(&*queue.name).arg(&*queue.suffix).arg(room).arg(u8::from(queue.no_ack));
             }
             call
         });
@@ -134,9 +135,9 @@ impl SessionLeases {
     pub async fn replace(&self, tag: u64, envelope: &Envelope) -> Result<(), Error> {
         let name = self.name(tag);
         let envelope = Envelope { delivery_tag: name.clone(), ..envelope.clone() };
-        let queue = json_string(&envelope.routing_key);
+        let suffix = suffix(&envelope.routing_key);
         let Ok(payload) = envelope.encode() else { return Ok(()) };
-        let lease = [b"[", payload.as_slice(), b", \"\", ", &queue, b"]"].concat();
+        let lease = [b"[", payload.as_slice(), &suffix].concat();
         let client = &self.connection.client;
         let call = client.call(&client.scripts.replace_lease, |call| call.arg(&name).arg(&lease));
         match call.await {
@@ -165,26 +166,22 @@ impl Batch {
 
     /// Reads the answer of `settle_and_fetch.lua`.
     fn read(answer: Value) -> Option<Self> {
-        let Value::Array(answer) = answer else { return None };
-        let [_, has_more, groups, deleted, invalid] = <[Value; 5]>::try_from(answer).ok()?;
-        let name = |value| redis::from_redis_value(value).unwrap_or_default();
-        Some(Batch {
-            has_more: number(&has_more) == Some(1),
-            groups: array(groups).into_iter().map(read_group).collect::<Option<_>>()?,
-            deleted: array(deleted).into_iter().map(name).collect(),
-            invalid: array(invalid).into_iter().map(name).collect(),
-        })
+        let mut items = array(answer).into_iter();
+        let mut batch = Batch { has_more: number(&items.next()?)? == 1, ..Batch::default() };
+        for item in items {
+            match item {
+                Value::Int(queue @ 1..) => batch.groups.push((usize::try_from(queue - 1).ok()?, Vec::new())),
+                Value::Int(size) => batch.groups.last_mut()?.1.push(Taken::TooLarge(size.checked_neg()?)),
+                Value::BulkString(payload) => batch.groups.last_mut()?.1.push(Taken::Message(payload.into())),
+                fault => {
+                    let [kind, queue] = <[Value; 2]>::try_from(array(fault)).ok()?.map(text);
+                    match kind?.as_str() {
+                        "undeclared" => batch.deleted.push(queue?),
+                        _ => drop(batch.invalid.insert(queue?)),
+                    }
+                }
+            }
+        }
+        Some(batch)
     }
-}
-
-/// Reads a queue's number, which starts at 1, the tag of the first message, and the messages.
-fn read_group(group: Value) -> Option<(usize, Vec<Taken>)> {
-    let mut group = array(group).into_iter();
-    let queue = usize::try_from(number(&group.next()?)?).ok()?.checked_sub(1)?;
-    let messages = group.skip(1).map(|message| match message {
-        Value::BulkString(payload) => Some(Taken::Message(payload.into())),
-        Value::Int(size) => Some(Taken::TooLarge(size)),
-        _ => None,
-    });
-    Some((queue, messages.collect::<Option<_>>()?))
 }
