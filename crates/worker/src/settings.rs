@@ -37,6 +37,10 @@ mod host;
 mod installed;
 #[cfg(test)]
 mod page;
+#[cfg(test)]
+mod policy {
+    mod record;
+}
 pub(crate) mod producer;
 pub(crate) mod recovery;
 mod resolve;

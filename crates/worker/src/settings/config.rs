@@ -210,4 +210,4 @@ impl Config {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

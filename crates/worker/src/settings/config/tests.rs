@@ -64,7 +64,7 @@ fn the_worker_has_the_declared_defaults() {
 }
 
 /// An app that has these settings.
-struct App(Map);
+pub(in crate::settings) struct App(pub Map);
 
 impl AppConf for App {
     type Error = String;
