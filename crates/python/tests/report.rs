@@ -9,7 +9,7 @@ use celeriac_protocol::{EncodedBody, Value};
 use celeriac_python::report::{Features, Report, ReportError};
 use celeriac_testkit::{Python, TempDir, workspace_root};
 use celeriac_worker::settings::celery::{NEW_IN_5_7, OTHERS};
-use celeriac_worker::settings::{Config, ExtraConfig, HonouredBy, PythonConfig};
+use celeriac_worker::settings::{Config, ExtraConfig, HonouredBy};
 
 mod defaults;
 mod secure;
@@ -245,18 +245,4 @@ fn settings_that_are_read_are_honoured() {
         let is_read = source.contains(&format!("\"{name}\""));
         assert!(!is_read, "{name} is read");
     }
-}
-
-/// The Python side reports the settings that only celeriac has, too.
-#[test]
-fn an_app_reports_celeriac_s_own_settings() {
-    let script = "import sys\nsys.path.insert(0, sys.argv[1])\nfrom celeriac.compat import own_settings\nprint(*own_settings.OWN, sep='\\n')";
-    let package = workspace_root().join("python");
-    let reported = Python::find().run(script, &[package.to_str().unwrap()], &[]);
-    let own = Config::DECLARED
-        .iter()
-        .chain(PythonConfig::DECLARED.iter().filter(|setting| setting.name != "celeriac_control_url"))
-        .chain(ExtraConfig::DECLARED)
-        .filter(|setting| setting.name.starts_with("celeriac_") && setting.by == HonouredBy::Celeriac);
-    assert_eq!(reported.lines().collect::<Vec<_>>(), own.map(|setting| setting.name).collect::<Vec<_>>());
 }

@@ -7,14 +7,10 @@
 //! # How to add a setting
 //! [`Config`], [`PythonConfig`] and [`Settings`] get no new fields: programs may name all that they have.
 //!
-//! 1. Declare it in [`ExtraConfig`], in `settings/extra.rs`. If Celery has it, update its row in `settings/celery.rs`. Run
-//!    `UPDATE_DOCS=1 cargo test -p celeriac-worker --lib settings` to update `docs/reference/settings.md`.
-//! 2. Pass its value to the part that acts on it, by a builder method, as
-//!    [`Producer::control_broker`](crate::Producer::control_broker) takes `celeriac_control_url`. A Rust program's parts
-//!    are built in `crates/celeriac/src/app/builder.rs`, a Python app's in
-//!    `crates/cli/src/python/messenger/worker.rs`.
-//! 3. If a Python app has the setting and Celery does not, add its name to `OWN` in `python/celeriac/compat/own_settings.py`,
-//!    its reader to `python/celeriac/report/settings.py`, and its name to `crates/celeriac/src/exported/parts.rs`.
+//! 1. Declare it in `settings/extra.rs`: in [`ExtraConfig`], or in `PythonOnlyConfig` if Rust programs lack it. If Celery
+//!    has it, update its row in `settings/celery.rs`. `UPDATE_DOCS=1 cargo test -p celeriac-worker --lib settings` then
+//!    adds it to `docs/reference/settings.md` and to `python/celeriac/compat/own_settings.py`.
+//! 2. Read it where it applies: from the producer's `extra_config()` in Rust, or by `own_setting` in Python.
 //!
 //! The compiler or a test reports a mistake: a wrong type or default, a page that is out of date.
 //!
@@ -57,6 +53,8 @@ pub use declare::{Declared, HonouredBy};
 pub use delivery::DeliveryMode;
 pub use error::{ConfigError, SettingError};
 pub use extra::ExtraConfig;
+#[doc(hidden)]
+pub use extra::PythonOnlyConfig;
 pub use gossip::GossipMode;
 pub use host::{host, origin};
 #[doc(hidden)]

@@ -5,35 +5,42 @@ from __future__ import annotations
 import os
 from typing import Any
 
-#: Those that the worker's messenger acts on.
-OWN = (
-    "celeriac_gossip",
-    "celeriac_gossip_watchers",
-    "celeriac_gossip_beat",
-    "celeriac_max_deliveries",
-    "celeriac_delivery",
-    "celeriac_control_url",
-    "celeriac_keep_failed",
-    "celeriac_failed_max_count",
-    "celeriac_failed_max_size",
-    "celeriac_failed_max_age",
-    "celeriac_keep_revokes",
-    "celeriac_wait_for_unknown",
-    "celeriac_handover_after",
-    "celeriac_limits_url",
-    "celeriac_rebalance_quorum",
-    "celeriac_recovery",
-    "celeriac_lost_after",
-    "celeriac_recovery_backoff",
-    "celeriac_early_return",
-    "celeriac_renew_leases",
-    "celeriac_skip_repeats",
-    "celeriac_fetch_past_countdowns",
-)
-#: Those that it is told, because it lists the cures (`crates/worker/src/settings/cures.rs`).
-REPORTED = (*OWN, "celeriac_hold_results", "celeriac_fast_paths", "celeriac_shield_tasks", "celeriac_follow_sentinel")
-BEAT = ("celeriac_beat_catch_up", "celeriac_beat_name", "celeriac_beat_separate", "celeriac_beat_standalone")
-ALL = (*REPORTED, *BEAT, "celeriac_awaited_by", "celeriac_django_connections", "celeriac_live_stacks")
+#: Each with its kind, if the messenger reads it. `crates/worker/src/settings/page.rs` generates this.
+ALL = {
+    "celeriac_awaited_by": None,
+    "celeriac_beat_catch_up": None,
+    "celeriac_beat_name": None,
+    "celeriac_beat_separate": None,
+    "celeriac_beat_standalone": None,
+    "celeriac_control_url": "text",
+    "celeriac_delivery": "text",
+    "celeriac_django_connections": None,
+    "celeriac_early_return": "flag",
+    "celeriac_failed_max_age": "seconds",
+    "celeriac_failed_max_count": "number",
+    "celeriac_failed_max_size": "number",
+    "celeriac_fast_paths": "flag",
+    "celeriac_fetch_past_countdowns": "flag",
+    "celeriac_follow_sentinel": "flag",
+    "celeriac_gossip": "text",
+    "celeriac_gossip_beat": "seconds",
+    "celeriac_gossip_watchers": "number",
+    "celeriac_handover_after": "seconds",
+    "celeriac_hold_results": "flag",
+    "celeriac_keep_failed": "flag",
+    "celeriac_keep_revokes": "flag",
+    "celeriac_limits_url": "text",
+    "celeriac_live_stacks": None,
+    "celeriac_lost_after": "seconds",
+    "celeriac_max_deliveries": "number",
+    "celeriac_rebalance_quorum": "flag",
+    "celeriac_recovery": "flag",
+    "celeriac_recovery_backoff": "seconds",
+    "celeriac_renew_leases": "flag",
+    "celeriac_shield_tasks": "flag",
+    "celeriac_skip_repeats": "flag",
+    "celeriac_wait_for_unknown": "seconds",
+}
 
 
 def with_type(argument: str) -> str:

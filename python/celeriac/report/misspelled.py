@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 from typing import Any
 
@@ -47,7 +47,7 @@ def about_setting(key: str, prefix: str) -> str | None:
     return None if meant == key else f"{key} has no effect; did you mean {meant}?"
 
 
-def nearest(name: str, names: Sequence[str], similarity: float) -> str | None:
+def nearest(name: str, names: Iterable[str], similarity: float) -> str | None:
     """The first word is compared on its own, since it makes all names similar."""
     first, _, rest = name.partition("_")
     if not get_close_matches(first, ["celeriac"], 1, CLOSE):

@@ -7,7 +7,7 @@ from typing import Any
 from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
 
-from ..compat.own_settings import REPORTED, as_flag, own_setting
+from ..compat.own_settings import ALL, as_flag, own_setting
 from .misspelled import misspelled
 from .values import (
     LARGEST,
@@ -54,6 +54,8 @@ def retry_policy(name: str, value: Any, notes: Notes) -> Any:
     return normalised(value, {"max_retries": LIMIT}, notes, f"{name}: ") if isinstance(value, dict) else value
 
 
+KINDS: dict[str, Reader] = {"flag": spelled_flag, "number": KEPT, "seconds": SECONDS, "text": text}
+REPORTED = [name for name, kind in ALL.items() if kind]
 #: The settings that the messenger acts on. The worker's options are in `options.py`, the broker's in `connection.py`.
 READERS: dict[str, Reader] = {
     **{name: flag for name, option in flatten(NAMESPACES) if option.type == "bool" and name != "broker_use_ssl"},
@@ -76,32 +78,10 @@ READERS: dict[str, Reader] = {
     "worker_log_format": text,
     "worker_proc_alive_timeout": timeout,
     "worker_soft_shutdown_timeout": Quantity(LONGEST, is_whole=False, above=LONGEST, negative="no soft shutdown"),
-    "celeriac_control_url": text,
-    "celeriac_delivery": text,
-    "celeriac_gossip": text,
+    **{name: KINDS[kind] for name, kind in ALL.items() if kind},
     "celeriac_gossip_beat": spelled_number,
     "celeriac_gossip_watchers": spelled_number,
     "celeriac_max_deliveries": LIMIT,
-    "celeriac_keep_failed": spelled_flag,
-    "celeriac_failed_max_count": KEPT,
-    "celeriac_failed_max_size": KEPT,
-    "celeriac_failed_max_age": SECONDS,
-    "celeriac_keep_revokes": spelled_flag,
-    "celeriac_wait_for_unknown": SECONDS,
-    "celeriac_handover_after": SECONDS,
-    "celeriac_hold_results": spelled_flag,
-    "celeriac_limits_url": text,
-    "celeriac_lost_after": SECONDS,
-    "celeriac_rebalance_quorum": spelled_flag,
-    "celeriac_recovery": spelled_flag,
-    "celeriac_early_return": spelled_flag,
-    "celeriac_renew_leases": spelled_flag,
-    "celeriac_skip_repeats": spelled_flag,
-    "celeriac_fetch_past_countdowns": spelled_flag,
-    "celeriac_fast_paths": spelled_flag,
-    "celeriac_shield_tasks": spelled_flag,
-    "celeriac_follow_sentinel": spelled_flag,
-    "celeriac_recovery_backoff": SECONDS,
 }
 
 

@@ -8,7 +8,7 @@ use celeriac_worker::settings::{Config, ExtraConfig};
 use serde_json::Value;
 
 use super::Exported;
-use super::parts::NEWER_SETTINGS;
+use super::parts::newer_settings;
 use crate::environment;
 
 impl Exported {
@@ -25,7 +25,7 @@ impl Exported {
 
     /// Moves the settings that version 0.3.0 would refuse.
     pub fn set_newer_settings_aside(&mut self) {
-        for name in NEWER_SETTINGS {
+        for name in newer_settings() {
             if let Some(value) = self.settings.remove(name) {
                 let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
                 self.parts.newer_settings.insert(name.to_owned(), text);

@@ -3,21 +3,24 @@
 
 use std::collections::BTreeMap;
 
+use celeriac_worker::settings::ExtraConfig;
 use serde::{Deserialize, Serialize};
 
-/// The settings that version 0.3.0 would refuse.
-pub(super) const NEWER_SETTINGS: [&str; 11] = [
-    "celeriac_delivery",
-    "celeriac_early_return",
-    "celeriac_fetch_past_countdowns",
-    "celeriac_handover_after",
-    "celeriac_keep_revokes",
-    "celeriac_rebalance_quorum",
-    "celeriac_recovery",
-    "celeriac_renew_leases",
-    "celeriac_skip_repeats",
-    "celeriac_wait_for_unknown",
-    "worker_enable_prefetch_count_reduction",
+/// The settings of [`ExtraConfig`] that version 0.3.0 knows.
+const OLDER_SETTINGS: [&str; 13] = [
+    "celeriac_beat_catch_up",
+    "celeriac_beat_name",
+    "celeriac_beat_separate",
+    "celeriac_beat_standalone",
+    "celeriac_control_url",
+    "celeriac_failed_max_age",
+    "celeriac_failed_max_count",
+    "celeriac_failed_max_size",
+    "celeriac_keep_failed",
+    "celeriac_limits_url",
+    "celeriac_lost_after",
+    "celeriac_recovery_backoff",
+    "task_routes",
 ];
 const APP_ID: &str = "app id";
 const APP_STORE: &str = "app store";
@@ -25,6 +28,11 @@ const APP_STORE: &str = "app store";
 const TASK: &str = "task ";
 
 type Texts = BTreeMap<String, String>;
+
+/// The settings that version 0.3.0 would refuse.
+pub(super) fn newer_settings() -> impl Iterator<Item = &'static str> {
+    ExtraConfig::DECLARED.iter().map(|setting| setting.name).filter(|name| !OLDER_SETTINGS.contains(name))
+}
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(from = "Texts", into = "Texts")]
@@ -49,7 +57,7 @@ impl From<Texts> for Parts {
         for (key, text) in entries {
             if let Some(task) = key.strip_prefix(TASK) {
                 parts.task_options.insert(task.to_owned(), text);
-            } else if NEWER_SETTINGS.contains(&key.as_str()) {
+            } else if newer_settings().any(|name| name == key) {
                 parts.newer_settings.insert(key, text);
             } else {
                 parts.url_options.insert(key, text);

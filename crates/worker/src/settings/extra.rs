@@ -71,6 +71,30 @@ settings! {
     }
 }
 
+settings! {
+    /// The settings that only the processes of a Python app act on. A Rust program refuses them.
+    #[doc(hidden)]
+    #[non_exhaustive]
+    pub struct PythonOnlyConfig {
+        /// Replace slow functions of Celery in the processes that run tasks; none follows `celeriac_delivery`, and true
+        /// defers more results.
+        celeriac_fast_paths: Option<bool> = None, Celeriac "see [fast paths](fast-paths.md)";
+        /// Hold results in memory while the result store is unreachable; none follows `celeriac_delivery`, and true also
+        /// lets tasks wait for the store.
+        celeriac_hold_results: Option<bool> = None, Celeriac "see [results](results.md#when-the-store-is-unavailable)";
+        /// Keep a SIGTERM that goes to all processes from the tasks; none follows `celeriac_delivery`.
+        celeriac_shield_tasks: Option<bool> = None, Celeriac "see [pools](pools.md#child-processes)";
+        /// Close the app's connections to a silent master that Sentinel has replaced; none follows `celeriac_delivery`.
+        celeriac_follow_sentinel: Option<bool> = None, Celeriac "see [Redis](../brokers/redis.md#sentinel)";
+        /// Who awaits the coroutines of tasks without the option `awaited_by`: `worker` or `app`.
+        celeriac_awaited_by: Option<String> = None, App "see [coroutines](coroutines.md#who-awaits-a-coroutine)";
+        /// The most tasks of the pool `asyncio` that have Django's connections at once, 1 or more.
+        celeriac_django_connections: u32 = 10, App "see [coroutines](coroutines.md#django)";
+        /// Start a thread in each process that runs tasks, which reports their stacks.
+        celeriac_live_stacks: bool = true, App "see [stuck tasks](../guides/troubleshooting.md#a-task-is-stuck)";
+    }
+}
+
 impl ExtraConfig {
     /// A field that a program assigns counts as set only if it differs from its default.
     pub(crate) fn chosen(&self) -> Chosen {

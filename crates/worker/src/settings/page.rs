@@ -1,4 +1,8 @@
-//! `docs/reference/settings.md`, made from the declarations, and the table of the cures in `guarantees.md`.
+//! What is generated from the declarations: `docs/reference/settings.md`, the table of the cures in `guarantees.md`, and
+//! the list of settings in the Python package.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use celeriac_protocol::Value;
 
@@ -6,7 +10,8 @@ use super::celery::{NEW_IN_5_7, OTHERS, Row};
 use super::config::{Config, PythonConfig};
 use super::cures::{CURES, Cure, Scope};
 use super::declare::{Declared, HonouredBy};
-use super::extra::ExtraConfig;
+use super::extra::{ExtraConfig, PythonOnlyConfig};
+use super::value::SettingValue;
 
 const ABOUT: &str = "\
 # Settings
@@ -43,25 +48,6 @@ In a Rust program, celeriac honours every setting of the first two tables. In a 
 |---|---|---|---|---|
 ";
 
-/// Only the Python processes read these settings, so no struct declares them.
-const OF_PYTHON: &str = "| `celeriac_fast_paths` | none | true or false | Replace slow functions of Celery in the processes \
-                          that run tasks; none follows `celeriac_delivery`, and true defers more results. \
-                          | celeriac: see [fast paths](fast-paths.md) |\n\
-                          | `celeriac_hold_results` | none | true or false | Hold results in memory while the result store \
-                          is unreachable; none follows `celeriac_delivery`, and true also lets tasks wait for the store. \
-                          | celeriac: see [results](results.md#when-the-store-is-unavailable) |\n\
-                          | `celeriac_shield_tasks` | none | true or false | Keep a SIGTERM that goes to all processes from \
-                          the tasks; none follows `celeriac_delivery`. | celeriac: see [pools](pools.md#child-processes) |\n\
-                          | `celeriac_follow_sentinel` | none | true or false | Close the app's connections to a silent master \
-                          that Sentinel has replaced; none follows `celeriac_delivery`. \
-                          | celeriac: see [Redis](../brokers/redis.md#sentinel) |\n\
-                          | `celeriac_awaited_by` | none | `worker` or `app` | Who awaits the coroutines of tasks without \
-                          the option `awaited_by`. | celeriac: see [coroutines](coroutines.md#who-awaits-a-coroutine) |\n\
-                          | `celeriac_django_connections` | 10 | a positive integer | The most tasks of the pool `asyncio` \
-                          that have Django's connections at once. | celeriac: see [coroutines](coroutines.md#django) |\n\
-                          | `celeriac_live_stacks` | true | true or false | Start a thread in each process that runs tasks, \
-                          which reports their stacks. | celeriac: see [stuck tasks](../guides/troubleshooting.md#a-task-is-stuck) |\n";
-
 /// Setting one of these means more than its default, whatever the value.
 const SHOWN_AS_UNSET: [&str; 3] =
     ["celeriac_recovery", "celeriac_recovery_backoff", "worker_prefetch_multiplier"];
@@ -78,7 +64,11 @@ fn page() -> String {
     page += "| setting | default | values | meaning | honoured by |\n|---|---|---|---|---|\n";
     let is_own = |setting: &&Declared| ExtraConfig::DECLARED.iter().all(|extra| extra.name != setting.name);
     page += &rows(PythonConfig::DECLARED.iter().filter(is_own), &PythonConfig::default().table());
-    page += OF_PYTHON;
+    // Their code is celeriac's, even where it runs in the app's processes.
+    let of_python = PythonOnlyConfig::DECLARED.iter();
+    let of_python =
+        Vec::from_iter(of_python.map(|setting| Declared { by: HonouredBy::Celeriac, ..*setting }));
+    page += &rows(&of_python, &PythonOnlyConfig::default().table());
     page +=
         "\n## Celery's other settings\n\nThey belong to Python apps; a Rust program does not have them.\n\n";
     page += "| settings | honoured by |\n|---|---|\n";
@@ -150,15 +140,39 @@ fn with_cures(page: &str) -> String {
     format!("{before}{HEAD}{rows}\n{after}")
 }
 
-/// `UPDATE_DOCS=1` writes the pages anew.
+/// `own_settings.py` with the current list of celeriac's own settings.
+fn with_settings(module: &str) -> String {
+    const HEAD: &str = "\nALL = {\n";
+    let (before, rest) = module.split_once(HEAD).unwrap();
+    let kind = |setting: &Declared| match setting.values {
+        _ if !setting.by.reads_app_conf() => "None",
+        bool::VALUES => r#""flag""#,
+        u32::VALUES => r#""number""#,
+        Duration::VALUES => r#""seconds""#,
+        _ => r#""text""#,
+    };
+    let declared =
+        [Config::DECLARED, ExtraConfig::DECLARED, PythonConfig::DECLARED, PythonOnlyConfig::DECLARED]
+            .concat();
+    let own = declared.iter().filter(|setting| setting.name.starts_with("celeriac_"));
+    let kinds: BTreeMap<_, _> = own.map(|setting| (setting.name, kind(setting))).collect();
+    let rows = String::from_iter(kinds.iter().map(|(name, kind)| format!("    {name:?}: {kind},\n")));
+    format!("{before}{HEAD}{rows}{}", &rest[rest.find('}').unwrap()..])
+}
+
+/// `UPDATE_DOCS=1` writes the files anew.
 #[test]
-fn pages_are_up_to_date() {
-    let file = |name| format!("{}/../../docs/reference/{name}.md", env!("CARGO_MANIFEST_DIR"));
-    let read = |name| std::fs::read_to_string(file(name)).unwrap();
-    for (name, text) in [("settings", page()), ("guarantees", with_cures(&read("guarantees")))] {
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write(file(name), &text).unwrap();
+fn generated_files_are_up_to_date() {
+    let check = |name: &str, update: fn(&str) -> String| {
+        let file = format!("{}/../../{name}", env!("CARGO_MANIFEST_DIR"));
+        let old = std::fs::read_to_string(&file).unwrap();
+        if std::env::var_os("UPDATE_DOCS").is_none() {
+            assert_eq!(old, update(&old), "run this test with UPDATE_DOCS=1");
+        } else if old != update(&old) {
+            std::fs::write(&file, update(&old)).unwrap();
         }
-        assert_eq!(read(name), text, "run this test with UPDATE_DOCS=1");
-    }
+    };
+    check("docs/reference/settings.md", |_| page());
+    check("docs/reference/guarantees.md", with_cures);
+    check("python/celeriac/compat/own_settings.py", with_settings);
 }
