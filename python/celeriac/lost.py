@@ -23,7 +23,7 @@ from kombu.serialization import prepare_accept_content
 
 from . import guards, versions
 from .messenger.carried import pack_each
-from .compat.own_settings import has_cure
+from .compat import policy
 from .plain import plain
 from .request import complete, headers_of
 
@@ -118,7 +118,7 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
 
 def has_recovery(worker) -> bool:
     has_log = worker._conninfo.transport.driver_type in ("amqp", "redis", "sql")
-    return has_log and has_cure(worker.app, "celeriac_recovery")
+    return has_log and policy.of(worker.app).recovers
 
 
 @contextmanager

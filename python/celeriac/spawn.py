@@ -10,7 +10,7 @@ from typing import Any
 from celery.app import trace
 
 from . import application, child, coroutines, process, wire
-from .compat import preloaded
+from .compat import policy, preloaded
 from .messenger import worker_page
 from .messenger.live_stacks import REPORTER
 from .plain import plain
@@ -49,6 +49,7 @@ def known(worker, given, index, number):
         "parent": os.getpid(),
         "stacks": REPORTER.address,
         "checkpoints": worker.app.celeriac_checkpoints,
+        "policy": policy.of(worker.app)._asdict(),
     }
     os.write(fd, wire.dumps(facts))
     return fd
@@ -108,6 +109,7 @@ def main(sock, fd, *fds):
     sys.path.extend(entry for entry in facts["path"] if entry not in sys.path)
     app.celeriac_checkpoints = facts["checkpoints"]
     app.conf.update(facts["changes"])
+    policy.adopt(app, facts["policy"])
     preloaded.before_steps()
     prepare_coroutines()
     target = child.Worker(SimpleNamespace(app=app, **facts), (sock, fds[0]), facts["parent"])

@@ -17,6 +17,7 @@ import time
 import zipfile
 from pathlib import Path
 
+from celeriac.compat.policy import Policy
 from celeriac.spawn import nameless_file
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -47,8 +48,8 @@ def rights(fds):
 class Link:
     """The parent's side of a stream."""
 
-    def __init__(self, sock):
-        self.sock = sock
+    def __init__(self, sock, policy=None):
+        self.sock, self.policy = sock, policy or Policy()
         sock.settimeout(PATIENCE)
 
     def send(self, message, fds=()):
@@ -57,7 +58,11 @@ class Link:
 
     def receive(self):
         head = self.exactly(4)
-        return head and marshal.loads(self.exactly(int.from_bytes(head, "little")))
+        message = head and marshal.loads(self.exactly(int.from_bytes(head, "little")))
+        if message and message[0] == "settings":
+            self.send(("policy", self.policy._asdict()))
+            return self.receive()
+        return message
 
     def agree(self):
         """Answers every call with `None`."""
@@ -130,7 +135,7 @@ class Child:
 class Host:
     """A main process with its children, in a folder of its own."""
 
-    def __init__(self, app="basic", argv=None, env=None, start=True, **options):
+    def __init__(self, app="basic", argv=None, env=None, start=True, policy=None, **options):
         self.folder = tempfile.TemporaryDirectory()
         self.log = Path(self.folder.name) / "stderr"
         options.setdefault("argv", argv or ["celery", *(["-A", app] if app else []), "worker"])
@@ -154,7 +159,7 @@ class Host:
         os.close(stderr)
         theirs.close()
         os.close(zip_fd)
-        self.link = Link(ours)
+        self.link = Link(ours, policy)
         self.pending = []
         if start:
             self.report = self.start()

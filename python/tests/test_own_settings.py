@@ -4,7 +4,7 @@ import os
 import unittest
 from unittest.mock import patch
 
-from celeriac.compat.own_settings import ALL, has_cure, is_adaptive, own_flag, own_setting
+from celeriac.compat.own_settings import ALL, own_flag, own_setting
 from celeriac.report.settings import READERS, setting_facts, spelled_flag
 from celery import Celery
 from celery.exceptions import ImproperlyConfigured
@@ -35,11 +35,11 @@ class Variables(unittest.TestCase):
     def test_a_flag_that_the_app_has_copied_from_a_variable(self):
         for shape in SHAPES:
             self.app.conf.update(celeriac_recovery=shape.format("off"), celeriac_rebalance_quorum=shape.format("on"))
-            self.assertEqual((has_cure(self.app, "celeriac_recovery"), is_adaptive(self.app)), (False, True))
+            conf = setting_facts(self.app, [])["conf"]
+            self.assertEqual((conf["celeriac_recovery"], conf["celeriac_rebalance_quorum"]), (False, True))
 
     def test_an_invalid_flag_is_named(self):
         for name in (name for name, read in READERS.items() if read is spelled_flag):
             with patch.dict(os.environ, {name.upper(): "perhaps"}):
                 self.assertRaisesRegex(ImproperlyConfigured, name, setting_facts, self.app, [])
-                self.assertRaisesRegex(ImproperlyConfigured, name, has_cure, self.app, name)
                 self.assertRaisesRegex(ImproperlyConfigured, name, own_flag, self.app, name, True)

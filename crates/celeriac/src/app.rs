@@ -223,11 +223,7 @@ impl App {
             self.missed_tasks().iter().for_each(|line| tracing::warn!("This worker misses a task: {line}"));
         }
         crate::environment::warnings().for_each(|line| tracing::warn!("{line}"));
-        producer
-            .extra_config()
-            .exceptions_to_preset(|_| None)
-            .iter()
-            .for_each(|line| tracing::warn!("{line}"));
+        producer.policy().exceptions_to_preset().iter().for_each(|line| tracing::warn!("{line}"));
         let mut registry = registry.clone();
         registry.add_state(self.clone());
         if let Some(exported) = &self.0.exported {

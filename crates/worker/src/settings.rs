@@ -10,7 +10,10 @@
 //! 1. Declare it in `settings/extra.rs`: in [`ExtraConfig`], or in `PythonOnlyConfig` if Rust programs lack it. If Celery
 //!    has it, update its row in `settings/celery.rs`. `UPDATE_DOCS=1 cargo test -p celeriac-worker --lib settings` then
 //!    adds it to `docs/reference/settings.md` and to `python/celeriac/compat/own_settings.py`.
-//! 2. Read it where it applies: from the producer's `extra_config()` in Rust, or by `own_setting` in Python.
+//! 2. If it switches a rule on or off, or its meaning depends on other settings, give it a field of `Policy`, in
+//!    `settings/policy.rs`. Python gets the fields that `python/celeriac/compat/policy.py` names.
+//! 3. Read that field where it applies: from the producer's `policy()` in Rust, or `policy.of(app)` in Python. For a plain
+//!    value, use `extra_config()` and `own_setting`.
 //!
 //! The compiler or a test reports a mistake: a wrong type or default, a page that is out of date.
 //!
@@ -21,7 +24,6 @@
 
 pub(crate) mod autoscale;
 pub mod celery;
-mod chosen;
 mod config;
 mod cures;
 mod declare;
@@ -33,10 +35,7 @@ mod host;
 mod installed;
 #[cfg(test)]
 mod page;
-#[cfg(test)]
-mod policy {
-    mod record;
-}
+mod policy;
 pub(crate) mod producer;
 pub(crate) mod recovery;
 mod resolve;
@@ -44,8 +43,8 @@ mod route;
 pub mod text;
 pub mod value;
 mod worker;
+mod written;
 
-pub(crate) use chosen::Chosen;
 pub use config::{Config, PublishRetryPolicy, PythonConfig};
 #[doc(hidden)]
 pub use cures::{CURES, Cure, Scope};
@@ -59,5 +58,7 @@ pub use gossip::GossipMode;
 pub use host::{host, origin};
 #[doc(hidden)]
 pub use installed::InstalledCelery;
+#[doc(hidden)]
+pub use policy::Policy;
 pub use route::Route;
 pub use worker::Settings;

@@ -27,6 +27,7 @@ from ..pools import thread_notes
 from ..pools.runner import needs_celery_pool
 from ..report import report
 from ..report.credentials import ask_provider
+from ..report.settings import fetch_policy
 from .prerequisites import liveness_obstacle, problems
 from .redis_rights import broker_rights
 from .store import examine_store
@@ -113,6 +114,7 @@ def serve(worker: Any) -> NoReturn:
         "undeclared": sorted(name for name, task in worker.app.tasks.items() if needs_declaration(task)),
     }
     worker.runner.prepare_coroutines()  # it refuses their invalid settings
+    fetch_policy(worker.app, messenger)
     messenger.send(("ready", {**report(worker, worker.report_notes), **facts}))
     questions: dict[str, Callable[..., Any]] = {
         "redis_rights": partial(broker_rights, worker.app),

@@ -9,4 +9,5 @@
 | `preloaded`, `lazy` | load the modules that Celery's worker would have loaded, at once or at their first use |
 | `receivers` | tells the app's signal receivers from Celery's |
 | `own_settings` | reads the settings that Celery does not know |
+| `policy` | has the rules that the messenger makes of those |
 """

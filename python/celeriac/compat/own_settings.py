@@ -78,18 +78,3 @@ def as_flag(name: str, value: Any) -> bool:
         return bool(strtobool(bare(value) or False) if isinstance(value, str) else value)
     except TypeError:
         raise ImproperlyConfigured(f"{name} must be true or false, not {value!r}") from None
-
-
-def has_cure(app: Any, switch: str) -> bool:
-    """Whether the cure with this switch is on. The preset `celery` turns off those that the app leaves unset."""
-    setting = own_setting(app, switch)
-    return delivery(app) != "celery" if setting is None else as_flag(switch, setting)
-
-
-def is_adaptive(app: Any) -> bool:
-    return delivery(app) == "adaptive" or own_flag(app, "celeriac_rebalance_quorum", False)
-
-
-def delivery(app: Any) -> str:
-    mode = own_setting(app, "celeriac_delivery")
-    return mode.strip().lower() if isinstance(mode, str) else "standard"

@@ -19,6 +19,7 @@ from ..messenger.live_stacks import REPORTER
 from ..messenger.program import find_program
 from ..pools import thread_notes
 from ..report import report
+from ..report.settings import fetch_policy
 from . import process_signals, state
 from .requests import Exit, Requests
 
@@ -73,6 +74,7 @@ class Loop:
             guards.follow_failover(worker.app)
             worker.runner.start(self.requests.processes)
             worker.consumer.update_strategies()
+            fetch_policy(worker.app, self.link)
             guards.follow_sentinel(worker.app)
             if not worker.runner.uses_celery_pool:
                 self.take_process()

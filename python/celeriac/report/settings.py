@@ -7,7 +7,9 @@ from typing import Any
 from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
 
+from ..compat import policy
 from ..compat.own_settings import ALL, as_flag, own_setting
+from ..plain import plain
 from .misspelled import misspelled
 from .values import (
     LARGEST,
@@ -83,6 +85,13 @@ READERS: dict[str, Reader] = {
     "celeriac_gossip_watchers": spelled_number,
     "celeriac_max_deliveries": LIMIT,
 }
+
+
+def fetch_policy(app: Any, link: Any) -> None:
+    """Call it just before the report, so that both have the same settings."""
+    link.send(("settings", plain(normalised({name: own_setting(app, name) for name in REPORTED}, READERS, []))))
+    (_, rules), _ = link.receive()
+    policy.adopt(app, rules)
 
 
 def setting_facts(app: Any, notes: Notes) -> dict[str, Any]:

@@ -7,9 +7,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from .. import fast
-from ..compat import installed
+from ..compat import installed, policy
 from ..compat import private_names as features
-from ..compat.own_settings import has_cure
 
 #: The features that an app needs, by the module that it has imported for each.
 IMPORTED = {
@@ -17,13 +16,6 @@ IMPORTED = {
     "celeriac.coroutines.callers": [features.COROUTINES],
     "celeriac.resumable.task": [features.RESUMABLE_TASKS, features.QUERYSET_LOOPS, features.SELECT_LOOPS],
 }
-#: Those that belong to a cure, with its switch.
-CURES = (
-    (features.HELD_RESULTS, "celeriac_hold_results"),
-    (features.CHORD_GUARD, "celeriac_skip_repeats"),
-    (features.CHORD_GUARD, "celeriac_recovery"),
-    (features.REPEATED_STEPS, "celeriac_skip_repeats"),
-)
 
 
 def check_features(worker: Any) -> Iterator[str]:
@@ -42,7 +34,13 @@ def check_features(worker: Any) -> Iterator[str]:
 def optional_features(app: Any) -> Iterator[features.Feature]:
     yield from (features.LIVE_STACKS, features.TITLES)
     yield features.AIO  # a task may import it later
-    yield from (feature for feature, switch in CURES if has_cure(app, switch))
+    rules = policy.of(app)
+    if rules.holds_results:
+        yield features.HELD_RESULTS
+    if rules.skips_repeats or rules.recovers:
+        yield features.CHORD_GUARD
+    if rules.skips_repeats:
+        yield features.REPEATED_STEPS
     if "celeriac.pools.green.backends" in sys.modules:
         yield features.SHARED_CONNECTIONS
     if "celeriac.guards.sentinel" in sys.modules:

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use celeriac_beat::app_id;
 use celeriac_broker::{PublisherConnection, Transport};
 use celeriac_worker::RecoverySettings;
+use celeriac_worker::settings::Policy;
 use celeriac_worker::{NativeTask, Next, Producer, Registry, Router, StateType, Task, TaskError, Worker};
 use tokio::sync::OnceCell;
 
@@ -301,17 +302,16 @@ impl AppBuilder {
             producer = producer.control_broker(connect::control_transport(url)?);
         }
         let broker = transport.display_url();
-        // The app keeps its own settings, because its command line may still choose another mode.
-        let preset = extra.clone().with_preset();
-        let recovery =
-            exported.as_ref().and_then(|exported| exported.recovery(&config, &preset)).unwrap_or_else(|| {
-                RecoverySettings::new(&app_id(&name, default_queue), Some(&config.result_backend), &preset)
-            });
+        let policy = Policy::new(&extra, None);
+        let of_file = exported.as_ref().and_then(|exported| exported.recovery(&config, &extra, policy));
+        let recovery = of_file.unwrap_or_else(|| {
+            RecoverySettings::new(&app_id(&name, default_queue), Some(&config.result_backend), &extra, policy)
+        });
         producer = producer
-            .for_workers(preset.clone(), recovery)
+            .for_workers(extra.clone(), recovery)
             .keep_failed(&extra)
             .map_err(|error| ConfigError::Broker { url: broker, reason: error.to_string() })?;
-        preset.show_in(&mut settings);
+        extra.as_shown().show_in(&mut settings);
         settings.events = settings.events.suited(producer.control_publisher().transport().capabilities());
         let producer =
             Arc::new(producer.delayed_queue_kind(config.broker_native_delayed_delivery_queue_type));

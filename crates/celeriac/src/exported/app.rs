@@ -4,7 +4,7 @@ use celeriac_broker::url::sanitize;
 use celeriac_protocol::codec::carry_json;
 use celeriac_protocol::from_value;
 use celeriac_worker::RecoverySettings;
-use celeriac_worker::settings::{Config, ExtraConfig};
+use celeriac_worker::settings::{Config, ExtraConfig, Policy};
 use serde_json::Value;
 
 use super::Exported;
@@ -47,7 +47,12 @@ impl Exported {
     }
 
     /// The recovery settings of the app's own workers.
-    pub(crate) fn recovery(&self, config: &Config, extra: &ExtraConfig) -> Option<RecoverySettings> {
+    pub(crate) fn recovery(
+        &self,
+        config: &Config,
+        extra: &ExtraConfig,
+        policy: Policy,
+    ) -> Option<RecoverySettings> {
         let (id, url) = (self.parts.app_id.as_ref()?, &*config.result_backend);
         let of_file = self.settings.get("result_backend").and_then(Value::as_str).unwrap_or_default();
         let address = |url: &str| sanitize(url.split('?').next().unwrap_or_default(), "");
@@ -61,6 +66,6 @@ impl Exported {
                 environment::variable("CELERIAC_RESULT_BACKEND").as_deref().unwrap_or(url),
             ),
         };
-        Some(RecoverySettings::new(id, Some(url), extra).with_store(store))
+        Some(RecoverySettings::new(id, Some(url), extra, policy).with_store(store))
     }
 }

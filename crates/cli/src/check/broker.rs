@@ -94,8 +94,7 @@ fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<
         (Some(recovering), _) => read.uses.push(recovering),
         (None, Some((recovering, control))) => control.uses.push(recovering),
         (None, None)
-            if transport.capabilities().durable
-                && report.extra_config().is_ok_and(|config| config.celeriac_recovery) =>
+            if transport.capabilities().durable && report.policy().is_ok_and(|policy| policy.recovers) =>
         {
             findings
                 .about(Area::Broker, Some(&transport.display_url()))

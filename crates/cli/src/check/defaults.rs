@@ -1,7 +1,7 @@
 //! The parts of `docs/reference/guarantees.md` that apply to an app. None is a warning, so `--strict` passes.
 
 use celeriac_broker::{QueueKind, Transport};
-use celeriac_worker::settings::{Cure, DeliveryMode, ExtraConfig, Scope};
+use celeriac_worker::settings::{Cure, Policy, Scope};
 
 use super::app::Worker;
 use super::findings::{About, Area, Findings, Status};
@@ -11,49 +11,49 @@ use crate::python::failover;
 
 pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     let report = &worker.report;
-    let (Ok(config), Ok(broker)) =
-        (report.extra_config(), failover::transport(&report.read, &process.credentials()))
+    let (Ok(policy), Ok(broker)) =
+        (report.policy(), failover::transport(&report.read, &process.credentials()))
     else {
         return;
     };
     let mut about = findings.about(Area::Defaults, None);
-    let can_adapt = can_adapt(worker, &config, &*broker);
-    let adapts = config.is_adaptive() && can_adapt && report.worker.prefetch_is_open;
+    let can_adapt = can_adapt(worker, &policy, &*broker);
+    let adapts = policy.is_adaptive && can_adapt && report.worker.prefetch_is_open;
     if adapts {
         about.ok("delivery", "adaptive; the prefetch count follows the duration of the tasks");
         adaptive_prices(&*broker).into_iter().for_each(|price| about.ok("price", price));
     } else {
-        about.ok("delivery", fixed_delivery(&config));
+        about.ok("delivery", fixed_delivery(&policy));
         priorities(worker, &*broker, can_adapt, &mut about);
     }
-    if config.is_adaptive() {
+    if policy.is_adaptive {
         about
             .ok("price", "a kill or a broker fault repeats or delays more short tasks, and can hang a chord");
     }
-    if config.is_adaptive() && broker.quirks().marks_given_back && !report.uses_celery_pool() {
+    if policy.is_adaptive && broker.quirks().marks_given_back && !report.uses_celery_pool() {
         about.ok("price", "RabbitMQ marks a task that is given back as redelivered");
     }
-    if config.is_adaptive() && ["solo", "gevent", "eventlet"].contains(&report.worker.pool.as_str()) {
+    if policy.is_adaptive && ["solo", "gevent", "eventlet"].contains(&report.worker.pool.as_str()) {
         about.ok("price", "adaptive delivery enforces time limits that Celery ignores in this pool");
     }
-    cures(worker, &config, &*broker, &mut about);
+    cures(worker, &policy, &*broker, &mut about);
     about.ok("known defects", "the manual's page on guarantees lists them");
 }
 
 /// Whether adaptive delivery would change the prefetch count, if the app left the multiplier open.
-fn can_adapt(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport) -> bool {
+fn can_adapt(worker: &Worker, policy: &Policy, broker: &dyn Transport) -> bool {
     let may_have_quorum_queue = broker.capabilities().quorum_queues
         && uses::queues(worker).iter().any(|queue| queue.queue.kind == QueueKind::Quorum || queue.no_declare);
-    if may_have_quorum_queue && !config.celeriac_rebalance_quorum {
+    if may_have_quorum_queue && !policy.adapts_quorum_queues {
         return false;
     }
     !worker.report.uses_celery_pool()
 }
 
-fn fixed_delivery(config: &ExtraConfig) -> &'static str {
-    if config.is_adaptive() {
+fn fixed_delivery(policy: &Policy) -> &'static str {
+    if policy.is_adaptive {
         "adaptive, but this app has a fixed prefetch count; the manual's page on prefetching says when"
-    } else if config.celeriac_delivery == Some(DeliveryMode::Celery) {
+    } else if policy.has_preset {
         "celery; every cure that can change a task's outcome is off, unless the app switches it on"
     } else {
         "standard; the worker prefetches as Celery's does"
@@ -97,7 +97,7 @@ fn priorities(worker: &Worker, broker: &dyn Transport, can_adapt: bool, about: &
 }
 
 /// The cures that are on and apply to this app, each with its trade-off.
-fn cures(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about: &mut About<'_>) {
+fn cures(worker: &Worker, policy: &Policy, broker: &dyn Transport, about: &mut About<'_>) {
     let report = &worker.report;
     let control =
         worker.control_url.as_deref().and_then(|url| celeriac::connect::control_transport(url).ok());
@@ -116,19 +116,19 @@ fn cures(worker: &Worker, config: &ExtraConfig, broker: &dyn Transport, about: &
             !report.uses_celery_pool() && ["prefork", "spawn"].contains(&report.worker.pool.as_str())
         }
     };
-    for (Cure { name, switch, scope, cures, hurts, .. }, is_on) in config.cures(|name| report.flag(name)) {
-        if is_on && applies(*scope) {
+    for Cure { name, switch, scope, cures, hurts, .. } in policy.cures() {
+        if applies(*scope) {
             let advice = format!("trade-off: {hurts} {switch} = False turns it off.");
             about.add(Status::Ok, "gain", format!("{name}. {cures}")).advise(advice);
         }
     }
-    if recovers && config.sets_lost_after() {
+    if recovers && policy.waits_for_silent_workers {
         about.ok(
             "price",
             "since celeriac_lost_after is set, a redelivered task waits longer for a silent worker",
         );
     }
-    if recovers && config.fails_when_unsure() {
+    if recovers && policy.fails_when_unsure {
         about.ok("price", "a dead worker's task that stores no result fails even if it has just ended");
     }
 }

@@ -130,7 +130,9 @@ pub fn keeping(worker: &Worker) -> Option<Use> {
 
 /// What workers do to recover the tasks of dead ones, if this broker can.
 pub fn recovering(worker: &Worker, transport: &dyn Transport) -> Option<Use> {
-    let recovery = RecoverySettings::new(&worker.report.app_id(), None, &worker.report.extra_config().ok()?);
+    let report = &worker.report;
+    let recovery =
+        RecoverySettings::new(&report.app_id(), None, &report.extra_config().ok()?, report.policy().ok()?);
     let advice = "Grant them, or the tasks of a worker that dies stay unfinished, as with Celery.";
     let log = recovery.suits(transport).then(|| recovery.queues(transport))?;
     let recover = Use::new(DEAD_WORKERS, Status::Warning, advice);

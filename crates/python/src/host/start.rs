@@ -23,6 +23,7 @@ use super::script::python_as_celery;
 use super::stacks::Stacks;
 use super::stream::{Receiver, split};
 use super::worker_page::WorkerPage;
+use crate::report::settings::policy;
 
 /// A main process that has set up its worker.
 #[derive(Debug)]
@@ -143,7 +144,15 @@ async fn greet(
     let _ = sender.send(&message.finish().map_err(HostError::from)?, &fds).await;
     drop((their_calls, their_lifeline));
 
-    let answer = next_message(&mut receiver, &process).await?;
+    let mut answer = next_message(&mut receiver, &process).await?;
+    if let Some(("settings", [Value::Map(conf)])) = answer.as_ref().and_then(parts) {
+        // The report repeats an invalid setting, and is refused for it.
+        let policy = policy(conf).unwrap_or_default();
+        let mut message = Writer::new();
+        message.tuple(2).str("policy").value(&policy.to_value());
+        let _ = sender.send(&message.finish().map_err(HostError::from)?, &[]).await;
+        answer = next_message(&mut receiver, &process).await?;
+    }
     let text = match answer.as_ref().map(|answer| (answer, parts(answer))) {
         Some((_, Some(("ready", [report])))) => {
             let connection =

@@ -11,7 +11,9 @@ use celeriac_broker::Queue;
 use celeriac_protocol::codec::{Accept, Compression, Serializer};
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::settings::value::{AppConf, SettingValue};
-use celeriac_worker::settings::{Config, DeliveryMode, ExtraConfig, GossipMode, PythonConfig, Settings};
+use celeriac_worker::settings::{
+    Config, DeliveryMode, ExtraConfig, GossipMode, Policy, PythonConfig, PythonOnlyConfig, Settings,
+};
 use celeriac_worker::{ControlSettings, EventSettings, ProducerSettings, Queues, TaskQueue};
 
 use super::app::Report;
@@ -132,12 +134,16 @@ impl Report {
     /// When one has the wrong type.
     #[doc(hidden)]
     pub fn extra_config(&self) -> Result<ExtraConfig, ReportError> {
-        let (conf, name) = (Fields::new("conf", &self.conf), "celeriac_delivery");
-        let chosen = conf.text(name).and_then(|text| DeliveryMode::from_text(&text));
-        let mode = chosen.transpose().map_err(|reason| conf.wrong(name, reason))?;
-        let mut config = ExtraConfig::from_app(&Conf(&self.conf))?;
-        config.celeriac_delivery = Some(mode.unwrap_or(DeliveryMode::Standard));
-        Ok(config.with_preset())
+        extra_config(&self.conf)
+    }
+
+    /// The rules that the app's worker follows.
+    ///
+    /// # Errors
+    /// When a setting has the wrong type.
+    #[doc(hidden)]
+    pub fn policy(&self) -> Result<Policy, ReportError> {
+        policy(&self.conf)
     }
 
     fn events(&self, conf: &Fields<'_>) -> Result<EventSettings, ReportError> {
@@ -157,7 +163,7 @@ impl Report {
     /// The settings for `inspect conf`, which hides passwords.
     fn shown(&self, changed: bool) -> Map {
         // Celery has no defaults for the settings that only celeriac has.
-        let extra = self.extra_config().unwrap_or_default();
+        let extra = self.extra_config().unwrap_or_default().as_shown();
         let own: Map = Config::default().table().into_iter().chain(extra.table()).collect();
         let shown = |name: &str, value: &Value| match (value, own.get(name)) {
             (Value::Null, Some(default)) if name.starts_with("celeriac_") => default.clone(),
@@ -166,6 +172,20 @@ impl Report {
         let picked = self.conf.iter().filter(|(name, _)| self.changed.contains(*name) == changed);
         picked.map(|(name, value)| (name.to_owned(), shown(name, value))).collect()
     }
+}
+
+/// The rules of an app with these settings.
+pub(crate) fn policy(conf: &Map) -> Result<Policy, ReportError> {
+    Ok(Policy::new(&extra_config(conf)?, Some(&PythonOnlyConfig::from_app(&Conf(conf))?)))
+}
+
+fn extra_config(conf: &Map) -> Result<ExtraConfig, ReportError> {
+    let (fields, name) = (Fields::new("conf", conf), "celeriac_delivery");
+    let mode = fields.text(name).and_then(|text| DeliveryMode::from_text(&text));
+    let mode = mode.transpose().map_err(|reason| fields.wrong(name, reason))?;
+    let mut config = ExtraConfig::from_app(&Conf(conf))?;
+    config.celeriac_delivery = Some(mode.unwrap_or(DeliveryMode::Standard));
+    Ok(config)
 }
 
 /// The value without the marks of Python objects that are no plain data.

@@ -35,10 +35,9 @@ fn effects(report: &Report) -> Vec<String> {
         (report.settings(&Features::default()).unwrap(), report.extra_config().unwrap());
     // They only show what the app has set.
     (settings.conf, settings.conf_defaults) = Default::default();
-    let cures = extra.cures(|name| report.flag(name));
-    let recovery = RecoverySettings::new("proj", None, &extra);
-    let others = (report.producer_settings().unwrap(), report.uses_celery_pool(), extra.is_adaptive());
-    format!("{:#?}", (settings, extra.table(), cures, recovery, others)).lines().map(str::to_owned).collect()
+    let recovery = RecoverySettings::new("proj", None, &extra, report.policy().unwrap());
+    let others = (report.producer_settings().unwrap(), report.uses_celery_pool());
+    format!("{:#?}", (settings, extra.table(), recovery, others)).lines().map(str::to_owned).collect()
 }
 
 #[test]

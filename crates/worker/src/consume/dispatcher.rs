@@ -65,9 +65,9 @@ pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &
     let is_exact = matches!(broker, Broker::Credit | Broker::Exact);
     // Such a queue would drop tasks that are safe in Celery's worker.
     let drops = broker == Broker::Credit && consumer.queues.lock().iter().any(drops_messages);
-    let extra = consumer.producer.extra_config();
+    let (extra, policy) = (consumer.producer.extra_config(), consumer.producer.policy());
     // Both give each consumer a count of its own.
-    let [is_adaptive, is_disabled] = [extra.is_adaptive(), settings.disable_prefetch]
+    let [is_adaptive, is_disabled] = [policy.is_adaptive, settings.disable_prefetch]
         .map(|is_set| is_set && connection.keeps_consumer_limits());
     let grows = is_adaptive && consumer.pool.prefetches_by_time;
     Rules {
@@ -88,7 +88,7 @@ pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &
             Blocking::WhenFull => Some(1),
             Blocking::WhileRunning => Some(0),
         },
-        fetches_past_countdowns: extra.is_on(extra.celeriac_fetch_past_countdowns),
+        fetches_past_countdowns: policy.fetches_past_countdowns,
         eta_task_limit: settings.eta_task_limit,
         acks_late: settings.task_acks_late,
         obeys_rates: !settings.disable_rate_limits,

@@ -23,7 +23,7 @@ impl QueueTypes {
             replicated: HashSet::new(),
             offered: if rules.is_standard() { offered } else { SharedPrefetch::No },
             avoids_stranding: rules.broker == Broker::Credit
-                && !consumer.producer.extra_config().celeriac_rebalance_quorum,
+                && !consumer.producer.policy().adapts_quorum_queues,
         }
     }
 

@@ -22,9 +22,9 @@ use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
 use crate::observe::spans::OptionalSpan;
 use crate::request::Origin;
-use crate::settings::ExtraConfig;
 use crate::settings::producer::ProducerSettings;
 use crate::settings::recovery::RecoverySettings;
+use crate::settings::{ExtraConfig, Policy};
 use crate::task::Failure;
 
 /// Sends calls.
@@ -44,6 +44,7 @@ pub struct Producer {
     pub(crate) recovery: Option<RecoverySettings>,
     /// The released constructors of workers take a producer, but not these settings.
     extra_config: ExtraConfig,
+    policy: Policy,
     testing: Option<Testing>,
 }
 
@@ -62,6 +63,7 @@ impl Producer {
             keeper: None,
             recovery: None,
             extra_config: ExtraConfig::default(),
+            policy: Policy::default(),
             testing: None,
             settings,
             clock: Arc::default(),
@@ -121,6 +123,7 @@ impl Producer {
     #[must_use]
     pub fn for_workers(mut self, config: ExtraConfig, recovery: RecoverySettings) -> Self {
         self.extra_config = config;
+        self.policy = recovery.policy;
         self.recovery = Some(recovery);
         self
     }
@@ -148,10 +151,16 @@ impl Producer {
         &self.extra_config
     }
 
-    /// See [`ExtraConfig::is_adaptive`].
+    /// The rules that its app's workers follow.
+    #[doc(hidden)]
+    pub fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
+    /// See [`Policy::is_adaptive`].
     #[doc(hidden)]
     pub fn is_adaptive(&self) -> bool {
-        self.extra_config().is_adaptive()
+        self.policy.is_adaptive
     }
 
     /// The time by which ETAs and expiry times are set and checked.

@@ -50,7 +50,7 @@ impl Asker {
 
     /// Whether a task that has run elsewhere goes on waiting without a new answer.
     pub(crate) fn is_last_answer_valid(&self) -> bool {
-        let limit = if self.log.settings.chosen.lost_after { UNANSWERED } else { MISSED };
+        let limit = if self.log.settings.policy.waits_for_silent_workers { UNANSWERED } else { MISSED };
         self.answered.is_some_and(|at| at.elapsed() < limit)
     }
 
@@ -64,7 +64,8 @@ impl Asker {
         if self.log.is_denied() || self.unanswered.is_some_and(|at| at.elapsed() < PAUSE) {
             return None;
         }
-        let limit = limit.min(if self.log.settings.chosen.lost_after { TIMEOUT } else { MISSED });
+        let limit =
+            limit.min(if self.log.settings.policy.waits_for_silent_workers { TIMEOUT } else { MISSED });
         let (serial, asked) = (self.log.records().open(info.clone(), true), Instant::now());
         self.log.has_tasks.notify_one();
         let answer = match timeout(limit, self.exchange(serial, info)).await {

@@ -58,8 +58,8 @@ impl Searches {
         lost: impl Iterator<Item = &'a Early>,
     ) -> Arc<Search> {
         let id_of = |task: &Early| Some(task.read(&consumer.settings.accept).ok()?.0.headers.id);
-        // An app that asks for verdicts gets them also if its queue is never empty.
-        let mut search = Search { minds_queues: !log.settings.chosen.recovery, ..Search::default() };
+        let mut search =
+            Search { minds_queues: !log.settings.policy.fails_despite_backlog, ..Search::default() };
         let Some(id) = id_of(task) else { return Arc::new(search) };
         if let Some((search, unused)) = self.0.as_mut().filter(|(search, _)| search.is_valid(&id))
             && let Some(count @ 1..) = unused.get_mut(&id)

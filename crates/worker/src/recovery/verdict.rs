@@ -131,7 +131,7 @@ fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders) -> bo
         Some(task) => Policy::new(headers, &task, &consumer.settings).ignore_result,
         None => headers.ignore_result,
     };
-    log.settings.shares_results && !ignores_result || log.settings.fails_when_unsure
+    log.settings.shares_results && !ignores_result || log.settings.policy.fails_when_unsure
 }
 
 /// Stores and reports the failure, unless the task has a final state. A message that `is_whole` is kept for a retry.

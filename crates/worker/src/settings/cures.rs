@@ -2,12 +2,7 @@
 //!
 //! The list is closed: a new mechanism with a trade-off is opt-in. `docs/reference/guarantees.md` shows this table.
 
-use std::time::Duration;
-
-use celeriac_protocol::Value;
-
-use super::delivery::DeliveryMode;
-use super::extra::ExtraConfig;
+use super::policy::Policy;
 
 /// One way in which the default departs from Celery.
 #[doc(hidden)]
@@ -15,8 +10,9 @@ use super::extra::ExtraConfig;
 #[non_exhaustive]
 pub struct Cure {
     pub name: &'static str,
-    /// The setting that turns it off. `own_settings.py` reads those that [`ExtraConfig`] lacks.
+    /// The setting that turns it off.
     pub switch: &'static str,
+    pub is_on: fn(&Policy) -> bool,
     pub scope: Scope,
     pub cures: &'static str,
     pub hurts: &'static str,
@@ -44,6 +40,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "verdicts",
         switch: "celeriac_recovery",
+        is_on: |policy| policy.recovers,
         scope: Scope::RecoveryLog,
         cures: "If a worker dies, the tasks that it had already acknowledged fail, so their errbacks run \
                 and their chords end.",
@@ -53,6 +50,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "early return",
         switch: "celeriac_early_return",
+        is_on: |policy| policy.returns_early,
         scope: Scope::Leases,
         cures: "The messages of a dead worker return before the visibility timeout.",
         hurts: "A late-acknowledged task can start again while a lock that its killed run took has not \
@@ -61,6 +59,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "renewed leases",
         switch: "celeriac_renew_leases",
+        is_on: |policy| policy.renews_leases,
         scope: Scope::Leases,
         cures: "A late-acknowledged task or a countdown that lasts longer than the visibility timeout runs \
                 only once.",
@@ -69,6 +68,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "skipped repeats",
         switch: "celeriac_skip_repeats",
+        is_on: |policy| policy.skips_repeats,
         scope: Scope::All,
         cures: "A redelivered task waits for its first run, and is skipped if that succeeds. A task with a \
                 countdown does not run if its stored state is REVOKED.",
@@ -78,6 +78,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "fetching past countdowns",
         switch: "celeriac_fetch_past_countdowns",
+        is_on: |policy| policy.fetches_past_countdowns,
         scope: Scope::RabbitMq,
         cures: "A worker still fetches other tasks when waiting countdowns fill its prefetch count.",
         hurts: "Each restart of a worker counts against the delivery limit of every countdown in a quorum queue.",
@@ -85,6 +86,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "shielded tasks",
         switch: "celeriac_shield_tasks",
+        is_on: |policy| policy.shields_tasks,
         scope: Scope::Children,
         cures: "A running task finishes even if SIGTERM goes to all processes of its worker.",
         hurts: "A task that outlasts the grace period is killed without running its cleanup code, so it \
@@ -93,6 +95,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "held results",
         switch: "celeriac_hold_results",
+        is_on: |policy| policy.holds_results,
         scope: Scope::OwnPools,
         cures: "A result is kept in memory during an outage of the result store, and is stored afterwards.",
         hurts: "A late-acknowledged task runs again if its worker ends before the result is stored.",
@@ -100,6 +103,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "fast paths",
         switch: "celeriac_fast_paths",
+        is_on: |policy| policy.has_fast_paths,
         scope: Scope::OwnPools,
         cures: "Short tasks cost less, and do not wait until the store confirms their results.",
         hurts: "A result that the store refuses is lost if the next task kills the process.",
@@ -107,6 +111,7 @@ pub const CURES: &[Cure] = &[
     Cure {
         name: "following Sentinel",
         switch: "celeriac_follow_sentinel",
+        is_on: |policy| policy.follows_sentinel,
         scope: Scope::Sentinel,
         cures: "A task does not wait forever for a silent master that Sentinel has replaced.",
         hurts: "The app's pending command to the old master fails, although that master might have answered \
@@ -114,133 +119,60 @@ pub const CURES: &[Cure] = &[
     },
 ];
 
-impl ExtraConfig {
-    /// Whether a worker may hold other messages than Celery's would.
-    #[doc(hidden)]
-    pub fn is_adaptive(&self) -> bool {
-        self.celeriac_rebalance_quorum
-            || matches!(self.celeriac_delivery, None | Some(DeliveryMode::Adaptive))
-    }
-
-    /// Whether a worker avoids a second run of a task where it can prove that none is needed.
-    #[doc(hidden)]
-    pub fn skips_repeats(&self) -> bool {
-        self.is_on(self.celeriac_skip_repeats)
-    }
-
-    /// Each cure, and whether it is on. `of_app` has the values that a Python app gives to the other switches.
-    #[doc(hidden)]
-    pub fn cures(&self, of_app: impl Fn(&str) -> Option<bool>) -> Vec<(&'static Cure, bool)> {
-        CURES
-            .iter()
-            .map(|cure| (cure, self.is_on(self.choice(cure).or_else(|| of_app(cure.switch)))))
-            .collect()
+impl Policy {
+    /// The cures that are on.
+    pub fn cures(&self) -> impl Iterator<Item = &'static Cure> {
+        CURES.iter().filter(|cure| (cure.is_on)(self))
     }
 
     /// The log lines about the cures that the app has turned on again despite the preset.
-    #[doc(hidden)]
-    pub fn exceptions_to_preset(&self, of_app: impl Fn(&str) -> Option<bool>) -> Vec<String> {
-        let cures = self.cures(of_app).into_iter().filter(|(_, is_on)| *is_on && self.has_preset());
-        let line = |(Cure { name, switch, hurts, .. }, _): (&Cure, _)| {
+    pub fn exceptions_to_preset(&self) -> Vec<String> {
+        let line = |Cure { name, switch, hurts, .. }: &Cure| {
             format!(
                 "celeriac_delivery is \"celery\", but the app's settings turn {name} on ({switch}). {hurts}"
             )
         };
-        cures.map(line).collect()
-    }
-
-    /// Applies the preset `celery` to the switches that are not set.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_preset(mut self) -> Self {
-        if !self.has_preset() {
-            return self;
-        }
-        let chosen = self.chosen();
-        if !chosen.lost_after {
-            self.celeriac_lost_after = Duration::ZERO;
-        }
-        // Both need it: the records of a dead judge are among its messages.
-        if !self.celeriac_lost_after.is_zero() || chosen.recovery && self.celeriac_recovery {
-            self.celeriac_early_return.get_or_insert(true);
-        }
-        for cure in CURES {
-            if self.choice(cure).is_none() {
-                let _ = self.set(cure.switch, "false"); // only Python has the others
-            }
-        }
-        self
-    }
-
-    pub(crate) fn is_on(&self, switch: Option<bool>) -> bool {
-        switch.unwrap_or(!self.has_preset())
-    }
-
-    pub(super) fn has_preset(&self) -> bool {
-        self.celeriac_delivery == Some(DeliveryMode::Celery)
-    }
-
-    /// The value that the app has given to a switch.
-    fn choice(&self, cure: &Cure) -> Option<bool> {
-        let is_set = cure.switch != "celeriac_recovery" || self.chosen().recovery;
-        match self.table().into_iter().find(|(name, _)| *name == cure.switch) {
-            Some((_, Value::Bool(is_on))) if is_set => Some(is_on),
-            _ => None,
-        }
+        self.cures().filter(|_| self.has_preset).map(line).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings::{ExtraConfig, PythonOnlyConfig};
 
     const PRESET: (&str, &str) = ("celeriac_delivery", "celery");
 
-    fn with(settings: &[(&str, &str)]) -> ExtraConfig {
-        let mut config = ExtraConfig::default();
-        settings.iter().for_each(|(name, value)| config.set(name, value).unwrap());
-        config.with_preset()
-    }
-
-    fn names(config: &ExtraConfig, state: bool) -> Vec<&'static str> {
-        let cures = config.cures(|_| None).into_iter();
-        cures.filter(|(_, is_on)| *is_on == state).map(|(cure, _)| cure.name).collect()
+    fn policy(settings: &[(&str, &str)]) -> Policy {
+        let (mut config, mut python) = (ExtraConfig::default(), PythonOnlyConfig::default());
+        for (name, text) in settings {
+            python.set(name, text).or_else(|_| config.set(name, text)).unwrap();
+        }
+        Policy::new(&config, Some(&python))
     }
 
     #[test]
-    fn a_program_is_adaptive_unless_it_chooses_another_mode() {
-        assert!(with(&[]).is_adaptive());
-        assert!(!with(&[("celeriac_delivery", " Standard")]).is_adaptive());
-        assert!(
-            with(&[("celeriac_delivery", "standard"), ("celeriac_rebalance_quorum", "true")]).is_adaptive()
-        );
+    fn a_mode_may_have_blanks_and_capitals() {
+        assert!(!policy(&[("celeriac_delivery", " Standard")]).is_adaptive);
         let error = ExtraConfig::default().set("celeriac_delivery", "fast").unwrap_err();
         assert!(error.to_string().contains("expected standard, celery or adaptive"), "{error}");
     }
 
     #[test]
     fn each_switch_turns_off_only_its_own_cure() {
-        assert_eq!(names(&with(&[]), false), [""; 0]);
         for cure in CURES {
-            let mut config = ExtraConfig::default();
-            let is_of_python = config.set(cure.switch, "false").is_err();
-            let cures = config.cures(|name| (is_of_python && name == cure.switch).then_some(false));
-            let off: Vec<_> = cures.iter().filter(|(_, is_on)| !is_on).map(|(cure, _)| cure.name).collect();
-            assert_eq!(off, [cure.name]);
+            let policy = policy(&[(cure.switch, "false")]);
+            let off = CURES.iter().filter(|other| !(other.is_on)(&policy));
+            assert_eq!(Vec::from_iter(off.map(|other| other.name)), [cure.name]);
         }
     }
 
     #[test]
-    fn the_preset_turns_off_all_that_the_program_has_not_set() {
-        let preset = with(&[PRESET]);
-        assert_eq!((names(&preset, true), preset.exceptions_to_preset(|_| None)), (vec![], vec![]));
-        assert!(!preset.celeriac_recovery && !preset.skips_repeats() && preset.celeriac_lost_after.is_zero());
-        let own = with(&[PRESET, ("celeriac_lost_after", "300")]);
-        assert_eq!((names(&own, true), own.celeriac_lost_after.as_secs()), (vec!["early return"], 300));
-        assert_eq!(
-            names(&with(&[PRESET, ("celeriac_recovery", "true")]), true),
-            ["verdicts", "early return"]
-        );
-        assert_eq!(own.clone().with_preset().table(), own.table());
+    fn only_exceptions_to_the_preset_get_a_warning() {
+        for settings in [&[][..], &[PRESET], &[("celeriac_recovery", "true")]] {
+            assert_eq!(policy(settings).exceptions_to_preset(), [""; 0]);
+        }
+        let lines = policy(&[PRESET, ("celeriac_lost_after", "300")]).exceptions_to_preset();
+        assert!(matches!(&lines[..], [line] if line.contains("turn early return on")), "{lines:?}");
     }
 }

@@ -67,7 +67,7 @@ impl Declared {
 macro_rules! settings {
     (
         $(#[$attribute:meta])+
-        pub struct $Config:ident $(noting $chosen:ident)? {
+        pub struct $Config:ident $(noting $written:ident)? {
             $(
                 $(#[doc = $doc:literal])+
                 $name:ident: $type:ty = $default:expr $(=> $field:ident)?, $by:ident $($note:literal)?;
@@ -83,12 +83,12 @@ macro_rules! settings {
                 #[doc = concat!("Default: `", stringify!($default), "`.")]
                 pub $name: $type,
             )+
-            $(pub(super) $chosen: Chosen,)?
+            $(pub(super) $written: Written,)?
         }
 
         impl Default for $Config {
             fn default() -> Self {
-                $Config { $($name: $default,)+ $($chosen: Chosen::default(),)? }
+                $Config { $($name: $default,)+ $($written: Written::default(),)? }
             }
         }
 
@@ -130,7 +130,7 @@ macro_rules! settings {
                 };
                 let read = read.ok_or_else(|| SettingError::Unknown(name.to_owned()))?;
                 read.map_err(|reason| SettingError::Value { name: name.to_owned(), reason })?;
-                $(self.$chosen.note(|chosen| chosen == name);)?
+                $(self.$written.note(name);)?
                 Ok(())
             }
 
@@ -149,7 +149,7 @@ macro_rules! settings {
                         config.$name = value;
                     }
                 )+
-                $(config.$chosen.note(|name| conf.has(name));)?
+                $(config.$written = Written::in_app(conf);)?
                 Ok(config)
             }
 

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
 
-use super::chosen::Chosen;
 use super::declare::{Declared, HonouredBy, settings};
 use super::delivery::DeliveryMode;
 use super::error::SettingError;
 use super::route::Route;
 use super::value::{AppConf, SettingValue};
 use super::worker::Settings;
+use super::written::Written;
 
 settings! {
     /// The settings that [`Config`](super::Config) has no field for. Later versions add more.
     #[non_exhaustive]
-    pub struct ExtraConfig noting chosen {
+    pub struct ExtraConfig noting written {
         /// Where the calls of tasks go, by names and patterns.
         task_routes: Vec<Route> = Vec::new(), Clients;
         /// Whether a worker prefetches fewer tasks while those of a lost connection still run.
@@ -96,30 +96,6 @@ settings! {
 }
 
 impl ExtraConfig {
-    /// A field that a program assigns counts as set only if it differs from its default.
-    pub(crate) fn chosen(&self) -> Chosen {
-        let (mut chosen, changed) = (self.chosen, self.compared(false));
-        chosen.note(|name| changed.get(name).is_some());
-        // The manual shows this default, so writing it out must change nothing.
-        chosen.lost_after &=
-            self.celeriac_lost_after != Self::default().celeriac_lost_after || self.has_preset();
-        chosen
-    }
-
-    /// Whether the app has changed `celeriac_lost_after`.
-    #[doc(hidden)]
-    pub fn sets_lost_after(&self) -> bool {
-        self.chosen().lost_after
-    }
-
-    /// Whether a dead worker's task fails although no stored result would show its end. An app that only allows a longer
-    /// silence, or any, has not asked for that.
-    #[doc(hidden)]
-    pub fn fails_when_unsure(&self) -> bool {
-        let silence = self.celeriac_lost_after;
-        self.chosen().recovery || !silence.is_zero() && silence < Self::default().celeriac_lost_after
-    }
-
     /// Adds these settings to those that `inspect conf` shows.
     #[doc(hidden)]
     pub fn show_in(&self, settings: &mut Settings) {

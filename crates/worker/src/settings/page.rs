@@ -127,7 +127,7 @@ fn shown(default: &Value) -> String {
 fn with_cures(page: &str) -> String {
     const HEAD: &str = "| cure and its switch | what it cures | whom it can hurt |\n|---|---|---|\n";
     let (before, rest) = page.split_once(HEAD).unwrap();
-    let row = |Cure { name, switch, scope, cures, hurts }: &Cure| {
+    let row = |Cure { name, switch, scope, cures, hurts, .. }: &Cure| {
         let place = match scope {
             Scope::Leases => ", on Redis and SQS",
             Scope::RabbitMq => ", on RabbitMQ",

@@ -7,7 +7,7 @@ use celeriac_broker::{Queue, Topology, Transport};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::broker::topology::{harmless, own_queue};
-use crate::settings::{Chosen, ExtraConfig};
+use crate::settings::{ExtraConfig, Policy};
 
 /// How long the broker keeps the log of an app without workers.
 pub(crate) const UNUSED: Duration = Duration::from_secs(14 * 86_400);
@@ -34,18 +34,14 @@ pub struct RecoverySettings {
     pub(crate) confirms_sends: bool,
     /// Whether tasks send their retries without telling the worker.
     pub(crate) hides_retries: bool,
-    pub(crate) chosen: Chosen,
-    pub(crate) fails_when_unsure: bool,
-    pub(crate) skips_repeats: bool,
-    /// `celeriac_recovery`.
-    is_on: bool,
+    pub(crate) policy: Policy,
 }
 
 impl RecoverySettings {
     /// The settings of the app with this id and this `result_backend`.
-    pub fn new(app: &str, store: Option<&str>, config: &ExtraConfig) -> Self {
+    pub fn new(app: &str, store: Option<&str>, config: &ExtraConfig, policy: Policy) -> Self {
         let readable: String = app.chars().filter(char::is_ascii_alphanumeric).take(40).collect();
-        let lost_after = Some(config.celeriac_lost_after).filter(|silence| !silence.is_zero());
+        let lost_after = Some(policy.lost_after).filter(|silence| !silence.is_zero());
         RecoverySettings {
             queue: format!("celeriac.recovery.{readable}.{:016x}", xxh3_64(app.as_bytes())),
             lost_after: lost_after.map(|silence| silence.clamp(Duration::from_secs(1), UNUSED)),
@@ -56,10 +52,7 @@ impl RecoverySettings {
             replies: store.is_some_and(|url| url.split(':').next() == Some("rpc")),
             confirms_sends: true,
             hides_retries: false,
-            chosen: config.chosen(),
-            fails_when_unsure: config.fails_when_unsure(),
-            skips_repeats: config.skips_repeats(),
-            is_on: config.celeriac_recovery,
+            policy,
         }
     }
 
@@ -88,7 +81,7 @@ impl RecoverySettings {
 
     /// Whether the log is on, and a broker can have it: it has exclusive consumers, and outlasts a worker.
     pub fn suits(&self, transport: &dyn Transport) -> bool {
-        self.is_on && transport.has_ledgers() && transport.capabilities().durable
+        self.policy.recovers && transport.has_ledgers() && transport.capabilities().durable
     }
 
     /// The log and the queue of referrals.

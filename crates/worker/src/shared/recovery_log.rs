@@ -85,6 +85,7 @@ impl RecoveryLog {
         worker_settings: Arc<Settings>,
         tasks: Arc<TaskEntries>,
     ) -> Self {
+        settings.policy = settings.policy.with_max_deliveries(worker_settings.max_deliveries);
         if format.is_separate() {
             // A judge would delete the entries that it does not accept.
             settings.queue += &format!(".{:08x}", xxh3_64(format.name().as_bytes()) >> 32);
@@ -129,19 +130,8 @@ impl RecoveryLog {
 
     /// Whether a redelivered task may wait for its first run. One that returns to its queue meanwhile can expire there.
     pub(crate) fn may_wait(&self, info: &RequestInfo) -> bool {
-        self.always_waits() || self.settings.skips_repeats && info.key.is_some() && !info.can_expire()
-    }
-
-    /// Whether the app has asked that two runs of a task do not overlap. Otherwise a redelivery waits only if it can be
-    /// skipped afterwards: it would miss the lock that the first run holds, and do the work again.
-    pub(crate) fn always_waits(&self) -> bool {
-        self.settings.chosen.recovery || self.settings.chosen.lost_after || self.guards_against_poison()
-    }
-
-    /// Whether the app has asked for protection from tasks that kill workers.
-    pub(crate) fn guards_against_poison(&self) -> bool {
-        self.worker_settings.max_deliveries.is_some()
-            || self.settings.chosen.backoff && !self.settings.backoff.is_zero()
+        let policy = &self.settings.policy;
+        policy.always_waits || policy.skips_repeats && info.key.is_some() && !info.can_expire()
     }
 
     /// Another worker is lost. It may have been the judge.
@@ -191,7 +181,8 @@ impl RecoveryLog {
                 Task::Early(task)
             }
         };
-        let is_awaited = self.always_waits() || info.may_replace_repeat(self.settings.confirms_sends);
+        let is_awaited =
+            self.settings.policy.always_waits || info.may_replace_repeat(self.settings.confirms_sends);
         Some(self.entry(serial, state, task, is_awaited))
     }
 
@@ -209,7 +200,8 @@ impl RecoveryLog {
 
     /// Whether others wait for a late task until this worker counts as dead. Only then can they count a further death in time.
     fn is_awaited_in_silence(&self, deaths: u32) -> bool {
-        self.settings.chosen.lost_after || deaths > 0 && self.guards_against_poison()
+        let policy = &self.settings.policy;
+        policy.waits_for_silent_workers || deaths > 0 && policy.guards_against_poison
     }
 
     fn entry(&self, serial: u64, state: State, task: Task, is_awaited: bool) -> Entry {

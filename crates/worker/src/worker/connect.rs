@@ -66,14 +66,14 @@ impl Step for Connect {
 }
 
 fn lease_terms(consumer: &Consumer) -> LeaseTerms {
-    let config = consumer.producer.extra_config();
+    let policy = consumer.producer.policy();
     let lost_after = match &consumer.producer.recovery {
         Some(recovery) => recovery.lost_after.unwrap_or(Duration::MAX),
-        None => config.celeriac_lost_after,
+        None => policy.lost_after,
     };
     let mut terms = LeaseTerms::from(lost_after);
-    terms.returns_early = config.is_on(config.celeriac_early_return);
-    terms.renews = config.is_on(config.celeriac_renew_leases);
+    terms.returns_early = policy.returns_early;
+    terms.renews = policy.renews_leases;
     terms.keeps_rejected = consumer.keeps_rejected;
     terms.blocks_at = match consumer.pool.executor.blocking() {
         Blocking::Never => None,

@@ -11,7 +11,7 @@ use celeriac_protocol::control::Request;
 use celeriac_protocol::{Map, Value};
 use celeriac_results::MemoryStore;
 use celeriac_worker::control::keep_revoke;
-use celeriac_worker::settings::ExtraConfig;
+use celeriac_worker::settings::{ExtraConfig, Policy};
 use celeriac_worker::{Consumer, RecoverySettings, Settings, ShutdownHandle, Step, Worker};
 
 use super::broker::Broker;
@@ -96,7 +96,7 @@ impl Fleet {
 
     /// Revokes as a client does while no worker runs.
     pub async fn keep(&self, ids: &[String]) {
-        let recovery = RecoverySettings::new("app", None, &self.config);
+        let recovery = RecoverySettings::new("app", None, &self.config, Policy::new(&self.config, None));
         let client = process::producer(self.broker.state().memory).for_workers(self.config.clone(), recovery);
         let ids = Value::List(ids.iter().map(|id| id.as_str().into()).collect());
         let arguments = Map::from_iter([("task_id", ids)]);

@@ -10,7 +10,7 @@ use celeriac_broker::{PublisherConnection, Transport};
 use celeriac_protocol::codec::Serializer;
 use celeriac_protocol::{Map, State, TaskMeta, Value};
 use celeriac_results::{Error, MemoryStore, ReplyTo, ResultStore};
-use celeriac_worker::settings::ExtraConfig;
+use celeriac_worker::settings::{ExtraConfig, Policy};
 use celeriac_worker::{
     ArgumentError, NativeTask, Producer, ProducerSettings, Queues, RecoverySettings, Registry, Run, Settings,
     Task, TaskError, TaskOptions, Worker,
@@ -51,7 +51,8 @@ pub fn assemble(
     link: &Link,
     results: Arc<MemoryStore>,
 ) -> Worker {
-    let recovery = RecoverySettings::new("app", Some("simulated://results"), &config);
+    let recovery =
+        RecoverySettings::new("app", Some("simulated://results"), &config, Policy::new(&config, None));
     let producer = producer(link.clone()).for_workers(config, recovery);
     let mut registry = Registry::default();
     for call in calls.chunk_by(|a, b| (a.is_late, a.is_limited) == (b.is_late, b.is_limited)) {

@@ -157,8 +157,9 @@ pub fn producer(report: &Report, credentials: &failover::AskApp) -> anyhow::Resu
         producer = producer.control_broker(celeriac::connect::control_transport(&url)?);
     }
     let extra = report.extra_config()?;
-    let recovery = RecoverySettings::new(&report.app_id(), report.text("result_backend"), &extra)
-        .confirming_sends(report.confirms_sends(&**producer.publisher().transport()))
-        .hiding_retries(report.uses_celery_pool());
+    let recovery =
+        RecoverySettings::new(&report.app_id(), report.text("result_backend"), &extra, report.policy()?)
+            .confirming_sends(report.confirms_sends(&**producer.publisher().transport()))
+            .hiding_retries(report.uses_celery_pool());
     producer.for_workers(extra.clone(), recovery).keep_failed(&extra).context("celeriac_keep_failed")
 }

@@ -62,8 +62,7 @@ pub async fn run(
     let purge = Purge::now_or_later(transport.clone(), purged).await.map_err(parts::Error::from)?;
     let soft_timeout = report.seconds("worker_soft_shutdown_timeout").ok().flatten().unwrap_or_default();
     let producer = Arc::new(producer(&report, &credentials(&main))?);
-    let exceptions = producer.extra_config().exceptions_to_preset(|name| report.flag(name));
-    exceptions.iter().for_each(|line| tracing::warn!("{line}"));
+    producer.policy().exceptions_to_preset().iter().for_each(|line| tracing::warn!("{line}"));
     let keeps_rejected = report.keeps_rejected(&*transport);
     // Python stores the results.
     let worker = Worker::new(

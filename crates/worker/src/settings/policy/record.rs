@@ -1,15 +1,15 @@
 //! Compares the rules for each combination of settings with a record of them. Released settings keep their meaning, so
 //! an answer in the record must not change.
 //!
-//! Each answer is a decision tree, which leaves out the settings that make no difference. `-` means that nothing asks.
+//! Each answer is a decision tree, which leaves out the settings that make no difference. `-` means that its cure is off.
 
 use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
 
 use crate::settings::config::tests::App;
-use crate::settings::recovery::RecoverySettings;
-use crate::settings::{DeliveryMode, ExtraConfig};
+use crate::settings::value::{AppConf, SettingValue};
+use crate::settings::{DeliveryMode, ExtraConfig, Policy, PythonOnlyConfig};
 
 /// A setting without its prefix, and its values.
 type Axis = (&'static str, &'static [&'static str]);
@@ -37,26 +37,22 @@ fn the_rules_of_recovery_are_as_recorded() {
         SOURCE,
     ];
     compare("recovery", &axes, |case| {
-        let config = config(case).with_preset();
-        let log = RecoverySettings::new("app", None, &config);
-        let has_limit = case.contains(&("max_deliveries", "3"));
-        let guards = has_limit || log.chosen.backoff && !log.backoff.is_zero();
-        let of_log = |rule: bool| if config.celeriac_recovery { rule.to_string() } else { "-".to_owned() };
-        let returns_early = config.is_on(config.celeriac_early_return);
-        let listed = config.cures(|_| None);
-        assert_eq!((listed[0].1, listed[1].1), (config.celeriac_recovery, returns_early));
+        let limit = case.contains(&("max_deliveries", "3")).then_some(3);
+        let config = config(case);
+        let (policy, shown) = (Policy::new(&config, None).with_max_deliveries(limit), config.as_shown());
+        let of_log = |rule| within(policy.recovers, rule);
         vec![
-            ("recovers", config.celeriac_recovery.to_string()),
-            ("returns_early", returns_early.to_string()),
-            ("lost_after", log.lost_after.unwrap_or_default().as_secs().to_string()),
-            ("fails_when_unsure", of_log(log.fails_when_unsure)),
-            ("fails_despite_backlog", of_log(log.chosen.recovery)),
-            ("always_waits", of_log(log.chosen.recovery || log.chosen.lost_after || guards)),
-            ("waits_for_silent_workers", of_log(log.chosen.lost_after)),
-            ("guards_against_poison", of_log(guards)),
-            ("inspect conf: recovery", config.celeriac_recovery.to_string()),
-            ("inspect conf: lost_after", config.celeriac_lost_after.as_secs().to_string()),
-            ("inspect conf: early_return", format!("{:?}", config.celeriac_early_return)),
+            ("recovers", policy.recovers.to_string()),
+            ("returns_early", policy.returns_early.to_string()),
+            ("lost_after", policy.lost_after.as_secs().to_string()),
+            ("fails_when_unsure", of_log(policy.fails_when_unsure)),
+            ("fails_despite_backlog", of_log(policy.fails_despite_backlog)),
+            ("always_waits", of_log(policy.always_waits)),
+            ("waits_for_silent_workers", of_log(policy.waits_for_silent_workers)),
+            ("guards_against_poison", of_log(policy.guards_against_poison)),
+            ("inspect conf: recovery", shown.celeriac_recovery.to_string()),
+            ("inspect conf: lost_after", shown.celeriac_lost_after.as_secs().to_string()),
+            ("inspect conf: early_return", format!("{:?}", shown.celeriac_early_return)),
         ]
     });
 }
@@ -66,18 +62,58 @@ fn the_rules_of_delivery_are_as_recorded() {
     let switches = OTHERS.into_iter().chain(["recovery", "early_return"]).map(|name| (name, SWITCH));
     let axes: Vec<_> = switches.chain([DELIVERY, SOURCE]).collect();
     compare("delivery", &axes, |case| {
-        let config = config(case).with_preset();
+        let config = config(case);
+        let (policy, shown) = (Policy::new(&config, None), config.as_shown());
         vec![
-            ("is_adaptive", config.is_adaptive().to_string()),
-            ("adapts_quorum_queues", config.celeriac_rebalance_quorum.to_string()),
-            ("renews_leases", config.is_on(config.celeriac_renew_leases).to_string()),
-            ("skips_repeats", config.skips_repeats().to_string()),
-            ("fetches_past_countdowns", config.is_on(config.celeriac_fetch_past_countdowns).to_string()),
-            ("inspect conf: renew_leases", format!("{:?}", config.celeriac_renew_leases)),
-            ("inspect conf: skip_repeats", format!("{:?}", config.celeriac_skip_repeats)),
-            ("inspect conf: fetch_past_countdowns", format!("{:?}", config.celeriac_fetch_past_countdowns)),
+            ("is_adaptive", policy.is_adaptive.to_string()),
+            ("adapts_quorum_queues", policy.adapts_quorum_queues.to_string()),
+            ("renews_leases", policy.renews_leases.to_string()),
+            ("skips_repeats", policy.skips_repeats.to_string()),
+            ("fetches_past_countdowns", policy.fetches_past_countdowns.to_string()),
+            ("inspect conf: renew_leases", format!("{:?}", shown.celeriac_renew_leases)),
+            ("inspect conf: skip_repeats", format!("{:?}", shown.celeriac_skip_repeats)),
+            ("inspect conf: fetch_past_countdowns", format!("{:?}", shown.celeriac_fetch_past_countdowns)),
         ]
     });
+}
+
+#[test]
+fn the_rules_of_python_s_processes_are_as_recorded() {
+    let switches = [
+        "early_return",
+        "recovery",
+        "skip_repeats",
+        "shield_tasks",
+        "hold_results",
+        "fast_paths",
+        "follow_sentinel",
+    ];
+    let others = [
+        ("rebalance_quorum", &["unset", "true"][..]),
+        DELIVERY,
+        ("lost_after", &["unset", "60"]),
+        ("source", &["python"]),
+    ];
+    let axes: Vec<_> = switches.into_iter().map(|name| (name, SWITCH)).chain(others).collect();
+    compare("python", &axes, |case| {
+        let policy = Policy::new(&config(case), Some(&PythonOnlyConfig::from_app(&app(case)).unwrap()));
+        vec![
+            ("recovers", policy.recovers.to_string()),
+            ("returns_early", policy.returns_early.to_string()),
+            ("skips_repeats", policy.skips_repeats.to_string()),
+            ("shields_tasks", policy.shields_tasks.to_string()),
+            ("holds_results", policy.holds_results.to_string()),
+            ("tasks_wait_for_store", within(policy.holds_results, policy.tasks_wait_for_store)),
+            ("has_fast_paths", policy.has_fast_paths.to_string()),
+            ("defers_late_results", within(policy.has_fast_paths, policy.defers_late_results)),
+            ("follows_sentinel", policy.follows_sentinel.to_string()),
+        ]
+    });
+}
+
+/// A rule that belongs to a cure, and so never holds without it.
+fn within(cure: bool, rule: bool) -> String {
+    if cure || rule { rule.to_string() } else { "-".to_owned() }
 }
 
 /// The settings that are set, by their full names.
@@ -99,6 +135,12 @@ fn app(case: Case<'_>) -> App {
 }
 
 fn config(case: Case<'_>) -> ExtraConfig {
+    if case.contains(&("source", "python")) {
+        let app = app(case);
+        let mode = app.text("celeriac_delivery").and_then(|text| DeliveryMode::from_text(&text)?.ok());
+        let celeriac_delivery = mode.or(Some(DeliveryMode::Standard));
+        return ExtraConfig { celeriac_delivery, ..ExtraConfig::from_app(&app).unwrap() };
+    }
     let mut config = ExtraConfig::default();
     for (name, text) in settings(case).filter(|(name, _)| name != "celeriac_max_deliveries") {
         let seconds = || Duration::from_secs(text.parse().unwrap());
@@ -109,11 +151,7 @@ fn config(case: Case<'_>) -> ExtraConfig {
             _ => config.set(&name, text).unwrap(),
         }
     }
-    if !case.contains(&("source", "python")) {
-        return config;
-    }
-    let celeriac_delivery = config.celeriac_delivery.or(Some(DeliveryMode::Standard));
-    ExtraConfig { celeriac_delivery, ..ExtraConfig::from_app(&app(case)).unwrap() }
+    config
 }
 
 /// `UPDATE_RECORD=1` writes the record anew.
