@@ -5,7 +5,7 @@ import unittest
 from unittest.mock import patch
 
 from celeriac.compat.own_settings import ALL, own_flag, own_setting
-from celeriac.report.settings import READERS, setting_facts, spelled_flag
+from celeriac.report.settings import setting_facts
 from celery import Celery
 from celery.exceptions import ImproperlyConfigured
 
@@ -38,8 +38,14 @@ class Variables(unittest.TestCase):
             conf = setting_facts(self.app, [])["conf"]
             self.assertEqual((conf["celeriac_recovery"], conf["celeriac_rebalance_quorum"]), (False, True))
 
+    def test_the_default_form_of_a_cure(self):
+        for shape in SHAPES:
+            os.environ["CELERIAC_RECOVERY"] = self.app.conf.celeriac_fast_paths = shape.format("Default")
+            conf = setting_facts(self.app, [])["conf"]
+            self.assertEqual((conf["celeriac_recovery"], conf["celeriac_fast_paths"]), ("default", "default"))
+
     def test_an_invalid_flag_is_named(self):
-        for name in (name for name, read in READERS.items() if read is spelled_flag):
+        for name in (name for name, kind in ALL.items() if kind in ("flag", "mode")):
             with patch.dict(os.environ, {name.upper(): "perhaps"}):
                 self.assertRaisesRegex(ImproperlyConfigured, name, setting_facts, self.app, [])
                 self.assertRaisesRegex(ImproperlyConfigured, name, own_flag, self.app, name, True)

@@ -25,6 +25,7 @@
 pub(crate) mod autoscale;
 pub mod celery;
 mod config;
+mod cure_mode;
 mod cures;
 mod declare;
 mod delivery;
@@ -46,6 +47,8 @@ mod worker;
 mod written;
 
 pub use config::{Config, PublishRetryPolicy, PythonConfig};
+#[doc(hidden)]
+pub use cure_mode::CureMode;
 #[doc(hidden)]
 pub use cures::{CURES, Cure, Scope};
 pub use declare::{Declared, HonouredBy};

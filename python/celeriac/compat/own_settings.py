@@ -19,14 +19,14 @@ ALL = {
     "celeriac_failed_max_age": "seconds",
     "celeriac_failed_max_count": "number",
     "celeriac_failed_max_size": "number",
-    "celeriac_fast_paths": "flag",
+    "celeriac_fast_paths": "mode",
     "celeriac_fetch_past_countdowns": "flag",
     "celeriac_follow_sentinel": "flag",
     "celeriac_gossip": "text",
     "celeriac_gossip_beat": "seconds",
     "celeriac_gossip_watchers": "number",
     "celeriac_handover_after": "seconds",
-    "celeriac_hold_results": "flag",
+    "celeriac_hold_results": "mode",
     "celeriac_keep_failed": "flag",
     "celeriac_keep_revokes": "flag",
     "celeriac_limits_url": "text",
@@ -34,7 +34,7 @@ ALL = {
     "celeriac_lost_after": "seconds",
     "celeriac_max_deliveries": "number",
     "celeriac_rebalance_quorum": "flag",
-    "celeriac_recovery": "flag",
+    "celeriac_recovery": "mode",
     "celeriac_recovery_backoff": "seconds",
     "celeriac_renew_leases": "flag",
     "celeriac_shield_tasks": "flag",
@@ -69,7 +69,7 @@ def own_flag(app: Any, name: str, default: bool) -> bool:
     return default if value is None else as_flag(name, value)
 
 
-def as_flag(name: str, value: Any) -> bool:
+def as_flag(name: str, value: Any, values: str = "true or false") -> bool:
     """A variable holds text, and `false` would be true for Python."""
     from celery.exceptions import ImproperlyConfigured
     from celery.utils.serialization import strtobool
@@ -77,4 +77,4 @@ def as_flag(name: str, value: Any) -> bool:
     try:
         return bool(strtobool(bare(value) or False) if isinstance(value, str) else value)
     except TypeError:
-        raise ImproperlyConfigured(f"{name} must be true or false, not {value!r}") from None
+        raise ImproperlyConfigured(f"{name} must be {values}, not {value!r}") from None

@@ -8,7 +8,7 @@ from celery.app.defaults import NAMESPACES, SETTING_KEYS, flatten
 from celery.app.utils import HIDDEN_SETTINGS
 
 from ..compat import policy
-from ..compat.own_settings import ALL, as_flag, own_setting
+from ..compat.own_settings import ALL, as_flag, bare, own_setting
 from ..plain import plain
 from .misspelled import misspelled
 from .values import (
@@ -44,6 +44,12 @@ def spelled_flag(name: str, value: Any, notes: Notes) -> bool | None:
     return None if value is None else as_flag(name, value)
 
 
+def mode(name: str, value: Any, notes: Notes) -> bool | str | None:
+    if isinstance(value, str) and bare(value).lower() == "default":
+        return "default"
+    return None if value is None else as_flag(name, value, "true, false or default")
+
+
 def spelled_number(name: str, value: Any, notes: Notes) -> Any:
     """The messenger checks the range, and names the setting if the value is no number."""
     try:
@@ -56,7 +62,7 @@ def retry_policy(name: str, value: Any, notes: Notes) -> Any:
     return normalised(value, {"max_retries": LIMIT}, notes, f"{name}: ") if isinstance(value, dict) else value
 
 
-KINDS: dict[str, Reader] = {"flag": spelled_flag, "number": KEPT, "seconds": SECONDS, "text": text}
+KINDS: dict[str, Reader] = {"flag": spelled_flag, "mode": mode, "number": KEPT, "seconds": SECONDS, "text": text}
 REPORTED = [name for name, kind in ALL.items() if kind]
 #: The settings that the messenger acts on. The worker's options are in `options.py`, the broker's in `connection.py`.
 READERS: dict[str, Reader] = {

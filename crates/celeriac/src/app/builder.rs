@@ -195,6 +195,18 @@ impl AppBuilder {
         self
     }
 
+    /// Turns on the default form of recovery, as `celeriac_recovery = "default"` does. A program has it anyway,
+    /// unless its delivery is [`DeliveryMode::Celery`](crate::DeliveryMode::Celery).
+    ///
+    /// ```
+    /// let builder = celeriac::App::builder("hello")
+    ///     .extra_config(|extra| extra.celeriac_delivery = Some(celeriac::DeliveryMode::Celery))
+    ///     .default_recovery();
+    /// ```
+    pub fn default_recovery(self) -> Self {
+        self.extra_config(ExtraConfig::ask_for_default_recovery)
+    }
+
     /// Adds an entry to `task_routes`. It applies to all that the program sends: calls, and the next steps of workflows.
     ///
     /// ```

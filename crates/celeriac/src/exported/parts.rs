@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use celeriac_worker::settings::ExtraConfig;
+use celeriac_worker::settings::{CureMode, ExtraConfig};
 use serde::{Deserialize, Serialize};
 
 /// The settings of [`ExtraConfig`] that version 0.3.0 knows.
@@ -26,6 +26,8 @@ const APP_ID: &str = "app id";
 const APP_STORE: &str = "app store";
 /// It stands before the name of a task.
 const TASK: &str = "task ";
+/// It stands before the name of a setting with the value `default`, which versions before 0.6.0 would refuse.
+const DEFAULT_FORM: &str = "default form of ";
 
 type Texts = BTreeMap<String, String>;
 
@@ -57,6 +59,8 @@ impl From<Texts> for Parts {
         for (key, text) in entries {
             if let Some(task) = key.strip_prefix(TASK) {
                 parts.task_options.insert(task.to_owned(), text);
+            } else if let Some(name) = key.strip_prefix(DEFAULT_FORM) {
+                parts.newer_settings.insert(name.to_owned(), text);
             } else if newer_settings().any(|name| name == key) {
                 parts.newer_settings.insert(key, text);
             } else {
@@ -70,7 +74,10 @@ impl From<Texts> for Parts {
 impl From<Parts> for Texts {
     fn from(parts: Parts) -> Self {
         let mut entries = parts.url_options;
-        entries.extend(parts.newer_settings);
+        for (name, text) in parts.newer_settings {
+            entries
+                .insert(if text == CureMode::DEFAULT { format!("{DEFAULT_FORM}{name}") } else { name }, text);
+        }
         entries.extend(parts.task_options.into_iter().map(|(task, json)| (format!("{TASK}{task}"), json)));
         entries.extend(parts.app_id.map(|id| (APP_ID.to_owned(), id)));
         entries.extend(parts.app_store.map(|hash| (APP_STORE.to_owned(), hash)));
@@ -83,6 +90,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn older_versions_do_not_see_the_default_form() {
+        let stored = json!({"default form of celeriac_recovery": "default"});
+        let parts: Parts = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(json!(parts.newer_settings), json!({"celeriac_recovery": "default"}));
+        assert_eq!(json!(parts), stored);
+    }
 
     #[test]
     fn the_parts_keep_their_released_keys() {

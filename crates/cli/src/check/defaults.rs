@@ -116,9 +116,9 @@ fn cures(worker: &Worker, policy: &Policy, broker: &dyn Transport, about: &mut A
             !report.uses_celery_pool() && ["prefork", "spawn"].contains(&report.worker.pool.as_str())
         }
     };
-    for Cure { name, switch, scope, cures, hurts, .. } in policy.cures() {
+    for cure @ Cure { name, switch, scope, cures, .. } in policy.cures() {
         if applies(*scope) {
-            let advice = format!("trade-off: {hurts} {switch} = False turns it off.");
+            let advice = format!("trade-off: {} {switch} = False turns it off.", policy.trade_off(cure));
             about.add(Status::Ok, "gain", format!("{name}. {cures}")).advise(advice);
         }
     }

@@ -125,9 +125,29 @@ impl Policy {
         CURES.iter().filter(|cure| (cure.is_on)(self))
     }
 
+    /// Whom a cure can hurt in the form that is on.
+    pub fn trade_off(&self, cure: &Cure) -> String {
+        let further = match cure.switch {
+            "celeriac_recovery" if self.fails_despite_backlog => {
+                "a dead worker's task can fail although it has finished, and a redelivered task always waits for \
+                 its first run"
+            }
+            "celeriac_hold_results" if self.tasks_wait_for_store => {
+                "a task that needs the store also blocks during the first 10 s of an outage"
+            }
+            // Adaptive delivery has this trade-off in either form.
+            "celeriac_fast_paths" if self.defers_late_results && !self.is_adaptive => {
+                "a kill also repeats late-acknowledged tasks that have just ended, and can hang a chord"
+            }
+            _ => return cure.hurts.to_owned(),
+        };
+        format!("{} With True instead of \"default\", {further}.", cure.hurts)
+    }
+
     /// The log lines about the cures that the app has turned on again despite the preset.
     pub fn exceptions_to_preset(&self) -> Vec<String> {
-        let line = |Cure { name, switch, hurts, .. }: &Cure| {
+        let line = |cure: &Cure| {
+            let (Cure { name, switch, .. }, hurts) = (cure, self.trade_off(cure));
             format!(
                 "celeriac_delivery is \"celery\", but the app's settings turn {name} on ({switch}). {hurts}"
             )
@@ -164,6 +184,51 @@ mod tests {
             let policy = policy(&[(cure.switch, "false")]);
             let off = CURES.iter().filter(|other| !(other.is_on)(&policy));
             assert_eq!(Vec::from_iter(off.map(|other| other.name)), [cure.name]);
+        }
+    }
+
+    const WITH_TWO_FORMS: [&str; 3] = ["celeriac_recovery", "celeriac_hold_results", "celeriac_fast_paths"];
+
+    #[test]
+    fn asking_for_the_default_forms_changes_nothing_without_the_preset() {
+        for delivery in ["standard", "adaptive"] {
+            for switch in WITH_TWO_FORMS {
+                let delivery = ("celeriac_delivery", delivery);
+                assert_eq!(policy(&[delivery, (switch, "true"), (switch, "Default")]), policy(&[delivery]));
+            }
+        }
+    }
+
+    #[test]
+    fn the_switches_restore_the_standard_delivery_under_the_preset() {
+        let value = |switch| if WITH_TWO_FORMS.contains(&switch) { "default" } else { "true" };
+        let switches = Vec::from_iter(CURES.iter().map(|cure| (cure.switch, value(cure.switch))));
+        for silence in ["", "0", "60", "300", "600"] {
+            let silence = Vec::from_iter((!silence.is_empty()).then_some(("celeriac_lost_after", silence)));
+            let restored = policy(&[&[PRESET][..], &switches, &silence].concat());
+            let standard = policy(&[&[("celeriac_delivery", "standard")][..], &silence].concat());
+            assert_eq!(Policy { has_preset: false, ..restored }, standard, "{silence:?}");
+        }
+    }
+
+    #[test]
+    fn the_warning_names_the_trade_off_of_the_form_that_is_on() {
+        for switch in WITH_TWO_FORMS {
+            let [default, strong] = ["default", "true"]
+                .map(|form| policy(&[PRESET, (switch, form)]).exceptions_to_preset().remove(0));
+            assert!(default.contains(switch) && !default.contains("With True"), "{default}");
+            assert!(strong.starts_with(&format!("{default} With True instead of")), "{strong}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_value_changes_nothing() {
+        for (name, expected) in
+            [("celeriac_recovery", "true, false or default"), ("celeriac_lost_after", "seconds")]
+        {
+            let mut config = ExtraConfig::default();
+            let error = config.set(name, "perhaps").unwrap_err().to_string();
+            assert!(error.contains(expected) && config == ExtraConfig::default(), "{error}");
         }
     }
 

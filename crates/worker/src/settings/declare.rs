@@ -64,13 +64,14 @@ impl Declared {
 /// worker does not use the setting or `resolve.rs` converts it. The remark is optional too.
 ///
 /// `noting field` adds a private field that notes which settings are set. An exhaustive struct cannot have one.
+/// `Type as Other` is a released field whose setting now has the values of `Other`, which that private field keeps.
 macro_rules! settings {
     (
         $(#[$attribute:meta])+
         pub struct $Config:ident $(noting $written:ident)? {
             $(
                 $(#[doc = $doc:literal])+
-                $name:ident: $type:ty = $default:expr $(=> $field:ident)?, $by:ident $($note:literal)?;
+                $name:ident: $type:ty $(as $spelled:ty)? = $default:expr $(=> $field:ident)?, $by:ident $($note:literal)?;
             )+
         }
     ) => {
@@ -98,7 +99,7 @@ macro_rules! settings {
             pub const DECLARED: &'static [Declared] = &[$(Declared {
                 name: stringify!($name),
                 doc: &[$($doc),+],
-                values: <$type as SettingValue>::VALUES,
+                values: [$(<$spelled as SettingValue>::VALUES,)? <$type as SettingValue>::VALUES][0],
                 by: HonouredBy::$by,
                 note: concat!($($note)?),
             }),+];
@@ -122,6 +123,11 @@ macro_rules! settings {
             /// When there is no such setting, or the text is no value of it.
             #[doc(hidden)]
             pub fn set(&mut self, name: &str, text: &str) -> Result<(), SettingError> {
+                let invalid = |reason| SettingError::Value { name: name.to_owned(), reason };
+                $(
+                    let mut written = self.$written;
+                    let text = written.note(name, text).map_err(invalid)?;
+                )?
                 let read = match name {
                     $(stringify!($name) => {
                         SettingValue::from_text(text).map(|read| read.map(|value| self.$name = value))
@@ -129,8 +135,8 @@ macro_rules! settings {
                     _ => None,
                 };
                 let read = read.ok_or_else(|| SettingError::Unknown(name.to_owned()))?;
-                read.map_err(|reason| SettingError::Value { name: name.to_owned(), reason })?;
-                $(self.$written.note(name);)?
+                read.map_err(invalid)?;
+                $(self.$written = written;)?
                 Ok(())
             }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use celeriac_protocol::{Map, Value};
 
+use super::cure_mode::CureMode;
 use super::declare::{Declared, HonouredBy, settings};
 use super::delivery::DeliveryMode;
 use super::error::SettingError;
@@ -53,8 +54,8 @@ settings! {
         /// The crash of a RabbitMQ cluster's node can then strand tasks.
         celeriac_rebalance_quorum: bool = false, Celeriac "see [RabbitMQ](../brokers/rabbitmq.md#quorum-queues-have-a-fixed-count)";
         /// Whether workers record their long tasks with the broker, so that others end or recover them after a death.
-        /// Unless it is set, they do, but act only where they are sure.
-        celeriac_recovery: bool = true, Celeriac "see [dead workers](../guides/dead-workers.md)";
+        /// Unset follows `celeriac_delivery`. True, unlike default, also fails a task that may have finished.
+        celeriac_recovery: bool as CureMode = true, Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// The silence after which others fail or take the tasks of a worker; with 0, they do only if its death is certain.
         celeriac_lost_after: Duration = Duration::from_secs(300), Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// How long a late-acknowledged task waits after a second worker has died with it. It doubles with each further one.
@@ -77,11 +78,11 @@ settings! {
     #[non_exhaustive]
     pub struct PythonOnlyConfig {
         /// Replace slow functions of Celery in the processes that run tasks; none follows `celeriac_delivery`, and true
-        /// defers more results.
-        celeriac_fast_paths: Option<bool> = None, Celeriac "see [fast paths](fast-paths.md)";
-        /// Hold results in memory while the result store is unreachable; none follows `celeriac_delivery`, and true also
-        /// lets tasks wait for the store.
-        celeriac_hold_results: Option<bool> = None, Celeriac "see [results](results.md#when-the-store-is-unavailable)";
+        /// defers more results than default.
+        celeriac_fast_paths: Option<CureMode> = None, Celeriac "see [fast paths](fast-paths.md)";
+        /// Hold results in memory while the result store is unreachable; none follows `celeriac_delivery`, and true, unlike
+        /// default, also lets tasks wait for the store.
+        celeriac_hold_results: Option<CureMode> = None, Celeriac "see [results](results.md#when-the-store-is-unavailable)";
         /// Keep a SIGTERM that goes to all processes from the tasks; none follows `celeriac_delivery`.
         celeriac_shield_tasks: Option<bool> = None, Celeriac "see [pools](pools.md#child-processes)";
         /// Close the app's connections to a silent master that Sentinel has replaced; none follows `celeriac_delivery`.

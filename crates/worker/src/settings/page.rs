@@ -8,6 +8,7 @@ use celeriac_protocol::Value;
 
 use super::celery::{NEW_IN_5_7, OTHERS, Row};
 use super::config::{Config, PythonConfig};
+use super::cure_mode::CureMode;
 use super::cures::{CURES, Cure, Scope};
 use super::declare::{Declared, HonouredBy};
 use super::extra::{ExtraConfig, PythonOnlyConfig};
@@ -147,6 +148,7 @@ fn with_settings(module: &str) -> String {
     let kind = |setting: &Declared| match setting.values {
         _ if !setting.by.reads_app_conf() => "None",
         bool::VALUES => r#""flag""#,
+        CureMode::VALUES => r#""mode""#,
         u32::VALUES => r#""number""#,
         Duration::VALUES => r#""seconds""#,
         _ => r#""text""#,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use celeriac_protocol::{Value, to_value};
 use serde::Serialize;
 
+use super::cure_mode::CureMode;
 use super::delivery::DeliveryMode;
 use super::extra::{ExtraConfig, PythonOnlyConfig};
 
@@ -73,18 +74,24 @@ impl Policy {
         let backoff = config.celeriac_recovery_backoff;
         let has_backoff = written.backoff || backoff != defaults.celeriac_recovery_backoff;
 
-        let recovers = config.celeriac_recovery && (written.recovery || !has_preset);
-        let is_strong = recovers && written.recovery;
+        let recovers = config.celeriac_recovery && (written.recovery.is_some() || !has_preset);
+        let asks_for_default = recovers && written.recovery == Some(CureMode::Default);
+        let is_strong = recovers && written.recovery.is_some() && !asks_for_default;
+        // The default form of recovery includes the default silence.
+        let ignores_silence = has_preset && !asks_for_default;
         let lost_after =
-            if has_preset && !has_lost_after { Duration::ZERO } else { config.celeriac_lost_after };
+            if ignores_silence && !has_lost_after { Duration::ZERO } else { config.celeriac_lost_after };
         // An app that only allows a longer silence, or any, has not asked for less caution.
         let is_shorter = !lost_after.is_zero() && lost_after < defaults.celeriac_lost_after;
         // The manual shows the default, so writing it out must change nothing.
-        let waits_for_silent_workers = recovers && (has_preset || lost_after != defaults.celeriac_lost_after);
+        let waits_for_silent_workers =
+            recovers && (ignores_silence || lost_after != defaults.celeriac_lost_after);
         let guards_against_poison = recovers && has_backoff && !backoff.is_zero();
 
-        let holds_results = python.is_some_and(|python| is_on(python.celeriac_hold_results));
-        let has_fast_paths = python.is_some_and(|python| is_on(python.celeriac_fast_paths));
+        let unset = if has_preset { CureMode::Off } else { CureMode::Default };
+        let held_results =
+            python.map_or(CureMode::Off, |python| python.celeriac_hold_results.unwrap_or(unset));
+        let fast_paths = python.map_or(CureMode::Off, |python| python.celeriac_fast_paths.unwrap_or(unset));
         Policy {
             has_preset,
             is_adaptive,
@@ -104,11 +111,11 @@ impl Policy {
             skips_repeats: is_on(config.celeriac_skip_repeats),
             fetches_past_countdowns: is_on(config.celeriac_fetch_past_countdowns),
             shields_tasks: python.is_some_and(|python| is_on(python.celeriac_shield_tasks)),
-            holds_results,
-            tasks_wait_for_store: python.is_some_and(|python| python.celeriac_hold_results == Some(true)),
-            has_fast_paths,
-            defers_late_results: has_fast_paths && is_adaptive
-                || python.is_some_and(|python| python.celeriac_fast_paths == Some(true)),
+            holds_results: held_results != CureMode::Off,
+            tasks_wait_for_store: held_results == CureMode::Strong,
+            has_fast_paths: fast_paths != CureMode::Off,
+            defers_late_results: fast_paths == CureMode::Strong
+                || fast_paths == CureMode::Default && is_adaptive,
             follows_sentinel: python.is_some_and(|python| is_on(python.celeriac_follow_sentinel)),
         }
     }
@@ -141,6 +148,12 @@ impl Default for Policy {
 }
 
 impl ExtraConfig {
+    /// Sets `celeriac_recovery` to `default`.
+    #[doc(hidden)]
+    pub fn ask_for_default_recovery(&mut self) {
+        (self.celeriac_recovery, self.written.recovery) = (true, Some(CureMode::Default));
+    }
+
     /// These settings for `inspect conf`, which shows what the preset makes of those that are not set.
     #[doc(hidden)]
     #[must_use]
