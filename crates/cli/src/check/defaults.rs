@@ -37,6 +37,8 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
         about.ok("price", "adaptive delivery enforces time limits that Celery ignores in this pool");
     }
     cures(worker, &policy, &*broker, &mut about);
+    let rules = policy.with_max_deliveries(worker.settings.max_deliveries).names();
+    about.ok("policy", if rules.is_empty() { "Celery's rules only".to_owned() } else { rules.join(", ") });
     about.ok("known defects", "the manual's page on guarantees lists them");
 }
 

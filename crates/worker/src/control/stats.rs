@@ -57,9 +57,11 @@ pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, Com
 
 /// The statistics that only celeriac has.
 fn own(consumer: &Consumer) -> Map {
+    let rules = consumer.producer.policy().with_max_deliveries(consumer.settings.max_deliveries).names();
     let mut own = Map::from_iter([
         ("chatter", consumer.traffic.to_value()),
         ("lifecycle", consumer.lifecycle.to_value()),
+        ("policy", Value::List(rules.into_iter().map(Value::from).collect())),
         ("prefetch", prefetching(consumer).into()),
     ]);
     if let Some(app) = &consumer.producer.app {

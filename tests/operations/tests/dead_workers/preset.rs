@@ -53,6 +53,20 @@ fn switches_that_are_set_to_their_defaults_override_it() {
 }
 
 #[test]
+fn the_default_form_of_recovery_can_be_asked_for() {
+    for (program, call) in PROGRAMS {
+        let project = Project::on_redis(APP).with("CELERIAC_DELIVERY", "celery");
+        let worker = project.worker(program, &[&OPTIONS[..], &["celeriac_recovery=default"]].concat());
+        project.in_app(&format!("app.send_task({call})"));
+        wait_for_records(&worker, 1);
+        assert!(has_leases_of(&project, 300), "{program:?}");
+        let stats = "app.control.inspect(timeout=60, limit=1).stats()";
+        let rules = project.in_app(&format!("print(*{stats}.popitem()[1]['celeriac']['policy'])"));
+        assert_eq!(rules, "recovers returns_early", "{program:?}");
+    }
+}
+
+#[test]
 fn the_late_task_of_a_killed_worker_does_not_return_early() {
     let project = Project::on_redis(APP).with("CELERIAC_DELIVERY", "celery");
     let killed = project.twin("1");
