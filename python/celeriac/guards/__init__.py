@@ -46,10 +46,8 @@ def guard_store(store: Any) -> bool:
     rules = policy.of(store.app)
     backend.install(store)
     chords.follow(store.app, rules)
-    holds = rules.holds_results and reachability.can_be_asked(store) and not installed.lacks(HELD_RESULTS)
-    if holds:
-        outage.OUTAGE.lets_tasks_wait = rules.tasks_wait_for_store
-    return holds
+    outage.OUTAGE.lets_tasks_wait = rules.tasks_wait_for_store
+    return rules.holds_results and reachability.can_be_asked(store) and not installed.lacks(HELD_RESULTS)
 
 
 def follow_sentinel(app: Any) -> None:

@@ -6,7 +6,7 @@
 |---|---|---|
 | `write` | a state, or a part of a chord on Redis | The write is held (`held.py`), and its task goes on. |
 | `write_once` | a write that must not be repeated | It is held only behind an earlier write of its task. |
-| `ask` | a call whose answer the task needs | It fails as in Celery; with `celeriac_hold_results` set, after 10 s. |
+| `ask` | a call whose answer the task needs | It fails as in Celery: at once, or after 10 s if tasks wait. |
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from ..messenger import sends
 from . import held
 from .reachability import can_read, is_in_transaction, is_outage
 
-#: For so many seconds of an outage, tasks wait in their slots.
+#: How long tasks wait in their slots during an outage, in seconds.
 MAX_WAIT = 10.0
 #: Celery tries to store the outcome, then that error in the child, and then in the main process (`celery/app/trace.py`,
 #: `celery/worker/request.py`). A write is held after as many attempts, so an exit loses none that Celery would store.
