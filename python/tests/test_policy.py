@@ -1,4 +1,4 @@
-"""The processes that run tasks follow the messenger's policy, whatever the app's settings say."""
+"""The processes that run tasks follow the messenger's policy."""
 
 import unittest
 
@@ -11,4 +11,9 @@ class Children(unittest.TestCase):
     def test_each_kind_of_pool_gets_it(self):
         for pool in ("prefork", "spawn", "solo", "threads"):
             with self.subTest(pool), Host(pool=pool, policy=Policy(has_fast_paths=False)) as host:
+                self.assertEqual(set(host.fork(0).paths.values()), {"off: celeriac_fast_paths is false"})
+
+    def test_a_child_may_still_set_a_switch(self):
+        for pool in ("prefork", "spawn"):
+            with self.subTest(pool), Host("late_switch", pool=pool) as host:
                 self.assertEqual(set(host.fork(0).paths.values()), {"off: celeriac_fast_paths is false"})

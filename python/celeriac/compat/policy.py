@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+from .own_settings import as_flag, own_setting
+
 
 class Policy(NamedTuple):
     recovers: bool = True
@@ -17,6 +19,15 @@ class Policy(NamedTuple):
     follows_sentinel: bool = True
 
 
+#: The switches that an app may still set in a bootstep or in `worker_process_init`, each with the rules that follow it.
+LATE_SWITCHES = {
+    "celeriac_fast_paths": ("has_fast_paths", "defers_late_results"),
+    "celeriac_follow_sentinel": ("follows_sentinel",),
+    "celeriac_hold_results": ("holds_results", "tasks_wait_for_store"),
+    "celeriac_shield_tasks": ("shields_tasks",),
+    "celeriac_skip_repeats": ("skips_repeats",),
+}
+
 _newest = Policy()
 
 
@@ -28,3 +39,13 @@ def of(app: Any) -> Policy:
 def adopt(app: Any, rules: dict[str, bool]) -> None:
     global _newest
     app.celeriac_policy = _newest = Policy(*(rules[name] for name in Policy._fields))
+    app.celeriac_switches = {name: own_setting(app, name) for name in LATE_SWITCHES}
+
+
+def follow_late_switches(app: Any) -> None:
+    """The messenger does not learn of such a change, so it holds only for this process."""
+    for name, before in app.celeriac_switches.items():
+        if (value := own_setting(app, name)) not in (before, None):
+            cure, *stronger = LATE_SWITCHES[name]
+            rules = {cure: True} if value == "default" else dict.fromkeys((cure, *stronger), as_flag(name, value))
+            app.celeriac_policy = of(app)._replace(**rules)
