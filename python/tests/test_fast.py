@@ -34,6 +34,7 @@ from celeriac.fast import (
 )
 from celeriac.fast.path import FastPath
 from celery import Celery
+from celery.app import amqp as celery_amqp
 from celery.app import backends, base, trace
 from celery.app.task import Context
 from celery.app.utils import Settings, _new_key_to_old, _old_key_to_new
@@ -100,6 +101,12 @@ class Values(unittest.TestCase):
             plain += isinstance(one, (list, tuple, dict))
             self.assertEqual(text, saferepr(one, room, levels))
         self.assertGreater(plain, 3000)
+
+    def test_an_integer_behind_the_cut_is_no_error(self):
+        restore_after(self, {trace: "saferepr", celery_amqp: "saferepr"})
+        reprs.install(None, new_path())
+        for numbers in ([10**digits for digits in range(0, 6000, 30)], [*[10**18] * 100, 10**5000]):
+            self.assertEqual(trace.saferepr(numbers, 1024), saferepr(numbers, 1024))
 
     def test_a_list_that_contains_itself_is_left_to_celery(self):
         one = []

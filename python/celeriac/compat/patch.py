@@ -38,7 +38,7 @@ def replace(cls: type, function: Any) -> Any:
 
 
 def replace_directly(cls: type, function: Any) -> Any:
-    """The same without a further call. It suits a function that raises nothing, or hides its own frames."""
+    """`replace` without a further call. It suits a function that raises nothing, or hides its own frames."""
     name = function.__name__
     owner = owner_of(cls, name)
     original = getattr(owner, name)
@@ -53,7 +53,7 @@ def hide_frames(error: BaseException) -> None:
 
 
 def replace_once(cls: type, function: Any) -> Any:
-    """The same for a method that is replaced again by a child, or by the next worker of a test."""
+    """`replace` for a method that is replaced again by a child, or by the next worker of a test."""
     if (key := (owner_of(cls, function.__name__), function.__name__, function.__code__)) not in _originals:
         _originals[key] = replace(cls, function)
     return _originals[key]

@@ -19,7 +19,8 @@ class Policy(NamedTuple):
     follows_sentinel: bool = True
 
 
-#: The switches that an app may still set in a bootstep or in `worker_process_init`, each with the rules that follow it.
+#: Released versions follow these switches even if a bootstep or `worker_process_init` sets them.
+#: Each has the rule of its cure, and then that of the cure's stronger form, if there is one.
 LATE_SWITCHES = {
     "celeriac_fast_paths": ("has_fast_paths", "defers_late_results"),
     "celeriac_follow_sentinel": ("follows_sentinel",),
@@ -44,8 +45,8 @@ def adopt(app: Any, rules: dict[str, bool]) -> None:
 
 def follow_late_switches(app: Any) -> None:
     """The messenger does not learn of such a change, so it holds only for this process."""
-    for name, before in app.celeriac_switches.items():
-        if (value := own_setting(app, name)) not in (before, None):
-            cure, *stronger = LATE_SWITCHES[name]
-            rules = {cure: True} if value == "default" else dict.fromkeys((cure, *stronger), as_flag(name, value))
-            app.celeriac_policy = of(app)._replace(**rules)
+    for name, rules in LATE_SWITCHES.items():
+        if (value := own_setting(app, name)) not in (app.celeriac_switches[name], None):
+            is_on = value == "default" or as_flag(name, value)
+            is_strong = is_on and value != "default"
+            app.celeriac_policy = of(app)._replace(**dict(zip(rules, (is_on, is_strong))))

@@ -49,16 +49,14 @@ def store_success(backend: Any, path: FastPath, task_id: Any, result: Any, reque
     """Stores a success, and counts it for its chord. Returns false if Celery has to do both."""
     if OUTAGE.held.writes or OUTAGE.deadline or not redis_states.may_use_script(backend, path):
         return False
-    if request.chord and not versions.IS_5_7:  # which counts by a script of its own
+    if request.chord and not versions.IS_5_7:
         return redis_chords.finish_part(backend, path, task_id, result, request)
     if (value := redis_values.of_success(backend, task_id, result, request)) is None:
         return False
-    if len(value) > LARGE:
-        backend.store_result(task_id, result, SUCCESS, request=request, encoded=[value])
-    elif redis_states.write(backend, path, task_id, value, REPLACES_NO_SUCCESS) == STORED:
+    if len(value) <= LARGE and redis_states.write(backend, path, task_id, value, REPLACES_NO_SUCCESS) == STORED:
         drops.note_stored()
-    else:
-        return False
+    else:  # the careful way gets the value, because an encoder may use the result up
+        backend.store_result(task_id, result, SUCCESS, request=request, encoded=[value])
     if request.chord:
         backend.on_chord_part_return(request, SUCCESS, result)
     return True

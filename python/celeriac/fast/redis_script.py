@@ -24,6 +24,7 @@ STORED, COUNTED, OLDER, OLDER_IS_LARGE = b"s", b"c", b"o", b"l"
 UNANSWERED = b"?"
 
 #: The arguments are the value, its lifetime, and what it replaces.
+#: Compression or a signature would hide an older success, so two words must show that both values are readable.
 #: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
 STORE = f"""
     local key, value, call = KEYS[1], ARGV[1], redis.call
@@ -32,8 +33,10 @@ STORE = f"""
         local length = may and tonumber(redis.pcall('STRLEN', key))
         if length and length > {LARGE} then return key .. 'l' end
         local old = length ~= 0 and call('GET', key)
-        local is_plain = old and ARGV[3] == '2' and value:find('SUCCESS', 1, true) and old:find('status', 1, true)
-        if old and old ~= '' and not (is_plain and not old:find('SUCCESS', 1, true)) then return key .. 'o' .. old end
+        if old and old ~= '' then
+            local are_readable = ARGV[3] == '2' and value:find('SUCCESS', 1, true) and old:find('status', 1, true)
+            if not are_readable or old:find('SUCCESS', 1, true) then return key .. 'o' .. old end
+        end
     end
     if ARGV[2] == '0' then call('SET', key, value) else call('SETEX', key, ARGV[2], value) end
     call('PUBLISH', key, value)

@@ -50,13 +50,13 @@ def install(backend: Any, path: FastPath) -> None:
     def _store_result(
         self: Any, task_id: Any, result: Any, state: str, traceback: Any = None, request: Any = None, **kwargs: Any
     ) -> Any:
-        """`encoded` is a list with a large value that the caller has already. Only the first attempt takes it."""
+        """`encoded` has the value if the caller has made it. Only the first attempt takes it, and empties the list."""
         global last_written
-        last_written, encoded = task_id, kwargs.pop("encoded", None)
+        last_written = task_id
+        value = encoded.pop() if (encoded := kwargs.pop("encoded", None)) else None
         # A failure may have a lifetime of its own.
         if state != FAILURE and may_use_script(self, path) and has_connection(self.client.connection_pool):
-            facts = task_id, result, state, traceback, request
-            value = encoded.pop() if encoded else redis_values.of_state(self, *facts)
+            value = value or redis_values.of_state(self, task_id, result, state, traceback, request)
             if value is not None and len(value) > LARGE:
                 store_large(self, task_id, value, state)
                 return result

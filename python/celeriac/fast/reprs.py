@@ -11,6 +11,7 @@ from ..compat.patch import require_stock
 from .path import FastPath
 
 NUMBERS = frozenset((int, float, bool, type(None)))
+SMALL = 2**64
 BRACKETS: dict[type, tuple[str, str]] = {dict: ("{", "}"), list: ("[", "]"), tuple: ("(", ")")}
 
 
@@ -28,7 +29,7 @@ def install(app: Any, path: FastPath) -> None:
         if maxlen and maxlevels and not seen and path.runs():
             try:
                 return plain_repr(o, maxlen, maxlevels)
-            except NotPlain:
+            except (NotPlain, ValueError):  # Celery may stop before an integer that is too long for `repr`
                 pass
         return original(o, maxlen, maxlevels, seen)
 
@@ -44,7 +45,7 @@ def plain_repr(value: Any, room: int, levels: int) -> str:
 
 
 def repr_of(value: Any, room: int, levels: int, parents: tuple[int, ...]) -> str:
-    """It gives up soon after the text has outgrown `room`."""
+    """It gives up when the items have used up `room`. A key and a small integer count as one character."""
     kind = type(value)
     if kind in NUMBERS:
         return repr(value)
@@ -59,7 +60,7 @@ def repr_of(value: Any, room: int, levels: int, parents: tuple[int, ...]) -> str
                 raise NotPlain
             label, item = f"'{item}': ", value[item]
         # The most frequent types save a call.
-        if type(item) is int:
+        if type(item) is int and -SMALL < item < SMALL:
             items += f", {label}{item}"
         elif type(item) is str and (size := len(item)) < room and "'" not in item:
             items += f", {label}'{item}'"

@@ -42,7 +42,7 @@ def install_for_celery_pool(app: Any) -> None:
 
 
 def guard_store(store: Any) -> bool:
-    """Returns whether results are held during its outages."""
+    """Wraps a result backend, and has its guards follow the policy. Returns whether they hold results for it."""
     rules = policy.of(store.app)
     backend.install(store)
     chords.follow(store.app, rules)

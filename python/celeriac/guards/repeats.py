@@ -37,7 +37,7 @@ def is_redelivered(request: dict[str, Any]) -> bool:
 
 
 def may_have_past(request: dict[str, Any]) -> bool:
-    """Most messages have just been sent, and their tasks run without a question."""
+    """Whether it has waited for a countdown, or is a copy, a continuation or a redelivery. Others just run."""
     return bool(request.get("eta") or AGAIN in request or HANDOVERS in request or is_redelivered(request))
 
 

@@ -15,6 +15,7 @@ from celery.worker.control import Panel
 
 from .. import logs, lost, messenger, statedb
 from ..beat.embedded import Beat
+from ..compat import policy
 from ..compat.own_settings import own_setting
 from ..messenger import calls
 from ..messenger.carried import pack, unpack
@@ -81,6 +82,7 @@ class Requests:
         """Starts a child; a pool that runs tasks in this process takes the child's socket instead."""
         outcome: int | str = "the app has ended the worker"
         with self.phases.guarded():
+            policy.follow_late_switches(self.worker.app)
             try:
                 outcome = self.worker.runner.add_child(index, fds)
             except OSError as error:

@@ -13,7 +13,6 @@ from celery.utils.imports import symbol_by_name
 from celery.worker.request import Request
 
 from .. import coroutines, fast, guards, versions, wire
-from ..compat import policy
 from ..messenger.live_stacks import REPORTER
 from ..steps import proxies
 from ..system.processes import Processes
@@ -83,7 +82,6 @@ class InMainProcess(Runner):
         socket, page = fds
         self.packets = packets = wire.Packets(socket)
         os.register_at_fork(after_in_child=packets.close)
-        policy.follow_late_switches(self.app)
         guards.install(self.app, packets)
         # They would outlast the worker, and bypass the mocks of later tests.
         if not self.worker.is_embedded:

@@ -87,6 +87,16 @@ print(app.AsyncResult('same').result == large, app.backend.client.info()['used_m
 }
 
 #[test]
+fn the_first_result_of_a_child_is_encoded_once() {
+    let (project, store) = project();
+    let worker = worker(&project, Program::Celeriac, "prefork", &[]);
+    run(&project, "generating.apply_async(task_id='first')");
+    worker.wait_for_line("[first] succeeded", DEADLINE);
+    let stored = store.cli(&["GET", "celery-task-meta-first"]);
+    assert!(stored.contains("[0, 1, 2]"), "{stored}");
+}
+
+#[test]
 fn sentry_ends_only_what_it_would_notice() {
     let recorded = ALL_ON.replace("'log_line': 'on'", "'log_line': 'off: Sentry records log lines'");
     for (sentry, states, is_scripted) in [("silent", ALL_ON, true), ("sending", &recorded, false)] {

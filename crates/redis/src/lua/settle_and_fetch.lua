@@ -51,7 +51,8 @@ if last_seen <= 0 then
     return false
 end
 
--- A queue's list of a step is KEYS[queue.keys + step], and offers queue[step] messages. An undeclared queue has no room.
+-- A queue has a list for each step of priority, KEYS[queue.keys + step]. queue[step] is the length of that list, until
+-- `share_out` limits it to the queue's room. An undeclared queue has no room.
 local answer, queues, last_step = { 0, nil, nil, nil }, { nil }, 0
 for first = at + 1, #ARGV, 4 do
     local name, suffix, fit, no_ack = ARGV[first], ARGV[first + 1], ARGV[first + 2] + 0, ARGV[first + 3] == '1'

@@ -42,8 +42,8 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
     let (renews, can_fetch, is_in_line) =
         (consumer.renews_leases(), consumer.can_fetch(), consumer.is_in_line());
     // A poll has nothing to find out while a fetch only waits for room.
-    let is_open = !consumer.polling.is_due || consumer.polling.is_refused;
-    let polls = is_open && (consumer.queues.has_lists || consumer.line.has_ended());
+    let may_find_news = !consumer.polling.is_due || consumer.polling.is_refused;
+    let polls = may_find_news && (consumer.queues.has_lists || consumer.line.has_ended());
     tokio::select! {
         biased;
         // Comes first: however busy the session is, no lease may expire.

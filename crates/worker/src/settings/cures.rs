@@ -137,7 +137,7 @@ impl Policy {
             }
             // Adaptive delivery has this trade-off in either form.
             "celeriac_fast_paths" if self.defers_late_results && !self.is_adaptive => {
-                "a kill also repeats late-acknowledged tasks that have just ended, and can hang a chord"
+                "a kill also repeats late-acknowledged tasks that have just ended, and before Celery 5.7 can hang a chord"
             }
             _ => return cure.hurts.to_owned(),
         };

@@ -1,4 +1,4 @@
-//! The rules that a worker follows. [`Policy::new`] resolves them once, and nothing else reads a switch.
+//! The rules that a worker follows. [`Policy::new`] resolves them once, for the messenger and for Python.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ pub struct Policy {
     pub tasks_wait_for_store: bool,
     /// Slow functions of Celery are replaced.
     pub has_fast_paths: bool,
-    /// Late tasks and the parts of chords do not wait for their results to be stored either.
+    /// Late tasks do not wait for their results to be stored either. Before Celery 5.7, nor do the parts of chords.
     pub defers_late_results: bool,
     /// The app's connections to a master that Sentinel has replaced are closed.
     pub follows_sentinel: bool,

@@ -5,12 +5,14 @@ import json
 import os
 import re
 import time
+from types import GeneratorType
 from unittest import mock
 
 import redis
 from celery import Celery, Task, chord, signals
 from celery.backends.redis import RedisBackend
 from kombu import Producer, serialization
+from kombu.utils.json import register_type
 
 PATIENCE = 100
 #: Times without their zone, tracebacks, and the ids of groups.
@@ -81,6 +83,13 @@ def failing():
 @app.task
 def unencodable():
     return object()
+
+
+@app.task
+def generating():
+    """Its encoder uses the result up."""
+    register_type(GeneratorType, "generator", list, list)
+    return (number for number in range(3))
 
 
 @app.task
