@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from time import monotonic_ns
+from time import monotonic, monotonic_ns
 from typing import Any
 
 from celery import signals
+from celery._state import _task_stack
 from celery.app import trace
 
 from .. import limits, versions
@@ -32,13 +33,17 @@ class Rules:
         self.app_has_receivers = True
         #: By tracer, because a tracer keeps the hooks that its task had.
         self.has_hooks: dict[Any, bool] = {}
+        #: Results are deferred only between these two times, which follow Redis's replies.
+        self.paused_until = self.trusted_until = 0.0
 
-    def allow(self, task: Any, request: Any) -> bool:
+    def allow(self, request: Any) -> bool:
+        task = _task_stack.top
         # A kill would repeat a late task that has ended, or leave a chord's body unsent.
         if (task.acks_late or request.chord) and not self.defers_late_results:
             return False
         return bool(
             self.page[limits.MAY_DEFER]
+            and self.paused_until < monotonic() < self.trusted_until
             and 0 <= monotonic_ns() - self.page[limits.SINCE] < MAX_RUN_TIME
             and not OUTAGE.held.writes  # the result would overtake them
             and is_first_write(request)

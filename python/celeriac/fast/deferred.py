@@ -66,49 +66,39 @@ class Deferred:
         self.replied: deque[tuple[Write, Any]] = deque()
         #: The job whose result was sent last.
         self.token = 0
-        #: Results are deferred only between these two times.
-        self.paused_until = self.trusted_until = 0.0
         self.last_poll = 0.0
 
-    def send(self, result: Any, request: Any) -> bool:
-        """Returns whether the result is in the socket. If not, the earlier ones are stored, so all keep their order."""
-        task = _task_stack.top
-        if self.rules.allow(task, request) and self.paused_until < monotonic() < self.trusted_until:
-            key = redis_values.key_of(self.backend, request.id)
-            write = Write(self.page[limits.RUNNING], task, request, result, key)
-            if (command := self.command(write)) and self.pipeline.send(command, write):
-                self.token = write.token
-                return True
-        self.pipeline.read_all()
-        return False
+    def send(self, value: bytes, result: Any, request: Any) -> bool:
+        """Returns whether the result is in the socket. It is not if it is large, or Celery has to count it."""
+        backend = self.backend
+        part = redis_chords.part_of(backend, request, result) if request.chord else NO_PART
+        if part is None or len(value) > MAX_SIZE:
+            return False
+        if request.chord:
+            part = part._replace(keys=(*part.keys, redis_chords.last_part_key(backend, request)))
+        key = redis_values.key_of(backend, request.id)
+        write = Write(self.page[limits.RUNNING], _task_stack.top, request, result, key)
+        command = redis_script.command(key, value, backend.expires, REPLACES_NO_SUCCESS, part)
+        if is_sent := self.pipeline.send(command, write):
+            self.token = write.token
+        return is_sent
 
     def trust_connection(self) -> None:
         """Redis has just answered."""
-        self.trusted_until = monotonic() + TRUST
-
-    def command(self, write: Write) -> bytes | None:
-        """The call of the script, or `None` if the result is too large or Celery has to count it for its chord."""
-        backend, request = self.backend, write.request
-        value = redis_values.of_success(backend, request.id, write.result, request)
-        part = redis_chords.part_of(backend, request, write.result) if request.chord else NO_PART
-        if value is None or len(value) > MAX_SIZE or part is None:
-            return None
-        if request.chord:
-            part = part._replace(keys=(*part.keys, redis_chords.last_part_key(backend, request)))
-        return redis_script.command(write.key, value, backend.expires, REPLACES_NO_SUCCESS, part)
+        self.rules.trusted_until = monotonic() + TRUST
 
     def on_reply(self, write: Write, sent: float, reply: Any) -> None:
         is_of_script = type(reply) is bytes and reply.startswith(write.key)
         outcome = reply[len(write.key) :] if is_of_script else reply
         self.replied.append((write, outcome))
         if reply is None:
-            self.trusted_until = 0.0
+            self.rules.trusted_until = 0.0
             return
-        self.trusted_until = sent + TRUST
+        self.rules.trusted_until = sent + TRUST
         if outcome in (STORED, COUNTED):
             drops.note_stored()
         else:
-            self.paused_until = monotonic() + PAUSE
+            self.rules.paused_until = monotonic() + PAUSE
         if isinstance(reply, redis.ResponseError):
             redis_states.notice_refusal(self.path, reply)
 

@@ -12,9 +12,10 @@ from celery.states import SUCCESS
 from kombu.exceptions import EncodeError
 from kombu.utils.encoding import str_to_bytes
 
+from .. import versions
 from ..guards import drops, repeats
 from ..guards.outage import OUTAGE
-from . import redis_states, redis_values
+from . import redis_states
 from .local_lock import try_lock
 from .path import FastPath
 from .redis_script import COUNTED, LARGE, LAST_PART_SECONDS, STORED, UNANSWERED, Part
@@ -22,7 +23,7 @@ from .redis_script import COUNTED, LARGE, LAST_PART_SECONDS, STORED, UNANSWERED,
 
 def part_of(backend: Any, request: Any, result: Any) -> Part | None:
     """It is `None` if Celery has to count the part."""
-    is_usual = request.id and request.group and type(request.group_index) is int
+    is_usual = not versions.IS_5_7 and request.id and request.group and type(request.group_index) is int
     # A part that runs again may be the last one, and counted already.
     if not is_usual or repeats.is_redelivered(vars(request)) or not backend._chord_zset:
         return None
@@ -34,11 +35,10 @@ def part_of(backend: Any, request: Any, result: Any) -> Part | None:
     return Part(keys, value, request.group_index) if len(value) <= LARGE else None
 
 
-def finish_part(backend: Any, path: FastPath, task_id: Any, result: Any, request: Any) -> bool:
-    """Stores and counts a part. Returns false if Celery has to do both."""
-    part = part_of(backend, request, result)
-    value = part and redis_values.of_success(backend, task_id, result, request)
-    if not (part and value and len(value) <= LARGE and redis_states.has_connection(backend.client.connection_pool)):
+def finish_part(backend: Any, path: FastPath, task_id: Any, value: bytes, result: Any, request: Any) -> bool:
+    """Stores and counts a part. Returns false if it has done neither."""
+    part = part_of(backend, request, result) if len(value) <= LARGE else None
+    if not (part and redis_states.has_connection(backend.client.connection_pool)):
         return False
     outcome = redis_states.store(backend, path, task_id, value, part)
     if outcome in (STORED, COUNTED):

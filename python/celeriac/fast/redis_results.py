@@ -12,7 +12,6 @@ from celery.app.task import Context
 from celery.backends.redis import RedisBackend
 from celery.states import SUCCESS
 
-from .. import versions
 from ..compat.patch import replace
 from ..guards import drops
 from ..guards.outage import OUTAGE
@@ -21,6 +20,9 @@ from .deferred import Deferred
 from .path import FastPath
 from .redis_script import LARGE, REPLACES_NO_SUCCESS, STORED
 
+#: The methods that only a plain success bypasses. Pools of greenlets replace the first on each task's backend.
+BYPASSED = frozenset(("store_result", "_store_result", "on_chord_part_return"))
+
 #: Only a process that runs one task after the other defers results.
 deferred: Deferred | None = None
 
@@ -28,34 +30,43 @@ deferred: Deferred | None = None
 def install(backend: Any, path: FastPath) -> None:
     def mark_as_done(
         backend: Any, task_id: Any, result: Any, request: Any = None, store_result: Any = True, state: str = SUCCESS
-    ) -> Any:
-        if not (store_result and state == SUCCESS and type(request) is Context) or request.ignore_result:
-            return original(backend, task_id, result, request, store_result, state)
+    ) -> None:
+        is_result = store_result and state == SUCCESS and type(request) is Context and not request.ignore_result
         # A task that calls this itself may read the result next. The frame in between is that of `replace`.
-        is_of_tracer = sys._getframe(2).f_code.co_name == "trace_task"
-        pending = deferred if deferred and deferred.backend is backend and is_of_tracer else None
-        if pending and pending.send(result, request):
-            return None
-        if not store_success(backend, path, task_id, result, request):
+        is_of_tracer = is_result and sys._getframe(2).f_code.co_name == "trace_task"
+        pending = deferred if is_of_tracer and deferred and deferred.backend is backend else None
+        value = None
+        if pending and pending.rules.allow(request):
+            value = redis_values.of_success(backend, task_id, result, request)
+            if value and pending.send(value, result, request):
+                return
+        if pending:
+            pending.pipeline.read_all()  # results keep their order
+        if not (is_result and store_success(backend, path, task_id, result, request, value)):
             original(backend, task_id, result, request, store_result, state)
         if pending:
             pending.trust_connection()
 
     redis_states.install(backend, path)
     original = replace(RedisBackend, mark_as_done)
+    path.bypasses(RedisBackend, *BYPASSED)
 
 
-def store_success(backend: Any, path: FastPath, task_id: Any, result: Any, request: Any) -> bool:
-    """Stores a success, and counts it for its chord. Returns false if Celery has to do both."""
-    if OUTAGE.held.writes or OUTAGE.deadline or not redis_states.may_use_script(backend, path):
+def store_success(backend: Any, path: FastPath, task_id: Any, result: Any, request: Any, value: bytes | None) -> bool:
+    """Stores a success, and counts it for its chord. Returns false if Celery has to do both.
+
+    An encoder may use the result up, so a `value` that exists is passed on.
+    """
+    is_calm = not (OUTAGE.held.writes or OUTAGE.deadline)
+    if not (is_calm and BYPASSED.isdisjoint(backend.__dict__) and redis_states.may_use_script(backend, path)):
         return False
-    if request.chord and not versions.IS_5_7:
-        return redis_chords.finish_part(backend, path, task_id, result, request)
-    if (value := redis_values.of_success(backend, task_id, result, request)) is None:
+    if (value := value or redis_values.of_success(backend, task_id, result, request)) is None:
         return False
+    if request.chord and redis_chords.finish_part(backend, path, task_id, value, result, request):
+        return True
     if len(value) <= LARGE and redis_states.write(backend, path, task_id, value, REPLACES_NO_SUCCESS) == STORED:
         drops.note_stored()
-    else:  # the careful way gets the value, because an encoder may use the result up
+    else:
         backend.store_result(task_id, result, SUCCESS, request=request, encoded=[value])
     if request.chord:
         backend.on_chord_part_return(request, SUCCESS, result)

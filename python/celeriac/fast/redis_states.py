@@ -22,9 +22,7 @@ from .path import FastPath
 from .redis_script import LARGE, NO_PART, OLDER, REPLACES_ANY, REPLACES_NOTHING, STORED, Part
 
 #: The methods of the backend and of its client that the script bypasses.
-BACKEND = frozenset(
-    ("store_result", "_store_result", "on_chord_part_return", "_get_task_meta_for", "_set_with_state")
-).union(("get", "set", "_set", "ensure"), redis_values.BYPASSED)
+BACKEND = frozenset(("_get_task_meta_for", "_set_with_state", "get", "set", "_set", "ensure", *redis_values.BYPASSED))
 CLIENT = frozenset(("execute_command", "get", "pipeline"))
 #: What Redis says when it cannot write at the moment. Any other error means that it does not run the script.
 TRANSIENT = re.compile("maxmemory|read.?only|busy|misconf|noreplicas|masterdown|moved|wrongtype", re.IGNORECASE)
@@ -57,10 +55,10 @@ def install(backend: Any, path: FastPath) -> None:
         # A failure may have a lifetime of its own.
         if state != FAILURE and may_use_script(self, path) and has_connection(self.client.connection_pool):
             value = value or redis_values.of_state(self, task_id, result, state, traceback, request)
-            if value is not None and len(value) > LARGE:
+            if value and LARGE < len(value) <= self._MAX_STR_VALUE_SIZE:
                 store_large(self, task_id, value, state)
                 return result
-            if value is not None and store(self, path, task_id, value) == STORED:
+            if value and len(value) <= LARGE and store(self, path, task_id, value) == STORED:
                 return result
         return original(self, task_id, result, state, traceback, request, **kwargs)
 

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 import celery
 from celery.result import ResultBase
 from celery.states import SUCCESS
 from kombu.serialization import registry
-from kombu.utils import json as kombu_json
 from kombu.utils.encoding import bytes_to_str
 
 from .. import versions
-from ..compat.patch import package_of
 
 #: The methods of the backend that these functions bypass.
 BYPASSED = (
@@ -22,10 +19,6 @@ BYPASSED = (
 )
 #: Earlier versions have other clocks for `date_done`.
 HAS_APPS_CLOCK = celery.VERSION[:2] >= (5, 5)
-#: kombu's `dumps`, unless the app has changed it. It makes a new encoder for each value, where one can serve all.
-KOMBUS_JSON, JSON = None, kombu_json.JSONEncoder()
-if (package_of(kombu_json.dumps), package_of(json.dumps), package_of(JSON)) == ("kombu", "json", "kombu"):
-    KOMBUS_JSON = kombu_json.dumps
 
 
 def key_of(backend: Any, task_id: Any) -> bytes:
@@ -51,7 +44,7 @@ def of_success(backend: Any, task_id: Any, result: Any, request: Any) -> bytes |
 
 
 def of_state(backend: Any, task_id: Any, result: Any, state: str, traceback: Any, request: Any) -> bytes | None:
-    """The value, or `None` if it cannot be stored. Celery raises that error only if no success is stored."""
+    """The value, or `None` if it cannot be encoded. Celery raises that error only if no success is stored."""
     meta = backend._get_result_meta(result, state, traceback, request)
     meta["task_id"] = bytes_to_str(task_id)
     return encode(backend, meta)
@@ -59,12 +52,9 @@ def of_state(backend: Any, task_id: Any, result: Any, state: str, traceback: Any
 
 def encode(backend: Any, meta: dict[str, Any]) -> bytes | None:
     try:
-        if versions.IS_5_7 and backend.compression:
-            text = backend.encode(meta)
-        else:
-            encoder = registry._encoders[backend.serializer].encoder
-            text = JSON.encode(meta) if encoder is KOMBUS_JSON else encoder(meta)
+        is_compressed = versions.IS_5_7 and backend.compression
+        text = backend.encode(meta) if is_compressed else registry._encoders[backend.serializer].encoder(meta)
         value = text.encode() if type(text) is str else text
     except Exception:
         return None
-    return value if type(value) is bytes and len(value) <= backend._MAX_STR_VALUE_SIZE else None
+    return value if type(value) is bytes else None

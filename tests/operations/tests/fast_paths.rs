@@ -87,13 +87,28 @@ print(app.AsyncResult('same').result == large, app.backend.client.info()['used_m
 }
 
 #[test]
-fn the_first_result_of_a_child_is_encoded_once() {
+fn a_result_is_encoded_once_in_a_new_child_and_if_it_is_too_large_to_defer() {
     let (project, store) = project();
+    run(&project, "for count in 3, 4, 6000: generating.apply_async([count], task_id=f'of-{count}')");
     let worker = worker(&project, Program::Celeriac, "prefork", &[]);
-    run(&project, "generating.apply_async(task_id='first')");
-    worker.wait_for_line("[first] succeeded", DEADLINE);
-    let stored = store.cli(&["GET", "celery-task-meta-first"]);
-    assert!(stored.contains("[0, 1, 2]"), "{stored}");
+    worker.wait_for_line("[of-6000] succeeded", DEADLINE);
+    for (key, end) in [("celery-task-meta-of-3", "1, 2]"), ("celery-task-meta-of-6000", "5999]")] {
+        assert!(store.cli(&["GET", key]).contains(end), "{key}");
+    }
+}
+
+#[test]
+fn pools_that_share_connections_store_by_the_script() {
+    for pool in ["gevent", "asyncio"] {
+        let (project, store) = project();
+        let _worker = worker(&project, Program::Celeriac, pool, &[]);
+        assert_eq!(
+            run(&project, "run(echo, 1); run(echo, 2); print(paths()['redis_results'])"),
+            "on",
+            "{pool}"
+        );
+        assert_eq!(calls(&store, "eval"), 2, "{pool}");
+    }
 }
 
 #[test]

@@ -86,10 +86,10 @@ def unencodable():
 
 
 @app.task
-def generating():
+def generating(count):
     """Its encoder uses the result up."""
     register_type(GeneratorType, "generator", list, list)
-    return (number for number in range(3))
+    return (number for number in range(count))
 
 
 @app.task
