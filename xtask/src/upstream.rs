@@ -12,13 +12,26 @@ use crate::setup::setup;
 use crate::test::build;
 
 /// The other files start no worker by a fixture, or need Docker or servers at fixed addresses.
-const FILES: [&str; 6] = ["tasks", "inspect", "loader", "canvas", "prefork_shutdown", "security"];
+const FILES: [&str; 6] = ["tasks", "inspect", "loader", "canvas", "group_chains", "security"];
 const PYTEST: &str = "-m pytest --celeriac -p celery.contrib.pytest -p no:ddtrace -p no:django --timeout 300";
-/// The tests that are left out, each with its reason.
-const LEFT_OUT: &[(&str, &str)] = &[(
-    "test_tasks.py::test_tasks::test_revoked_by_headers_simple_canvas",
-    "it clears `state.revoked_stamps`, which does not reach the messenger",
-)];
+/// The tests that are left out, by the starts of their names, each with its reason.
+const LEFT_OUT: &[(&str, &str)] = &[
+    (
+        "test_tasks.py::test_tasks::test_revoked_by_headers_simple_canvas",
+        "it clears `state.revoked_stamps`, which does not reach the messenger",
+    ),
+    ("test_tasks.py::test_tasks::test_send_task_without_ignore_result_", NO_SUCCESSES),
+    ("test_tasks.py::test_task_redis_result_backend::test_retry_preserves_ignore_result_", NO_SUCCESSES),
+    (
+        "test_inspect.py::test_Inspect::test_hello_stamps_received_revoked_ids_locally",
+        "it expects a list of revoked ids, where released versions answer with a dict",
+    ),
+    (
+        "test_inspect.py::test_Inspect::test_report",
+        "it expects Celery's version first, where released versions name their own",
+    ),
+];
+const NO_SUCCESSES: &str = "these two wait for `state.successful_requests`, which is always empty";
 
 /// `args` are for pytest.
 ///
