@@ -8,9 +8,12 @@ from types import SimpleNamespace
 from unittest import mock
 from uuid import uuid4
 
-from celeriac.guards import backend, chords, held, outage, reachability, repeats
+from celeriac import lost
+from celeriac.guards import backend, chords, drops, held, outage, reachability, repeats
 from celery import Celery
 from celery.exceptions import BackendStoreError, WorkerLostError
+from celery.utils.serialization import get_pickleable_exception
+from redis import ReadOnlyError
 
 
 class OperationalError(Exception):
@@ -109,20 +112,34 @@ class Outage(unittest.TestCase):
                 self.assertRaises(type(error), self.outage.write, self.backend, call, None)
 
 
+class Replica(unittest.TestCase):
+    def test_its_refusal_of_a_success_is_not_stored_as_a_failure(self):
+        refusal, healed = ReadOnlyError("You can't write against a read only replica."), mock.Mock()
+        self.assertRaises(ReadOnlyError, drops.store, None, mock.Mock(side_effect=refusal), "id", "SUCCESS", 1)
+        with self.assertRaises(drops.SuccessRefused) as in_child:
+            drops.store(None, healed, "id", "FAILURE", get_pickleable_exception(refusal))
+        in_main = lost.rebuilt(repr(in_child.exception))
+        self.assertRaises(drops.SuccessRefused, drops.store, None, healed, "id", "FAILURE", in_main)
+        healed.assert_not_called()
+
+    def test_the_same_error_of_a_task_is_stored(self):
+        self.assertEqual(drops.store(None, lambda: "stored", "id", "FAILURE", ReadOnlyError()), "stored")
+
+
 class Counter(unittest.TestCase):
     def test_a_part_that_was_failed_as_lost_is_not_counted_again(self):
-        lost, other = str(uuid4()), str(uuid4())
+        failed, other = str(uuid4()), str(uuid4())
 
         class Backend:
             def get_task_meta(self, task_id, cache):
-                return {"result": WorkerLostError() if task_id == lost else None}
+                return {"result": WorkerLostError() if task_id == failed else None}
 
             def mark_as_done(self, task_id, result, request):
                 return request.chord
 
         chords.guard_counter(Backend, "mark_as_done", 2)
         with mock.patch.multiple(chords, _task_stack=mock.DEFAULT, counts_once=True):
-            counted = [Backend().mark_as_done(id, 1, SimpleNamespace(id=id, chord="body")) for id in (lost, other)]
+            counted = [Backend().mark_as_done(id, 1, SimpleNamespace(id=id, chord="body")) for id in (failed, other)]
         self.assertEqual(counted, [None, "body"])
 
 

@@ -48,8 +48,8 @@ def wrap(cls: type, name: str, guard: Callable[[Any, partial[Any]], Any]) -> Non
 
 def store_result(backend: Any, call: partial[Any]) -> Any:
     given: dict[str, Any] = dict(zip(("self", "task_id", "result", "state"), call.args), **call.keywords)
-    task_id, state = given.get("task_id"), given.get("state")
-    write = partial(full.wait_for_room, backend, partial(drops.store, backend, call, task_id, state))
+    task_id, result, state = given.get("task_id"), given.get("result"), given.get("state")
+    write = partial(full.wait_for_room, backend, partial(drops.store, backend, call, task_id, state, result))
     if not is_for_task(backend):
         return write()
     if state not in TRACERS_STATES:
@@ -57,7 +57,7 @@ def store_result(backend: Any, call: partial[Any]) -> Any:
         return OUTAGE.ask(backend, write)
     # Of a task's states that are not final, only the last one is held.
     key = None if state in states.READY_STATES else str(task_id)
-    return OUTAGE.write(backend, write, given.get("result"), partial(store_later, backend, write, given), key)
+    return OUTAGE.write(backend, write, result, partial(store_later, backend, write, given), key)
 
 
 def store_later(backend: Any, write: Call, given: dict[str, Any]) -> None:

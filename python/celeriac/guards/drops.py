@@ -13,15 +13,30 @@ from zlib import crc32
 
 from celery import states
 
+from ..compat.patch import package_of
 from ..messenger import worker_page
 from ..messenger.worker_page import DROPPED, DROPPED_TASK, DROPS, HAS_STORED, REFUSED
 from . import reachability
 
 
-def store(backend: Any, call: Callable[[], Any], task_id: Any, state: Any) -> Any:
+class SuccessRefused(Exception):
+    """A replica of Redis has refused the success of a task, which then ends without a state.
+
+    Celery tries to store that refusal as the task's failure, but its connections stay with the replica. A new
+    connection might store it, and errbacks would run for a task that has succeeded.
+    """
+
+
+def store(backend: Any, call: Callable[[], Any], task_id: Any, state: Any, result: Any) -> Any:
+    # The main process has only the name of a child's exception.
+    is_refusal = type(result).__name__ == SuccessRefused.__name__
+    if state == states.FAILURE and (is_refusal or hasattr(result, "celeriac_refuses_success")):
+        raise SuccessRefused("the result store is a replica")
     try:
         answer = on_primary(backend, call)
     except Exception as error:
+        if state == states.SUCCESS and package_of(error) == "redis" and reachability.is_from_replica(error):
+            vars(error)["celeriac_refuses_success"] = True
         if state in states.READY_STATES:
             note_drop(task_id, error)
         raise
