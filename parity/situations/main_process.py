@@ -16,7 +16,7 @@ from typing import Any
 from celery import Celery, signals
 from celery.worker import state
 
-from parity.bodies import FILES, LONG, Body, returns
+from parity.bodies import FILES, LONG, Body, is_known, returns
 from parity.situation import Situation, Worker
 
 #: What the import and the receivers leave for tasks.
@@ -69,6 +69,8 @@ def spawns_process(task: Any) -> int:
 
 def ends_worker(task: Any) -> str:
     """Celery's prefork pool hangs in its shutdown if the task ends at once."""
+    if os.getpid() != os.getsid(0):  # it would never acknowledge a task whose start it has not heard of
+        is_known(task)
     os.kill(os.getsid(0), signal.SIGTERM)
     time.sleep(2)
     return "sees the receiver's variable" if SHARED.get("is_leaving") else "does not see the receiver's variable"

@@ -120,7 +120,7 @@ def by_runs(task):
 
 def beats(events):
     """What a worker's events are made of."""
-    return {event["type"]: sorted(set(event) - {"celeriac"}) for event in events if event["type"].startswith("worker-")}
+    return {event["type"]: sorted(set(event) - {"celeriac", "celeriac_held"}) for event in events if event["type"].startswith("worker-")}
 
 
 def plain(event):
