@@ -144,11 +144,12 @@ mod tests {
     /// The scripts only try these, and do without them. The check must not ask a user for them.
     const OPTIONAL: [&str; 3] = ["redis.pcall('PERSIST'", "redis.pcall('SCARD'", "redis.pcall('SISMEMBER'"];
 
-    /// `redis_rights.py` has the commands and the namespaces of the transport a second time.
+    /// `redis_rights.py` has the commands of the transport a second time, and `kept_revokes.py` its namespaces.
     #[test]
     fn python_knows_what_the_redis_transport_uses() {
         let root = celeriac_testkit::workspace_root();
-        let python = fs::read_to_string(root.join("python/celeriac/check/redis_rights.py")).unwrap();
+        let read = |file| fs::read_to_string(root.join("python/celeriac").join(file)).unwrap();
+        let python = read("check/redis_rights.py") + &read("kept_revokes.py");
         let source = root.join("crates/redis/src");
         let scripts = fs::read_dir(source.join("lua")).unwrap().map(|entry| entry.unwrap().path());
         let scripts = scripts.filter(|path| !path.ends_with("doctor.lua")).map(|path| (path, "call('", '\''));
