@@ -45,6 +45,6 @@ mod tests {
 7     --- SIGURG {si_signo=SIGURG} ---
 ";
         assert_eq!(for_a_task(&task.repeat(LAST), "/tally").unwrap(), [2.0, 1.0]);
-        assert!(for_a_task(&task, "/tally").is_err());
+        assert!(for_a_task(task, "/tally").is_err());
     }
 }
