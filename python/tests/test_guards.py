@@ -123,7 +123,11 @@ class Replica(unittest.TestCase):
         healed.assert_not_called()
 
     def test_the_same_error_of_a_task_is_stored(self):
-        self.assertEqual(drops.store(None, lambda: "stored", "id", "FAILURE", ReadOnlyError()), "stored")
+        class SuccessRefused(Exception):
+            pass
+
+        for error in (ReadOnlyError(), SuccessRefused()):
+            self.assertEqual(drops.store(None, lambda: "stored", "id", "FAILURE", error), "stored")
 
 
 class Counter(unittest.TestCase):

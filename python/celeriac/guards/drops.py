@@ -29,7 +29,7 @@ class SuccessRefused(Exception):
 
 def store(backend: Any, call: Callable[[], Any], task_id: Any, state: Any, result: Any) -> Any:
     # The main process has only the name of a child's exception.
-    is_refusal = type(result).__name__ == SuccessRefused.__name__
+    is_refusal = type(result).__name__ == SuccessRefused.__name__ and package_of(result) == "celeriac"
     if state == states.FAILURE and (is_refusal or hasattr(result, "celeriac_refuses_success")):
         raise SuccessRefused("the result store is a replica")
     try:
