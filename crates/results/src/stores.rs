@@ -75,7 +75,8 @@ const STORES: &[Entry] = &[
         },
         #[cfg(feature = "postgres")]
         open: |source| {
-            let source = Source { url: &postgres::with_hosts_as_parameter(source.url), ..source };
+            let source =
+                Source { url: &celeriac_postgres_client::with_hosts_as_parameter(source.url), ..source };
             Ok(Arc::new(postgres::PostgresStore::open(&source.parse_url()?, source.settings)?))
         },
         #[cfg(not(feature = "postgres"))]

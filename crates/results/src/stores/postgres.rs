@@ -2,8 +2,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `parameters`, `address`, `encryption` | read the URL and libpq's environment |
-//! | `passwords`, `methods` | the password file, and `require_auth` |
+//! | `options` | reads the URL |
 //! | `session`, `pool` | connect, and give each operation a connection and a time limit |
 //! | `tables`, `rows`, `results` | find the tables, and read and write their rows |
 //! | `django`, `celery`, `pickle` | the content of the columns |
@@ -13,17 +12,10 @@
 //! PgBouncer may give each transaction another server. So no statement has a name, and no setting or lock outlasts
 //! its transaction.
 
-mod address;
 mod celery;
 mod chords;
 mod django;
-mod encryption;
-mod fault;
-mod hosts;
-mod link;
-mod methods;
-mod parameters;
-mod passwords;
+mod options;
 mod pickle;
 mod poller;
 mod pool;
@@ -41,9 +33,8 @@ use async_trait::async_trait;
 use celeriac_broker::BrokerUrl;
 use celeriac_protocol::{TaskMeta, Value};
 
-use self::address::Address;
 use self::chords::Chords;
-pub(super) use self::hosts::with_hosts_as_parameter;
+use self::options::Options;
 use self::poller::Poller;
 use self::pool::Pool;
 use self::results::Results;
@@ -62,12 +53,11 @@ pub(super) struct PostgresStore {
 impl PostgresStore {
     /// Reads the URL and libpq's environment variables. It connects when it is first used.
     pub(super) fn open(url: &BrokerUrl, settings: Settings) -> Result<Self, Error> {
-        let address = Address::read(url, &|name| std::env::var(name).ok())
-            .map_err(|reason| Error::Url { url: url.to_string(), reason })?;
-        for setting in &address.ignored {
+        let options = Options::read(url).map_err(|reason| Error::Url { url: url.to_string(), reason })?;
+        for setting in &options.address.ignored {
             tracing::warn!("The result store {url} ignores {setting}");
         }
-        let results = Arc::new(Results::new(Pool::new(address, url.to_string()), settings));
+        let results = Arc::new(Results::new(Pool::new(options, url.to_string()), settings));
         let (poller, chords) = (Poller::new(Arc::clone(&results)), Chords::new(Arc::clone(&results)));
         Ok(PostgresStore { results, poller, chords, delayed: AtomicUsize::new(0) })
     }
@@ -175,7 +165,7 @@ impl ResultStore for PostgresStore {
     }
 
     async fn set_chord_members(&self, group: &str, ids: &[String]) -> Result<bool, Error> {
-        match self.results.pool.address.layout {
+        match self.results.pool.options.layout {
             Layout::Django => self.chords.set_members(group, ids).await.map(|()| true),
             // Python's workers count nothing in these tables.
             Layout::Celery { .. } => Ok(false),

@@ -16,12 +16,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use celeriac_postgres_client::Fault;
 use celeriac_protocol::Value;
 use tokio_postgres::Row;
 
 use self::counter::Counter;
 use self::record::Record;
-use super::fault::Fault;
 use super::results::{Results, Spared};
 use super::rows::{self, READY};
 use super::session::Session;
@@ -73,7 +73,7 @@ impl Chords {
             let record = self.begin(&session, group).await?;
             // While the body is being sent, a second start must not take the chord from the worker that sends it.
             if record.members.is_none() {
-                Counter::create(&session.client, group, ids).await?;
+                Counter::create(session.client(), group, ids).await?;
             }
             self.commit(&session).await
         };
@@ -129,15 +129,15 @@ impl Chords {
 
     /// Begins a transaction that has the chord to itself.
     async fn begin<'a>(&self, session: &'a Session, group: &'a str) -> Result<Record<'a>, Fault> {
-        let tables = session.tables.chords(&session.client).await?;
+        let tables = session.tables.chords(session.client()).await?;
         self.sweep.run(session, &[&tables.chords], "stored.expires < now()").await;
-        session.client.batch_execute(BEGIN).await?;
+        session.client().batch_execute(BEGIN).await?;
         let life = self.results.settings.expires().unwrap_or(LIFE_WITHOUT_EXPIRY).max(MIN_LIFE);
-        Record::lock(&session.client, tables, group, life).await
+        Record::lock(session.client(), tables, group, life).await
     }
 
     async fn commit(&self, session: &Session) -> Result<(), Fault> {
-        Ok(session.client.batch_execute("COMMIT").await?)
+        Ok(session.client().batch_execute("COMMIT").await?)
     }
 
     /// Counts a part, unless it is counted already. Returns whether the body is due.
@@ -147,8 +147,8 @@ impl Chords {
         record: &mut Record<'_>,
         part: &ChordPart<'_>,
     ) -> Result<bool, Fault> {
-        let counter = match self.results.pool.address.layout {
-            Layout::Django => Counter::lock(&session.client, part.group).await?,
+        let counter = match self.results.pool.options.layout {
+            Layout::Django => Counter::lock(session.client(), part.group).await?,
             Layout::Celery { .. } => None,
         };
         // Another counter of the same group belongs to a chord that was sent again.
@@ -193,7 +193,7 @@ impl Chords {
         let mut ids = Saved::ids(&saved);
         ids.sort_unstable();
         ids.dedup();
-        let ended = rows::select(&session.client, &session.tables.tasks, &ids, &[], READY).await?.len();
+        let ended = rows::select(session.client(), &session.tables.tasks, &ids, &[], READY).await?.len();
         if ended < ids.len() {
             return counter.set((ids.len() - ended).try_into().unwrap_or(i32::MAX)).await;
         }

@@ -2,16 +2,16 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use celeriac_postgres_client::Fault;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-use super::address::Address;
-use super::fault::Fault;
+use super::options::Options;
 use super::session::Session;
 use crate::Error;
 
 pub(super) struct Pool {
-    pub(super) address: Address,
+    pub(super) options: Options,
     pub(super) display_url: String,
     slots: Semaphore,
     idle: Mutex<Vec<Arc<Session>>>,
@@ -22,10 +22,10 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub(super) fn new(address: Address, display_url: String) -> Self {
+    pub(super) fn new(options: Options, display_url: String) -> Self {
         Pool {
-            slots: Semaphore::new(address.pool_size),
-            address,
+            slots: Semaphore::new(options.pool_size),
+            options,
             display_url,
             idle: Mutex::default(),
             outage: watch::Sender::default(),
@@ -54,7 +54,7 @@ impl Pool {
                 Some(session) => session,
                 None => self.connect().await?,
             };
-            let limit = self.address.query_timeout;
+            let limit = self.options.query_timeout;
             let Ok(answer) = timeout(limit, operation(Arc::clone(&session))).await else {
                 return Err(self.report_outage(format!("it has not answered within {limit:?}")));
             };
@@ -86,10 +86,10 @@ impl Pool {
 
     async fn connect(&self) -> Result<Arc<Session>, Error> {
         // Boxed, so that the futures of all operations stay small.
-        Box::pin(Session::connect(&self.address))
+        Box::pin(Session::connect(&self.options))
             .await
             .map(Arc::new)
-            .map_err(|reason| self.report_outage(reason))
+            .map_err(|fault| self.report_outage(fault.to_string()))
     }
 
     fn report_outage(&self, reason: String) -> Error {
@@ -101,7 +101,7 @@ impl Pool {
 
     fn take_idle(&self) -> Option<Arc<Session>> {
         let mut idle = self.idle();
-        idle.retain(|session| !session.client.is_closed());
+        idle.retain(|session| !session.client().is_closed());
         idle.pop()
     }
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use celeriac_postgres_client::Fault;
 use celeriac_protocol::result::Extended;
 use celeriac_protocol::{State, TaskHeaders, TaskMeta, Value};
 use tokio_postgres::Row;
 
-use super::fault::Fault;
 use super::pool::Pool;
 use super::rows::{self, READY, column};
 use super::session::Session;
@@ -36,7 +36,7 @@ pub(super) struct Results {
 
 impl Results {
     pub(super) fn new(pool: Pool, settings: Settings) -> Self {
-        let expired = rows::expired(settings.expires().filter(|_| pool.address.cleanup));
+        let expired = rows::expired(settings.expires().filter(|_| pool.options.cleanup));
         Results { pool, settings, expired, sweep: Sweep::default() }
     }
 
@@ -55,7 +55,7 @@ impl Results {
         };
         let store = |session: Arc<Session>| async move {
             self.write(&session, meta, report.map(|report| report.headers), spared()).await?;
-            if self.pool.address.cleanup {
+            if self.pool.options.cleanup {
                 let tables = [&session.tables.tasks.name, &session.tables.groups.name];
                 self.sweep.run(&session, &tables, &self.expired).await;
             }
@@ -72,17 +72,17 @@ impl Results {
 
     pub(super) async fn forget(&self, id: &str) -> Result<(), Error> {
         self.pool
-            .run(id, |session| async move { rows::delete(&session.client, &session.tables.tasks, id).await })
+            .run(id, |session| async move { rows::delete(session.client(), &session.tables.tasks, id).await })
             .await
     }
 
     pub(super) async fn save_group(&self, id: &str, group: &Value) -> Result<(), Error> {
         let save = |session: Arc<Session>| async move {
-            let cells = match self.pool.address.layout {
+            let cells = match self.pool.options.layout {
                 Layout::Django => django::result_cells(group, &self.settings),
                 Layout::Celery { .. } => celery::group_cells(group, &session.tables, &self.settings),
             };
-            rows::upsert(&session.client, &session.tables.groups, id, &cells.map_err(Fault::Unfit)?, "true")
+            rows::upsert(session.client(), &session.tables.groups, id, &cells.map_err(Fault::Unfit)?, "true")
                 .await
         };
         self.pool.run(id, save).await
@@ -91,10 +91,10 @@ impl Results {
     pub(super) async fn restore_group(&self, id: &str) -> Result<Option<Value>, Error> {
         let select = |session: Arc<Session>| async move {
             let condition = self.unexpired("true");
-            rows::select(&session.client, &session.tables.groups, &[id], self.columns(), &condition).await
+            rows::select(session.client(), &session.tables.groups, &[id], self.columns(), &condition).await
         };
         let Some(row) = self.pool.run(id, select).await?.pop() else { return Ok(None) };
-        let group = match self.pool.address.layout {
+        let group = match self.pool.options.layout {
             Layout::Django => django::read_result(&row, &self.settings),
             Layout::Celery { .. } => celery::read_result(&row, &self.settings),
         };
@@ -109,7 +109,7 @@ impl Results {
         headers: Option<&TaskHeaders>,
         spared: Spared,
     ) -> Result<(), Fault> {
-        let cells = match self.pool.address.layout {
+        let cells = match self.pool.options.layout {
             Layout::Django => django::task_cells(meta, headers, &self.settings),
             Layout::Celery { .. } => celery::task_cells(meta, &session.tables, &self.settings),
         };
@@ -122,7 +122,7 @@ impl Results {
         };
         let condition = format!("({spared}) IS NOT TRUE OR {}", self.expired);
         let cells = cells.map_err(Fault::Unfit)?;
-        rows::upsert(&session.client, &session.tables.tasks, &meta.id, &cells, &condition).await
+        rows::upsert(session.client(), &session.tables.tasks, &meta.id, &cells, &condition).await
     }
 
     /// The rows of those tasks that meet `condition`.
@@ -132,7 +132,7 @@ impl Results {
         ids: &[&str],
         condition: &str,
     ) -> Result<Vec<Row>, Fault> {
-        rows::select(&session.client, &session.tables.tasks, ids, self.columns(), &self.unexpired(condition))
+        rows::select(session.client(), &session.tables.tasks, ids, self.columns(), &self.unexpired(condition))
             .await
     }
 
@@ -140,7 +140,7 @@ impl Results {
     pub(super) fn read(&self, row: &Row, settings: &Settings) -> Result<TaskMeta, Error> {
         let id: &str = row.try_get(0).unwrap_or_default();
         let read = || {
-            let meta = match self.pool.address.layout {
+            let meta = match self.pool.options.layout {
                 Layout::Django => django::read_task(row, settings)?,
                 Layout::Celery { .. } => celery::read_task(row, settings)?,
             };
@@ -158,7 +158,7 @@ impl Results {
     }
 
     fn columns(&self) -> &'static [&'static str] {
-        match self.pool.address.layout {
+        match self.pool.options.layout {
             Layout::Django => django::COLUMNS,
             Layout::Celery { .. } => celery::COLUMNS,
         }

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
+use celeriac_postgres_client::Fault;
 use celeriac_protocol::time;
 use tokio_postgres::types::{FromSql, ToSql, Type};
 use tokio_postgres::{Client, Row};
 
-use super::fault::Fault;
 use super::tables::Table;
 
 /// The condition for a final state.

@@ -3,7 +3,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::fault::Fault;
+use celeriac_postgres_client::Fault;
+
 use super::session::Session;
 use super::tables::Name;
 
@@ -26,7 +27,7 @@ impl Sweep {
                 "DELETE FROM {table} WHERE id IN
                  (SELECT id FROM {table} AS stored WHERE {condition} LIMIT {BATCH} FOR UPDATE SKIP LOCKED)"
             );
-            match session.client.execute_typed(&statement, &[]).await {
+            match session.client().execute_typed(&statement, &[]).await {
                 Ok(BATCH) => *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None,
                 Ok(_) => {}
                 Err(error) => {

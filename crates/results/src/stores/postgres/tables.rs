@@ -4,11 +4,10 @@
 use std::collections::HashSet;
 use std::fmt;
 
+use celeriac_postgres_client::Fault;
 use tokio::sync::OnceCell;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
-
-use super::fault::Fault;
 
 /// Two sessions that create a table at once would collide despite `IF NOT EXISTS`. The key spells `celeriac`.
 const CREATION_LOCK: &str = "SELECT pg_advisory_xact_lock(7162249965369647459)";

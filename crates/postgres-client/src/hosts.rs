@@ -21,21 +21,21 @@ const TARGETS: [(&str, &[Option<&str>]); 6] = [
 
 /// Where a server listens.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Endpoint {
+pub(crate) enum Endpoint {
     Tcp(String, u16),
     Socket(PathBuf),
 }
 
 /// An endpoint, and what TLS and the password file call it.
 #[derive(Clone, Copy)]
-pub(super) struct Server<'a> {
-    pub(super) endpoint: &'a Endpoint,
-    pub(super) name: &'a str,
-    pub(super) port: u16,
+pub(crate) struct Server<'a> {
+    pub(crate) endpoint: &'a Endpoint,
+    pub(crate) name: &'a str,
+    pub(crate) port: u16,
 }
 
-pub(super) struct Hosts {
-    pub(super) endpoints: Vec<Endpoint>,
+pub(crate) struct Hosts {
+    pub(crate) endpoints: Vec<Endpoint>,
     /// The host and port of each. With `hostaddr`, that host is not dialled.
     names: Vec<(String, u16)>,
     /// One for each pass over the endpoints.
@@ -44,7 +44,7 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
-    pub(super) fn read(given: &HashMap<String, String>) -> Result<Self, String> {
+    pub(crate) fn read(given: &HashMap<String, String>) -> Result<Self, String> {
         let text = |name: &str, default| given.get(name).map_or(default, String::as_str);
         let [mut hosts, mut addresses, ports] =
             ["host", "hostaddr", "port"].map(|name| text(name, "").split(',').collect::<Vec<_>>());
@@ -77,7 +77,7 @@ impl Hosts {
     }
 
     /// The servers in the order in which they are tried, each with the condition that it has to meet.
-    pub(super) fn candidates(&self) -> Vec<(Server<'_>, Option<&str>)> {
+    pub(crate) fn candidates(&self) -> Vec<(Server<'_>, Option<&str>)> {
         let servers = self.endpoints.iter().zip(&self.names);
         let mut servers: Vec<_> =
             servers.map(|(endpoint, (name, port))| Server { endpoint, name, port: *port }).collect();
@@ -106,7 +106,7 @@ fn server(host: &str, address: &str, port: &str) -> Result<(Endpoint, (String, u
 }
 
 /// Rewrites `//a:1,b:2/shop`, which is no URL for others than libpq.
-pub(in crate::stores) fn with_hosts_as_parameter(url: &str) -> String {
+pub fn with_hosts_as_parameter(url: &str) -> String {
     let start = url.find("//").map_or(url.len(), |at| at + 2);
     let (head, rest) = url.split_at(url[start..].find(['/', '?']).map_or(url.len(), |at| start + at));
     let (login, hosts) = head.split_at(head.rfind('@').map_or(start, |at| at + 1));

@@ -17,14 +17,14 @@ const HEAD: usize = 9;
 
 /// Checks the server's first message, before the driver answers it. The default allows all.
 #[derive(Clone, Default)]
-pub(super) struct Methods {
+pub(crate) struct Methods {
     /// `None` if there is nothing to check, or no longer.
     allowed: Option<Vec<u32>>,
     head: Vec<u8>,
 }
 
 impl Methods {
-    pub(super) fn read(list: &str) -> Result<Self, String> {
+    pub(crate) fn read(list: &str) -> Result<Self, String> {
         let is_negated = list.starts_with('!');
         let names = list.split(',').map(|name| if is_negated { name.strip_prefix('!') } else { Some(name) });
         let names = names.map(|name| name.filter(|name| METHODS.iter().any(|(known, _)| known == name)));
@@ -37,7 +37,7 @@ impl Methods {
     }
 
     /// Takes the next bytes from the server.
-    pub(super) fn check(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn check(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some(allowed) = &self.allowed else { return Ok(()) };
         self.head.extend(bytes.iter().take(HEAD - self.head.len()));
         let [kind, _, _, _, _, a, b, c, d] = self.head[..] else { return Ok(()) };

@@ -10,22 +10,22 @@ const REVOCATION_FLAGS: u32 = 0x8000 | 0x8_0000 | 0x4 | 0x8;
 
 /// Whether one attempt to connect asks for TLS.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Attempt {
+pub(crate) enum Attempt {
     Plain,
     IfOffered,
     Required,
 }
 
-pub(super) struct Encryption {
-    pub(super) first: Attempt,
+pub(crate) struct Encryption {
+    pub(crate) first: Attempt,
     /// What is tried when `pg_hba.conf` has refused the first attempt.
-    pub(super) second: Option<Attempt>,
-    pub(super) tls: Tls,
+    pub(crate) second: Option<Attempt>,
+    pub(crate) tls: Tls,
 }
 
 impl Encryption {
     /// Reads libpq's parameters. Files that they do not name are looked for in `home`, as by libpq.
-    pub(super) fn read(
+    pub(crate) fn read(
         given: &HashMap<String, String>,
         home: Option<&str>,
         ignored: &mut Vec<String>,

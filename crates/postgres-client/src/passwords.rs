@@ -3,7 +3,7 @@
 use std::fs;
 
 /// The password for a host, port, database and user. It is read for each connection, so it may be renewed in between.
-pub(super) async fn look_up(path: String, wanted: [String; 4]) -> Option<String> {
+pub(crate) async fn look_up(path: String, wanted: [String; 4]) -> Option<String> {
     let read = move || {
         let file = fs::metadata(&path).ok()?;
         if !file.is_file() || is_exposed(&file) {

@@ -1,4 +1,4 @@
-//! Reads a URL. Its parameters and the environment variables have libpq's names, because Python's drivers use libpq.
+//! Reads a URL. Its parameters and the environment variables have libpq's names.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,59 +7,48 @@ use celeriac_broker::BrokerUrl;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 
-use super::encryption::Encryption;
-use super::hosts::Hosts;
-use super::methods::Methods;
-use super::parameters::{self, Environment};
-use super::tables::{Layout, Name};
+use crate::encryption::Encryption;
+use crate::hosts::Hosts;
+use crate::methods::Methods;
+use crate::parameters::{self, Environment};
 
 /// All that a URL says.
-pub(super) struct Address {
-    pub(super) hosts: Hosts,
-    pub(super) login: Config,
+pub struct Address {
+    pub(crate) hosts: Hosts,
+    pub(crate) login: Config,
     /// The role that `options` end with, and the login without it.
-    pub(super) role: Option<(String, Config)>,
+    pub(crate) role: Option<(String, Config)>,
     /// The file that is asked for a password if `login` has none.
-    pub(super) password_file: Option<String>,
+    pub(crate) password_file: Option<String>,
     /// The user for which it is asked.
-    pub(super) user: String,
-    pub(super) methods: Methods,
-    pub(super) encryption: Encryption,
-    pub(super) layout: Layout,
-    pub(super) connect_timeout: Duration,
-    pub(super) query_timeout: Duration,
-    pub(super) pool_size: usize,
-    /// Whether the store deletes expired results. They are the app's, which may keep them by not running
-    /// `celery.backend_cleanup`.
-    pub(super) cleanup: bool,
+    pub(crate) user: String,
+    pub(crate) methods: Methods,
+    pub(crate) encryption: Encryption,
+    given: HashMap<String, String>,
+    /// The time for each step of connecting.
+    pub connect_timeout: Duration,
+    /// After this time without a sign of the server's host, a connection is dead. Zero leaves that to the caller.
+    pub user_timeout: Duration,
     /// libpq's settings that have no effect, each with the reason.
-    pub(super) ignored: Vec<String>,
+    pub ignored: Vec<String>,
 }
 
 impl Address {
-    /// `variable` reads the environment. The error says what is wrong with the URL.
-    pub(super) fn read(url: &BrokerUrl, variable: Environment<'_>) -> Result<Self, String> {
-        let is_django = url.scheme.starts_with("django-db");
+    /// Reads a URL that may have `further` parameters, and the environment. The error says what is wrong with the URL.
+    pub fn read(url: &BrokerUrl, further: &[&str]) -> Result<Self, String> {
+        Self::read_with(url, further, &|name| std::env::var(name).ok())
+    }
+
+    fn read_with(url: &BrokerUrl, further: &[&str], variable: Environment<'_>) -> Result<Self, String> {
         let (home, mut ignored) = (variable("HOME"), Vec::new());
-        let given = parameters::gather(url, is_django, variable, &mut ignored)?;
+        let given = parameters::gather(url, further, variable, &mut ignored)?;
         let text = |name: &str| given.get(name).map(String::as_str);
-        let number = |name: &str, default: u16| match text(name) {
-            None => Ok(default),
-            // In libpq this means no limit, but nothing may hang.
-            Some("0") if name == "connect_timeout" => Ok(default),
-            Some(digits) => (digits.parse().ok().filter(|number| *number > 0))
-                .ok_or_else(|| format!("{name} must be a number from 1 to 65535, not {digits:?}")),
-        };
         if text("gssencmode") == Some("require") {
             return Err("gssencmode=require is not supported; use sslmode=verify-full".to_owned());
         }
-        let name = |schema, table, default| Name::new(text(schema), text(table).unwrap_or(default));
-        let layout = if is_django {
-            Layout::Django
-        } else {
-            let tasks = name("task_schema", "task_table", "celery_taskmeta");
-            Layout::Celery { tasks, groups: name("group_schema", "group_table", "celery_tasksetmeta") }
-        };
+        // In libpq, 0 means no limit, but nothing may hang.
+        let connect_timeout =
+            number("connect_timeout", text("connect_timeout").filter(|text| *text != "0"), 10)?;
         Ok(Address {
             hosts: Hosts::read(&given)?,
             login: login(&given)?,
@@ -70,18 +59,28 @@ impl Address {
             user: given.get("user").cloned().or_else(|| variable("USER")).unwrap_or_default(),
             methods: text("require_auth").map(Methods::read).transpose()?.unwrap_or_default(),
             encryption: Encryption::read(&given, home.as_deref(), &mut ignored)?,
-            layout,
-            connect_timeout: Duration::from_secs(number("connect_timeout", 10)?.into()),
-            query_timeout: Duration::from_secs(number("query_timeout", 30)?.into()),
-            pool_size: number("pool_size", 4)?.into(),
-            cleanup: match text("cleanup") {
-                None | Some("false") => false,
-                Some("true") => true,
-                Some(other) => return Err(format!("cleanup must be true or false, not {other:?}")),
-            },
+            connect_timeout: Duration::from_secs(connect_timeout.into()),
+            user_timeout: Duration::ZERO,
             ignored,
+            given,
         })
     }
+
+    /// The value of a parameter.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        self.given.get(name).map(String::as_str)
+    }
+
+    /// The value of a parameter that is a positive number.
+    pub fn number(&self, name: &str, default: u16) -> Result<u16, String> {
+        number(name, self.text(name), default)
+    }
+}
+
+fn number(name: &str, text: Option<&str>, default: u16) -> Result<u16, String> {
+    let Some(digits) = text else { return Ok(default) };
+    (digits.parse().ok().filter(|number| *number > 0))
+        .ok_or_else(|| format!("{name} must be a number from 1 to 65535, not {digits:?}"))
 }
 
 /// `export-config` writes Django's `assume_role` in this way.
@@ -96,7 +95,7 @@ fn role(given: &HashMap<String, String>) -> Option<(String, Config)> {
 
 fn login(given: &HashMap<String, String>) -> Result<Config, String> {
     let mut login = Config::new();
-    // The driver leaves all of TLS to `link.rs` then.
+    // The driver leaves all of TLS to `stream.rs` then.
     login.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct).application_name("celeriac");
     for (name, value) in given {
         match &**name {
@@ -121,18 +120,18 @@ fn login(given: &HashMap<String, String>) -> Result<Config, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::encryption::Attempt;
-    use super::super::hosts::{Endpoint, with_hosts_as_parameter};
     use super::*;
+    use crate::encryption::Attempt;
+    use crate::hosts::{Endpoint, with_hosts_as_parameter};
 
     fn read(url: &str) -> Result<Address, String> {
         let variable = |name: &str| (name == "PGPASSWORD").then(|| "from the environment".to_owned());
-        Address::read(&BrokerUrl::parse(&with_hosts_as_parameter(url)).unwrap(), &variable)
+        Address::read_with(&BrokerUrl::parse(&with_hosts_as_parameter(url)).unwrap(), &[], &variable)
     }
 
     fn read_with(url: &str, variables: &[(&str, &str)]) -> Address {
         let variable = |name: &str| variables.iter().find(|one| one.0 == name).map(|one| one.1.to_owned());
-        Address::read(&BrokerUrl::parse(url).unwrap(), &variable).unwrap()
+        Address::read_with(&BrokerUrl::parse(url).unwrap(), &[], &variable).unwrap()
     }
 
     #[test]
@@ -142,7 +141,6 @@ mod tests {
         assert_eq!(address.hosts.endpoints, [Endpoint::Socket("/run/pg/.s.PGSQL.6432".into())]);
         assert_eq!((address.login.get_user(), address.login.get_dbname()), (Some("shop"), Some("orders")));
         assert_eq!(address.login.get_password(), Some(&b"from the environment"[..]));
-        assert!(!address.cleanup);
 
         let address = read("db+postgresql+psycopg://shop:p%40ss@[::1]/orders").unwrap();
         assert_eq!(address.hosts.endpoints, [Endpoint::Tcp("::1".to_owned(), 5432)]);
@@ -201,10 +199,7 @@ mod tests {
             "sslrootcert=system&sslmode=require",
             "channel_binding=yes",
             "target_session_attrs=master",
-            "pool_size=0",
-            "cleanup=1",
             "port=1,2",
-            "task_table=results",
             "require_auth=md5,!none",
             "require_auth=!md5,none",
             "hostaddr=localhost",

@@ -7,7 +7,7 @@ use std::fs;
 use celeriac_broker::BrokerUrl;
 
 /// Reads an environment variable.
-pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// libpq's parameters, and the variables that apply where a URL lacks them.
 const LIBPQ: [(&str, &str); 27] = [
@@ -55,22 +55,20 @@ const UNSUPPORTED: [&str; 12] = [
     "PGTZ",
     "PGGEQO",
 ];
-const OWN: [&str; 3] = ["query_timeout", "pool_size", "cleanup"];
-/// `database_table_names` and `database_table_schemas`.
-const TABLES: [&str; 4] = ["task_table", "task_schema", "group_table", "group_schema"];
 /// Where Debian's libpq looks for the services of all users.
 const SYSTEM_FOLDER: &str = "/etc/postgresql-common";
 
 /// The parameters override the other parts of the URL, these its service, and that the environment.
 ///
-/// The URL has to be valid. The rest also serves other programs, so what does not apply is only added to `ignored`.
-pub(super) fn gather(
+/// The URL has to be valid, and may have `further` parameters of the caller's own. The rest also serves other programs,
+/// so what does not apply is only added to `ignored`.
+pub(crate) fn gather(
     url: &BrokerUrl,
-    is_django: bool,
+    further: &[&str],
     variable: Environment<'_>,
     ignored: &mut Vec<String>,
 ) -> Result<HashMap<String, String>, String> {
-    let own = of_url(url, is_django)?;
+    let own = of_url(url, further)?;
     let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
     let unsupported = UNSUPPORTED.iter().filter(|name| variable(name).is_some());
     ignored.extend(unsupported.map(|name| format!("{name}, which it does not support")));
@@ -102,11 +100,11 @@ pub(super) fn gather(
     Ok(given)
 }
 
-fn of_url(url: &BrokerUrl, is_django: bool) -> Result<HashMap<String, String>, String> {
-    let own: Vec<_> = OWN.into_iter().chain(TABLES.into_iter().filter(|_| !is_django)).collect();
-    if let Some((name, _)) = url.query.iter().find(|(name, _)| !is_of_libpq(name) && !own.contains(&&**name))
+fn of_url(url: &BrokerUrl, further: &[&str]) -> Result<HashMap<String, String>, String> {
+    if let Some((name, _)) =
+        url.query.iter().find(|(name, _)| !is_of_libpq(name) && !further.contains(&&**name))
     {
-        let known: Vec<_> = LIBPQ.iter().map(|(name, _)| *name).chain(own).collect();
+        let known: Vec<_> = LIBPQ.iter().map(|(name, _)| *name).chain(further.iter().copied()).collect();
         return Err(format!("it has the unknown parameter {name:?}; use {}", known.join(", ")));
     }
     let parts = [
@@ -125,7 +123,7 @@ fn of_url(url: &BrokerUrl, is_django: bool) -> Result<HashMap<String, String>, S
 }
 
 fn is_of_libpq(name: &str) -> bool {
-    // The store's time limits find a dead connection.
+    // The callers' time limits find a dead connection.
     let is_needless = name.starts_with("keepalives") || name == "tcp_user_timeout";
     is_needless || LIBPQ.iter().any(|(known, _)| *known == name)
 }

@@ -9,12 +9,18 @@ use tokio_postgres::error::SqlState;
 /// ids or multixacts wrap around, or a table is full. The code is that of a value that is too large, and the text may be
 /// translated.
 const SERVER_LIMITS: [&str; 4] = ["varsup.c", "multixact.c", "md.c", "bufmgr.c"];
+const REFUSALS: [SqlState; 3] =
+    [SqlState::INVALID_PASSWORD, SqlState::INVALID_CATALOG_NAME, SqlState::INSUFFICIENT_PRIVILEGE];
 
+/// Why an operation has failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Fault {
+pub enum Fault {
     /// The server has refused the connection by `pg_hba.conf`.
     #[error("{0}")]
     NotAdmitted(String),
+    /// It has refused the password, the database or a right.
+    #[error("{0}")]
+    Refused(String),
     /// The server is away, or refuses something that an operator can mend.
     #[error("{0}")]
     Unavailable(String),
@@ -35,6 +41,8 @@ impl From<tokio_postgres::Error> for Fault {
         let (code, message) = (answer.code(), answer.message().to_owned());
         if *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION {
             Fault::NotAdmitted(message)
+        } else if REFUSALS.contains(code) {
+            Fault::Refused(message)
         } else if is_about_data(code, answer.file()) {
             Fault::Unfit(message)
         } else {

@@ -1,0 +1,246 @@
+//! One connection to the server.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::time::Duration;
+
+use celeriac_broker::dial::{Dialer, TcpOptions};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::sync::{broadcast, oneshot, watch};
+use tokio::time::timeout;
+use tokio_postgres::types::Type;
+use tokio_postgres::{AsyncMessage, CancelToken, Client, Config};
+
+use crate::address::Address;
+use crate::encryption::Attempt;
+use crate::fault::Fault;
+use crate::hosts::{Endpoint, Server};
+use crate::passwords;
+use crate::stream::{Binding, Progress};
+
+/// The message `SSLRequest`: its length, and the code 1234 5679.
+const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+/// How long a connection that was dropped may take to say goodbye.
+const LINGER: Duration = Duration::from_secs(1);
+/// The time for cancelling its statement after that.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for finding out whether a server is back.
+const REACH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many notifications wait for a slow reader.
+const NOTIFICATIONS: usize = 128;
+
+/// Dropping it cancels its statement and closes the connection, which rolls back its transaction.
+pub struct Session {
+    /// The driver.
+    pub client: Client,
+    /// When the server has last been at work.
+    pub progress: Progress,
+    /// The payloads of notifications.
+    pub notifications: broadcast::Sender<String>,
+    /// Why the connection has ended.
+    pub end: watch::Receiver<Option<String>>,
+    _in_use: oneshot::Sender<()>,
+}
+
+impl Session {
+    /// Connects to the first server that will do, which `prepare` decides too.
+    ///
+    /// # Errors
+    /// Why none does. It is [`Fault::Refused`] if all have refused.
+    pub async fn connect<T, F>(address: &Address, prepare: impl Fn(Session) -> F) -> Result<T, Fault>
+    where
+        F: Future<Output = Result<T, Fault>>,
+    {
+        let (mut reasons, mut have_refused) = (Vec::new(), true);
+        for (server, condition) in address.hosts.candidates() {
+            let prepared = async {
+                let session = Self::connect_to(address, server, condition).await?;
+                dialer(address).step(prepare(session)).await
+            };
+            let fault = match prepared.await {
+                Ok(prepared) => return Ok(prepared),
+                Err(fault) => fault,
+            };
+            have_refused &= matches!(fault, Fault::Refused(_) | Fault::NotAdmitted(_));
+            reasons.push(match address.hosts.endpoints.len() {
+                1 => fault.to_string(),
+                _ => format!("{}: {fault}", server.endpoint),
+            });
+        }
+        Err(if have_refused { Fault::Refused } else { Fault::Unavailable }(reasons.join("; ")))
+    }
+
+    /// Whether one of the servers accepts a connection. It does not log in.
+    pub async fn is_reachable(address: &Address) -> bool {
+        for endpoint in &address.hosts.endpoints {
+            let is_open = match endpoint {
+                Endpoint::Socket(path) => UnixStream::connect(path).await.is_ok(),
+                Endpoint::Tcp(host, port) => {
+                    Dialer::new(REACH_TIMEOUT, TcpOptions::default()).connect(host, *port).await.is_ok()
+                }
+            };
+            if is_open {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The id of the process that the login has named. A pooler makes one up, which differs from `pg_backend_pid()`.
+    pub async fn process_id(&self) -> Option<i32> {
+        // The driver shows it only in a request to cancel, behind that message's length and code.
+        let mut request = tokio::io::join(tokio::io::empty(), Vec::new());
+        self.client.cancel_token().cancel_query_raw(&mut request, Binding::default()).await.ok()?;
+        Some(i32::from_be_bytes(request.writer().get(8..12)?.try_into().ok()?))
+    }
+
+    async fn connect_to(
+        address: &Address,
+        server: Server<'_>,
+        condition: Option<&str>,
+    ) -> Result<Self, Fault> {
+        let (session, role) = match (open(address, server, &address.login).await, &address.role) {
+            // PgBouncer refuses the option, so the role is set as by Django.
+            (Err(Fault::Unavailable(reason)), Some((role, login)))
+                if reason.contains("startup parameter") =>
+            {
+                (open(address, server, login).await?, Some(role))
+            }
+            (opened, _) => (opened?, None),
+        };
+        let client = &session.client;
+        let checking = async {
+            if let Some(role) = role {
+                client.query_typed("SELECT set_config('role', $1, false)", &[(role, Type::TEXT)]).await?;
+            }
+            if let Some(condition) = condition
+                && client.query_typed(&format!("SELECT 1 WHERE {condition}"), &[]).await?.is_empty()
+            {
+                return Err(Fault::Unavailable("it does not meet target_session_attrs".to_owned()));
+            }
+            Ok(())
+        };
+        dialer(address).step(checking).await?;
+        Ok(session)
+    }
+}
+
+fn dialer(address: &Address) -> Dialer {
+    let mut tcp = TcpOptions::default();
+    tcp.user_timeout = address.user_timeout;
+    Dialer::new(address.connect_timeout, tcp)
+}
+
+async fn open(address: &Address, server: Server<'_>, login: &Config) -> Result<Session, Fault> {
+    let mut login = login.clone();
+    if let Some(file) = address.password_file.clone() {
+        let database = login.get_dbname().unwrap_or(&address.user);
+        let wanted = [server.name, &server.port.to_string(), database, &address.user].map(str::to_owned);
+        if let Some(password) = passwords::look_up(file, wanted).await {
+            login.password(password);
+        }
+    }
+    let attempt = |kind| attempt(address, server, &login, kind);
+    match (attempt(address.encryption.first).await, address.encryption.second) {
+        (Err(first @ Fault::NotAdmitted(_)), Some(second)) => attempt(second).await.or(Err(first)),
+        (connected, _) => connected,
+    }
+}
+
+async fn attempt(
+    address: &Address,
+    Server { endpoint, name, .. }: Server<'_>,
+    login: &Config,
+    attempt: Attempt,
+) -> Result<Session, Fault> {
+    let dialer = dialer(address);
+    let (host, port) = match endpoint {
+        // libpq ignores `sslmode` here too.
+        Endpoint::Socket(path) => {
+            let socket = dialer.step(UnixStream::connect(path)).await?;
+            return dialer.step(log_in(address, endpoint, login, (socket, None))).await;
+        }
+        Endpoint::Tcp(host, port) => (host.as_str(), *port),
+    };
+    let mut socket = dialer.connect(host, port).await?;
+    let handshake = async move {
+        if attempt != Attempt::Plain {
+            socket.write_all(&TLS_REQUEST).await?;
+            // A single byte, so that nothing that was sent before the handshake passes for encrypted.
+            match socket.read_u8().await? {
+                b'S' => {
+                    return log_in(
+                        address,
+                        endpoint,
+                        login,
+                        address.encryption.tls.connect_bound(name, socket).await?,
+                    )
+                    .await;
+                }
+                b'N' if attempt == Attempt::IfOffered => {}
+                _ => return Err(Fault::Unavailable("the server does not offer TLS".to_owned())),
+            }
+        }
+        log_in(address, endpoint, login, (socket, None)).await
+    };
+    dialer.step(handshake).await
+}
+
+async fn log_in(
+    address: &Address,
+    endpoint: &Endpoint,
+    login: &Config,
+    (stream, certificate): (impl AsyncRead + AsyncWrite + Send + Unpin + 'static, Option<Vec<u8>>),
+) -> Result<Session, Fault> {
+    let progress = Progress::default();
+    let binding = Binding { certificate, methods: address.methods.clone(), progress: progress.clone() };
+    let (client, mut connection) = login.connect_raw(stream, binding).await?;
+    let ((in_use, dropped), (ended, end)) = (oneshot::channel(), watch::channel(None));
+    let notifications = broadcast::Sender::new(NOTIFICATIONS);
+    let (token, endpoint, notified) = (client.cancel_token(), endpoint.clone(), notifications.clone());
+    let driving = async move {
+        let reason = loop {
+            match poll_fn(|cx| connection.poll_message(cx)).await {
+                Some(Ok(AsyncMessage::Notification(one))) => _ = notified.send(one.payload().to_owned()),
+                Some(Ok(_)) => {}
+                Some(Err(error)) => break Fault::from(error).to_string(),
+                None => break "the connection is closed".to_owned(),
+            }
+        };
+        ended.send_replace(Some(reason));
+    };
+    tokio::spawn(async move {
+        let mut connection = pin!(driving);
+        tokio::select! {
+            () = &mut connection => return,
+            _ = dropped => {}
+        }
+        // The driver would wait forever for the answer of a server that is gone.
+        if timeout(LINGER, &mut connection).await.is_err() {
+            // PgBouncer passes the request on only while the connection is open.
+            let _ =
+                timeout(CANCEL_TIMEOUT, async { tokio::join!(cancel(&endpoint, token), connection) }).await;
+        }
+    });
+    Ok(Session { client, progress, notifications, end, _in_use: in_use })
+}
+
+/// A statement that waits for a lock outlasts its connection, and enough of them leave none for the app. As in libpq
+/// before 17, the request is not encrypted.
+async fn cancel(endpoint: &Endpoint, token: CancelToken) -> Result<(), Fault> {
+    match endpoint {
+        Endpoint::Socket(path) => {
+            token.cancel_query_raw(UnixStream::connect(path).await?, Binding::default()).await?
+        }
+        Endpoint::Tcp(host, port) => {
+            token
+                .cancel_query_raw(
+                    Dialer::new(CANCEL_TIMEOUT, TcpOptions::default()).connect(host, *port).await?,
+                    Binding::default(),
+                )
+                .await?;
+        }
+    }
+    Ok(())
+}

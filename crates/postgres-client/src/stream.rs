@@ -1,0 +1,95 @@
+//! A stream whose encryption is settled. The driver takes it for the result of its own handshake, which is the only way
+//! to give it a channel binding.
+
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Instant;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
+
+use crate::methods::Methods;
+
+/// When the server has last shown that it works on a connection: it has sent bytes, or made room for those that waited.
+#[derive(Clone, Default)]
+pub struct Progress(Arc<Mutex<Option<Instant>>>);
+
+impl Progress {
+    /// `None` before the first byte.
+    pub fn last(&self) -> Option<Instant> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+}
+
+/// What goes with a stream.
+#[derive(Default)]
+pub(crate) struct Binding {
+    /// The hash of the server's certificate, if there is one.
+    pub(crate) certificate: Option<Vec<u8>>,
+    pub(crate) methods: Methods,
+    pub(crate) progress: Progress,
+}
+
+pub(crate) struct Stream<S> {
+    inner: S,
+    binding: Binding,
+    was_full: bool,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> TlsConnect<S> for Binding {
+    type Stream = Stream<S>;
+    type Error = Infallible;
+    type Future = Ready<Result<Stream<S>, Infallible>>;
+
+    fn connect(self, inner: S) -> Self::Future {
+        ready(Ok(Stream { inner, binding: self, was_full: false }))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream for Stream<S> {
+    fn channel_binding(&self) -> ChannelBinding {
+        self.binding
+            .certificate
+            .clone()
+            .map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Stream<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        to: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = to.filled().len();
+        std::task::ready!(Pin::new(&mut self.inner).poll_read(cx, to))?;
+        self.binding.progress.note();
+        Poll::Ready(self.binding.methods.check(to.filled().get(before..).unwrap_or_default()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.inner).poll_write(cx, data);
+        if std::mem::replace(&mut self.was_full, written.is_pending()) && written.is_ready() {
+            self.binding.progress.note();
+        }
+        written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_shutdown(cx)
+    }
+}
