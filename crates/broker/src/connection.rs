@@ -28,6 +28,16 @@ pub enum ConnectionState {
     Unknown,
 }
 
+/// The messages of a queue that wait in the broker for their ETA.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Countdowns {
+    pub count: u64,
+    /// Those that are due first, in that order.
+    pub first: Vec<Message>,
+}
+
 /// An open connection to a broker.
 ///
 /// Several tasks may call its methods at the same time. After the connection was lost, each call fails with
@@ -153,6 +163,42 @@ pub trait Connection: Send + Sync {
     /// [`Error::Unsupported`] where the broker cannot do that, which is the default; [`Error::NotFound`], [`Error::Lost`].
     async fn browse(&self, _queue: &str, _limit: usize) -> Result<Vec<Message>, Error> {
         Err(Error::Unsupported { transport: "broker's", what: "show messages without delivering them" })
+    }
+
+    /// The countdowns that the broker [holds](crate::description::Quirks::holds_countdowns), with up to `limit` messages.
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    #[doc(hidden)]
+    async fn countdowns(&self, _queue: &str, _limit: usize) -> Result<Countdowns, Error> {
+        Ok(Countdowns::default())
+    }
+
+    /// Whether one of them, in any queue, has this task id.
+    ///
+    /// # Errors
+    /// [`Error::Lost`].
+    #[doc(hidden)]
+    async fn has_countdown(&self, _task_id: &str) -> Result<bool, Error> {
+        Ok(false)
+    }
+
+    /// Has the broker flag the tasks with these [keys](crate::revocation) for some time. By default, it does nothing.
+    ///
+    /// # Errors
+    /// Those of [`publish`](Self::publish).
+    #[doc(hidden)]
+    async fn revoke(&self, _keys: &[String], _lifetime: Duration) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Ends that for some keys.
+    ///
+    /// # Errors
+    /// Those of [`publish`](Self::publish).
+    #[doc(hidden)]
+    async fn undo_revoke(&self, _keys: &[String]) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Deletes the messages that wait in a queue, and returns their number.

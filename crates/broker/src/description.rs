@@ -54,6 +54,8 @@ pub enum Check {
     AmqpRights,
     /// It also reports TLS, and compares each command with the user's ACL.
     RedisAcl,
+    /// It also reports TLS, the schema, the role's rights and the server's settings. It creates no schema.
+    Postgres,
     /// It looks at the file's permissions. A connection would create the file, and register the process in it.
     File,
     /// It warns that no other process reaches this broker.

@@ -41,6 +41,8 @@ mod prefetch;
 #[doc(hidden)]
 pub mod presence;
 mod publisher_connection;
+#[doc(hidden)]
+pub mod revocation;
 mod routing;
 mod session;
 mod subscription;
@@ -52,7 +54,7 @@ pub use address::{Address, Published};
 pub use capabilities::{Capabilities, StandardFeature};
 #[doc(hidden)]
 pub use claim::Claim;
-pub use connection::{Connection, ConnectionState};
+pub use connection::{Connection, ConnectionState, Countdowns};
 pub use death::{Death, DeathReason};
 pub use delivery::{Delivery, Event, Inbox, Settlement};
 pub use envelope::Envelope;

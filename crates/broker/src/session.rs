@@ -88,7 +88,7 @@ pub trait Session: Send + Sync {
     /// consumer.
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error>;
 
-    /// Whether [`settle`](Self::settle) returns without a round trip over a network.
+    /// Whether a task that waits for its acknowledgement to leave should wait until [`settle`](Self::settle) returns.
     #[doc(hidden)]
     fn settles_without_round_trip(&self) -> bool {
         false

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | RabbitMQ | `amqp://`, `amqps://` | `amqp`, `tls` |
 //! | Redis | `redis://`, `rediss://`, `redis+socket:///path`, `sentinel://`, `redis+cluster://` | `redis`, `tls` |
+//! | PostgreSQL | `postgresql://`, `postgres://` | `postgres`, not a default |
 //! | Amazon SQS | `sqs://` | `sqs`, not a default |
 //! | Google Pub/Sub | `gcpubsub://projects/ID` | `gcpubsub`, not a default |
 //! | an SQLite file | `sqlite:file` | `sqlite` |
@@ -35,6 +36,10 @@ const BROKERS: &[(&Description, Open)] = &[
     (&celeriac_amqp::DESCRIPTION, |url| open(url, celeriac_amqp::AmqpTransport::new)),
     #[cfg(feature = "redis")]
     (&celeriac_redis::DESCRIPTION, |url| Ok(Arc::new(url.parse::<celeriac_redis::RedisTransport>()?))),
+    #[cfg(feature = "postgres")]
+    (&celeriac_postgres::DESCRIPTION, |url| {
+        Ok(Arc::new(url.parse::<celeriac_postgres::PostgresTransport>()?))
+    }),
     #[cfg(feature = "sqs")]
     (&celeriac_sqs::DESCRIPTION, |url| open(url, celeriac_sqs::SqsTransport::new)),
     #[cfg(feature = "gcpubsub")]
@@ -106,6 +111,9 @@ fn address(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     let parsed = BrokerUrl::parse(url)?;
     let reason = match parsed.scheme.as_str() {
         feature @ ("sqs" | "gcpubsub") => missing_feature(feature),
+        "postgresql" | "postgres" => {
+            "this broker needs the feature `postgres` of the crate celeriac".to_owned()
+        }
         _ => {
             let own =
                 BROKERS.iter().flat_map(|(description, _)| description.urls).map(|url| (*url).to_owned());

@@ -44,6 +44,10 @@ pub struct Quirks {
     /// kombu does not tell it when a queue for replies expires, so each reply has to.
     #[doc(hidden)]
     pub kombu_hides_expiry: bool,
+    /// A task waits for its ETA in the broker, so no worker knows of it before.
+    pub holds_countdowns: bool,
+    /// It stores revokes, and flags the tasks that they concern when it delivers them.
+    pub flags_revoked: bool,
 }
 
 impl Quirks {
@@ -67,6 +71,13 @@ impl Quirks {
                 celery_confirms_sends: true,
                 celery_can_disable_prefetch: true,
                 kombu_hides_expiry: true,
+                ..Quirks::default()
+            },
+            "postgresql" => Quirks {
+                suits_disabled_prefetch: true,
+                celery_confirms_sends: true,
+                holds_countdowns: true,
+                flags_revoked: true,
                 ..Quirks::default()
             },
             "sqlite" => Quirks { is_file: true, suits_disabled_prefetch: true, ..Quirks::default() },

@@ -24,6 +24,8 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
             celeriac_amqp::serve_here();
             #[cfg(feature = "redis")]
             celeriac_redis::serve_here();
+            #[cfg(feature = "postgres")]
+            celeriac_postgres::serve_here();
             if reaps {
                 tokio::spawn(orphans::report_to(main.clone()));
             }

@@ -1,0 +1,117 @@
+//! The unsettled deliveries of a session, and how many more its prefetch limit allows.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use celeriac_broker::{Prefetch, Settlement};
+
+/// Where the message of a delivery is.
+#[derive(Debug)]
+pub(super) enum Place {
+    /// In a row. With `fresh`, the JSON of further headers, its return does not count as a redelivery.
+    Row { id: i64, publication: String, fresh: Option<String> },
+    /// Only here, because its delivery has deleted it.
+    Here { envelope: Bytes, body: Bytes },
+    /// It is acknowledged, and only takes a slot.
+    Nowhere,
+}
+
+/// A delivery that has ended.
+#[derive(Debug)]
+pub(super) struct Ended {
+    pub tag: u64,
+    pub queue: Arc<str>,
+    pub place: Place,
+    pub returns: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Held {
+    pub prefetch: Prefetch,
+    deliveries: BTreeMap<u64, (Arc<str>, Place)>,
+    /// By queue, the deliveries that take a slot. Exemptions may end after their deliveries, so it can be negative.
+    counted: HashMap<Arc<str>, isize>,
+    last_tag: u64,
+}
+
+impl Held {
+    pub fn new(prefetch: Prefetch) -> Self {
+        Held { prefetch, deliveries: BTreeMap::new(), counted: HashMap::new(), last_tag: 0 }
+    }
+
+    /// The number of free slots for a queue.
+    pub fn room(&self, queue: &str) -> usize {
+        let count = |count: &isize| usize::try_from(*count).unwrap_or(0);
+        self.prefetch.room(self.counted.values().map(count).sum(), self.counted.get(queue).map_or(0, count))
+    }
+
+    /// Returns the tag of a new delivery. Without a place, it needs no settlement.
+    pub fn add(&mut self, queue: &Arc<str>, place: Option<Place>) -> u64 {
+        self.last_tag += 1;
+        if let Some(place) = place {
+            self.deliveries.insert(self.last_tag, (queue.clone(), place));
+            self.count(queue, 1);
+        }
+        self.last_tag
+    }
+
+    /// Changes how many deliveries of a queue take a slot.
+    pub fn count(&mut self, queue: &Arc<str>, change: isize) {
+        let count = self.counted.entry(queue.clone()).or_default();
+        *count = count.saturating_add(change);
+        if *count == 0 {
+            self.counted.remove(queue);
+        }
+    }
+
+    pub fn place(&mut self, tag: u64) -> Option<&mut Place> {
+        self.deliveries.get_mut(&tag).map(|(_, place)| place)
+    }
+
+    /// Ends deliveries. A tag that is not held counts for nothing.
+    pub fn settle(&mut self, settlements: &[Settlement]) -> Vec<Ended> {
+        let mut ended = Vec::with_capacity(settlements.len());
+        for settlement in settlements {
+            match *settlement {
+                Settlement::Ack(tag) | Settlement::Reject(tag) => ended.extend(self.remove(tag, false)),
+                Settlement::Requeue(tag) => ended.extend(self.remove(tag, true)),
+                Settlement::AckThrough(last) => {
+                    while let Some(&tag) = self.deliveries.keys().next().filter(|first| **first <= last) {
+                        ended.extend(self.remove(tag, false));
+                    }
+                }
+                Settlement::Keep(tag) => {
+                    ended.extend(self.deliveries.get_mut(&tag).map(|(queue, place)| Ended {
+                        tag,
+                        queue: queue.clone(),
+                        place: std::mem::replace(place, Place::Nowhere),
+                        returns: false,
+                    }))
+                }
+            }
+        }
+        ended
+    }
+
+    /// Returns all deliveries to their queues.
+    pub fn return_all(&mut self) -> Vec<Ended> {
+        self.counted.clear();
+        let all = std::mem::take(&mut self.deliveries).into_iter();
+        all.map(|(tag, (queue, place))| Ended { tag, queue, place, returns: true }).collect()
+    }
+
+    /// The ids of its rows, by tag.
+    pub fn rows(&self) -> impl Iterator<Item = (u64, i64)> {
+        self.deliveries.iter().filter_map(|(tag, (_, place))| match place {
+            Place::Row { id, .. } => Some((*tag, *id)),
+            _ => None,
+        })
+    }
+
+    fn remove(&mut self, tag: u64, returns: bool) -> Option<Ended> {
+        let (queue, place) = self.deliveries.remove(&tag)?;
+        self.count(&queue, -1);
+        Some(Ended { tag, queue, place, returns })
+    }
+}

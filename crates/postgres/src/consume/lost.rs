@@ -1,0 +1,104 @@
+//! What a later connection does for the owners that have lost theirs. Other workers would wait for the end of their leases.
+//!
+//! A worker's next connection *carries* the rows of its lost sessions. Requeued with the rest, a task that has ended would run
+//! again, and one that still runs would start beside itself.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use celeriac_broker::{AskUnsettled, Error, Unsettled};
+use tokio_postgres::types::Type;
+
+use super::poll::End;
+use crate::link::{Link, Parameter};
+use crate::lock::lock;
+
+/// The owners of a transport that the server still takes for alive.
+#[derive(Default)]
+pub(crate) struct LostOwners {
+    clients: Mutex<Vec<i64>>,
+    /// These wait for a worker's connection, because a worker hands over its sessions before it connects again.
+    workers: Mutex<Vec<i64>>,
+    pub(super) sessions: Mutex<Vec<Carried>>,
+}
+
+/// A lost session of a worker.
+pub(super) struct Carried {
+    /// The ids of its rows, by tag.
+    pub rows: BTreeMap<u64, i64>,
+    pub unsettled: AskUnsettled,
+    /// The server's mark in the time of the session.
+    pub mark: String,
+    /// Whether its owner has only been silent for too long.
+    pub has_lapsed: bool,
+}
+
+impl LostOwners {
+    pub(super) fn add(&self, owner: i64, is_worker: bool) {
+        lock(if is_worker { &self.workers } else { &self.clients }).push(owner);
+    }
+
+    /// Requeues what lost clients have held, and frees their exclusive queues.
+    pub async fn release_clients(&self, link: &Link) -> Result<(), Error> {
+        release_all(&self.clients, link, None, (&[], &[])).await
+    }
+
+    /// The same for workers. The heir acknowledges some of their rows, and keeps others.
+    pub(super) async fn release_workers(
+        &self,
+        link: &Link,
+        heir: i64,
+        acknowledged: &[i64],
+        kept: &[i64],
+    ) -> Result<(), Error> {
+        release_all(&self.workers, link, Some(heir), (acknowledged, kept)).await
+    }
+}
+
+async fn release_all(
+    owners: &Mutex<Vec<i64>>,
+    link: &Link,
+    heir: Option<i64>,
+    rows: (&[i64], &[i64]),
+) -> Result<(), Error> {
+    let lost = lock(owners).clone();
+    for owner in lost {
+        release(link, owner, heir, rows).await?;
+        lock(owners).retain(|other| *other != owner);
+    }
+    Ok(())
+}
+
+/// Ends an owner, and returns the number of messages that are back in their queues.
+pub(super) async fn release(
+    link: &Link,
+    owner: i64,
+    heir: Option<i64>,
+    (acknowledged, kept): (&[i64], &[i64]),
+) -> Result<i32, Error> {
+    let parameters: [Parameter<'_>; 4] = [
+        (&owner, Type::INT8),
+        (&heir, Type::INT8),
+        (&acknowledged, Type::INT8_ARRAY),
+        (&kept, Type::INT8_ARRAY),
+    ];
+    link.value("CALL @schema@.release($1, $2, $3, $4)", &parameters).await
+}
+
+impl Carried {
+    /// Its rows, each with its end. Those without one belong to tasks that still run. `mark` is the server's now.
+    pub fn ends(&self, mark: &str, keeps_running: bool) -> impl Iterator<Item = (i64, Option<End>)> {
+        let Unsettled { mut acknowledged, provisional, failed, held, .. } = (self.unsettled)();
+        // Another server may lack what these tasks have written.
+        if self.mark == mark {
+            acknowledged
+                .extend(provisional.into_iter().chain(failed.into_iter().filter(|_| self.has_lapsed)));
+        }
+        acknowledged.sort_unstable();
+        self.rows.iter().map(move |(tag, id)| match acknowledged.binary_search(tag) {
+            Ok(_) => (*id, Some(End::Acknowledged)),
+            Err(_) if keeps_running && held.binary_search(tag).is_ok() => (*id, None),
+            Err(_) => (*id, Some(End::Requeued)),
+        })
+    }
+}

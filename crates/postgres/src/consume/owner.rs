@@ -1,0 +1,307 @@
+//! Registers an owner, polls for it until its connection ends, and leaves.
+
+use std::collections::HashSet;
+use std::pin::pin;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
+use std::time::{Duration, Instant};
+
+use celeriac_broker::presence::{self, Presence};
+use celeriac_broker::{AskUnsettled, Claim, Error, LeaseTerms};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, sleep_until};
+use tokio_postgres::types::Type;
+use uuid::Uuid;
+
+use super::lost::{Carried, LostOwners, release};
+use super::poll::{Answer, End, Poll};
+use super::state::State;
+use super::wakeups::Wakeups;
+use crate::life::{self, Life};
+use crate::link::{Link, Parameter};
+use crate::lock::lock;
+use crate::server::Server;
+use crate::topology::lapsed;
+
+/// After this silence, others end the consumers and the temporary queues of an owner.
+const LAPSES_AFTER: Duration = Duration::from_millis(7500);
+/// For how long an answered call proves that the owner has not lapsed. Its lease may be 1.5 s older than the call.
+const CLAIM: Duration = Duration::from_secs(5);
+/// While a poll takes longer, as for a large message, the other link renews the lease.
+const SLOW_POLL: Duration = Duration::from_millis(1500);
+/// The time between two looks whether a carried task has ended.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// A closed connection proves no death, so the presence lasts as long as the process.
+static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
+    let name = Uuid::new_v4().simple().to_string();
+    let presence = Presence::claim(&name);
+    (name, presence)
+});
+
+pub(crate) struct Owner {
+    pub id: i64,
+    pub(super) life: Arc<Life>,
+    pub(super) claim: Arc<Claim>,
+    /// Subscriptions change one at a time, so that the server and the state agree.
+    pub(super) subscribing: tokio::sync::Mutex<()>,
+    terms: Option<LeaseTerms>,
+    /// The server's, for a worker.
+    mark: String,
+    state: Mutex<State>,
+    /// The state has changed, so a poll may be due.
+    changed: Notify,
+    /// Whether a poll is under way.
+    is_polling: watch::Sender<bool>,
+    polls: Weak<Link>,
+    lost: Arc<LostOwners>,
+    carried: Mutex<Vec<Carried>>,
+}
+
+impl Owner {
+    /// Call it on the transport's runtime. A failure ends the connection.
+    pub async fn register(
+        server: &Server,
+        lost: Arc<LostOwners>,
+        life: Arc<Life>,
+        terms: Option<LeaseTerms>,
+    ) -> Result<Arc<Self>, Error> {
+        let (link, id, asked) =
+            (server.polls().await?, Uuid::new_v4().as_u64_pair().1.cast_signed(), Instant::now());
+        let listens = register(&link, id, terms).await?;
+        let notifications = if listens { Some(link.listen().await?) } else { None };
+        let mark =
+            if terms.is_some() { link.value("SELECT @schema@.mark()", &[]).await? } else { String::new() };
+        let owner = Arc::new(Owner {
+            id,
+            life,
+            claim: Arc::default(),
+            subscribing: tokio::sync::Mutex::default(),
+            terms,
+            mark,
+            state: Mutex::new(State::new(terms.is_some(), listens, asked)),
+            changed: Notify::new(),
+            is_polling: watch::Sender::new(false),
+            polls: Arc::downgrade(&link),
+            lost,
+            carried: Mutex::default(),
+        });
+        owner.claim.extend((asked + CLAIM).into());
+        tokio::spawn(owner.clone().run(link, Wakeups { notifications, sent: server.sent.subscribe() }));
+        if terms.is_some() {
+            owner.inherit().await.inspect_err(|error| owner.life.end(error.clone()))?;
+        }
+        Ok(owner)
+    }
+
+    /// Changes the state of an open connection.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> Result<T, Error>) -> Result<T, Error> {
+        self.life.link()?;
+        let changed = change(&mut self.state());
+        self.changed.notify_one();
+        changed
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// Waits until the server has confirmed all settlements so far.
+    pub(super) async fn confirmed(&self) -> Result<(), Error> {
+        let (wanted, _) = self.state().settlements();
+        self.until(|_| self.state().settlements().1 >= wanted).await
+    }
+
+    /// The same after the current poll, which may have claimed messages that nobody wants any more.
+    pub(super) async fn drained(&self) -> Result<(), Error> {
+        let mut is_polling = self.is_polling.subscribe();
+        if *is_polling.borrow_and_update() {
+            tokio::select! {
+                _ = is_polling.changed() => {}
+                reason = self.life.ended() => return Err(reason),
+            }
+        }
+        self.confirmed().await
+    }
+
+    pub fn silence(&self) -> Duration {
+        self.polls.upgrade().map_or(Duration::ZERO, |link| link.silence())
+    }
+
+    /// Has the next connection carry the rows of a session, if this one is lost or may be.
+    pub(super) fn hand_over(&self, session: u64, unsettled: AskUnsettled) {
+        if self.silence() >= SLOW_POLL {
+            self.life.end(Error::Lost("the server has not confirmed the last acknowledgements".to_owned()));
+        }
+        if let Err(reason) = self.life.link() {
+            let (rows, mark, has_lapsed) =
+                (self.state().rows_of(session), self.mark.clone(), reason == lapsed());
+            lock(&self.lost.sessions).push(Carried { rows, unsettled, mark, has_lapsed });
+        }
+    }
+
+    /// Requeues all that it holds, and ends its queues. If that fails, its next connection or the sweep does it.
+    pub async fn leave(&self) {
+        let leaving = async {
+            self.change(|state| Ok(state.close_all()))?;
+            self.settle_carried().await?;
+            self.drained().await?;
+            let link = self.life.link()?;
+            lock(&self.carried).clear();
+            self.life.end(LEFT.clone());
+            release(&link, self.id, None, (&[], &[])).await.inspect_err(|_| self.lost.add(self.id, false))
+        };
+        if let Err(error) = leaving.await {
+            tracing::debug!("what this connection holds returns later: {error}");
+        }
+    }
+
+    async fn until(&self, is_done: impl Fn(&bool) -> bool) -> Result<(), Error> {
+        let mut is_polling = self.is_polling.subscribe();
+        tokio::select! {
+            biased;
+            _ = is_polling.wait_for(is_done) => Ok(()),
+            reason = self.life.ended() => Err(reason),
+        }
+    }
+
+    async fn run(self: Arc<Self>, link: Arc<Link>, wakeups: Wakeups) {
+        let reason = tokio::select! {
+            biased;
+            reason = self.life.ended() => reason,
+            reason = link.ended() => reason,
+            Err(reason) = self.keep_polling(&link, wakeups) => reason,
+        };
+        if reason != *LEFT {
+            self.lost.add(self.id, self.terms.is_some());
+            lock(&self.lost.sessions).append(&mut lock(&self.carried));
+        }
+        self.life.end(reason.clone());
+        self.state().lose(&reason);
+    }
+
+    async fn keep_polling(&self, link: &Link, mut wakeups: Wakeups) -> Result<(), Error> {
+        loop {
+            while let Some((queue, quiet)) = wakeups.arrived() {
+                self.state().wake(&queue, Instant::now(), quiet);
+            }
+            let asked = Instant::now();
+            let next = self.state().next(asked);
+            match next {
+                Ok(round) => {
+                    self.is_polling.send_replace(true);
+                    let mut answer = self.poll(link, &round.poll).await?;
+                    self.claim.extend((asked + CLAIM).into());
+                    let suspects = std::mem::take(&mut answer.suspects);
+                    self.state().apply(round, answer, Instant::now());
+                    self.is_polling.send_replace(false);
+                    release_dead(link, suspects).await?;
+                }
+                Err(due) => tokio::select! {
+                    () = self.changed.notified() => {}
+                    () = sleep_until(due.into()) => {}
+                    (queue, quiet) = wakeups.next() => self.state().wake(&queue, Instant::now(), quiet),
+                },
+            }
+        }
+    }
+
+    async fn poll(&self, link: &Link, poll: &Poll) -> Result<Answer, Error> {
+        let renewing = async {
+            loop {
+                sleep(SLOW_POLL).await;
+                let (asked, requests) = (Instant::now(), self.life.link()?);
+                if !requests.value::<bool>("CALL @schema@.renew($1)", &[(&self.id, Type::INT8)]).await? {
+                    return Err(lapsed());
+                }
+                self.claim.extend((asked + CLAIM).into());
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = poll.call(link, self.id) => answer,
+            failed = pin!(renewing) => failed,
+        }
+    }
+
+    /// Takes over from the lost connections of this worker.
+    async fn inherit(self: &Arc<Self>) -> Result<(), Error> {
+        let sessions = std::mem::take(&mut *lock(&self.lost.sessions));
+        *lock(&self.carried) = sessions;
+        let (mut acknowledged, mut kept) = (Vec::new(), Vec::new());
+        for (id, end) in self.carried_rows() {
+            match end {
+                Some(End::Acknowledged) => acknowledged.push(id),
+                Some(_) => {}
+                None => kept.push(id),
+            }
+        }
+        self.lost.release_workers(&*self.life.link()?, self.id, &acknowledged, &kept).await?;
+        let kept = HashSet::<i64>::from_iter(kept);
+        self.carry_only(|id| kept.contains(&id));
+        let owner = self.clone();
+        tokio::spawn(async move {
+            while !lock(&owner.carried).is_empty() && owner.settle_carried().await.is_ok() {
+                sleep(LOOK).await;
+            }
+        });
+        Ok(())
+    }
+
+    /// Settles the carried rows whose tasks have ended.
+    async fn settle_carried(&self) -> Result<(), Error> {
+        let ended: Vec<_> =
+            self.carried_rows().into_iter().filter_map(|(id, end)| Some((id, end?))).collect();
+        let ids: HashSet<i64> = ended.iter().map(|(id, _)| *id).collect();
+        self.change(|state| Ok(ended.into_iter().for_each(|(id, end)| state.end_row(id, end))))?;
+        self.confirmed().await?;
+        self.carry_only(|id| !ids.contains(&id));
+        Ok(())
+    }
+
+    fn carried_rows(&self) -> Vec<(i64, Option<End>)> {
+        // Celery requeues the messages of its running tasks when it reconnects.
+        let keeps_running = self.terms.is_some_and(|terms| terms.renews);
+        lock(&self.carried).iter().flat_map(|session| session.ends(&self.mark, keeps_running)).collect()
+    }
+
+    fn carry_only(&self, is_kept: impl Fn(i64) -> bool) {
+        lock(&self.carried).retain_mut(|session| {
+            session.rows.retain(|_, id| is_kept(*id));
+            !session.rows.is_empty()
+        });
+    }
+}
+
+/// The end of a connection whose owner has left in order.
+static LEFT: LazyLock<Error> = LazyLock::new(|| Error::Lost(format!("{} in order", life::closed())));
+
+/// Returns whether the owner may listen.
+async fn register(link: &Link, id: i64, terms: Option<LeaseTerms>) -> Result<bool, Error> {
+    let (process, presence) = &*PROCESS;
+    let is_recognizable = presence.is_some() && terms.is_none_or(|terms| terms.returns_early);
+    let parameters: [Parameter<'_>; 6] = [
+        (&id, Type::INT8),
+        (&LAPSES_AFTER.as_secs_f64(), Type::FLOAT8),
+        (&terms.map_or(LAPSES_AFTER, |terms| terms.lost_after).as_secs_f64(), Type::FLOAT8),
+        (&link.can_listen(), Type::BOOL),
+        (&presence::place().filter(|_| is_recognizable), Type::TEXT),
+        (process, Type::TEXT),
+    ];
+    link.value("CALL @schema@.register($1, $2, $3, $4, $5, $6)", &parameters).await
+}
+
+/// Ends the silent owners of this machine whose processes are certainly gone.
+async fn release_dead(link: &Link, suspects: Vec<(i64, String)>) -> Result<(), Error> {
+    // Each worker here has the same list, so each takes only a few of them.
+    let start = Uuid::new_v4().as_u128() as usize % suspects.len().max(1);
+    let in_turn = suspects.iter().cycle().skip(start).take(suspects.len());
+    let dead: Vec<_> = in_turn.filter(|(_, process)| Presence::claim(process).is_some()).take(8).collect();
+    for (owner, _) in dead {
+        if let count @ 1.. = release(link, *owner, None, (&[], &[])).await? {
+            tracing::warn!(
+                "A worker of this machine is gone: {count} messages that it held are back in their queues"
+            );
+        }
+    }
+    Ok(())
+}

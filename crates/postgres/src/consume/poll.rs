@@ -1,0 +1,109 @@
+//! One call of the procedure `poll`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use celeriac_broker::Error;
+use tokio_postgres::Row;
+use tokio_postgres::types::{FromSql, Type};
+
+use crate::link::{Link, Parameter, column};
+use crate::topology::lapsed;
+
+/// The end of a row that the owner holds.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum End {
+    Acknowledged,
+    Requeued,
+    /// It returns as if it had not been delivered, with the headers of this JSON object.
+    Fresh(String),
+}
+
+/// How many messages a queue may give.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Room {
+    Own(usize),
+    /// What the queue before it leaves.
+    Rest,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Poll {
+    pub ends: Vec<(i64, End)>,
+    pub queues: Vec<(Arc<str>, Room)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Answer {
+    /// For each queue of the poll, its messages and the time after which it has more.
+    pub queues: Vec<(Vec<Claimed>, Option<Duration>)>,
+    /// After a renewal, the queues that the owner still consumes.
+    pub consumed: Option<Vec<String>>,
+    /// The silent owners of this place, with their processes.
+    pub suspects: Vec<(i64, String)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Claimed {
+    /// A transient message has none.
+    pub id: Option<i64>,
+    pub is_redelivered: bool,
+    pub added_headers: Option<String>,
+    pub envelope: Bytes,
+    pub body: Bytes,
+}
+
+impl Poll {
+    pub async fn call(&self, link: &Link, owner: i64) -> Result<Answer, Error> {
+        let (mut acknowledged, mut returns) = (Vec::new(), Vec::new());
+        for (id, end) in &self.ends {
+            match end {
+                End::Acknowledged => acknowledged.push(*id),
+                End::Requeued => returns.push((*id, None)),
+                End::Fresh(headers) => returns.push((*id, Some(headers.as_str()))),
+            }
+        }
+        let (returned, fresh): (Vec<_>, Vec<_>) = returns.into_iter().unzip();
+        let number = |room| if let Room::Own(count) = room { i32::try_from(count).ok() } else { None };
+        let (queues, rooms): (Vec<_>, Vec<_>) =
+            self.queues.iter().map(|(queue, room)| (&**queue, number(*room))).unzip();
+        let parameters: [Parameter<'_>; 6] = [
+            (&owner, Type::INT8),
+            (&acknowledged, Type::INT8_ARRAY),
+            (&returned, Type::INT8_ARRAY),
+            (&fresh, Type::TEXT_ARRAY),
+            (&queues, Type::TEXT_ARRAY),
+            (&rooms, Type::INT4_ARRAY),
+        ];
+        read(&link.row("CALL @schema@.poll($1, $2, $3, $4, $5, $6)", &parameters).await?)
+    }
+}
+
+fn read(row: &Row) -> Result<Answer, Error> {
+    fn list<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<impl Iterator<Item = T>, Error> {
+        Ok(column::<Option<Vec<T>>>(row, index)?.into_iter().flatten())
+    }
+    if !column::<bool>(row, 0)? {
+        return Err(lapsed());
+    }
+    let contents = list(row, 6)?.map(Bytes::copy_from_slice).zip(list(row, 7)?.map(Bytes::copy_from_slice));
+    let mut messages = list(row, 3)?.zip(list(row, 4)?).zip(list(row, 5)?).zip(contents).map(
+        |(((id, is_redelivered), added_headers), (envelope, body))| Claimed {
+            id,
+            is_redelivered,
+            added_headers,
+            envelope,
+            body,
+        },
+    );
+    let queues = list::<i32>(row, 1)?.zip(list::<Option<f64>>(row, 2)?).map(|(count, wait)| {
+        let wait = wait.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        (messages.by_ref().take(count.unsigned_abs() as usize).collect(), wait)
+    });
+    Ok(Answer {
+        queues: queues.collect(),
+        consumed: column(row, 8)?,
+        suspects: list(row, 9)?.zip(list(row, 10)?).collect(),
+    })
+}

@@ -1,0 +1,176 @@
+use std::sync::Arc;
+use std::time::Instant;
+
+use async_trait::async_trait;
+use celeriac_broker::{AskUnsettled, Claim, Error, Inbox, Prefetch, Session, Settlement, Subscription};
+use celeriac_protocol::Map;
+use tokio::sync::mpsc;
+use tokio_postgres::types::Type;
+
+use super::held::Place;
+use super::owner::Owner;
+use crate::link::Parameter;
+use crate::server::IO;
+use crate::{row, topology};
+
+/// A handle to a session, which closes when the handle is dropped.
+pub(crate) struct PostgresSession(Handle);
+
+/// What goes on with a call whose caller has given up.
+#[derive(Clone)]
+struct Handle {
+    owner: Arc<Owner>,
+    id: u64,
+}
+
+impl PostgresSession {
+    pub fn open(owner: Arc<Owner>, prefetch: Prefetch) -> Result<(Self, Inbox), Error> {
+        let (sender, inbox) = mpsc::unbounded_channel();
+        let id = owner.change(|state| Ok(state.open(prefetch, sender)))?;
+        Ok((PostgresSession(Handle { owner, id }), inbox))
+    }
+
+    async fn settle_with(&self, settlements: &[Settlement], limit: Option<Prefetch>) -> Result<(), Error> {
+        let Handle { owner, id } = &self.0;
+        let (has_rows, again) = owner.change(|state| {
+            let held = &mut state.session(*id)?.held;
+            held.prefetch = limit.unwrap_or(held.prefetch);
+            let ended = held.settle(settlements);
+            Ok((ended.iter().any(|ended| matches!(ended.place, Place::Row { .. })), state.end(*id, ended)))
+        })?;
+        for message in again {
+            let sending = owner.life.outbox()?.send(message);
+            sending.await?;
+        }
+        if has_rows { owner.confirmed().await } else { Ok(()) }
+    }
+}
+
+impl Handle {
+    async fn subscribe(self, subscription: Subscription) -> Result<(), Error> {
+        let (Handle { owner, id }, queue) = (&self, &subscription.queue);
+        let _alone = owner.subscribing.lock().await;
+        if owner.change(|state| Ok(state.session(*id)?.consumes(queue)))? {
+            return Ok(());
+        }
+        let parameters: [Parameter<'_>; 4] = [
+            (&owner.id, Type::INT8),
+            (&id.cast_signed(), Type::INT8),
+            (queue, Type::TEXT),
+            (&subscription.exclusive, Type::BOOL),
+        ];
+        topology::outcome(
+            &*owner.life.link()?,
+            "CALL @schema@.subscribe($1, $2, $3, $4)",
+            &parameters,
+            queue,
+            "",
+        )
+        .await?;
+        owner.change(|state| state.subscribe(*id, &subscription, Instant::now()))
+    }
+
+    async fn unsubscribe(self, queue: String) -> Result<(), Error> {
+        let _alone = self.owner.subscribing.lock().await;
+        self.owner.change(|state| Ok(state.session(self.id)?.unsubscribe(&queue)))?;
+        self.remove_consumer(&queue).await
+    }
+
+    async fn close(self) -> Result<(), Error> {
+        let _alone = self.owner.subscribing.lock().await;
+        let queues = self.owner.change(|state| Ok(state.close(self.id)))?;
+        self.owner.drained().await?;
+        for queue in queues {
+            self.remove_consumer(&queue).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_consumer(&self, queue: &str) -> Result<(), Error> {
+        let parameters: [Parameter<'_>; 3] =
+            [(&self.owner.id, Type::INT8), (&self.id.cast_signed(), Type::INT8), (&queue, Type::TEXT)];
+        self.owner.life.link()?.rows("CALL @schema@.unsubscribe($1, $2, $3)", &parameters).await.map(drop)
+    }
+}
+
+#[async_trait]
+impl Session for PostgresSession {
+    async fn subscribe(&self, subscription: &Subscription) -> Result<(), Error> {
+        if subscription.offset.is_some() {
+            return Err(Error::Unsupported { transport: "postgresql", what: "start at an offset" });
+        }
+        IO.run(self.0.clone().subscribe(subscription.clone())).await
+    }
+
+    async fn unsubscribe(&self, queue: &str) -> Result<(), Error> {
+        IO.run(self.0.clone().unsubscribe(queue.to_owned())).await
+    }
+
+    async fn set_prefetch(&self, prefetch: Prefetch) -> Result<(), Error> {
+        self.settle_with(&[], Some(prefetch)).await
+    }
+
+    async fn exempt_from_prefetch(&self, changes: &[(Arc<str>, isize)]) -> Result<bool, Error> {
+        self.0.owner.change(|state| {
+            let held = &mut state.session(self.0.id)?.held;
+            changes.iter().for_each(|(queue, change)| held.count(queue, change.saturating_neg()));
+            Ok(true)
+        })
+    }
+
+    async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
+        self.settle_with(settlements, None).await
+    }
+
+    /// A settlement may wait here for the end of a poll, so only its answer shows that it has left.
+    fn settles_without_round_trip(&self) -> bool {
+        true
+    }
+
+    async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
+        self.settle_with(settlements, Some(limit)).await
+    }
+
+    fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {
+        let mut state = self.0.owner.state();
+        let Ok(Some(Place::Row { fresh, .. })) =
+            state.session(self.0.id).map(|session| session.held.place(tag))
+        else {
+            return false;
+        };
+        *fresh = row::json(&Map::from_iter(header.map(|(name, value)| (name, value.into()))).into());
+        fresh.is_some()
+    }
+
+    fn publication(&self, tag: u64) -> Option<String> {
+        match self.0.owner.state().session(self.0.id).ok()?.held.place(tag)? {
+            Place::Row { publication, .. } => Some(publication.clone()).filter(|id| !id.is_empty()),
+            _ => None,
+        }
+    }
+
+    fn claim(&self) -> Option<Arc<Claim>> {
+        Some(self.0.owner.claim.clone())
+    }
+
+    /// A standby may lack the last commits.
+    fn may_roll_back(&self) -> bool {
+        true
+    }
+
+    fn hand_over(&self, unsettled: AskUnsettled) {
+        self.0.owner.hand_over(self.0.id, unsettled);
+    }
+
+    async fn close(&self) {
+        let _ = IO.run(self.0.clone().close()).await; // its rows return with those of its owner
+    }
+}
+
+impl Drop for PostgresSession {
+    fn drop(&mut self) {
+        if let Ok(runtime) = IO.handle() {
+            runtime.spawn(self.0.clone().close());
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The signs that a queue has new messages.
+
+use std::time::Duration;
+
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
+
+/// The queue, or an empty name for all, and for how long no further notification comes for it.
+pub(super) type Wakeup = (String, Duration);
+
+/// What was missed may have been for any queue.
+const MISSED: Wakeup = (String::new(), Duration::from_millis(100));
+
+pub(super) struct Wakeups {
+    /// The payloads that `sql/waking.sql` describes.
+    pub notifications: Option<Receiver<String>>,
+    /// The queues that this process has sent to.
+    pub sent: Receiver<String>,
+}
+
+impl Wakeups {
+    pub async fn next(&mut self) -> Wakeup {
+        let notified = async {
+            match &mut self.notifications {
+                Some(notifications) => notifications.recv().await,
+                None => Err(RecvError::Closed),
+            }
+        };
+        tokio::select! {
+            payload @ (Ok(_) | Err(RecvError::Lagged(_))) = notified => payload.map_or(MISSED, |payload| read(&payload)),
+            queue @ (Ok(_) | Err(RecvError::Lagged(_))) = self.sent.recv() => (queue.unwrap_or_default(), Duration::ZERO),
+            else => std::future::pending().await,
+        }
+    }
+
+    /// The next one, if it has arrived.
+    pub fn arrived(&mut self) -> Option<Wakeup> {
+        match (self.sent.try_recv(), &mut self.notifications) {
+            (Ok(queue), _) => Some((queue, Duration::ZERO)),
+            (Err(TryRecvError::Lagged(_)), _) => Some(MISSED),
+            (_, notifications) => match notifications.as_mut()?.try_recv() {
+                Ok(payload) => Some(read(&payload)),
+                Err(TryRecvError::Lagged(_)) => Some(MISSED),
+                Err(_) => None,
+            },
+        }
+    }
+}
+
+/// Any session of the database can notify.
+fn read(payload: &str) -> Wakeup {
+    let parts = payload.split_once(' ').and_then(|(quiet, queue)| Some((queue, quiet.parse().ok()?)));
+    parts.map_or(MISSED, |(queue, quiet)| (queue.to_owned(), Duration::from_millis(quiet)))
+}

@@ -1,0 +1,30 @@
+//! What the rest of celeriac knows about PostgreSQL as a broker.
+
+use celeriac_broker::StandardFeature::ArgumentChecks;
+use celeriac_broker::description::Extra::{Durable, FanoutQueues, KeptPlaces, Ledgers, Priorities};
+use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters};
+
+/// A worker changes the arguments of its queues, so that a deployment needs no new queue for that.
+pub static DESCRIPTION: Description = Description::new("PostgreSQL", &["postgresql", "postgres"])
+    .urls(&["postgresql://"])
+    .extras(&[Priorities, Durable, FanoutQueues, KeptPlaces, Ledgers])
+    .lacks(&[ArgumentChecks])
+    .read_settings(read_settings)
+    .check(Check::Postgres);
+
+/// The parameters beside libpq's, which are also `broker_transport_options`.
+pub(crate) const OPTIONS: [&str; 2] = ["schema", "visibility_timeout"];
+
+fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
+    if app.tls().is_true() {
+        let reason = "it does not apply to PostgreSQL; put sslmode=verify-full into the URL".to_owned();
+        return Err(InvalidSetting::new("broker_use_ssl", reason));
+    }
+    parameters.keeps_own = true;
+    if let Some(timeout) = app.connect_timeout()?.filter(|_| !parameters.url().contains("connect_timeout=")) {
+        // libpq takes whole seconds, and at least two.
+        parameters.add("connect_timeout", timeout.as_secs_f64().ceil().clamp(2.0, u16::MAX.into()));
+    }
+    parameters.add_options(app.options(), |name| OPTIONS.contains(&name), &[]);
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! Ledgers and their notes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use celeriac_broker::Error;
+use celeriac_broker::ledger::polled::{Attempt, Candidate, LEASE, PLACE, taken_over};
+use celeriac_broker::ledger::{Change, Leave, Note, Purpose, Rows};
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
+use uuid::Uuid;
+
+use crate::life::Life;
+use crate::link::{Link, Parameter, column};
+use crate::row::Outgoing;
+use crate::topology::outcome;
+
+/// The pause between two attempts of an election. Each worker may have a scheduler that stands by.
+const STANDBY: Duration = Duration::from_secs(1);
+
+/// A candidate for a ledger.
+pub(crate) struct PostgresCandidate {
+    life: Arc<Life>,
+    name: String,
+    expires: bool,
+    token: String,
+}
+
+impl PostgresCandidate {
+    pub fn new(life: Arc<Life>, name: &str, purpose: Purpose) -> Self {
+        let (expires, token) = (purpose == Purpose::Election, Uuid::new_v4().to_string());
+        PostgresCandidate { life, name: name.to_owned(), expires, token }
+    }
+
+    /// Each procedure begins with the ledger and the token.
+    fn with<'a>(&'a self, others: &[Parameter<'a>]) -> Vec<Parameter<'a>> {
+        let own: [Parameter<'_>; 2] = [(&self.name, Type::TEXT), (&self.token, Type::TEXT)];
+        [&own, others].concat()
+    }
+}
+
+#[async_trait]
+impl Candidate for PostgresCandidate {
+    async fn take(&self) -> Result<Attempt, Error> {
+        let (link, [lease, place]) = (self.life.link()?, [LEASE, PLACE].map(|time| time.as_secs_f64()));
+        let parameters =
+            self.with(&[(&self.expires, Type::BOOL), (&lease, Type::FLOAT8), (&place, Type::FLOAT8)]);
+        Ok(
+            match &*link.value::<String>("CALL @schema@.take_ledger($1, $2, $3, $4, $5)", &parameters).await?
+            {
+                "taken" => Attempt::Taken(rows(&link, &self.name).await?),
+                "next" => Attempt::Next,
+                _ => Attempt::Queued,
+            },
+        )
+    }
+
+    async fn renew(&self) -> Result<bool, Error> {
+        let lease = LEASE.as_secs_f64();
+        let parameters = self.with(&[(&lease, Type::FLOAT8)]);
+        let is_wanted: Option<bool> =
+            self.life.link()?.value("CALL @schema@.renew_ledger($1, $2, $3)", &parameters).await?;
+        is_wanted.ok_or_else(taken_over)
+    }
+
+    async fn commit(&self, change: Change) -> Result<(), Error> {
+        let Change { key, value, message, .. } = change;
+        let message = message.map(|(address, message)| Outgoing::new(&address, message)).transpose()?;
+        let envelope = message.as_ref().map(|message| message.envelope.clone());
+        let (key, value, envelope) =
+            (key.as_bytes(), value.as_deref().map(str::as_bytes), envelope.as_deref());
+        let message = message.unwrap_or_default();
+        let body = &*message.body;
+        let parameters = self.with(&[
+            (&key, Type::BYTEA),
+            (&value, Type::BYTEA),
+            (&message.exchange, Type::TEXT),
+            (&message.routing_key, Type::TEXT),
+            (&envelope, Type::BYTEA),
+            (&body, Type::BYTEA),
+            (&message.priority, Type::INT4),
+            (&message.task_id, Type::TEXT),
+            (&message.stamps, Type::TEXT),
+            (&message.due, Type::FLOAT8),
+        ]);
+        let sql = "CALL @schema@.commit_ledger($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)";
+        outcome(&*self.life.link()?, sql, &parameters, "", &message.exchange).await
+    }
+
+    async fn stand_by(&self) {
+        tokio::time::sleep(STANDBY).await;
+    }
+
+    async fn leave(&self) -> Result<(), Error> {
+        self.life.link()?.rows("CALL @schema@.leave_ledger($1, $2)", &self.with(&[])).await.map(drop)
+    }
+}
+
+pub(crate) async fn rows(link: &Link, ledger: &str) -> Result<Rows, Error> {
+    let rows = link.rows("SELECT key, value FROM @schema@.ledger_rows($1)", &[(&ledger, Type::TEXT)]).await?;
+    rows.iter().map(|row| Ok((text(row, 0)?, text(row, 1)?))).collect()
+}
+
+pub(crate) async fn leave_note(link: &Link, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
+    let parameters: [Parameter<'_>; 4] = [
+        (&ledger, Type::TEXT),
+        (&note.text.as_bytes(), Type::BYTEA),
+        (&note.time, Type::INT8),
+        (&(when == Leave::Always), Type::BOOL),
+    ];
+    link.rows("CALL @schema@.leave_note($1, $2, $3, $4)", &parameters).await.map(drop)
+}
+
+pub(crate) async fn notes(link: &Link, ledger: &str) -> Result<Vec<Note>, Error> {
+    // The empty note shows senders that somebody reads the others. With its time, it never makes room.
+    leave_note(link, ledger, &Note { time: i64::MAX, text: String::new() }, Leave::Always).await?;
+    let rows = link.rows("SELECT millis, text FROM @schema@.notes($1)", &[(&ledger, Type::TEXT)]).await?;
+    rows.iter().map(|row| Ok(Note { time: column(row, 0)?, text: text(row, 1)? })).collect()
+}
+
+pub(crate) async fn remove_notes(link: &Link, ledger: &str, notes: &[Note]) -> Result<(), Error> {
+    let (texts, times): (Vec<_>, Vec<_>) = notes.iter().map(|note| (note.text.as_bytes(), note.time)).unzip();
+    let parameters: [Parameter<'_>; 3] =
+        [(&ledger, Type::TEXT), (&texts, Type::BYTEA_ARRAY), (&times, Type::INT8_ARRAY)];
+    link.rows("CALL @schema@.remove_notes($1, $2, $3)", &parameters).await.map(drop)
+}
+
+/// These columns are bytes, because a text could not hold every character.
+fn text(row: &Row, index: usize) -> Result<String, Error> {
+    Ok(String::from_utf8_lossy(column(row, index)?).into_owned())
+}

@@ -1,0 +1,43 @@
+//! PostgreSQL as the broker of celeriac.
+//!
+//! The broker is a schema of tables and procedures (`sql/`), which the kombu transport in `python/celeriac/postgres` uses
+//! too. Routing, leases and cleaning happen there. This crate decides when to call what.
+//!
+//! ```text
+//!  connection ── outbox, ledgers, declarations ──▶ link for requests ──┐
+//!      │                                                               ├──▶ the schema
+//!  consume: sessions ◀──▶ one poll at a time ────▶ link for polls ─────┘
+//! ```
+//!
+//! | file | job |
+//! |---|---|
+//! | `transport`, `description` | the URL and the app's settings |
+//! | `schema` | its version, and how it is installed |
+//! | `server`, `link` | the two connections to the server that all of a transport shares |
+//! | `connection`, `life`, `topology`, `ledger` | the calls of a connection |
+//! | `row`, `outbox` | messages as columns, and sending them together |
+//! | `consume` | sessions, and the owner of what they hold |
+//!
+//! `README.md` has the design of the schema.
+
+mod connection;
+mod consume;
+mod description;
+mod ledger;
+mod life;
+mod link;
+mod lock;
+mod outbox;
+mod row;
+mod schema;
+mod server;
+mod topology;
+mod transport;
+
+#[doc(hidden)]
+pub use description::DESCRIPTION;
+#[doc(hidden)]
+pub use schema::Schema;
+#[doc(hidden)]
+pub use server::serve_here;
+pub use transport::PostgresTransport;

@@ -1,0 +1,91 @@
+//! Sends all messages that wait in one transaction, so that they share its wait for the disk.
+
+use std::sync::Arc;
+
+use celeriac_broker::Error;
+use tokio::sync::{mpsc, oneshot};
+use tokio_postgres::types::Type;
+
+use crate::link::{Link, Parameter, column};
+use crate::row::Outgoing;
+use crate::server::Server;
+
+const MAX_MESSAGES: usize = 500;
+/// A transaction takes no further message once it has so many bytes.
+const MAX_BYTES: usize = 4 << 20;
+
+/// A message, and who waits for the number of its copies.
+type Parcel = (Outgoing, oneshot::Sender<Result<u32, Error>>);
+
+#[derive(Clone)]
+pub(crate) struct Outbox(mpsc::UnboundedSender<Parcel>);
+
+impl Outbox {
+    /// It sends until it is dropped. Call it on the transport's runtime.
+    pub fn start(server: Arc<Server>, link: Arc<Link>) -> Self {
+        let (sender, mut parcels) = mpsc::unbounded_channel::<Parcel>();
+        tokio::spawn(async move {
+            while let Some(first) = parcels.recv().await {
+                let (mut bytes, mut batch) = (first.0.size(), vec![first]);
+                while bytes < MAX_BYTES
+                    && batch.len() < MAX_MESSAGES
+                    && let Ok(next) = parcels.try_recv()
+                {
+                    bytes += next.0.size();
+                    batch.push(next);
+                }
+                deliver(&server, &link, batch).await;
+            }
+        });
+        Outbox(sender)
+    }
+
+    /// The message takes its place in line at once. The answer is the number of queues that it has reached.
+    pub fn send(&self, message: Outgoing) -> impl Future<Output = Result<u32, Error>> + use<> {
+        let (reply, answer) = oneshot::channel();
+        let _ = self.0.send((message, reply)); // there is no answer then
+        async {
+            answer.await.unwrap_or_else(|_| Err(Error::Lost("the transport's runtime has ended".to_owned())))
+        }
+    }
+}
+
+async fn deliver(server: &Server, link: &Link, batch: Vec<Parcel>) {
+    let together = publish(server, link, &batch).await;
+    // The server has refused one of them, such as a name that its encoding lacks, and has stored none.
+    let goes_alone = batch.len() > 1 && matches!(together, Err(Error::NotAccepted(_)));
+    for (index, parcel) in batch.into_iter().enumerate() {
+        let copies = match goes_alone {
+            true => publish(server, link, std::slice::from_ref(&parcel))
+                .await
+                .map(|copies| copies.first().copied()),
+            false => together.as_ref().map(|copies| copies.get(index).copied()).map_err(Error::clone),
+        };
+        let (message, reply) = parcel;
+        let missing = || Error::NotFound(format!("exchange {}", message.exchange));
+        let _ = reply.send(
+            copies.and_then(|copies| copies.and_then(|count| count.try_into().ok()).ok_or_else(missing)),
+        );
+    }
+}
+
+async fn publish(server: &Server, link: &Link, batch: &[Parcel]) -> Result<Vec<i32>, Error> {
+    fn each<'a, T>(batch: &'a [Parcel], field: impl Fn(&'a Outgoing) -> T) -> Vec<T> {
+        batch.iter().map(|(message, _)| field(message)).collect()
+    }
+    let parameters: [Parameter<'_>; 8] = [
+        (&each(batch, |one| &*one.exchange), Type::TEXT_ARRAY),
+        (&each(batch, |one| &*one.routing_key), Type::TEXT_ARRAY),
+        (&each(batch, |one| &*one.envelope), Type::BYTEA_ARRAY),
+        (&each(batch, |one| &*one.body), Type::BYTEA_ARRAY),
+        (&each(batch, |one| one.priority), Type::INT4_ARRAY),
+        (&each(batch, |one| one.task_id.as_deref()), Type::TEXT_ARRAY),
+        (&each(batch, |one| one.stamps.as_deref()), Type::TEXT_ARRAY),
+        (&each(batch, |one| one.due), Type::FLOAT8_ARRAY),
+    ];
+    let answer = link.row("CALL @schema@.publish($1, $2, $3, $4, $5, $6, $7, $8)", &parameters).await?;
+    for queue in column::<Vec<String>>(&answer, 1)? {
+        let _ = server.sent.send(queue); // nobody consumes here
+    }
+    column(&answer, 0)
+}

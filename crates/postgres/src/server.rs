@@ -1,0 +1,55 @@
+//! The two links that all connections of a transport share. Large deliveries on one delay no send or renewal on the other.
+
+use std::sync::{Arc, Weak};
+
+use celeriac_broker::{Error, IoRuntime};
+use tokio::sync::{Mutex, broadcast};
+
+use crate::link::{Link, Target};
+
+/// By default it has a thread of its own, so that a task that blocks the program's threads delays no renewal.
+pub(crate) static IO: IoRuntime = IoRuntime::new("celeriac-postgres", None);
+
+/// Serves all connections on the current runtime, unless another one does already. Nothing may block this runtime.
+///
+/// # Panics
+/// Outside a runtime.
+pub fn serve_here() {
+    IO.serve_here();
+}
+
+pub(crate) struct Server {
+    pub target: Arc<Target>,
+    /// The queues that this process has sent to; an empty name stands for all. Its own heartbeats have to come back at
+    /// once, and they notify nobody.
+    pub sent: broadcast::Sender<String>,
+    requests: Mutex<Weak<Link>>,
+    polls: Mutex<Weak<Link>>,
+}
+
+impl Server {
+    pub fn new(target: Target) -> Self {
+        let sent = broadcast::Sender::new(128);
+        Server { target: Arc::new(target), sent, requests: Mutex::default(), polls: Mutex::default() }
+    }
+
+    /// The link for all but polls. It is opened if necessary, and closes with its last user.
+    pub async fn requests(&self) -> Result<Arc<Link>, Error> {
+        self.link(&self.requests).await
+    }
+
+    /// The same for polls and notifications.
+    pub async fn polls(&self) -> Result<Arc<Link>, Error> {
+        self.link(&self.polls).await
+    }
+
+    async fn link(&self, slot: &Mutex<Weak<Link>>) -> Result<Arc<Link>, Error> {
+        let mut slot = slot.lock().await;
+        if let Some(link) = slot.upgrade().filter(|link| link.is_open()) {
+            return Ok(link);
+        }
+        let link = Link::open(self.target.clone()).await?;
+        *slot = Arc::downgrade(&link);
+        Ok(link)
+    }
+}

@@ -1,0 +1,90 @@
+//! Declares exchanges, queues and bindings. Each has its own transaction, so no two declarations wait for each other in a circle.
+
+use celeriac_broker::{Binding, Error, Exchange, Queue, QueueKind};
+use tokio_postgres::types::Type;
+
+use crate::link::{Link, Parameter};
+
+pub(crate) async fn declare_exchange(link: &Link, exchange: &Exchange) -> Result<(), Error> {
+    let Exchange { name, kind, auto_delete, .. } = exchange;
+    let parameters: [Parameter<'_>; 3] =
+        [(name, Type::TEXT), (&kind.as_str(), Type::TEXT), (auto_delete, Type::BOOL)];
+    outcome(link, "CALL @schema@.declare_exchange($1, $2, $3)", &parameters, "", name).await
+}
+
+/// Only the declaration of a worker changes the arguments of an existing queue.
+pub(crate) async fn declare_queue(
+    link: &Link,
+    queue: &Queue,
+    exclusive_to: Option<i64>,
+    is_worker: bool,
+) -> Result<(), Error> {
+    if queue.kind == QueueKind::Stream {
+        return Err(Error::Unsupported { transport: "postgresql", what: "keep a stream" });
+    }
+    if is_worker {
+        warn_of_ignored(queue);
+    }
+    let seconds = [queue.message_ttl, queue.expires].map(|time| time.map(|time| time.as_secs_f64()));
+    let parameters: [Parameter<'_>; 8] = [
+        (&queue.name, Type::TEXT),
+        (&queue.durable, Type::BOOL),
+        (&queue.auto_delete, Type::BOOL),
+        (&exclusive_to, Type::INT8),
+        (&queue.max_priority.map(i32::from), Type::INT4),
+        (&seconds[0], Type::FLOAT8),
+        (&seconds[1], Type::FLOAT8),
+        (&is_worker, Type::BOOL),
+    ];
+    outcome(link, "CALL @schema@.declare_queue($1, $2, $3, $4, $5, $6, $7, $8)", &parameters, &queue.name, "")
+        .await
+}
+
+pub(crate) async fn bind(link: &Link, binding: &Binding) -> Result<(), Error> {
+    let Binding { queue, exchange, routing_key } = binding;
+    let parameters: [Parameter<'_>; 3] =
+        [(queue, Type::TEXT), (exchange, Type::TEXT), (routing_key, Type::TEXT)];
+    outcome(link, "CALL @schema@.bind($1, $2, $3)", &parameters, queue, exchange).await
+}
+
+/// Calls a procedure that answers with a word for its outcome.
+pub(crate) async fn outcome(
+    link: &Link,
+    sql: &str,
+    parameters: &[Parameter<'_>],
+    queue: &str,
+    exchange: &str,
+) -> Result<(), Error> {
+    Err(match &*link.value::<String>(sql, parameters).await? {
+        "ok" => return Ok(()),
+        "no queue" => Error::NotFound(format!("queue {queue}")),
+        "no exchange" => Error::NotFound(format!("exchange {exchange}")),
+        "conflict" => Error::Precondition(format!("exchange {exchange} has another type")),
+        "exclusive" => Error::AccessRefused {
+            broker: link.target.display_url.clone(),
+            reason: format!("queue {queue} is in exclusive use by another connection"),
+        },
+        _ => lapsed(),
+    })
+}
+
+/// The error of an owner or a ledger's holder that others have taken for dead.
+pub(crate) fn lapsed() -> Error {
+    Error::Lost("the lease of this connection has ended".to_owned())
+}
+
+fn warn_of_ignored(queue: &Queue) {
+    let is_temporary = !queue.durable && (queue.auto_delete || queue.exclusive);
+    let has = |name: &str| queue.arguments.get(name).is_some();
+    for (is_asked_for, feature) in [
+        (queue.kind == QueueKind::Quorum, "quorum queues"),
+        (queue.dead_letter_exchange.is_some(), "dead-letter exchanges"),
+        (queue.message_ttl.is_some() && !is_temporary, "time to live for tasks"),
+        (has("x-max-length") || has("x-max-length-bytes"), "maximum length of queues"),
+        (queue.has_single_active_consumer(), "single active consumer"),
+    ] {
+        if is_asked_for {
+            tracing::warn!("PostgreSQL has no {feature}: the queue {} goes without", queue.name);
+        }
+    }
+}

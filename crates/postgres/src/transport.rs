@@ -1,0 +1,156 @@
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use celeriac_broker::description::Description;
+use celeriac_broker::url::UrlError;
+use celeriac_broker::{BrokerUrl, Connection, Error, LeaseTerms, Transport};
+use celeriac_postgres_client::{Address, Session, with_hosts_as_parameter};
+
+use crate::connection::PostgresConnection;
+use crate::consume::LostOwners;
+use crate::description::{DESCRIPTION, OPTIONS};
+use crate::link::Target;
+use crate::schema::Schema;
+use crate::server::{IO, Server};
+
+/// The default of `visibility_timeout`, as on Redis.
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(3600);
+/// A connection is dead when the server's host has acknowledged nothing for so long.
+const USER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A schema in a PostgreSQL database as a broker. The first connection creates it.
+///
+/// All connections of a transport and its clones share two connections to the server.
+///
+/// ```
+/// let transport: celeriac_postgres::PostgresTransport = "postgresql://app@db/shop?schema=tasks".parse()?;
+/// # Ok::<(), celeriac_broker::url::UrlError>(())
+/// ```
+#[derive(Clone)]
+pub struct PostgresTransport {
+    pub(crate) server: Arc<Server>,
+    lost: Arc<LostOwners>,
+    /// The silence after which the messages of Celery's worker return.
+    visibility_timeout: Duration,
+}
+
+impl PostgresTransport {
+    /// Its schema.
+    #[doc(hidden)]
+    pub fn schema(&self) -> &Schema {
+        &self.server.target.schema
+    }
+
+    async fn open(&self, terms: Option<LeaseTerms>) -> Result<Arc<dyn Connection>, Error> {
+        let (server, lost) = (self.server.clone(), self.lost.clone());
+        Ok(Arc::new(IO.run(PostgresConnection::open(server, lost, terms)).await?))
+    }
+}
+
+/// Reads a URL of libpq, with its environment variables. It may also have `schema` and `visibility_timeout`.
+impl FromStr for PostgresTransport {
+    type Err = UrlError;
+
+    fn from_str(url: &str) -> Result<Self, UrlError> {
+        let url = BrokerUrl::parse(&with_hosts_as_parameter(url))?;
+        let display_url = match url.parameter("host") {
+            Some(hosts) => format!("{url}?host={hosts}"),
+            None => url.to_string(),
+        };
+        let fail = |reason: String| UrlError { url: display_url.clone(), reason };
+        if !DESCRIPTION.schemes.contains(&url.scheme.as_str()) {
+            return Err(fail("its scheme is not postgresql".to_owned()));
+        }
+        let mut address = Address::read(&url, &OPTIONS).map_err(fail)?;
+        address.user_timeout = USER_TIMEOUT;
+        for setting in &address.ignored {
+            tracing::warn!("The broker {display_url} ignores {setting}");
+        }
+        let schema = Schema::new(address.text("schema")).map_err(fail)?;
+        let visibility_timeout = match address.text("visibility_timeout") {
+            None => VISIBILITY_TIMEOUT,
+            Some(text) => (text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()))
+                .ok_or_else(|| {
+                fail(format!("visibility_timeout must be a number of seconds, not {text:?}"))
+            })?,
+        };
+        let server = Arc::new(Server::new(Target::new(address, schema, display_url)));
+        Ok(PostgresTransport { server, lost: Arc::default(), visibility_timeout })
+    }
+}
+
+impl fmt::Debug for PostgresTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PostgresTransport({})", self.server.target.display_url)
+    }
+}
+
+#[async_trait]
+impl Transport for PostgresTransport {
+    fn name(&self) -> &'static str {
+        "postgresql"
+    }
+
+    fn display_url(&self) -> String {
+        self.server.target.display_url.clone()
+    }
+
+    fn queue_prefix(&self) -> &str {
+        if self.schema().is_default() { "" } else { self.schema().name() }
+    }
+
+    fn description(&self) -> Option<&'static Description> {
+        Some(&DESCRIPTION)
+    }
+
+    fn redelivery_delay(&self) -> Duration {
+        self.visibility_timeout
+    }
+
+    async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
+        self.open(None).await
+    }
+
+    async fn connect_for_tasks(&self, mut terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
+        // Both stand for a worker whose silence proves nothing.
+        if !terms.returns_early || [Duration::ZERO, Duration::MAX].contains(&terms.lost_after) {
+            terms.lost_after = self.visibility_timeout;
+        }
+        self.open(Some(terms)).await
+    }
+
+    async fn is_reachable(&self) -> bool {
+        let target = self.server.target.clone();
+        IO.run(async move { Ok(Session::is_reachable(&target.address).await) }).await.unwrap_or(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_url_is_named_without_its_password() {
+        for parameter in [
+            "schema=a.b",
+            "visibility_timeout=-1",
+            "visibility_timeout=soon",
+            "pool_size=2",
+            "sslmod=require",
+        ] {
+            let error =
+                format!("postgresql://app:s3cret@a:1,b:2/shop?{parameter}").parse::<PostgresTransport>();
+            let error = error.unwrap_err().to_string();
+            assert!(
+                error.contains(parameter.split('=').next().unwrap()) && error.contains("a:1,b:2"),
+                "{error}"
+            );
+            assert!(!error.contains("s3cret"), "{error}");
+        }
+        let transport: PostgresTransport = "postgres://app@db/shop?password=s3cret".parse().unwrap();
+        assert!(!format!("{transport:?}").contains("s3cret"));
+    }
+}

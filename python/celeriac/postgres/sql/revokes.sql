@@ -1,0 +1,43 @@
+-- A revoke deletes no task, because a worker has to store its state. A claim adds the header celeriac_revoked instead.
+
+CREATE FUNCTION @schema@.is_revoked(_task_id text, _stamps text[]) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    -- In this form, the time cannot choose the index.
+    RETURN EXISTS (SELECT FROM @schema@.revocation WHERE key = ANY (_stamps || _task_id) AND expires_at - now() > interval '0');
+END
+$$;
+
+CREATE FUNCTION @schema@.flagged(_headers jsonb) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
+    SELECT coalesce(_headers, '{}') || '{"celeriac_revoked": true}'
+$$;
+
+-- Revokes ids and stamps for so many seconds. Their countdowns become due, since they may be longer than that.
+CREATE PROCEDURE @schema@.revoke(_keys text[], _lifetime float8) LANGUAGE plpgsql AS $$
+DECLARE
+    queues text[];
+BEGIN
+    CALL @schema@.sweep_if_due();
+    CALL @schema@.next_transaction(true);
+    INSERT INTO @schema@.revocation
+    SELECT DISTINCT key, now() + make_interval(secs => least(_lifetime, 3e9)) FROM unnest(_keys) AS key WHERE key <> '' ORDER BY key
+    ON CONFLICT (key) DO UPDATE SET expires_at = excluded.expires_at;
+    -- The index of stamps has no other kind of scan.
+    PERFORM set_config('enable_bitmapscan', 'on', true);
+    WITH released AS (
+        UPDATE @schema@.message SET due_at = NULL, added_headers = @schema@.flagged(added_headers) WHERE id = ANY (
+            ARRAY(SELECT id FROM @schema@.message WHERE task_id = ANY (array_remove(_keys, '')) AND due_at IS NOT NULL FOR UPDATE SKIP LOCKED)
+            || ARRAY(SELECT id FROM @schema@.message WHERE stamps && _keys AND due_at IS NOT NULL FOR UPDATE SKIP LOCKED))
+        RETURNING queue
+    )
+    SELECT array_agg(queue) INTO queues FROM released;
+    CALL @schema@.commit_and_wake(@schema@.wakeup_names(queues));
+END
+$$;
+
+-- Lets these ids run again.
+CREATE PROCEDURE @schema@.undo_revoke(_keys text[]) LANGUAGE plpgsql AS $$
+BEGIN
+    CALL @schema@.next_transaction(true);
+    DELETE FROM @schema@.revocation WHERE key = ANY (_keys);
+END
+$$;

@@ -1,0 +1,126 @@
+-- Whoever sends or renews first in a second cleans up for all, so the tables stay bounded without any worker.
+
+-- Returns for how long the server has answered without a pause, or NULL if it is not this caller's turn.
+CREATE FUNCTION @schema@.begin_sweep() RETURNS interval LANGUAGE plpgsql AS $$
+DECLARE
+    moment timestamptz := clock_timestamp();
+    last @schema@.sweep;
+    listeners integer;
+BEGIN
+    IF NOT pg_try_advisory_xact_lock('@schema@.sweep'::regclass::oid::integer, 0) THEN
+        RETURN NULL;
+    END IF;
+    SELECT * INTO last FROM @schema@.sweep WHERE id;
+    IF @schema@.is_recent(last.swept_at, '1 s') THEN
+        RETURN NULL;
+    END IF;
+    IF @schema@.is_recent(last.swept_at, '5 s') IS NOT TRUE THEN
+        last.watched_since := moment;
+    END IF;
+    SELECT count(*) INTO listeners FROM @schema@.owner WHERE listens;
+    INSERT INTO @schema@.sweep
+    VALUES (true, moment, moment, last.watched_since, interval '1 ms' * CASE listeners WHEN 0 THEN 100 ELSE greatest(listeners, 2) END)
+    ON CONFLICT (id) DO UPDATE
+    SET swept_at = excluded.swept_at, watched_since = excluded.watched_since, wakeup_pause = excluded.wakeup_pause;
+    RETURN moment - last.watched_since;
+END
+$$;
+
+-- After an outage all owners have been silent, so each gets time to come back. Rare senders never watch for that long.
+CREATE FUNCTION @schema@.has_to_lapse(_owner @schema@.owner, _watched interval) RETURNS boolean LANGUAGE sql AS $$
+    SELECT clock_timestamp() - _owner.renewed_at
+        >= CASE WHEN _watched >= interval '3 s' THEN _owner.lapses_after ELSE greatest(_owner.lapses_after, interval '10 min') END
+$$;
+
+CREATE FUNCTION @schema@.is_lost(_owner @schema@.owner, _watched interval) RETURNS boolean LANGUAGE sql AS $$
+    SELECT clock_timestamp() - _owner.renewed_at >= _owner.lost_after AND _watched >= least(_owner.lost_after / 4, interval '15 s')
+$$;
+
+-- Returns the queue of each message that it has requeued.
+CREATE FUNCTION @schema@.sweep_owner(_owner bigint, _watched interval) RETURNS text[] LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
+DECLARE
+    silent @schema@.owner;
+BEGIN
+    IF pg_try_advisory_xact_lock(_owner) THEN
+        SELECT * INTO silent FROM @schema@.owner WHERE id = _owner;
+        IF silent.has_lapsed OR @schema@.has_to_lapse(silent, _watched) THEN
+            PERFORM @schema@.lapse(_owner);
+            IF @schema@.is_lost(silent, _watched) OR NOT EXISTS (SELECT FROM @schema@.message WHERE owner = _owner) THEN
+                RETURN @schema@.remove_owner(_owner);
+            END IF;
+        END IF;
+    END IF;
+    RETURN '{}';
+EXCEPTION WHEN lock_not_available THEN
+    RETURN '{}';
+END
+$$;
+
+-- Deletes a bounded amount of what has expired.
+CREATE FUNCTION @schema@.delete_expired() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    moment timestamptz := clock_timestamp();
+    ended text;
+BEGIN
+    DELETE FROM @schema@.transient_message WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM @schema@.transient_message WHERE expires_at <= moment LIMIT 50000 FOR UPDATE SKIP LOCKED));
+    -- A reader that lags loses the oldest events or commands. Results have no time to live, and only end with their queue.
+    IF pg_table_size('@schema@.transient_message') > 64e6 THEN
+        FOR ended IN SELECT name FROM @schema@.queue WHERE is_temporary AND message_ttl IS NOT NULL LOOP
+            DELETE FROM @schema@.transient_message WHERE ctid = ANY (ARRAY(
+                SELECT ctid FROM @schema@.transient_message WHERE queue = ended AND id <= (
+                    SELECT id FROM @schema@.transient_message WHERE queue = ended ORDER BY id DESC OFFSET 50000 LIMIT 1
+                ) LIMIT 50000 FOR UPDATE SKIP LOCKED));
+        END LOOP;
+    END IF;
+    DELETE FROM @schema@.revocation WHERE key = ANY (ARRAY(
+        SELECT key FROM @schema@.revocation WHERE expires_at <= moment LIMIT 50000 FOR UPDATE SKIP LOCKED));
+    DELETE FROM @schema@.wakeup WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM @schema@.wakeup WHERE NOT @schema@.is_recent(sent_at, '1 s') FOR UPDATE SKIP LOCKED));
+    DELETE FROM @schema@.stamp WHERE name = ANY (ARRAY(
+        SELECT name FROM @schema@.stamp WHERE expires_at <= moment FOR UPDATE SKIP LOCKED));
+    FOR ended IN SELECT name FROM @schema@.ledger WHERE expires AND holder_until < moment - interval '1 hour' FOR UPDATE SKIP LOCKED LOOP
+        DELETE FROM @schema@.ledger_row WHERE ledger = ended;
+        DELETE FROM @schema@.ledger WHERE name = ended;
+    END LOOP;
+END
+$$;
+
+-- The caller waits for it, so it leaves the rest to the next sweep after a while.
+CREATE PROCEDURE @schema@.sweep_if_due() LANGUAGE plpgsql AS $$
+DECLARE
+    deadline timestamptz := clock_timestamp() + interval '200 ms';
+    watched interval;
+    silent bigint;
+    ended text;
+    queues text[];
+BEGIN
+    IF (SELECT @schema@.is_recent(swept_at, '1 s') FROM @schema@.sweep WHERE id) THEN
+        RETURN;
+    END IF;
+    CALL @schema@.next_transaction(false);
+    watched := @schema@.begin_sweep();
+    IF watched IS NULL THEN
+        RETURN;
+    END IF;
+    CALL @schema@.next_transaction(false);
+    PERFORM @schema@.delete_expired();
+    FOREACH silent IN ARRAY ARRAY(
+        SELECT id FROM @schema@.owner AS one
+        WHERE CASE WHEN has_lapsed THEN @schema@.is_lost(one, watched) ELSE @schema@.has_to_lapse(one, watched) END
+    ) LOOP
+        CALL @schema@.next_transaction(false);
+        queues := @schema@.sweep_owner(silent, watched);
+        CALL @schema@.commit_and_wake(@schema@.wakeup_names(queues));
+        EXIT WHEN clock_timestamp() > deadline;
+    END LOOP;
+    LOOP
+        CALL @schema@.next_transaction(false);
+        SELECT name INTO ended FROM @schema@.queue WHERE ends_at <= now() LIMIT 1 FOR UPDATE SKIP LOCKED;
+        EXIT WHEN NOT FOUND;
+        PERFORM @schema@.drop_queue(ended);
+        EXIT WHEN clock_timestamp() > deadline;
+    END LOOP;
+    COMMIT;
+END
+$$;

@@ -1,0 +1,45 @@
+-- Whatever locks rows is a procedure that commits before it answers. PostgreSQL sends a function's rows first, so a client
+-- that stops reading would keep the locks. Nothing here outlasts a transaction, so a pooler may change the connection.
+--
+-- Locks are taken in this order: owner, queues by name, messages. Cleaning skips the messages that others have locked.
+
+-- Commits what has been done, and begins a transaction that does not depend on the server's settings.
+CREATE PROCEDURE @schema@.next_transaction(_is_durable boolean) LANGUAGE plpgsql AS $$
+DECLARE
+    ignored text;
+BEGIN
+    COMMIT;
+    -- At a stricter level, a row that another worker has claimed is an error.
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    -- These tables are empty at one moment and large at the next, so no plan may rely on statistics.
+    ignored := set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true)
+        || set_config('enable_sort', 'off', true) || set_config('jit', 'off', true)
+        || set_config('plan_cache_mode', 'force_generic_plan', true);
+    IF NOT _is_durable THEN
+        ignored := set_config('synchronous_commit', 'off', true);
+    ELSIF current_setting('synchronous_commit') = 'off' THEN
+        ignored := set_config('synchronous_commit', 'local', true);
+    END IF;
+END
+$$;
+
+-- Whether a time is within a span before now. One in the future shows that the clock was set back.
+CREATE FUNCTION @schema@.is_recent(_time timestamptz, _span interval) RETURNS boolean LANGUAGE sql AS $$
+    SELECT _time BETWEEN clock_timestamp() - _span AND clock_timestamp()
+$$;
+
+-- Changes with each restart, crash and failover.
+CREATE FUNCTION @schema@.mark() RETURNS text LANGUAGE sql AS $$
+    SELECT concat(extract(epoch FROM pg_postmaster_start_time()), '-', (SELECT extract(epoch FROM created_at) FROM @schema@.sweep))
+$$;
+
+-- Stores a number for a day, and answers with the one before, or 0.
+CREATE PROCEDURE @schema@.set_stamp(_name text, _number bigint, INOUT previous bigint DEFAULT NULL) LANGUAGE plpgsql AS $$
+BEGIN
+    CALL @schema@.next_transaction(true);
+    previous := coalesce((SELECT number FROM @schema@.stamp WHERE name = _name FOR UPDATE), 0);
+    INSERT INTO @schema@.stamp VALUES (_name, _number, clock_timestamp() + interval '1 day')
+    ON CONFLICT (name) DO UPDATE SET number = excluded.number, expires_at = excluded.expires_at;
+    COMMIT;
+END
+$$;

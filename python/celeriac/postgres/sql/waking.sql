@@ -1,0 +1,50 @@
+-- Polling alone is right, and a notification only ends a pause early. Each one wakes the server's process of every listener,
+-- so their pace depends on the number of listeners, of which there are at most 100.
+--
+-- The channel has the name of the schema. The payload is the pause in milliseconds, a space, and the queue; an empty name
+-- stands for all. No further notification comes for that queue during the pause, so a listener polls again after it.
+
+-- The names for which these queues are woken.
+CREATE FUNCTION @schema@.wakeup_names(_queues text[]) RETURNS text[] LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF cardinality(_queues) > 1 THEN
+        _queues := ARRAY(SELECT DISTINCT unnest(_queues));
+    END IF;
+    RETURN CASE WHEN cardinality(_queues) > 8 THEN '{""}' ELSE _queues END;
+END
+$$;
+
+CREATE FUNCTION @schema@.notify(_name text, _pause interval) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    -- A full queue of notifications would fail the commit.
+    IF pg_notification_queue_usage() < 0.5 THEN
+        INSERT INTO @schema@.wakeup VALUES (_name, clock_timestamp()) ON CONFLICT DO NOTHING;
+        PERFORM pg_notify(btrim('@schema@', '"'), ceil(extract(epoch FROM _pause) * 1000) || ' ' || _name);
+    END IF;
+-- The messages are committed, so the caller must not get an error.
+EXCEPTION WHEN OTHERS OR query_canceled THEN
+    RAISE WARNING 'celeriac cannot notify its workers: %', SQLERRM;
+END
+$$;
+
+-- Commits, and then notifies. Within one transaction, a notification would keep commits from sharing a flush.
+CREATE PROCEDURE @schema@.commit_and_wake(_names text[]) LANGUAGE plpgsql AS $$
+DECLARE
+    woken text;
+    pause interval;
+    moment timestamptz;
+BEGIN
+    IF cardinality(_names) > 0 THEN
+        CALL @schema@.next_transaction(false);
+        SELECT wakeup_pause, clock_timestamp() INTO pause, moment FROM @schema@.sweep WHERE id;
+        FOREACH woken IN ARRAY _names LOOP
+            IF pause IS NOT NULL
+                AND NOT EXISTS (SELECT FROM @schema@.wakeup WHERE queue = woken AND sent_at BETWEEN moment - pause AND moment + pause)
+            THEN
+                PERFORM @schema@.notify(woken, pause);
+            END IF;
+        END LOOP;
+    END IF;
+    COMMIT;
+END
+$$;
