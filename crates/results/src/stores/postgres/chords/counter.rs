@@ -1,12 +1,12 @@
 //! The `ChordCounter` of django-celery-results (`backends/database.py`, `apply_chord` and `on_chord_part_return`).
 
+use celeriac_postgres_client::Fault;
 use celeriac_protocol::codec::{self, Accept, Serializer};
 use celeriac_protocol::{EncodedBody, Value};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::Saved;
-use crate::stores::postgres::fault::Fault;
 
 const TABLE: &str = "django_celery_results_chordcounter";
 /// A member that is a chain lists its earlier steps too, each one two levels deeper.

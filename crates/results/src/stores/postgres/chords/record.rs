@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use celeriac_postgres_client::Fault;
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
 
-use crate::stores::postgres::fault::Fault;
 use crate::stores::postgres::rows::interval;
 use crate::stores::postgres::tables::ChordTables;
 use crate::{CHORD_CLAIM, ChordPart};
