@@ -5,6 +5,8 @@
 
 mod witness;
 
+use std::fs::File;
+use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -22,7 +24,14 @@ async fn sleep(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
+/// The work of `benches/workloads/tally.py`. The benchmark notices a failure by the missing byte.
+#[celeriac::task(name = "tasks.count")]
+async fn count(#[args] _any: Vec<Value>) {
+    let tally = std::env::var_os("TALLY").unwrap_or_default();
+    let _ = File::options().append(true).open(tally).and_then(|mut tally| tally.write_all(b"."));
+}
+
 fn main() -> anyhow::Result<ExitCode> {
-    let app = App::builder("chatter").task(noop).task(sleep);
+    let app = App::builder("chatter").task(noop).task(sleep).task(count);
     Ok(celeriac::cli::main(app.worker(|worker| worker.step(witness::Witness::default())).build()?))
 }
