@@ -1,5 +1,8 @@
 //! A PostgreSQL server, and PgBouncer in front of it.
 
+mod freeze;
+mod standby;
+
 use std::ffi::OsStr;
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
@@ -33,6 +36,8 @@ pub struct Postgres {
 struct Node {
     server: Mutex<Process>,
     command: Command,
+    /// Those of [`Postgres::start_with`], which a standby has too.
+    settings: Vec<String>,
     dir: TempDir,
 }
 
@@ -42,7 +47,15 @@ impl Postgres {
     /// # Panics
     /// When PostgreSQL is not installed or does not start.
     pub fn start() -> Self {
-        Self::launch(None)
+        Self::launch(None, &[])
+    }
+
+    /// Starts one with further settings, such as `--fsync=on`. They replace the usual ones.
+    ///
+    /// # Panics
+    /// As [`start`](Self::start).
+    pub fn start_with(settings: &[&str]) -> Self {
+        Self::launch(None, settings)
     }
 
     /// Starts one that accepts TCP connections only with TLS.
@@ -50,7 +63,7 @@ impl Postgres {
     /// # Panics
     /// As [`start`](Self::start).
     pub fn start_with_tls(tls: &Tls) -> Self {
-        Self::launch(Some(tls))
+        Self::launch(Some(tls), &[])
     }
 
     /// The server on this port of 127.0.0.1; it cannot be stopped through this handle.
@@ -58,18 +71,25 @@ impl Postgres {
         Self { port, node: None }
     }
 
-    fn launch(tls: Option<&Tls>) -> Self {
+    fn launch(tls: Option<&Tls>, settings: &[&str]) -> Self {
         refuse_in_quick_tier("PostgreSQL");
-        let (port, dir) = (free_port(), server_dir());
+        let dir = server_dir();
         let data = dir.path().join("data");
         let mut initdb = unprivileged(program("initdb"), &dir);
         initdb.args(["--no-sync", "--no-locale", "--encoding=UTF8", "--username", USER, "--pwfile"]);
         initdb.arg(secret(&dir, "password", PASSWORD)).args(["--auth=scram-sha-256", "--pgdata"]).arg(&data);
         let initdb = Process::start(&initdb);
         assert!(initdb.wait(DEADLINE).success(), "initdb:\n{}", initdb.log());
+        Self::serve(dir, tls, settings.iter().map(|setting| (*setting).to_owned()).collect())
+    }
 
+    /// Starts the server on the files in `data` of this folder.
+    fn serve(dir: TempDir, tls: Option<&Tls>, settings: Vec<String>) -> Self {
+        let (port, data) = (free_port(), dir.path().join("data"));
         let host = if tls.is_some() { "hostssl" } else { "host" };
-        let rules = format!("local all all trust\n{host} all all 127.0.0.1/32 scram-sha-256\n");
+        let rules = format!(
+            "local all all trust\nlocal replication all trust\n{host} all all 127.0.0.1/32 scram-sha-256\n"
+        );
         let mut files = vec![("hba_file", secret(&dir, "hba.conf", rules))];
         let mut command = unprivileged(program("postgres"), &dir);
         command.arg("-D").arg(data).arg("-k").arg(dir.path()).args([
@@ -89,8 +109,8 @@ impl Postgres {
             command.arg("--ssl=on");
         }
         command.args(files.iter().map(|(setting, file)| format!("--{setting}={}", file.display())));
-        let server = Mutex::new(Process::start(&command));
-        let started = Self { port, node: Some(Node { server, command, dir }) };
+        let server = Mutex::new(Process::start(command.args(&settings)));
+        let started = Self { port, node: Some(Node { server, command, settings, dir }) };
         started.wait_until_ready();
         started
     }
@@ -146,6 +166,32 @@ impl Postgres {
         self.try_sql(database, statements).unwrap_or_else(|error| panic!("{statements}: {error}"))
     }
 
+    /// The id of its main process.
+    ///
+    /// # Panics
+    /// On a shared server.
+    pub fn id(&self) -> u32 {
+        self.server().id()
+    }
+
+    /// What it has logged since its last start.
+    ///
+    /// # Panics
+    /// On a shared server.
+    pub fn log(&self) -> String {
+        self.server().log()
+    }
+
+    /// Shuts it down as an operator does: it ends all sessions, and needs no recovery.
+    ///
+    /// # Panics
+    /// On a shared server.
+    pub fn stop(&self) {
+        let server = self.server();
+        server.signal(Signal::INT);
+        server.wait(DEADLINE);
+    }
+
     /// Stops it at once, so that it has to recover its data from its log.
     ///
     /// # Panics
@@ -153,6 +199,7 @@ impl Postgres {
     pub fn crash(&self) {
         let server = self.server();
         server.signal(Signal::QUIT);
+        freeze::signal_all(&server, Signal::CONT);
         server.wait(DEADLINE);
     }
 
@@ -199,6 +246,7 @@ impl Drop for Node {
     fn drop(&mut self) {
         let server = self.server.get_mut().unwrap_or_else(PoisonError::into_inner);
         server.signal(Signal::QUIT);
+        freeze::signal_all(server, Signal::CONT);
         poll(Duration::from_secs(10), || server.exit_status());
     }
 }
@@ -218,20 +266,32 @@ impl PgBouncer {
     /// # Panics
     /// When it is not installed or does not start.
     pub fn start(server: &Postgres) -> Self {
+        Self::start_before(server.port)
+    }
+
+    /// The same for the server, or the [proxy](crate::Proxy), on this port.
+    ///
+    /// # Panics
+    /// As [`start`](Self::start).
+    pub fn start_before(server: u16) -> Self {
         let (port, dir) = (free_port(), server_dir());
         let users = secret(&dir, "users.txt", format!("\"{USER}\" \"{PASSWORD}\"\n"));
         let settings = format!(
-            "[databases]\n* = host=127.0.0.1 port={}\n\
+            "[databases]\n* = host=127.0.0.1 port={server}\n\
              [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
              auth_type = scram-sha-256\nauth_file = {}\npool_mode = transaction\ndefault_pool_size = 3\n\
-             server_round_robin = 1\nserver_reset_query_always = 1\n",
-            server.port,
+             server_round_robin = 1\nserver_reset_query_always = 1\nserver_login_retry = 1\n",
             users.display()
         );
         let mut command = unprivileged("/usr/sbin/pgbouncer", &dir);
         let process = Process::start(command.arg(secret(&dir, "pgbouncer.ini", settings)));
         wait_for_port(&process, port);
         Self { port, _process: process, _dir: dir }
+    }
+
+    /// Its port.
+    pub fn port(&self) -> u16 {
+        self.port
     }
 
     /// The URL of a database, like [`Postgres::url`].

@@ -1,6 +1,7 @@
 //! Servers start, serve and leave no process behind.
 
 mod network;
+mod postgres;
 
 use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
