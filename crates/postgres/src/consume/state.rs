@@ -314,3 +314,6 @@ impl SessionState {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

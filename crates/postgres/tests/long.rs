@@ -1,0 +1,3 @@
+//! Tests that wait for a silent server.
+
+mod silence;

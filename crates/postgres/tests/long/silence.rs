@@ -1,0 +1,38 @@
+use std::time::Duration;
+
+use celeriac_broker::{Address, Transport};
+use celeriac_testkit::Proxy;
+
+use crate::support::*;
+
+#[tokio::test]
+async fn a_connection_that_a_proxy_keeps_in_vain_ends() {
+    let database = Database::new();
+    let proxy = Proxy::start(database.server.port());
+    let worker = worker(&database.behind(&proxy)).await;
+    proxy.connections().iter().for_each(|connection| connection.hold(true));
+    let reason = soon(worker.closed()).await.to_string();
+    assert!(reason.contains("answers others"), "{reason}");
+}
+
+#[tokio::test]
+async fn a_send_that_waits_for_a_lock_is_not_given_up() {
+    let database = Database::new();
+    database.client().await;
+    let client = transport(&database.url()).connect().await.unwrap();
+    let (server, name) = (database.server, database.name.clone());
+    let locker = std::thread::spawn(move || {
+        server.sql(&name, "BEGIN; LOCK celeriac.message; SELECT pg_sleep(20); COMMIT")
+    });
+    database.until("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'", "1").await;
+    let address = Address::queue("q");
+    let stalled = async {
+        while client.silence() < Duration::from_secs(15) && !locker.is_finished() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        client.is_stalled()
+    };
+    let (sent, was_stalled) = tokio::join!(client.publish(&address, task("one", &[])), stalled);
+    assert!(sent.is_ok() && was_stalled, "{sent:?}");
+    assert_eq!(client.queue_len("q").await, Ok(1));
+}

@@ -1,0 +1,133 @@
+//! The schema, and the settings and states that a server may have.
+
+use celeriac_broker::ledger::Purpose;
+use celeriac_broker::{Address, Error, Queue, Settlement, Transport};
+use celeriac_testkit::{Postgres, Tls, free_port};
+use futures_util::future::join_all;
+
+use crate::support::*;
+
+async fn refusal(url: &str) -> Error {
+    soon(transport(url).connect()).await.err().expect("a refusal")
+}
+
+#[tokio::test]
+async fn fifty_first_starts_create_one_schema() {
+    let database = Database::new();
+    database
+        .sql(&format!("ALTER DATABASE {} SET default_transaction_isolation = serializable", database.name));
+    join_all((0..50).map(|_| database.client())).await;
+    assert_eq!(database.sql("SELECT number FROM celeriac.version"), "1");
+}
+
+#[tokio::test]
+async fn a_newer_schema_works_until_it_says_otherwise() {
+    let database = Database::new();
+    database.client().await;
+    database.sql("INSERT INTO celeriac.version VALUES (2, 1)");
+    database.client().await;
+    database.sql("INSERT INTO celeriac.version VALUES (3, 2)");
+    let error = refusal(&database.url()).await;
+    assert!(!error.is_recoverable() && error.to_string().contains("version 3, which is too new"), "{error}");
+}
+
+#[tokio::test]
+async fn a_wrong_url_is_named_without_its_password() {
+    let database = Database::new();
+    let (url, port) = (database.url(), database.server.port().to_string());
+    for (wrong, reason, is_recoverable) in [
+        (url.replace(":secret@", ":secret2@"), "password authentication failed", false),
+        (format!("{url}_missing"), "does not exist", false),
+        (url.replace(&port, &free_port().to_string()), "refused", true),
+    ] {
+        let error = refusal(&wrong).await;
+        assert!(error.to_string().contains(reason) && !error.to_string().contains("secret"), "{error}");
+        assert_eq!(error.is_recoverable(), is_recoverable, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_worker_has_two_connections() {
+    let database = Database::new();
+    let shared = transport(&database.url());
+    let (worker, client, judge) =
+        (worker(&shared).await, shared.connect().await.unwrap(), shared.connect_for_ledgers().await.unwrap());
+    declare(&*client, Queue::new("q")).await;
+    let _held = (
+        Consumer::new(&*worker, "q", 1).await,
+        Consumer::new(&*judge, "q", 1).await,
+        judge.hold("l", Purpose::Election).await,
+    );
+    let count = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'celeriac'";
+    assert_eq!(database.sql(count), "2");
+    join_all([&worker, &client, &judge].map(|connection| connection.close())).await;
+    database.until(count, "0").await;
+}
+
+#[tokio::test]
+async fn it_works_with_tls_under_a_publication_and_in_another_encoding() {
+    let tls = Tls::generate();
+    let server = Postgres::start_with_tls(&tls);
+    server.sql("postgres", "CREATE DATABASE old TEMPLATE template0 ENCODING LATIN1");
+    server.sql("old", "CREATE PUBLICATION everything FOR ALL TABLES");
+    let worker =
+        worker(&transport(&format!("{}?sslmode=require&channel_binding=require", server.url("old")))).await;
+    declare(&*worker, Queue::new("q")).await;
+    worker.publish(&Address::queue("q"), task("id", &[("text", "🦀".into())])).await.unwrap();
+    let mut consumer = Consumer::new(&*worker, "q", 1).await;
+    assert_eq!(consumer.next().await.message.headers.get("text"), Some(&"🦀".into()));
+    consumer.session.settle(&[Settlement::Ack(1)]).await.unwrap();
+    let refused = worker.publish(&Address::queue("🦀"), task("id", &[])).await;
+    assert!(matches!(&refused, Err(Error::NotAccepted(reason)) if reason.contains("LATIN1")), "{refused:?}");
+    let without_key = "SELECT count(*) FROM pg_tables AS t WHERE schemaname = 'celeriac' AND NOT EXISTS \
+                       (SELECT FROM pg_index WHERE indrelid = ('celeriac.' || t.tablename)::regclass AND indisprimary)";
+    assert_eq!(server.sql("old", without_key).trim(), "0");
+}
+
+#[tokio::test]
+async fn a_dropped_schema_ends_the_connection_and_is_installed_again() {
+    let database = Database::new();
+    let worker = database.worker().await;
+    database.sql("DROP SCHEMA celeriac CASCADE");
+    assert!(soon(worker.closed()).await.is_recoverable());
+    send(&*database.client().await, &["one"]).await;
+}
+
+#[tokio::test]
+async fn a_server_that_only_reads_is_left_for_the_next_host() {
+    let (old, new) = (Postgres::start(), Postgres::start());
+    let hosts = format!("127.0.0.1:{},127.0.0.1:{}", old.port(), new.port());
+    let both = transport(&old.url("postgres").replace(&format!("127.0.0.1:{}", old.port()), &hosts));
+    let first = worker(&both).await;
+    old.sql("postgres", "ALTER SYSTEM SET default_transaction_read_only = on");
+    old.sql("postgres", "SELECT pg_reload_conf()");
+    assert!(soon(first.closed()).await.to_string().contains("read-only"));
+    send(&*worker(&both).await, &["one"]).await;
+    assert_eq!(new.sql("postgres", "SELECT task_id FROM celeriac.message").trim(), "one");
+}
+
+#[tokio::test]
+async fn a_crash_undoes_no_send_claim_or_acknowledgement() {
+    let server = Postgres::start();
+    let database = Database::on(&server);
+    // The server would keep these commits in its memory for ten seconds.
+    for statement in [
+        "ALTER SYSTEM SET synchronous_commit = off",
+        "ALTER SYSTEM SET wal_writer_delay = 10000",
+        "SELECT pg_reload_conf()",
+    ] {
+        database.sql(statement);
+    }
+    let worker = database.worker().await;
+    declare(&*worker, Queue::new("q")).await;
+    send(&*worker, &["acknowledged", "held", "waiting"]).await;
+    let mut consumer = Consumer::new(&*worker, "q", 1).await;
+    consumer.next().await;
+    let mark = worker.mark().await.unwrap().unwrap();
+    consumer.session.settle(&[Settlement::Ack(1)]).await.unwrap();
+    server.restart();
+    let rows =
+        "SELECT string_agg(task_id || ' ' || (owner IS NOT NULL), ', ' ORDER BY id) FROM celeriac.message";
+    assert_eq!(database.sql(rows), "held true, waiting false");
+    assert_eq!(database.worker().await.has_mark(&mark).await, Ok(false));
+}
