@@ -1,6 +1,6 @@
 //! The broker that the command line names.
 
-use celeriac_testkit::{RABBITMQ, RabbitMq, Redis};
+use celeriac_testkit::{Postgres, RABBITMQ, RabbitMq, Redis, Signal};
 
 use crate::cloud::Cloud;
 
@@ -8,6 +8,7 @@ use crate::cloud::Cloud;
 pub enum Broker {
     RabbitMq(Box<RabbitMq>),
     Redis(Redis),
+    Postgres(Box<Postgres>),
     Cloud(Cloud),
 }
 
@@ -15,10 +16,11 @@ impl Broker {
     /// The names on the command line.
     pub const NAMES: [&'static str; 2] = ["rabbitmq", "redis"];
 
-    /// Starts one of [`NAMES`](Self::NAMES) or of [`Cloud::NAMES`].
+    /// Starts one of [`NAMES`](Self::NAMES) or of [`Cloud::NAMES`], or `postgresql`.
     pub fn start(name: &str) -> Self {
         match name {
             "redis" => Broker::Redis(Redis::start()),
+            "postgresql" => Broker::Postgres(Box::new(Postgres::start())),
             _ if Cloud::NAMES.contains(&name) => Broker::Cloud(Cloud::start(name)),
             _ => Broker::RabbitMq(Box::new(RabbitMq::start_plain())),
         }
@@ -32,6 +34,7 @@ impl Broker {
             }
             Broker::RabbitMq(_) => "RabbitMQ 3",
             Broker::Redis(_) => "Redis",
+            Broker::Postgres(_) => "PostgreSQL",
             Broker::Cloud(cloud) => cloud.title(),
         }
     }
@@ -40,6 +43,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.port(),
             Broker::Redis(server) => server.port(),
+            Broker::Postgres(server) => server.port(),
             Broker::Cloud(cloud) => cloud.port(),
         }
     }
@@ -49,6 +53,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.id(),
             Broker::Redis(server) => server.id(),
+            Broker::Postgres(server) => server.id(),
             Broker::Cloud(cloud) => cloud.process().id(),
         }
     }
@@ -58,6 +63,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(_) => format!("amqp://guest:guest@127.0.0.1:{port}//"),
             Broker::Redis(_) => format!("redis://127.0.0.1:{port}/0"),
+            Broker::Postgres(_) => format!("postgresql://celeriac:secret@127.0.0.1:{port}/postgres"),
             Broker::Cloud(cloud) => cloud.url(port),
         }
     }
@@ -72,6 +78,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.stop(),
             Broker::Redis(server) => server.stop(),
+            Broker::Postgres(server) => server.stop(),
             Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
         }
     }
@@ -80,6 +87,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.kill(),
             Broker::Redis(server) => server.kill(),
+            Broker::Postgres(server) => server.crash(),
             Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
         }
     }
@@ -89,7 +97,18 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.restart(),
             Broker::Redis(server) => server.restart(),
+            Broker::Postgres(server) => server.restart(),
             Broker::Cloud(_) => unreachable!("an emulator would lose its messages"),
+        }
+    }
+
+    /// Stops all its processes, or lets them go on.
+    pub fn set_frozen(&self, is_frozen: bool) {
+        match self {
+            Broker::Redis(server) => server.signal(if is_frozen { Signal::STOP } else { Signal::CONT }),
+            Broker::Postgres(server) if is_frozen => server.freeze(),
+            Broker::Postgres(server) => server.thaw(),
+            _ => unreachable!("no plan freezes {}", self.title()),
         }
     }
 
@@ -103,7 +122,7 @@ impl Broker {
             Broker::Redis(server) => {
                 drop(server.cli(&["CONFIG", "SET", "maxmemory", if is_full { "1" } else { "0" }]));
             }
-            Broker::Cloud(_) => unreachable!("an emulator has no memory limit"),
+            _ => unreachable!("{} has no memory limit", self.title()),
         }
     }
 
@@ -112,6 +131,7 @@ impl Broker {
         match self {
             Broker::RabbitMq(server) => server.delete("queues/%2F/celery"),
             Broker::Redis(server) => drop(server.cli(&["DEL", "celery"])),
+            Broker::Postgres(server) => drop(server.sql("postgres", "CALL celeriac.delete_queue('celery')")),
             Broker::Cloud(cloud) => cloud.delete_queue(),
         }
     }

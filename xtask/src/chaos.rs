@@ -40,9 +40,7 @@ use crate::test::{build, build_with_clouds};
 /// When the arguments are wrong, or something does not compile.
 pub fn chaos(args: &[&str]) -> Result<ExitCode> {
     let has_passed = if let ["--beat", args @ ..] = args {
-        let python = setup_for_releases()?;
-        build()?;
-        beat::play(args, &python)?
+        beat::play(args)?
     } else {
         let options = Options::parse(args)?;
         if options.only_lists {

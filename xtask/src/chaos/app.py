@@ -37,9 +37,15 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "throttle": {"rate_limit": "50/s"},
 }
 
+sys.path.append(PLAN["package"])  # for clients and Celery's workers
+if BROKER.startswith("postgresql"):
+    __import__("celeriac.postgres")
+    if timeouts := (PLAN["settings"] or {}).pop("broker_transport_options", None):
+        # These are redis-py's, and libpq has its own names for them.
+        BROKER += "?connect_timeout={socket_connect_timeout}&tcp_user_timeout={socket_timeout}000".format(**timeouts)
+
 each: Any = None
 if any(".resumable." in name for name in PLAN["tasks"]):
-    sys.path.append(PLAN["package"])  # for Celery's workers
     each = getattr(__import__("celeriac"), "each", None)  # older releases lack it
 
 if "FAKETIME_TIMESTAMP_FILE" in os.environ:

@@ -5,7 +5,7 @@
 mod schedulers;
 
 use std::path::Path;
-use std::thread;
+use std::{env, thread};
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde_json::Value;
@@ -14,8 +14,10 @@ use self::schedulers::{ENTRIES, FROZEN, Fault, Schedulers, now};
 use crate::bench::table::print;
 use crate::broker::Broker;
 use crate::released::{LATEST, command_of};
+use crate::setup::{setup, setup_for_releases};
+use crate::test::build;
 
-pub const USAGE: &str = "cargo xtask chaos --beat [--times N] [--broker rabbitmq|redis|sqlite] [--again SECONDS] [--released COMMIT]";
+pub const USAGE: &str = "cargo xtask chaos --beat [--times N] [--broker NAME] [--again SECONDS] [--released COMMIT] [--program PATH]";
 const HEAD: [&str; 8] = [
     "",
     "faults",
@@ -31,23 +33,37 @@ const HEAD: [&str; 8] = [
 ///
 /// # Errors
 /// When the arguments are wrong, or a scheduler does not recover.
-pub fn play(args: &[&str], python: &Path) -> Result<bool> {
-    let (mut times, mut brokers, mut limit) = (100, vec!["rabbitmq", "redis", "sqlite"], 10.0);
-    let mut commit = LATEST;
+pub fn play(args: &[&str]) -> Result<bool> {
+    let (mut times, mut brokers, mut limit) = (100, vec!["rabbitmq", "redis", "postgresql", "sqlite"], 10.0);
+    let (mut commit, mut program) = (LATEST, None);
     for pair in args.chunks(2) {
         match pair {
             ["--released", value] => commit = value,
+            ["--program", value] => program = Some(Path::new(value).canonicalize()?),
             ["--times", value] => times = value.parse().context("--times")?,
             ["--again", value] => limit = value.parse().context("--again")?,
             ["--broker", value] if brokers.contains(value) => brokers = vec![value],
             _ => bail!("usage: {USAGE}"),
         }
     }
-    let released = &command_of(commit)?;
+    let tested = &match program {
+        Some(program) => program,
+        None => build().and_then(|_| Ok(env::current_exe()?.with_file_name("celeriac")))?,
+    };
+    // No release knows PostgreSQL.
+    let has_release = |name: &&str| *name != "postgresql";
+    let of_release = match brokers.iter().any(has_release) {
+        true => Some([setup_for_releases()?, command_of(commit)?]),
+        false => None,
+    };
+    let of_this = [setup()?, tested.clone()];
     let outcomes = thread::scope(|scope| {
         let rounds: Vec<_> = brokers
             .iter()
-            .map(|name| scope.spawn(move || round(name, times, limit, [python, released])))
+            .map(|name| {
+                let [python, first] = of_release.as_ref().filter(|_| has_release(name)).unwrap_or(&of_this);
+                scope.spawn(move || round(name, times, limit, [python, first, tested]))
+            })
             .collect();
         rounds
             .into_iter()
@@ -59,15 +75,9 @@ pub fn play(args: &[&str], python: &Path) -> Result<bool> {
     Ok(!verdicts.contains(&false))
 }
 
-fn round(
-    name: &str,
-    times: usize,
-    limit: f64,
-    [python, released]: [&Path; 2],
-) -> Result<(Vec<String>, bool)> {
+fn round(name: &str, times: usize, limit: f64, programs: [&Path; 3]) -> Result<(Vec<String>, bool)> {
     use Fault::{BrokerRestarted, CutOff, DataLost, Deployed, Frozen, Killed, Stopped, Upgraded};
-    let mut schedulers =
-        Schedulers::start((name != "sqlite").then(|| Broker::start(name)), python, released)?;
+    let mut schedulers = Schedulers::start((name != "sqlite").then(|| Broker::start(name)), programs)?;
     let faults = match name {
         "sqlite" => &[Killed, Frozen, Stopped, Deployed][..],
         "redis" => &[Killed, Frozen, CutOff, Stopped, BrokerRestarted, Deployed, DataLost],

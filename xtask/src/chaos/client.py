@@ -35,6 +35,16 @@ def id_of(number: int) -> str:
     return str(UUID(int=random.Random(number).getrandbits(128), version=4))
 
 
+def rows(query: str) -> list[Any]:
+    """What the broker answers, if it is PostgreSQL."""
+    if not BROKER.startswith("postgresql"):
+        return []
+    import psycopg
+
+    with psycopg.connect(BROKER) as connection:
+        return connection.execute(query.encode()).fetchall()
+
+
 class Client:
     """The commands of the driver. It reaches the servers without a proxy."""
 
@@ -114,10 +124,12 @@ class Client:
                 inspect.ping()
                 time.sleep(SETTLED if lengths[-1] == lengths[-2] else 0)
                 lengths.append(sum(queue.queue_declare().message_count for queue in queues))
-        counts = [f"queued={lengths[-1]}"]
+        counts = {"queued": lengths[-1]}
         for kind in ("active", "reserved", "scheduled"):
-            counts.append(f"{kind}={sum(map(len, (getattr(inspect, kind)() or {}).values()))}")
-        note("census", ",".join(counts))
+            counts[kind] = sum(map(len, (getattr(inspect, kind)() or {}).values()))
+        if PLAN["queues_countdowns"]:
+            counts["queued"] += counts.pop("scheduled") + len(rows("SELECT FROM celeriac.message WHERE due_at > now()"))
+        note("census", ",".join(f"{kind}={count}" for kind, count in counts.items()))
 
     def forget(self) -> None:
         """Forgets results as soon as they are stored. It runs until it is killed."""
@@ -139,8 +151,14 @@ class Client:
         for number, call in enumerate(CALLS):
             if not call["task"].endswith(".ignored") and not call["is_forgotten"]:
                 note("state", number, self.apps[call["store"]].backend.get_task_meta(id_of(number))["status"])
-        if not BROKER.startswith(("amqp", "redis")):
-            return
+        left = [json.loads(envelope)["headers"] for (envelope,) in rows("SELECT envelope FROM celeriac.message")]
+        for headers in self.drain() if BROKER.startswith(("amqp", "redis")) else left:
+            # Two calls may have one id, but the first argument is the number.
+            if (headers or {}).get("task") in PLAN["tasks"]:
+                note("left", headers["argsrepr"][1:].split(",")[0])
+
+    def drain(self) -> list[Any]:
+        """Takes all messages from RabbitMQ or Redis, and returns their headers."""
         with self.apps[0].connection() as connection:
             channel, left = connection.default_channel, []
             if BROKER.startswith("redis"):
@@ -150,10 +168,7 @@ class Client:
                 queue.declare()
                 while message := queue.get():
                     left.append(message.headers)
-        for headers in left:
-            # Two calls may have one id, but the first argument is the number.
-            if (headers or {}).get("task") in PLAN["tasks"]:
-                note("left", headers["argsrepr"][1:].split(",")[0])
+        return left
 
     def consume_anew(self) -> None:
         """Has the worker leave its queue, and consume it again."""

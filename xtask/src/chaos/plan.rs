@@ -1,5 +1,6 @@
 //! A deployment: its servers and workers, the tasks that it gets, and its faults. This is data only.
 
+mod fault;
 mod generate;
 mod limits;
 mod scenarios;
@@ -9,6 +10,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
+pub use self::fault::{Fault, Kind, Target};
 pub use self::generate::generate;
 pub use self::limits::generate_limited;
 pub use self::scenarios::{SCENARIOS, Size, scenarios};
@@ -21,14 +23,18 @@ pub const RETRY_AFTER: f64 = 1.0;
 pub const ITEM: f64 = 0.25;
 /// The seconds after which a message expires, by its own option or by a policy.
 pub const EXPIRES: f64 = 4.0;
+/// The seconds that a rollback loses.
+pub const ROLLED_BACK: f64 = 2.0;
 /// A countdown that outlasts every play.
 const DISTANT: f64 = 1800.0;
 
 #[derive(Debug, Clone, Default)]
 pub struct Deployment {
     pub name: String,
-    /// `rabbitmq`, `rabbitmq-cluster`, `redis`, `sqlite`, `sqs` or `pubsub`.
+    /// `rabbitmq`, `rabbitmq-cluster`, `redis`, `postgresql`, `sqlite`, `sqs` or `pubsub`.
     pub broker: &'static str,
+    /// Whether the census adds countdowns to the length of the queues, where PostgreSQL keeps them.
+    pub queues_countdowns: bool,
     pub has_quorum_queues: bool,
     /// The definition of a policy for the first queue on RabbitMQ.
     pub policy: Option<Value>,
@@ -38,6 +44,10 @@ pub struct Deployment {
     pub has_catch_all: bool,
     /// Whether the broker is a full Redis that evicts the keys of a busy cache, and any other that expires.
     pub has_cache: bool,
+    /// Whether all reach PostgreSQL through PgBouncer.
+    pub has_pooler: bool,
+    /// Whether the URL of PostgreSQL names its standby too. Otherwise a failover changes where its address leads.
+    pub has_two_hosts: bool,
     /// A queue that RabbitMQ deletes when its consumer goes.
     pub fleeting_queue: Option<usize>,
     /// Whether the app waits for the broker's confirmations, and retries its sends without end.
@@ -195,63 +205,6 @@ pub struct Step {
     pub faults: Vec<Fault>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Fault {
-    pub kind: Kind,
-    pub target: Target,
-    /// How long it lasts. For a deploy, this is the grace period.
-    pub seconds: f64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Kind {
-    /// SIGKILL for a whole worker or a server, which then starts again.
-    Kill,
-    KillChild,
-    KillMessenger,
-    KillMain,
-    /// SIGTERM, and SIGKILL after the grace period. The successor starts at once.
-    Deploy,
-    Freeze,
-    /// Nothing passes, and then all of it does.
-    Stall,
-    /// A firewall forgets the open connections. New ones work, and TCP gives the old ones up in the end.
-    Drop,
-    /// The same, but new ones work only some seconds later. So other workers get what the broker takes back.
-    Isolate,
-    Cut,
-    /// The first of the worker's two broker URLs answers no packet, for the rest of the play.
-    LosePower,
-    /// The broker's connections break, and it refuses the password of all workers.
-    RefuseLogins,
-    /// Nobody reads the worker's output.
-    StallLog,
-    Restart,
-    /// A replica of Redis takes over.
-    Failover,
-    /// The same, but the old primary keeps its connections as a replica.
-    Switchover,
-    /// Redis comes back without its last seconds.
-    Rollback,
-    /// The broker has no memory left.
-    Full,
-    DeleteQueue,
-    /// Remote control cancels a consumer and adds it again.
-    ConsumeAnew,
-    /// The worker's clock is set by so many seconds.
-    SetClock(i32),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Target {
-    Worker(usize),
-    Broker,
-    /// One node of a cluster.
-    Node(usize),
-    Store,
-    Limits,
-}
-
 /// What a scenario asks for beyond being no worse than Celery.
 #[derive(Debug, Clone, Default)]
 pub struct Demands {
@@ -286,6 +239,21 @@ impl Deployment {
         self.steps[step].jobs.push(Job { is_chord, calls: first..end });
     }
 
+    /// The broker of Celery's play. On PostgreSQL, Celery would use celeriac's transport and share its defects.
+    pub fn reference_broker(&self) -> &'static str {
+        if self.broker == "postgresql" { "redis" } else { self.broker }
+    }
+
+    /// What Celery plays.
+    pub fn reference(&self) -> Self {
+        Deployment {
+            broker: self.reference_broker(),
+            has_pooler: false,
+            has_two_hosts: false,
+            ..self.clone()
+        }
+    }
+
     pub fn faults(&self) -> impl Iterator<Item = &Fault> {
         self.steps.iter().flat_map(|step| &step.faults)
     }
@@ -316,7 +284,7 @@ impl Deployment {
         let mut calm = Deployment { name: format!("{} without faults", self.name), ..self.clone() };
         calm.broker = self.broker.trim_end_matches("-cluster");
         calm.steps.iter_mut().for_each(|step| step.faults.clear());
-        (calm.names, calm.visibility_timeout) = (None, None);
+        (calm.names, calm.visibility_timeout, calm.has_two_hosts) = (None, None, false);
         calm.calls.iter_mut().for_each(|call| call.sticks = false);
         // A holder is long only to outlast a fault.
         calm.calls.iter_mut().filter(|call| call.holds).for_each(|call| call.seconds = call.seconds.min(1.0));
@@ -368,22 +336,5 @@ impl Call {
 
     pub fn is_distant(&self) -> bool {
         self.countdown >= DISTANT
-    }
-}
-
-impl Fault {
-    pub const fn new(kind: Kind, target: Target, seconds: f64) -> Self {
-        Fault { kind, target, seconds }
-    }
-
-    /// Whether it hits this worker, or a server.
-    pub fn reaches(&self, worker: usize) -> bool {
-        !matches!(self.target, Target::Worker(other) if other != worker)
-    }
-
-    pub fn ends_a_process(&self) -> bool {
-        let is_kill =
-            matches!(self.kind, Kind::Kill | Kind::KillChild | Kind::KillMessenger | Kind::KillMain);
-        self.kind == Kind::Deploy || is_kill && matches!(self.target, Target::Worker(_))
     }
 }

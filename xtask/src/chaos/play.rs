@@ -5,6 +5,7 @@ mod files;
 mod log_pipe;
 mod names;
 mod network;
+mod postgres;
 mod servers;
 mod site;
 
@@ -110,6 +111,7 @@ fn await_workers(site: &Site) -> Result<()> {
 }
 
 fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
+    postgres::add_standby(site, step);
     let holders = site.deployment.calls.iter().filter(|call| call.step == number && call.holds).count();
     let goal = site.history()?.starts + holders + step.starts;
     // A client that meets a fault would not know which calls the broker has. So it ends first, and tasks wait for that.

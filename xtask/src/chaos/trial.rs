@@ -84,7 +84,8 @@ fn play_both(
     let reference = Programs { tested: programs.celery.clone(), ..programs.clone() };
     thread::scope(|scope| {
         let celery = scope.spawn(|| {
-            (!deployment.demands.is_strict).then(|| play(deployment, &reference, &logs.join("celery")))
+            (!deployment.demands.is_strict)
+                .then(|| play(&deployment.reference(), &reference, &logs.join("celery")))
         });
         let ours = play(deployment, programs, &logs.join("ours"))?;
         Ok((ours, celery.join().unwrap_or_else(|cause| panic::resume_unwind(cause)).transpose()?))

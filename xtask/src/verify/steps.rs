@@ -53,6 +53,7 @@ pub const SAMPLES: &[Step] = &[
     ),
     Step::new("sample-rabbitmq-4", "8 new seeds on RabbitMQ 4", &["chaos --seeds 8 --broker rabbitmq"])
         .with(&[("CELERIAC_TEST_RABBITMQ", "4")]),
+    Step::new("sample-postgresql", "6 new seeds on PostgreSQL", &["chaos --seeds 6 --broker postgresql"]),
 ];
 
 /// Only `--full` runs these.
@@ -96,6 +97,11 @@ pub const LONG: &[Step] = &[
     Step::new("chaos-seeds", "100 new seeds", &["chaos --seeds 100"]),
     Step::new("chaos-rabbitmq-4", "40 new seeds on RabbitMQ 4", &["chaos --seeds 40 --broker rabbitmq"])
         .with(&[("CELERIAC_TEST_RABBITMQ", "4")]),
+    Step::new(
+        "chaos-postgresql",
+        "40 new seeds on PostgreSQL, beside Celery on Redis",
+        &["chaos --seeds 40 --broker postgresql"],
+    ),
     Step::new("chaos-limits", "50 new seeds with limits", &["chaos --limits --seeds 50"]),
     Step::new(
         "chaos-scenarios",

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use celeriac_testkit::{Process, Proxy, Signal, eventually};
+use celeriac_testkit::{Process, Proxy, Signal, eventually, workspace_root};
 use serde_json::Value;
 
 use crate::broker::Broker;
@@ -45,6 +45,8 @@ pub struct Schedulers<'a> {
     broker: Option<Broker>,
     launcher: Launcher,
     python: &'a Path,
+    /// The program after the upgrade.
+    tested: &'a Path,
     /// What new instances run, and the argument of their entries.
     program: PathBuf,
     release: u32,
@@ -53,13 +55,13 @@ pub struct Schedulers<'a> {
 }
 
 impl<'a> Schedulers<'a> {
-    pub fn start(broker: Option<Broker>, python: &'a Path, program: &Path) -> Result<Self> {
+    pub fn start(broker: Option<Broker>, [python, program, tested]: [&'a Path; 3]) -> Result<Self> {
         let proxies = broker.iter().flat_map(|broker| [broker.port(); 3]).map(Proxy::start).collect();
         let (instances, launcher, program, entries) =
             (Vec::new(), Launcher::new(python), program.to_owned(), Vec::new());
         launcher.files.write("proj.py", workspace_file("tests/operations/tests/apps/periodic.py"));
         let mut schedulers =
-            Schedulers { instances, proxies, broker, launcher, python, program, release: 0, entries };
+            Schedulers { instances, proxies, broker, launcher, python, tested, program, release: 0, entries };
         schedulers.instances = (0..3).map(|index| schedulers.start_instance(index)).collect();
         schedulers.leader();
         schedulers.entries = schedulers.list()?;
@@ -87,7 +89,12 @@ impl<'a> Schedulers<'a> {
         let entry = format!("add(str(number), 0.95 + number / 100, args=[{}])", self.release);
         let mut command = self.launcher.command(program, line);
         command.env("CELERY_BROKER_URL", self.url(instance));
-        command.env("SCHEDULE", format!("for number in range({ENTRIES}): {entry}"));
+        let mut schedule = format!("for number in range({ENTRIES}): {entry}");
+        if let Some(Broker::Postgres(_)) = self.broker {
+            command.env("PYTHONPATH", workspace_root().join("python"));
+            schedule += "\nimport celeriac.postgres";
+        }
+        command.env("SCHEDULE", schedule);
         command
     }
 
@@ -164,7 +171,7 @@ impl<'a> Schedulers<'a> {
             }
             Fault::BrokerRestarted => self.broker.iter().for_each(Broker::restart),
             Fault::Upgraded => {
-                self.program = std::env::current_exe()?.with_file_name("celeriac");
+                self.program = self.tested.to_owned();
                 self.replace_all()?;
             }
             Fault::Deployed => {

@@ -14,7 +14,7 @@ impl Judge<'_> {
     /// own run, which has died with its worker.
     pub(super) fn pays_for_a_cure(&self, number: usize) -> bool {
         let Judge { deployment, history } = self;
-        let (call, is_redis) = (&deployment.calls[number], deployment.broker == "redis");
+        let (call, is_redis) = (&deployment.calls[number], deployment.reference_broker() == "redis");
         let is_awaited = deployment.confirms || deployment.settings.get("celeriac_lost_after").is_some();
         let is_killed = |run: &Run| history.lives[run.life].is_killed && self.is_cut_short(run);
         let is_returned = history.runs_of(number).iter().any(is_killed) || self.has_met_verdict(number);

@@ -48,12 +48,13 @@ impl Judge<'_> {
                 || call.is_late && call.after.len() > 1 && self.is_cut_short(run)
         });
         let meets_restart = |time: f64| {
-            self.deployment.broker == "redis"
+            self.deployment.reference_broker() == "redis"
                 && self.outages_of(first.life).any(|(fault, outage)| {
-                    matches!(fault.kind, Kind::Restart | Kind::Kill) && (outage.0 - time).abs() < AFTERMATH
+                    let is_new = matches!(fault.kind, Kind::Restart | Kind::Kill) || fault.replaces_broker();
+                    is_new && (outage.0 - time).abs() < AFTERMATH
                 })
         };
-        // A worker cannot tell whether the new Redis has what the task has sent to the old one.
+        // A worker cannot tell whether the new server has what the task has sent to the old one.
         let is_provisional = meets_restart(span.1);
         let is_disturbed = !demands.once && meets_outage(first, Span(span.0, span.1 + FORGOTTEN));
         let has_cause = match second.start < span.1 {
@@ -61,7 +62,8 @@ impl Judge<'_> {
             false => self.is_cut_short(first) || is_provisional || is_disturbed,
         };
         // A Redis that goes down may take the acknowledgement of an early task with it.
-        let is_unacknowledged = !call.is_late && meets_restart(first.start);
+        let is_unacknowledged =
+            self.deployment.broker == "redis" && !call.is_late && meets_restart(first.start);
         demands.is_strict && (is_sent_twice || is_unacknowledged || call.is_late && has_cause)
     }
 

@@ -73,8 +73,11 @@ fn allowed(deployment: &Deployment, harm: Harm, worst: Option<usize>) -> usize {
         let is_broker_spared = is_child || matches!(fault.target, Target::Store | Target::Limits);
         slots += if is_child { 1 } else { worker.concurrency };
         prefetched += if is_broker_spared { 0 } else { count };
-        stranded +=
-            if deployment.broker == "redis" && fault.ends_a_process() && !is_child { count } else { 0 };
+        stranded += if deployment.reference_broker() == "redis" && fault.ends_a_process() && !is_child {
+            count
+        } else {
+            0
+        };
     }
     // In a backlog, chance decides what a slot is just doing, and how far a worker has fetched ahead.
     let (caught, stranded) = if deployment.has_faults_at_rest() { (0, 0) } else { (slots, stranded) };

@@ -34,6 +34,7 @@ pub fn generate(seed: u64, broker: Option<&'static str>, limits: Option<LimitSto
     };
     calls::add(dice, &mut deployment, faults);
     hosting::add_neighbours(seed, &mut deployment);
+    hosting::add_postgres(seed, &mut deployment);
     hosting::add_poison(&mut deployment);
     if has_witness {
         add_witness(&mut deployment);
@@ -141,7 +142,10 @@ mod tests {
     #[test]
     fn twenty_seeds_in_a_row_meet_what_hosts_and_operators_set_up() {
         type Has = fn(&Deployment) -> bool;
-        let all: [(_, Has); 5] = [
+        let all: [(_, Has); 8] = [
+            ("postgresql", |one| one.has_pooler),
+            ("postgresql", |one| one.has_fault(Kind::Switchover)),
+            ("postgresql", |one| one.hits_broker() && !one.has_fault(Kind::Switchover)),
             ("redis", |one| one.has_fault(Kind::Switchover)),
             ("redis", |one| one.has_cache),
             ("redis", |one| one.has_catch_all),

@@ -3,13 +3,16 @@
 use serde_json::json;
 
 use super::{Call, Demands, Deployment, Fault, Kept, Kind, Program, Step, Store, Target, Worker};
+use crate::cloud::Cloud;
 use crate::dice::Dice;
 
 const WORKER: Target = Target::Worker(0);
 /// RabbitMQ forwards a delayed message again 180 s after a crash.
 const PATIENCE: f64 = 180.0;
-const SERVERS: &[&str] = &["rabbitmq", "redis"];
-const ANY: &[&str] = &["rabbitmq", "redis", "sqs", "pubsub"];
+/// The seconds after which a worker gives up a silent connection to PostgreSQL, if another server answers.
+const NOTICED: f64 = 15.0;
+const SERVERS: &[&str] = &["rabbitmq", "redis", "postgresql"];
+const ANY: &[&str] = &["rabbitmq", "redis", "postgresql", "sqs", "pubsub"];
 const CLUSTER: &[&str] = &["rabbitmq-cluster"];
 
 /// A name, the brokers that it suits, and its deployment.
@@ -29,9 +32,20 @@ pub const SCENARIOS: &[Scenario] = &[
         one_worker(size, |_| Fault::new(Kind::Restart, Target::Broker, 0.0))
     }),
     ("broker-killed", SERVERS, |size| one_worker(size, |_| Fault::new(Kind::Kill, Target::Broker, 0.0))),
-    ("broker-full", SERVERS, |size| one_worker(size, |_| Fault::new(Kind::Full, Target::Broker, 3.0))),
+    ("broker-frozen", &["postgresql"], |size| {
+        one_worker(size, |_| Fault::new(Kind::Freeze, Target::Broker, 15.0))
+    }),
+    ("broker-replaced", &["postgresql"], |size| {
+        one_worker(size, |turn| Fault::new([Kind::Failover, Kind::Switchover][turn % 2], Target::Broker, 0.0))
+    }),
+    ("broker-abandoned", &["postgresql"], |size| {
+        one_worker(size, |_| Fault::new(Kind::Takeover, Target::Broker, NOTICED))
+    }),
+    ("broker-full", &["rabbitmq", "redis"], |size| {
+        one_worker(size, |_| Fault::new(Kind::Full, Target::Broker, 3.0))
+    }),
     ("queue-deleted", ANY, |size| one_worker(size, |_| Fault::new(Kind::DeleteQueue, Target::Broker, 0.0))),
-    ("consumer-cancelled", &["rabbitmq", "redis", "pubsub"], |size| {
+    ("consumer-cancelled", &["rabbitmq", "redis", "postgresql", "pubsub"], |size| {
         one_worker(size, |_| Fault::new(Kind::ConsumeAnew, WORKER, 0.0))
     }),
     ("clock-set", ANY, |size| {
@@ -39,7 +53,7 @@ pub const SCENARIOS: &[Scenario] = &[
     }),
     ("node-killed", CLUSTER, |size| cluster(size, Kind::Kill)),
     ("partitioned", CLUSTER, |size| cluster(size, Kind::Stall)),
-    ("dead-workers", &["rabbitmq", "redis", "sqlite"], dead_workers),
+    ("dead-workers", &["rabbitmq", "redis", "postgresql", "sqlite"], dead_workers),
     ("live-workers", SERVERS, live_workers),
     ("limits", SERVERS, limits),
 ];
@@ -57,7 +71,8 @@ pub struct Size {
 
 /// The deployments of a scenario on the chosen broker, or else on all that it suits but the emulators.
 pub fn scenarios((name, brokers, build): &Scenario, size: Size) -> impl Iterator<Item = Deployment> {
-    let is_chosen = move |broker: &&str| size.broker.map_or(!ANY[2..].contains(broker), |one| one == *broker);
+    let is_chosen =
+        move |broker: &&str| size.broker.map_or(!Cloud::NAMES.contains(broker), |one| one == *broker);
     brokers.iter().copied().filter(is_chosen).map(move |broker| {
         let mut deployment = build(Size { broker: Some(broker), ..size });
         deployment.demands.idle = size.idle.unwrap_or(deployment.demands.idle);
@@ -87,7 +102,7 @@ fn strict(idle: f64) -> Demands {
 /// Short tasks, early and late in turn, and workflows. Each fault finds a backlog.
 fn one_worker(size: Size, fault: impl Fn(usize) -> Fault) -> Deployment {
     let (times, is_cloud) =
-        (size.times.unwrap_or(10), size.broker.is_some_and(|one| ANY[2..].contains(&one)));
+        (size.times.unwrap_or(10), size.broker.is_some_and(|one| Cloud::NAMES.contains(&one)));
     let share = size.tasks.unwrap_or(10_000) / times.max(1);
     // The request of a dead client may go on leasing messages of an emulator for three leases.
     let demands = Demands { once: true, ..strict(if is_cloud { 38.0 } else { 2.0 }) };
@@ -163,8 +178,9 @@ fn live_workers(size: Size) -> Deployment {
 
 /// Tasks of 2 to 10 s in chains and chords, beside a worker of Celery and one of a release.
 fn long_workflows(size: Size, demands: Demands, faults: impl Fn(usize) -> Vec<Fault>) -> Deployment {
-    let workers =
-        [[(Program::Tested, 8); 3].as_slice(), &[(Program::Celery, 2), (Program::Released, 2)]].concat();
+    // No release knows PostgreSQL.
+    let last = if size.broker == Some("postgresql") { Program::Celery } else { Program::Released };
+    let workers = [[(Program::Tested, 8); 3].as_slice(), &[(Program::Celery, 2), (last, 2)]].concat();
     // Kills come every few seconds, so the default back-off would only prolong the run.
     let settings = json!({"task_track_started": true, "celeriac_recovery_backoff": 2});
     let mut deployment = Deployment { store: Store::Redis, settings, ..base(&workers, demands) };

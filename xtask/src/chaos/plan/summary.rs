@@ -27,6 +27,8 @@ impl fmt::Display for Deployment {
             (self.delivery_limit.is_some(), "a delivery limit"),
             (self.has_catch_all, "a receiver for all messages"),
             (self.has_cache, "a busy cache"),
+            (self.has_pooler, "PgBouncer"),
+            (self.has_two_hosts, "two hosts"),
             (self.fleeting_queue.is_some(), "an auto-delete queue"),
             (self.confirms, "confirms"),
             (!self.spares_store, "one network for broker and store"),

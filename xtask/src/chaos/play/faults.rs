@@ -3,15 +3,14 @@
 use anyhow::{Context, Result, bail, ensure};
 use celeriac_testkit::{Proxy, Signal};
 
+use super::postgres;
 use super::servers::fail_over;
 use super::site::{Site, finish};
 use crate::bench::cpu;
 use crate::broker::Broker;
 use crate::chaos::history::{NEVER, Span, now, sleep};
-use crate::chaos::plan::{Fault, Kind, Target};
+use crate::chaos::plan::{Fault, Kind, ROLLED_BACK, Target};
 
-/// The seconds that a rollback loses.
-const ROLLED_BACK: f64 = 2.0;
 /// The seconds for which an isolated worker cannot connect after its connections have ended.
 const ISOLATED: f64 = 3.0;
 /// The seconds in which the processes of a worker follow its main process or its messenger.
@@ -123,7 +122,7 @@ fn on_node(site: &Site, Fault { kind, seconds, .. }: Fault, node: usize) -> Resu
     Ok(())
 }
 
-fn on_server(site: &Site, Fault { kind, target, seconds }: Fault) -> Result<()> {
+fn on_server(site: &Site, fault @ Fault { kind, target, seconds }: Fault) -> Result<()> {
     if let Some(sentinels) = site.servers.sentinels.as_ref().filter(|_| target == Target::Limits) {
         if kind == Kind::Kill {
             let [master, replica] = sentinels.settled();
@@ -146,6 +145,14 @@ fn on_server(site: &Site, Fault { kind, target, seconds }: Fault) -> Result<()> 
             }
             sleep(seconds);
             server.restart();
+        }
+        (Kind::Freeze, server) => {
+            server.set_frozen(true);
+            sleep(seconds);
+            server.set_frozen(false);
+        }
+        (_, Broker::Postgres(primary)) if fault.replaces_broker() => {
+            postgres::fail_over(site, fault, primary)?
         }
         (Kind::Failover | Kind::Switchover | Kind::Rollback, Broker::Redis(redis)) => {
             match kind {

@@ -24,6 +24,7 @@ pub fn write(deployment: &Deployment, files: &TempDir) {
         "confirms": deployment.confirms,
         "has_policy": deployment.policy.is_some(),
         "has_census": deployment.has_census(),
+        "queues_countdowns": deployment.queues_countdowns,
         "workers": deployment.workers.iter().filter(|worker| !worker.joins).count(),
         "expiry": if expires { EXPIRES } else { 0.0 },
         "settings": deployment.settings,

@@ -25,7 +25,7 @@ impl Network {
             (servers.ports(), |port| Proxy::with_delay(port, delay));
         let first = worker % broker.len().max(1);
         broker.rotate_left(first);
-        if deployment.has_fault(Kind::LosePower) {
+        if deployment.has_fault(Kind::LosePower) || deployment.has_two_hosts {
             // Two ways to one server stand for two nodes.
             broker = broker.repeat(2);
         }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use celeriac_testkit::{
-    Process, RabbitMq, RabbitMqCluster, Redis, Sentinels, Vhost, eventually, unique_name,
+    PgBouncer, Postgres, Process, RabbitMq, RabbitMqCluster, Redis, Sentinels, Vhost, eventually, unique_name,
 };
 use serde_json::json;
 
@@ -25,6 +25,9 @@ pub struct Servers {
     _neighbours: Vec<Process>,
     /// Former primaries that still have connections.
     demoted: Mutex<Vec<Redis>>,
+    /// The standby of PostgreSQL, and after a failover the former primary.
+    pub spare: Mutex<Option<Postgres>>,
+    pooler: Option<PgBouncer>,
     pub cluster: Option<RabbitMqCluster>,
     vhost: Option<(Vhost, Arc<RabbitMq>)>,
     broker: Mutex<Option<Broker>>,
@@ -77,6 +80,11 @@ impl Servers {
         let servers = Servers {
             _neighbours: neighbours,
             demoted: Mutex::default(),
+            spare: Mutex::default(),
+            pooler: broker
+                .as_ref()
+                .filter(|_| deployment.has_pooler)
+                .map(|one| PgBouncer::start_before(one.port())),
             cluster,
             vhost,
             broker: broker.into(),
@@ -88,7 +96,7 @@ impl Servers {
                     sentinels.settled();
                 },
             ),
-            user: deployment.has_fault(Kind::RefuseLogins).then(unique_name),
+            user: deployment.has_fault(Kind::RefuseLogins).then(|| format!("app_{}", unique_name())),
             has_sql_limits: deployment.limits == Some(LimitStore::Sqlite),
             has_sql_store: deployment.store == Store::Sql,
         };
@@ -104,7 +112,18 @@ impl Servers {
             server.put(&format!("users/{user}"), &json!({"password": password, "tags": ""}));
             let all = json!({"configure": ".*", "write": ".*", "read": ".*"});
             server.put(&format!("permissions/{}/{user}", vhost.name()), &all);
-        } else if let Some(Broker::Redis(server)) = &*self.server(Target::Broker) {
+            return;
+        }
+        let broker = self.server(Target::Broker);
+        if let Some(Broker::Postgres(server)) = &*broker {
+            if server.sql("postgres", &format!("SELECT to_regrole('{user}')")).is_empty() {
+                server.sql(
+                    "postgres",
+                    &format!("CREATE USER {user}; GRANT CREATE ON DATABASE postgres TO {user}"),
+                );
+            }
+            server.sql("postgres", &format!("ALTER USER {user} PASSWORD '{password}'"));
+        } else if let Some(Broker::Redis(server)) = &*broker {
             server.cli(&[
                 "ACL",
                 "SETUSER",
@@ -145,7 +164,8 @@ impl Servers {
         let nodes = self.cluster.iter().flat_map(RabbitMqCluster::nodes).map(|node| node.port());
         let nodes = nodes.chain(self.vhost.iter().map(|(_, server)| server.port()));
         let port = |target| self.server(target).as_ref().map(Broker::port);
-        Ports { host: LIVE, broker: nodes.chain(port(Target::Broker)).collect(), store: port(Target::Store) }
+        let broker = self.pooler.as_ref().map(PgBouncer::port).or(port(Target::Broker));
+        Ports { host: LIVE, broker: nodes.chain(broker).collect(), store: port(Target::Store) }
     }
 
     /// The variables that lead `app.py` to the servers by these ports. It replaces `NUMBER` by that of its store.
@@ -163,6 +183,12 @@ impl Servers {
                 [vec![("BROKER", cloud.url(port))], cloud.env(port)].concat()
             }
             (Some(Broker::Redis(_)), _) => urls("redis", "", "0"),
+            (Some(Broker::Postgres(_)), _) => {
+                let hosts =
+                    Vec::from_iter(ports.broker.iter().map(|port| format!("{host}:{port}"))).join(",");
+                let login = login.as_deref().unwrap_or("celeriac:secret@");
+                vec![("BROKER", format!("postgresql://{login}{hosts}/postgres"))]
+            }
             _ => urls("amqp", "guest:guest@", self.vhost.as_ref().map_or("/", |(vhost, _)| vhost.name())),
         };
         variables.extend(ports.store.map(|port| ("BACKEND", format!("redis://{host}:{port}/NUMBER"))));

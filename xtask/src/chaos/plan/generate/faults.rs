@@ -28,6 +28,12 @@ fn of_server(dice: &mut Dice, deployment: &Deployment) -> Option<Fault> {
         "redis" if dice.chance(20) => {
             (&[Kind::Restart, Kind::Kill, Kind::Failover, Kind::Rollback], Target::Broker)
         }
+        "postgresql" if dice.chance(55) => {
+            let kind = dice.pick(&[Kind::Restart, Kind::Kill, Kind::Freeze, Kind::Failover, Kind::Rollback]);
+            // A long freeze outlasts the leases of all workers.
+            let longest = if kind == Kind::Freeze { 30.0 } else { 5.0 };
+            return Some(Fault::new(kind, Target::Broker, dice.seconds(0.0, longest)));
+        }
         _ if deployment.store == Store::Redis && dice.chance(8) => {
             (&[Kind::Restart, Kind::Restart, Kind::Rollback], Target::Store)
         }

@@ -31,10 +31,23 @@ pub fn add_neighbours(seed: u64, deployment: &mut Deployment) {
     }
 }
 
-/// A failover of a hosted Redis, whose address leads to the new primary only some seconds later.
+/// A pooler would hold on to a server that is replaced, and it knows only one user.
+pub fn add_postgres(seed: u64, deployment: &mut Deployment) {
+    if deployment.broker == "postgresql" {
+        let is_replaced = deployment.faults().any(Fault::replaces_broker);
+        deployment.queues_countdowns = true;
+        deployment.has_two_hosts = is_replaced && seed.is_multiple_of(2);
+        deployment.has_pooler =
+            seed % PERIOD < 2 && !is_replaced && !deployment.has_fault(Kind::RefuseLogins);
+    }
+}
+
+/// A failover of a hosted server, whose address leads to the new primary only some seconds later.
 pub fn switchover(seed: u64, dice: &mut Dice, deployment: &Deployment) -> Option<Fault> {
     let target = match seed % PERIOD {
         _ if deployment.limits.is_some() => return None,
+        2 if deployment.broker == "postgresql" => Target::Broker,
+        _ if deployment.broker == "postgresql" => return None,
         3 if deployment.store == Store::Redis => Target::Store,
         2 | 3 if deployment.broker == "redis" => Target::Broker,
         _ => return None,

@@ -8,7 +8,7 @@ const VISIBILITY_TIMEOUT: f64 = 20.0;
 
 /// Only the tasks that hold the slots are certain to run when a fault comes.
 pub fn add(dice: &mut Dice, deployment: &mut Deployment) {
-    if deployment.broker == "redis" && dice.chance(35) {
+    if deployment.reference_broker() == "redis" && dice.chance(35) {
         deployment.visibility_timeout = Some(VISIBILITY_TIMEOUT);
         deployment.demands.patience = deployment.demands.patience.max(VISIBILITY_TIMEOUT);
     }

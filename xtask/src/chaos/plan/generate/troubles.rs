@@ -27,7 +27,9 @@ pub enum Trouble {
 impl Trouble {
     pub fn of(seed: u64, deployment: &Deployment) -> Option<Self> {
         let trouble = match seed % 7 {
-            _ if !["rabbitmq", "redis"].contains(&deployment.broker) => return None,
+            _ if !["rabbitmq", "redis"].contains(&deployment.reference_broker()) => return None,
+            // This leaves more seeds for the faults of its server.
+            _ if deployment.broker == "postgresql" && seed % 21 >= 14 => return None,
             0 => Trouble::StalledLog,
             // The other troubles do not reach the limit store.
             _ if deployment.limits.is_some() => return None,
@@ -50,11 +52,11 @@ impl Trouble {
     pub fn prepare(self, deployment: &mut Deployment) {
         let is_slow = matches!(self, Trouble::PowerLoss | Trouble::Names(Names::Slow));
         deployment.demands.patience = if is_slow { LONG_PATIENCE } else { PATIENCE };
-        let settings = &mut deployment.settings;
+        let (is_redis, settings) = (deployment.reference_broker() == "redis", &mut deployment.settings);
         // Without these, redis-py waits for a dead address for minutes.
         if matches!(self, Trouble::PowerLoss | Trouble::Names(Names::DeadFirst)) {
             settings["redis_socket_connect_timeout"] = json!(2);
-            if deployment.broker == "redis" {
+            if is_redis {
                 settings["broker_transport_options"] =
                     json!({"socket_connect_timeout": 2, "socket_timeout": 5});
             }
