@@ -1,7 +1,7 @@
 //! Measures celeriac beside its peers, in one run: machines differ and are noisy, ratios hold.
 //!
-//! A benchmark is a line of [`BENCHMARKS`]. It lists its rows, and [`driver`] measures and prints them. Only `chatter`
-//! and `monitor` have reports of their own.
+//! A benchmark is a line of [`BENCHMARKS`]. It lists its rows, and [`driver`] measures and prints them. Only `chatter`,
+//! `monitor` and `postgres-growth` have reports of their own.
 
 mod beat;
 mod chatter;
@@ -15,6 +15,7 @@ mod library;
 mod limits;
 mod monitor;
 mod options;
+mod postgres;
 mod programs;
 mod readme;
 mod resumable;
@@ -31,7 +32,7 @@ use self::options::Options;
 type Benchmark = (&'static str, &'static str, fn(&Options) -> Result<()>, &'static str);
 
 #[rustfmt::skip]
-const BENCHMARKS: [Benchmark; 11] = [
+const BENCHMARKS: [Benchmark; 13] = [
     ("readme", "--count 10000 --rounds 3 --program -", readme::readme,
         "the README's table: a Python app with default settings, and with adaptive delivery"),
     ("resumable", "--count 100000 --rounds 3 --program -", resumable::resumable,
@@ -50,6 +51,11 @@ const BENCHMARKS: [Benchmark; 11] = [
         "tasks that wait for their time, and fewer for Celery: memory, and how late they and others start"),
     ("library", "--count 30000 --rounds 3", library::library,
         "the Rust library beside apalis: speed and cold build; a chord of 10,000 beside Celery"),
+    ("postgres", "--count 8000 --backlog 1000000 --rounds 3 --program - --rust-program -", postgres::postgres,
+        "PostgreSQL as the broker, beside PgQueuer, Procrastinate and Awa: full queues, idle workers, and `--backlog` \
+         countdowns or waiting tasks"),
+    ("postgres-growth", "--minutes 30 --rate 200 --program -", postgres::growth,
+        "the sizes of the broker's tables and indexes under `--rate` tasks a second, with events, countdowns and revokes"),
     ("beat", "--count 10000 --rounds 3 --program -", beat::beat,
         "`--count` periodic tasks a minute, spread out or all at once: lateness, CPU, memory"),
     ("monitor", "--count 1000000 --rounds 3 --program -", monitor::monitor,

@@ -69,8 +69,21 @@ impl<'a> Row<'a> {
     }
 }
 
+/// What a row has measured.
+pub struct Measured {
+    pub row: String,
+    /// The name of each contender, and its figures round by round.
+    pub contenders: Vec<(String, Vec<Figures>)>,
+}
+
 /// Prints a table for each row that the options select.
 pub fn run(options: &Options, rows: Vec<Row<'_>>) -> Result<()> {
+    measure_and_print(options, rows).map(drop)
+}
+
+/// The same for a benchmark that has a summary.
+pub fn measure_and_print(options: &Options, rows: Vec<Row<'_>>) -> Result<Vec<Measured>> {
+    let mut measured = Vec::new();
     let rounds = options.get("--rounds")?;
     ensure!(rounds > 0, "--rounds must be at least 1");
     for row in options.select(rows, |row| &row.name)? {
@@ -82,8 +95,9 @@ pub fn run(options: &Options, rows: Vec<Row<'_>>) -> Result<()> {
             |(name, rounds): (&String, &Vec<Figures>)| [vec![name.clone()], cells(rounds, first)].concat();
         print(&head, &row.contenders.iter().zip(&all).map(line).collect::<Vec<_>>());
         println!();
+        measured.push(Measured { row: row.name, contenders: row.contenders.into_iter().zip(all).collect() });
     }
-    Ok(())
+    Ok(measured)
 }
 
 /// The median of each figure, and the median of its ratios within the rounds.
@@ -92,13 +106,17 @@ fn cells(rounds: &[Figures], first: &[Figures]) -> Vec<String> {
         let ratios = rounds.iter().zip(first).map(|(own, first)| own[at].1 / first[at].1);
         [median(rounds.iter().map(|round| round[at].1).collect()), median(ratios.collect())]
     });
-    let shown = |figure: f64| match figure.abs() {
+    medians.map(shown).collect()
+}
+
+/// A figure with about three digits.
+pub fn shown(figure: f64) -> String {
+    match figure.abs() {
         size if !size.is_finite() => "-".to_owned(),
         100.0.. => format!("{figure:.0}"),
         10.0.. => format!("{figure:.1}"),
         _ => format!("{figure:.2}"),
-    };
-    medians.map(shown).collect()
+    }
 }
 
 #[cfg(test)]

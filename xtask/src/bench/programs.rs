@@ -34,7 +34,12 @@ pub fn build_as_pip(name: &str) -> Result<PathBuf> {
 
 /// The build that `--program` names, or else that of [`build_as_pip`].
 pub fn chosen(options: &Options, name: &str) -> Result<PathBuf> {
-    let given: PathBuf = options.get("--program")?;
+    chosen_by(options, "--program", name)
+}
+
+/// The same with another option.
+pub fn chosen_by(options: &Options, option: &str, name: &str) -> Result<PathBuf> {
+    let given: PathBuf = options.get(option)?;
     if given == Path::new("-") { build_as_pip(name) } else { Ok(given.canonicalize()?) }
 }
 

@@ -1,0 +1,31 @@
+"""The Celery app that celeriac runs. The benchmark starts its worker, and copies its messages in SQL."""
+
+import asyncio
+
+from celery import Celery
+from contest import URL, obey, run_task
+from tally import ORDER
+
+import celeriac.postgres  # noqa: F401
+
+app = Celery("with_celeriac", broker=URL)
+task = app.task(name="tasks.count")(run_task)
+
+
+class Celeriac:
+    async def install(self) -> None:
+        """The first connection does that."""
+
+    async def send(self, sent_at: float) -> None:
+        task.delay(ORDER, sent_at)
+
+    async def send_batch(self, size: int) -> None:
+        for _ in range(size):
+            task.delay(ORDER, 0)
+
+    async def work(self, slots: int) -> None:
+        raise NotImplementedError("the command `celeriac` runs this app")
+
+
+if __name__ == "__main__":
+    asyncio.run(obey(Celeriac()))
