@@ -5,6 +5,9 @@ import uuid
 
 from celery import Celery
 
+if sys.argv[1].startswith("postgresql:"):
+    import celeriac.postgres  # noqa: F401
+
 REVOKES = 50_000
 BATCH = 5_000
 

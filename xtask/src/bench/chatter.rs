@@ -8,6 +8,7 @@ mod idle_redis;
 mod log;
 mod meter;
 mod plan;
+mod postgres;
 mod profile;
 mod recovery;
 mod report;

@@ -64,6 +64,11 @@ pub fn proportional_together(pid: u32) -> f64 {
     tree(pid).iter().filter_map(|stat| proportional(stat.pid)).sum()
 }
 
+/// The ids of a process and its living descendants.
+pub fn family(pid: u32) -> Vec<u32> {
+    tree(pid).iter().map(|stat| stat.pid).collect()
+}
+
 /// The threads of a process and its living descendants.
 pub fn threads(pid: u32) -> usize {
     tree(pid).iter().flat_map(|stat| fs::read_dir(format!("/proc/{}/task", stat.pid))).flatten().count()

@@ -5,7 +5,6 @@ use super::profile::Profile;
 use super::report::Row;
 use super::server::overflows;
 use super::swarm::{Counts, Swarm};
-use crate::bench::cpu;
 
 pub struct Meter {
     /// The time from which the fleet has to settle, in seconds since 1970.
@@ -27,7 +26,7 @@ struct Usage {
 
 impl Usage {
     fn read(swarm: &Swarm<'_>) -> Self {
-        Self { broker: cpu::own(swarm.server.0.id()), workers: swarm.cpu(), overflows: overflows() }
+        Self { broker: swarm.server.cpu(), workers: swarm.cpu(), overflows: overflows() }
     }
 }
 

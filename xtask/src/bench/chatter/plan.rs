@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::contender::{Contender, Programs};
+use super::server::Server;
 use crate::bench::options::Options;
-use crate::broker::Broker;
 
 const PARTS: [&str; 6] = ["storms", "plot", "requests", "bytes", "redis", "recovery"];
 const STORMS: [&str; 10] =
@@ -51,7 +51,7 @@ impl Plan {
         }
         if parts.contains(&"storms") {
             let storms = list(options, "--storms", |name| one_of(&STORMS, name))?;
-            for broker in list(options, "--brokers", |name| one_of(&Broker::NAMES, name))? {
+            for broker in list(options, "--brokers", |name| one_of(&Server::names(), name))? {
                 for size in list(options, "--sizes", size)? {
                     let fleet = |&contender| Fleet { contender, broker, size, storms: storms.clone() };
                     fleets.extend(contenders.iter().map(fleet));

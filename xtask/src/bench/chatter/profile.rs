@@ -8,7 +8,7 @@ use crate::bench::table::print;
 /// How many commands are shown.
 const SHOWN: usize = 10;
 
-/// The calls and microseconds of each command so far. It is empty for RabbitMQ.
+/// The calls and microseconds of each command so far. It is empty for other brokers.
 #[derive(Debug, PartialEq)]
 pub struct Profile(BTreeMap<String, [f64; 2]>);
 

@@ -59,7 +59,7 @@ fn print_counts(plan: &Plan, report: &mut Report, figure: &'static str, elders: 
             meter.resume();
         }
         let (sender, requests) = channel();
-        swarm.url = swarm.server.0.url(proxy(swarm.server.0.port(), sender)?);
+        swarm.url = swarm.server.url_by(proxy(swarm.server.port(), sender)?);
         storms::start(&mut swarm, &mut meter, &mut row)?;
         swarm.watch(AFTER_START.saturating_sub(plan.calm))?;
         let requests: Vec<String> = requests.try_iter().collect();
@@ -90,7 +90,7 @@ fn print_counts(plan: &Plan, report: &mut Report, figure: &'static str, elders: 
 fn print_costs() -> Result<()> {
     let (server, mut python) = (Server::start("rabbitmq", 0, 0), Python::find().command());
     python.arg(workspace_root().join("benches/chatter/costs.py"));
-    let script = Process::start(python.arg(server.0.port().to_string()).arg(server.0.id().to_string()));
+    let script = Process::start(python.arg(server.port().to_string()).arg(server.id().to_string()));
     ensure!(script.wait(Duration::from_secs(300)).success(), "{}", script.log());
     let rows: Vec<_> =
         script.stdout().lines().map(|line| line.split('\t').map(str::to_owned).collect()).collect();

@@ -10,6 +10,7 @@ use super::contender::Contender;
 use super::log::now;
 use super::meter::Meter;
 use super::report::Row;
+use super::server::Server;
 use super::swarm::Swarm;
 use crate::bench::cpu;
 use crate::bench::table::median;
@@ -27,13 +28,12 @@ pub fn measure(swarm: &mut Swarm<'_>, meter: &mut Meter, row: &mut Row) -> Resul
     let messaging = |pid| if swarm.fleet.contender == Contender::Signed { cpu::messaging(pid) } else { pid };
     let pids: Vec<u32> = swarm.alive().map(|worker| messaging(worker.process.id())).collect();
     let threads = || pids.iter().flat_map(|pid| cpu::of_threads(*pid)).collect::<HashMap<_, _>>();
-    let broker = swarm.server.0.id();
 
     // Questions to the broker are outside the time in which its CPU time counts.
     let (asked, before) = (Instant::now(), traffic(swarm));
-    let (begun, earlier, broker_before) = (Instant::now(), threads(), cpu::own(broker));
+    let (begun, earlier, broker_before) = (Instant::now(), threads(), swarm.server.cpu());
     thread::sleep(swarm.plan.rest);
-    let broker_share = (cpu::own(broker) - broker_before) / begun.elapsed().as_secs_f64();
+    let broker_share = (swarm.server.cpu() - broker_before) / begun.elapsed().as_secs_f64();
     let (seconds, later) = (begun.elapsed().as_secs_f64(), threads());
     let (span, after) = (asked.elapsed().as_secs_f64(), traffic(swarm));
 
@@ -53,14 +53,17 @@ pub fn measure(swarm: &mut Swarm<'_>, meter: &mut Meter, row: &mut Row) -> Resul
         median(pids.iter().rev().take(SAMPLE).filter_map(|pid| cpu::proportional(*pid)).collect()),
     );
     row.put("broker CPU %", broker_share * 1e2);
-    row.put("broker MiB", cpu::resident_alone(broker).unwrap_or(f64::NAN));
+    row.put("broker MiB", swarm.server.memory());
     meter.stop(swarm, now());
     swarm.read()
 }
 
 /// The broker's own figures. Those whose names end in `/s` are totals so far.
 fn traffic(swarm: &Swarm<'_>) -> Vec<(&'static str, f64)> {
-    if let Broker::RabbitMq(server) = &swarm.server.0 {
+    if let Server::Postgres(database) = &swarm.server {
+        return database.traffic();
+    }
+    if let Server::Broker(Broker::RabbitMq(server)) = &swarm.server {
         let Ok(totals) = server.try_totals() else { return Vec::new() };
         let names = ["published/s", "delivered/s", "connections", "channels", "queues"];
         let figures =

@@ -59,9 +59,9 @@ pub fn long(swarm: &mut Swarm<'_>, meter: &mut Meter, row: &mut Row) -> Result<(
 
 /// The broker's process stands still. The time counts from when it goes on.
 pub fn freeze(swarm: &mut Swarm<'_>, meter: &mut Meter, _: &mut Row) -> Result<()> {
-    swarm.server.signal(Signal::STOP)?;
+    swarm.server.set_frozen(true)?;
     let watched = swarm.watch(FREEZE);
-    swarm.server.signal(Signal::CONT)?;
+    swarm.server.set_frozen(false)?;
     meter.begun = now();
     // Workers may hold their verdicts back for a while.
     watched.and_then(|()| settle_with_calm(swarm, meter, 2 * swarm.plan.calm))

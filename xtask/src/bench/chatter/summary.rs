@@ -2,8 +2,8 @@
 
 use super::contender::Contender;
 use super::report::{Row, shown};
+use super::server::Server;
 use crate::bench::table::print;
-use crate::broker::Broker;
 
 /// A storm, what its line is called, and its figures.
 const STORMS: [(&str, &str, &[&str]); 4] = [
@@ -29,7 +29,7 @@ pub fn print_table(rows: &[Row], contenders: &[Contender]) {
     let figure = |key: (Contender, &str, usize, &str), name: &str| {
         rows.iter().rfind(|row| (row.contender, row.broker, row.size, row.storm) == key)?.figure(name)
     };
-    for broker in Broker::NAMES {
+    for broker in Server::names() {
         let sizes = || rows.iter().filter(|row| row.broker == broker).map(|row| row.size);
         let size = sizes().max().unwrap_or(0);
         for (storm, title, names) in STORMS {

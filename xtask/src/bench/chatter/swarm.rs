@@ -164,6 +164,8 @@ impl<'a> Swarm<'a> {
     pub fn client(&self, words: &str) -> Process {
         let mut python = Python::find().command();
         python.arg(workspace_root().join("benches/chatter/fleet_client.py")).arg(self.server.url());
+        // A client needs the package for PostgreSQL.
+        python.env("PYTHONPATH", workspace_root().join("python"));
         Process::start(python.args(words.split(' ')))
     }
 
@@ -254,6 +256,6 @@ impl Drop for Swarm<'_> {
     fn drop(&mut self) {
         self.kill_all();
         // It would close their connections for minutes, and take the CPU time that they need to end.
-        self.server.0.kill();
+        self.server.kill();
     }
 }

@@ -51,7 +51,9 @@ pub fn growth(options: &Options) -> Result<()> {
     let mut sizes = Sizes::new();
     for period in 0..PERIODS {
         for sample in 1..=SAMPLES {
-            thread::sleep((length * period as u32 + length * sample / SAMPLES).saturating_sub(begun.elapsed()));
+            thread::sleep(
+                (length * period as u32 + length * sample / SAMPLES).saturating_sub(begun.elapsed()),
+            );
             for process in [&monitor, &worker[0], &sender] {
                 let has_failed = process.exit_status().is_some_and(|status| !status.success());
                 ensure!(!has_failed, "a process has failed:\n{}", process.log());
@@ -69,7 +71,8 @@ pub fn growth(options: &Options) -> Result<()> {
     let wanted = finish(&sender, length + Duration::from_secs(60))?.parse::<u64>()? + 1;
     trial.wait_for(wanted, &worker)?;
     ensure!(trial.done()? == wanted, "{} tasks have run instead of {wanted}", trial.done()?);
-    let growing: Vec<_> = sizes.iter().filter(|(_, sizes)| grows(sizes)).map(|(name, _)| name.as_str()).collect();
+    let growing: Vec<_> =
+        sizes.iter().filter(|(_, sizes)| grows(sizes)).map(|(name, _)| name.as_str()).collect();
     ensure!(growing.is_empty(), "these still grow: {}", growing.join(", "));
     println!("All {wanted} tasks have run, and all tables and indexes have stopped growing.");
     Ok(())

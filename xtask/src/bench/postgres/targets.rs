@@ -44,7 +44,8 @@ fn text(&(title, row, judged, figure, target): &Line, measured: &[Measured]) -> 
     };
     let own = series(&contenders.iter().find(|(name, _)| name == judged)?.1);
     let is_ours = |name: &str| LINES.iter().any(|line| line.2 == name);
-    let others = contenders.iter().filter(|(name, _)| !is_ours(name)).map(|(name, rounds)| (name, series(rounds)));
+    let others =
+        contenders.iter().filter(|(name, _)| !is_ours(name)).map(|(name, rounds)| (name, series(rounds)));
     let sign = if matches!(target, Target::AtLeast(_)) { -1.0 } else { 1.0 };
     let rank = |(_, figures): &(&String, Vec<f64>)| sign * median(figures.clone());
     let (name, best) = others.min_by(|one, other| rank(one).total_cmp(&rank(other)))?;
@@ -66,7 +67,8 @@ mod tests {
 
     #[test]
     fn celeriac_is_judged_against_the_best_peer_for_each_figure() {
-        let contender = |name: &str, rate, cpu| (name.to_owned(), vec![vec![(RATE, rate), (SERVER_CPU, cpu)]]);
+        let contender =
+            |name: &str, rate, cpu| (name.to_owned(), vec![vec![(RATE, rate), (SERVER_CPU, cpu)]]);
         let contenders = vec![
             contender("fast", 500.0, 2000.0),
             contender("thrifty", 400.0, 1000.0),
@@ -76,6 +78,9 @@ mod tests {
         let lines: Vec<_> = LINES.iter().filter_map(|line| text(line, &measured)).collect();
         assert_eq!(lines.len(), 2);
         assert!(lines[0].ends_with("| fast: 500 | 1000 (2.00) | at least 2 times |"), "{lines:?}");
-        assert!(lines[1].ends_with("| thrifty: 1000 | 700 (0.70) | at most 0.6 times: missed |"), "{lines:?}");
+        assert!(
+            lines[1].ends_with("| thrifty: 1000 | 700 (0.70) | at most 0.6 times: missed |"),
+            "{lines:?}"
+        );
     }
 }
