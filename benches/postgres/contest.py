@@ -1,4 +1,4 @@
-"""What the contenders share. Each `with_*.py` takes a command: `fill COUNT`, `trickle COUNT` or `work SLOTS`."""
+"""What the contenders share. Each `with_*.py` takes `install`, `fill COUNT`, `trickle COUNT` or `work SLOTS`."""
 
 import asyncio
 import os
@@ -37,9 +37,11 @@ def run_task(order: Any, sent_at: float) -> None:
 
 
 async def obey(contender: Contender) -> None:
-    command, number = sys.argv[1], int(sys.argv[2])
-    if command == "fill":
+    command, *arguments = sys.argv[1:]
+    number = int(arguments[0]) if arguments else 0
+    if command == "install":
         await contender.install()
+    elif command == "fill":
         for sent in range(0, number, BATCH):
             await contender.send_batch(min(BATCH, number - sent))
     elif command == "trickle":

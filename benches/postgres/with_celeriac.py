@@ -2,11 +2,10 @@
 
 import asyncio
 
+import celeriac.postgres  # noqa: F401
 from celery import Celery
 from contest import URL, obey, run_task
 from tally import ORDER
-
-import celeriac.postgres  # noqa: F401
 
 app = Celery("with_celeriac", broker=URL)
 task = app.task(name="tasks.count")(run_task)
@@ -14,7 +13,7 @@ task = app.task(name="tasks.count")(run_task)
 
 class Celeriac:
     async def install(self) -> None:
-        """The first connection does that."""
+        app.control.purge()
 
     async def send(self, sent_at: float) -> None:
         task.delay(ORDER, sent_at)

@@ -1,12 +1,15 @@
 """Procrastinate, on psycopg."""
 
 import asyncio
+import logging
 from typing import Any
 
 from contest import URL, obey, run_task
 from procrastinate import App, PsycopgConnector
 from tally import ORDER
 
+# It warns about an app in the main module, which does no harm to a task with a name.
+logging.getLogger("procrastinate.blueprints").setLevel(logging.ERROR)
 app = App(connector=PsycopgConnector(conninfo=URL))
 
 

@@ -35,7 +35,7 @@ pub fn postgres(options: &Options) -> Result<()> {
     let (programs, server) = (&Programs::with_peers(options)?, &Server::start(&[]));
     let drained = |name: &str, contenders: &[(&str, Contender)], count: u32| {
         Row::new(name, contenders.to_vec(), move |contender| {
-            let trial = Trial::new(*contender, programs, server);
+            let trial = Trial::new(*contender, programs, server)?;
             trial.fill(count)?;
             trial.drain(count)
         })

@@ -24,7 +24,7 @@ pub struct Database {
 
 impl Database {
     /// Its names on the command line.
-    pub const NAMES: [&'static str; 2] = ["postgres", "pgbouncer"];
+    pub const NAMES: [&'static str; 2] = ["postgresql", "pgbouncer"];
 
     pub fn start(name: &str, size: usize) -> Self {
         let (clients, is_pooled) = (size * CONNECTIONS_EACH + SPARE_CONNECTIONS, name == "pgbouncer");

@@ -68,7 +68,9 @@ impl Server {
     pub fn id(&self) -> u32 {
         match self {
             Self::Broker(broker) => broker.id(),
-            Self::Postgres(database) => database.pooler.as_ref().map_or(database.server.id, Process::id),
+            Self::Postgres(database) => {
+                database.pooler.as_ref().map_or(database.server.postgres.id(), Process::id)
+            }
         }
     }
 
@@ -105,7 +107,7 @@ impl Server {
     pub fn memory(&self) -> f64 {
         match self {
             Self::Broker(broker) => cpu::resident_alone(broker.id()).unwrap_or(f64::NAN),
-            Self::Postgres(database) => cpu::proportional_together(database.server.id),
+            Self::Postgres(database) => cpu::proportional_together(database.server.postgres.id()),
         }
     }
 

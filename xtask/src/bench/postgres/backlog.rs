@@ -54,7 +54,7 @@ impl<'a> Backlogs<'a> {
     }
 
     fn fill(&self, kind: Kind) -> Result<Trial<'a>> {
-        let trial = Trial::new(Contender::Standard, self.programs, self.server);
+        let trial = Trial::new(Contender::Standard, self.programs, self.server)?;
         trial.fill(1)?;
         match kind {
             Kind::Plain => {}

@@ -32,8 +32,17 @@ pub enum Contender {
 }
 
 impl Contender {
+    pub fn library(self) -> &'static str {
+        match self {
+            Self::Procrastinate => "procrastinate",
+            Self::PgQueuer { .. } => "pgqueuer",
+            Self::Awa { .. } => "awa",
+            Self::Standard | Self::Adaptive | Self::Rust => "celeriac",
+        }
+    }
+
     pub fn is_celeriac(self) -> bool {
-        matches!(self, Self::Standard | Self::Adaptive | Self::Rust)
+        self.library() == "celeriac"
     }
 }
 
@@ -63,13 +72,8 @@ impl Programs {
 
     /// Runs a command of `benches/postgres/contest.py`.
     pub fn script(&self, launcher: &Launcher, contender: Contender, line: &str) -> Command {
-        let peer = |name: &str| launcher.command(&self.peers, &format!("with_{name}.py {line}"));
-        match contender {
-            Contender::Procrastinate => peer("procrastinate"),
-            Contender::PgQueuer { .. } => peer("pgqueuer"),
-            Contender::Awa { .. } => peer("awa"),
-            _ => client(launcher, &format!("with_celeriac.py {line}")),
-        }
+        let line = format!("with_{}.py {line}", contender.library());
+        if contender.is_celeriac() { client(launcher, &line) } else { launcher.command(&self.peers, &line) }
     }
 
     pub fn workers(&self, launcher: &Launcher, contender: Contender, url: &str) -> Vec<Command> {

@@ -37,7 +37,7 @@ pub fn growth(options: &Options) -> Result<()> {
     options.select(vec!["growth"], |name| name)?;
     let (minutes, rate): (u64, u64) = (options.get("--minutes")?, options.get("--rate")?);
     let (programs, server) = (Programs::new(options)?, Server::start(&[]));
-    let trial = Trial::new(Contender::Standard, &programs, &server);
+    let trial = Trial::new(Contender::Standard, &programs, &server)?;
     let launcher = trial.launcher.clone().env("CELERY_WORKER_REVOKE_EXPIRES", REVOKE_SECONDS);
     let celeriac = |line: &str| launcher.command(&programs.celeriac, &format!("-A with_celeriac {line}"));
     // Without a reader, events would not be stored.

@@ -22,8 +22,8 @@ const SPAN: Duration = Duration::from_secs(6);
 
 /// All workers run at once, and get their tasks in turn.
 pub fn measure(contenders: &[Contender], programs: &Programs, server: &Server) -> Result<Vec<Figures>> {
-    let trials: Vec<_> =
-        contenders.iter().map(|contender| Trial::new(*contender, programs, server)).collect();
+    let trials = contenders.iter().map(|contender| Trial::new(*contender, programs, server));
+    let trials = trials.collect::<Result<Vec<_>>>()?;
     let mut workers = Vec::new();
     for trial in &trials {
         server.count_queries(&trial.database);

@@ -17,21 +17,18 @@ const OWN_DATABASE: &str = "postgres";
 
 pub struct Server {
     pub postgres: Postgres,
-    /// The id of its first process.
-    pub id: u32,
 }
 
 impl Server {
     pub fn start(settings: &[&str]) -> Self {
         let postgres = Postgres::start_with(&[&SETTINGS, settings].concat());
         postgres.sql(OWN_DATABASE, "CREATE EXTENSION pg_stat_statements");
-        let id = postgres.sql(OWN_DATABASE, r"SELECT split_part(pg_read_file('postmaster.pid'), E'\n', 1)");
-        Server { postgres, id: id.parse().expect("a process id") }
+        Server { postgres }
     }
 
     /// The CPU seconds of all its processes so far.
     pub fn cpu(&self) -> f64 {
-        cpu::seconds_with_ended(self.id)
+        cpu::seconds_with_ended(self.postgres.id())
     }
 
     /// Runs statements outside the databases of the contenders.

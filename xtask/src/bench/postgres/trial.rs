@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use celeriac_testkit::Process;
+use celeriac_testkit::{Process, unique_name};
 
 use super::contender::{Contender, Programs, TALLY_FOLDER};
 use super::server::Server;
@@ -36,16 +36,26 @@ pub struct Trial<'a> {
 }
 
 impl<'a> Trial<'a> {
-    pub fn new(contender: Contender, programs: &'a Programs, server: &'a Server) -> Self {
-        let (launcher, database) = (Launcher::new(&programs.python), server.postgres.fresh_database());
+    /// The database has the contender's empty tables.
+    pub fn new(contender: Contender, programs: &'a Programs, server: &'a Server) -> Result<Self> {
+        let launcher = Launcher::new(&programs.python);
         let [tally, waits] = ["tally", "waits"].map(|name| launcher.files.write(name, ""));
         let launcher = launcher.in_folder("benches/postgres").env("PYTHONPATH", TALLY_FOLDER);
-        let launcher = launcher.env("BROKER", server.postgres.url(&database));
         let launcher = launcher.env("TALLY", &tally).env("WAITS", &waits);
-        Trial { contender, programs, server, database, launcher, tally, waits }
+        // Awa's migrations take seconds, so each library installs once.
+        let (template, database) = (contender.library(), format!("trial_{}", unique_name()));
+        if server.sql(&format!("SELECT datname FROM pg_database WHERE datname = '{template}'")).is_empty() {
+            server.sql(&format!("CREATE DATABASE {template}"));
+            output(
+                programs.script(&launcher, contender, "install").env("BROKER", server.postgres.url(template)),
+            )?;
+        }
+        server.sql(&format!("CREATE DATABASE {database} TEMPLATE {template}"));
+        let launcher = launcher.env("BROKER", server.postgres.url(&database));
+        Ok(Trial { contender, programs, server, database, launcher, tally, waits })
     }
 
-    /// Creates the tables, and sends tasks.
+    /// Sends tasks.
     pub fn fill(&self, count: u32) -> Result<()> {
         if self.contender.is_celeriac() {
             self.script("fill 1")?;
