@@ -69,6 +69,13 @@ const FILES: &[(&str, &[u8])] = files! {
     "pools/thread_notes.py" "pools/threads.py"
     "pools/green/__init__.py" "pools/green/backends.py" "pools/green/connections.py" "pools/green/job.py"
     "pools/green/pool.py"
+    "postgres/__init__.py" "postgres/address.py" "postgres/broker.py" "postgres/channel.py" "postgres/deliveries.py"
+    "postgres/errors.py" "postgres/link.py" "postgres/owner.py" "postgres/pace.py" "postgres/poller.py"
+    "postgres/primary.py" "postgres/revocation.py" "postgres/row.py" "postgres/schema.py" "postgres/server.py"
+    "postgres/topology.py" "postgres/transport.py" "postgres/waiting.py"
+    "postgres/sql/install.sql" "postgres/sql/ledgers.sql" "postgres/sql/owners.sql" "postgres/sql/polling.sql"
+    "postgres/sql/queues.sql" "postgres/sql/revokes.sql" "postgres/sql/sending.sql" "postgres/sql/sweeping.sql"
+    "postgres/sql/tables.sql" "postgres/sql/topology.sql" "postgres/sql/transactions.sql" "postgres/sql/waking.sql"
     "report/__init__.py" "report/connection.py" "report/controls.py" "report/credentials.py" "report/limits.py"
     "report/log_probe.py" "report/misspelled.py" "report/options.py" "report/own_transport.py" "report/process.py"
     "report/queues.py" "report/settings.py" "report/tasks.py" "report/tls.py" "report/transport_options.py"
@@ -197,14 +204,14 @@ mod tests {
 
     use super::*;
 
-    /// The Python files in a folder and below it, by their paths after `prefix`.
+    /// The Python and SQL files in a folder and below it, by their paths after `prefix`.
     fn sources(folder: &Path, prefix: &str) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
         for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
             let name = format!("{prefix}{}", entry.file_name().into_string().unwrap());
             if entry.path().is_dir() {
                 found.extend(sources(&entry.path(), &format!("{name}/")));
-            } else if name.ends_with(".py") {
+            } else if name.ends_with(".py") || name.ends_with(".sql") {
                 found.insert(name);
             }
         }

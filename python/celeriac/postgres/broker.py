@@ -1,0 +1,105 @@
+"""What all kombu connections of a process share for one broker. A child process begins with nothing."""
+
+from __future__ import annotations
+
+import atexit
+import math
+import os
+from contextlib import suppress
+from logging import getLogger
+from time import monotonic
+from typing import Any
+
+from amqp.exceptions import NotFound
+
+from .address import Address
+from .deliveries import Delivery, End
+from .errors import Lost, Refused
+from .owner import Owner
+from .poller import Poller
+from .row import Outgoing
+from .server import Server
+from .topology import REMEMBERED, Topology
+
+logger = getLogger(__package__)
+
+PUBLISH = """CALL @schema@.publish(ARRAY[$1::text], ARRAY[$2::text], ARRAY[$3::bytea], ARRAY[$4::bytea],
+    ARRAY[$5::integer], ARRAY[$6::text], ARRAY[$7::text], ARRAY[$8::float8])"""
+NO_PRIORITIES = (
+    "The priority of a task has no effect, because its queue %s has no max_priority; task_queue_max_priority sets one. "
+    "On PostgreSQL the highest priority runs first, unlike on Redis."
+)
+#: How long an ending process tries to return its messages.
+EXIT_TIMEOUT = 5.0
+
+brokers: dict[tuple[Any, ...], Broker] = {}
+
+
+def broker_at(address: Address) -> Broker:
+    key = (os.getpid(), address.url(mask=None), address.schema, address.visibility_timeout)
+    return brokers.get(key) or brokers.setdefault(key, Broker(address))
+
+
+class Broker:
+    def __init__(self, address: Address) -> None:
+        self.pid = os.getpid()
+        self.server = Server(address)
+        self.topology = Topology(self.server)
+        self.owner = Owner(self.server, self.topology)
+        self.poller = Poller(self.owner)
+        #: The queues that have got a task with a priority.
+        self.prioritized: set[str] = set()
+
+    def send(self, message: Outgoing, timeout: float | None = None) -> int:
+        """Returns the number of queues that have the message on disk."""
+        deadline = monotonic() + timeout if timeout else math.inf
+        (copies,), reached = self.server.call(PUBLISH, *message, deadline=deadline)
+        if copies < 0:
+            raise NotFound(f"no exchange {message.exchange}")
+        for queue in reached:
+            if self.owner.wake(queue):
+                self.poller.hurry()
+            if message.priority and message.task_id is not None and queue:
+                self.check_priorities(queue, deadline)
+        return int(copies)
+
+    def check_priorities(self, queue: str, deadline: float) -> None:
+        """The declaration of a worker counts, so only the server knows."""
+        if queue not in self.prioritized and len(self.prioritized) < REMEMBERED:
+            self.prioritized.add(queue)
+            # The task is stored, and an error would have it sent again.
+            with suppress(Lost, Refused):
+                sql = "SELECT true FROM @schema@.queue WHERE name = $1 AND max_priority > 0"
+                if not self.server.call(sql, queue, deadline=deadline):
+                    logger.warning(NO_PRIORITIES, queue)
+
+    def end(self, deliveries: list[Delivery], end: End) -> None:
+        """The next poll settles rows. A transient message that returns is sent again, while its queue exists."""
+        for delivery in deliveries:
+            if delivery.id is not None:
+                self.owner.end(delivery, end)
+        gone = set()
+        for delivery in deliveries:
+            is_due = delivery.id is None and end is not End.ACKNOWLEDGED and delivery.queue not in gone
+            if is_due and not self.send(Outgoing("", delivery.queue, delivery.envelope, delivery.body)):
+                gone.add(delivery.queue)
+
+    def detach(self, user: Any) -> None:
+        """A kombu connection has closed. The last one ends the lease and the connection to the server."""
+        self.server.users.discard(user)
+        if not self.server.users and self.owner.is_idle and not self.owner.needs_heir:
+            with suppress(Lost, Refused), self.poller.turn():
+                if self.owner.is_idle:
+                    self.owner.leave()
+        self.server.close_if_unused()
+
+
+@atexit.register
+def leave_all() -> None:
+    """Returns the messages of connections that nobody has closed."""
+    for broker in list(brokers.values()):
+        if broker.pid == os.getpid() and (broker.owner.id is not None or broker.owner.predecessors):
+            deadline = monotonic() + EXIT_TIMEOUT
+            with suppress(Lost, Refused), broker.server.turn(deadline):
+                broker.owner.subscriptions.clear()
+                broker.owner.leave(deadline)

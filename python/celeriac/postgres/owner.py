@@ -1,0 +1,238 @@
+"""The subscriptions and the claimed rows of a process, which has one lease for them all.
+
+After a failed poll, or when the lease has lapsed, an heir takes the owner's place. It keeps the rows that the process
+knows, and the others return to their queues. All methods need the server's lock, except `end`, `due` and `wake`.
+"""
+
+from __future__ import annotations
+
+import math
+import secrets
+from collections import deque
+from time import monotonic
+
+from amqp.exceptions import NotFound
+
+from .deliveries import Delivery, End, Subscription, Window
+from .errors import Lost
+from .pace import Found
+from .server import Server
+from .topology import Topology, in_exclusive_use
+
+#: After this silence, others end the consumers and the temporary queues of an owner.
+LAPSES_AFTER = 60.0
+SHORTEST_LEASE = 7.5
+#: After such a pause all queues go along with a poll, so that their timers stay together. An empty poll that takes
+#: longer shows a server in trouble, as behind an old snapshot.
+SLOW = 0.1
+LONGEST_REST = 1.6
+
+#: A queue, and how many messages it may give. `None` stands for what the queue before it leaves.
+Request = tuple[str, "int | None"]
+
+
+class Owner:
+    def __init__(self, server: Server, topology: Topology) -> None:
+        self.server, self.topology = server, topology
+        self.lost_after = float(server.address.visibility_timeout)
+        self.lapses_after = min(max(self.lost_after, SHORTEST_LEASE), LAPSES_AFTER)
+        self.id: int | None = None
+        self.predecessors: list[int] = []
+        #: Whether the server may not agree with what follows.
+        self.needs_heir = True
+        #: A queue was deleted, or a subscription has ended in the middle of a poll. An heir mends both.
+        self.has_changed = False
+        self.subscriptions: list[Subscription] = []
+        self.held: dict[int, Delivery] = {}
+        #: The deliveries whose ends the server has yet to confirm.
+        self.ended: deque[Delivery] = deque()
+        self.wants_notifications = self.may_listen = self.listens = False
+        self.polled_at = self.rests_until = -math.inf
+
+    @property
+    def is_idle(self) -> bool:
+        return not (self.subscriptions or self.held)
+
+    def subscribe(self, subscription: Subscription) -> None:
+        try:
+            self.subscriptions.append(subscription)
+            if not self.wants_notifications and not subscription.pace.awaits_replies:
+                self.needs_heir = True
+            if self.needs_heir or not self.enter(subscription):
+                self.succeed()
+        except BaseException:
+            self.subscriptions.remove(subscription)
+            self.needs_heir = True
+            raise
+
+    def unsubscribe(self, subscription: Subscription) -> None:
+        """The caller has removed it from the list."""
+        if self.needs_heir:
+            self.has_changed = True
+        else:
+            self.needs_heir = True
+            self.server.call("CALL @schema@.unsubscribe($1, $2, $3)", self.id, subscription.session, subscription.queue)
+            self.needs_heir = False
+
+    def end(self, delivery: Delivery, end: End) -> None:
+        """Has the next poll settle a row."""
+        delivery.end = end
+        self.ended.append(delivery)
+
+    def holds(self, delivery: Delivery) -> bool:
+        """After a failover or a long silence, a later delivery may have the same id."""
+        return delivery.id is not None and self.held.get(delivery.id) is delivery
+
+    def wake(self, queue: str, quiet: float = 0) -> bool:
+        """See `Pace.wake`. An empty name stands for all queues. Returns whether any is consumed here."""
+        woken = [one for one in list(self.subscriptions) if queue in ("", one.queue)]
+        for subscription in woken:
+            subscription.pace.wake(monotonic(), quiet)
+        return bool(woken)
+
+    def due(self) -> float:
+        """When the next poll is due."""
+        if self.ended or self.needs_heir:
+            return -math.inf
+        now = monotonic()
+        dues = [one.pace.due for one in list(self.subscriptions) if one.room(now) > 0]
+        return max(min([self.polled_at + self.lapses_after / 4, *dues]), self.rests_until)
+
+    def poll(self, only: Window | None = None) -> None:
+        """Settles what has ended, and claims what there is room for, or `only` for one channel."""
+        asked = monotonic()
+        takers, requests = self.wanted(asked, only)
+        had_ends = bool(self.ended)
+        answers = self.exchange(requests)
+        room = 0
+        for taker, (_, allowed), (deliveries, wait) in zip(takers, requests, answers):
+            room = (room if allowed is None else allowed) - len(deliveries)
+            if room <= 0:
+                found = Found.ENOUGH
+            elif deliveries:
+                found = Found.TRANSIENT_MESSAGES if deliveries[-1].id is None else Found.ROWS
+            else:
+                found = Found.NOTHING
+            taker.pace.polled(asked, found, wait, self.listens)
+            self.deliver(taker, deliveries)
+        self.needs_heir = self.has_changed
+        took = monotonic() - asked
+        if took >= SLOW and not had_ends and not any(deliveries for deliveries, _ in answers):
+            self.rests_until = asked + min(4 * took, LONGEST_REST)
+
+    def get(self, queue: str) -> Delivery | None:
+        """What waits for a consumer of this process comes first, or `ready()` might never see its result."""
+        for subscription in self.subscriptions:
+            if subscription.queue == queue and (delivery := subscription.take()):
+                subscription.window.unsettled.pop(delivery.tag, None)
+                return delivery
+        ((deliveries, _),) = self.exchange([(queue, 1)])
+        self.hold(deliveries)
+        self.needs_heir = self.has_changed
+        return deliveries[0] if deliveries else None
+
+    def leave(self, deadline: float = math.inf) -> None:
+        """Requeues all that is not acknowledged, and ends the lease."""
+        self.retire()
+        self.release(kept=[], deadline=deadline)
+        self.held.clear()
+        self.ended.clear()
+
+    def wanted(self, now: float, only: Window | None) -> tuple[list[Subscription], list[Request]]:
+        """Those that share a prefetch count follow each other, and another one comes first each time."""
+        has_paused = now - self.polled_at >= SLOW
+        takers = [
+            one for one in self.subscriptions if only in (None, one.window) and (has_paused or one.pace.due <= now)
+        ]
+        takers.sort(key=lambda one: (id(one.window), one.shares_window))
+        rooms = {one: room for one in takers if (room := one.room(now)) > 0}
+        requests: list[Request] = []
+        window = None
+        for taker, room in rooms.items():
+            follows = taker.shares_window and taker.window is window
+            requests.append((taker.queue, None if follows else room))
+            window = taker.window if taker.shares_window else None
+            if window and not follows:
+                self.subscriptions.remove(taker)
+                self.subscriptions.append(taker)
+        return list(rooms), requests
+
+    def exchange(self, requests: list[Request]) -> list[tuple[list[Delivery], float | None]]:
+        """One call of `poll`. Until the caller has noted the deliveries, an exception calls for an heir."""
+        if self.needs_heir:
+            self.succeed()
+        ended = list(self.ended)
+        ends = {delivery.id: delivery.end for delivery in ended if self.holds(delivery)}
+        acknowledged = [row for row, end in ends.items() if end is End.ACKNOWLEDGED]
+        returned = {row: "{}" if end is End.FRESH else None for row, end in ends.items() if end is not End.ACKNOWLEDGED}
+        settled = (acknowledged, list(returned), list(returned.values()))
+        wanted = ([queue for queue, _ in requests], [room for _, room in requests])
+        self.needs_heir, self.polled_at = True, monotonic()
+        answer = self.server.call("CALL @schema@.poll($1, $2, $3, $4, $5, $6)", self.id, *settled, *wanted)
+        is_alive, counts, waits, *columns, consumed = answer[:9]
+        if not is_alive:
+            raise Lost("The lease of this process has ended")
+        for row in ends:
+            self.held.pop(row or 0, None)
+        for _ in ended:
+            self.ended.popleft()
+        if consumed is not None:
+            self.has_changed |= any(one.queue not in consumed for one in self.subscriptions)
+        rows = zip(*(column or () for column in columns))
+        return [
+            ([Delivery(queue, *next(rows)) for _ in range(count)], wait)
+            for (queue, _), count, wait in zip(requests, counts or (), waits or ())
+        ]
+
+    def deliver(self, taker: Subscription, deliveries: list[Delivery]) -> None:
+        self.hold(deliveries)
+        for delivery in deliveries:
+            if taker in self.subscriptions:
+                taker.add(delivery)
+            else:
+                self.end(delivery, End.FRESH)
+        if deliveries:
+            taker.inbox.ring()
+
+    def hold(self, deliveries: list[Delivery]) -> None:
+        self.held.update((delivery.id, delivery) for delivery in deliveries if delivery.id is not None)
+
+    def succeed(self) -> None:
+        """The heir subscribes before its predecessor ends, or a queue that ends with its consumers would be gone."""
+        is_direct = self.server.open()
+        self.retire()
+        self.id = secrets.randbits(63)
+        self.wants_notifications = any(not one.pace.awaits_replies for one in self.subscriptions)
+        terms = (self.lapses_after, self.lost_after, is_direct and self.wants_notifications)
+        (self.may_listen,) = self.server.call("CALL @schema@.register($1, $2, $3, $4, NULL, NULL)", self.id, *terms)
+        self.polled_at = monotonic()
+        if not all(self.enter(subscription) for subscription in list(self.subscriptions)):
+            raise Lost("The lease of this process has ended")
+        self.release(kept=list(self.held))
+        self.needs_heir = self.has_changed = False
+
+    def retire(self) -> None:
+        self.needs_heir, self.may_listen = True, False
+        if self.id is not None:
+            self.predecessors.append(self.id)
+            self.id = None
+
+    def release(self, kept: list[int], deadline: float = math.inf) -> None:
+        acknowledged = [row for row, delivery in self.held.items() if delivery.end is End.ACKNOWLEDGED]
+        while self.predecessors:
+            rows = (self.predecessors[0], self.id, acknowledged, kept)
+            self.server.call("CALL @schema@.release($1, $2, $3, $4)", *rows, deadline=deadline)
+            del self.predecessors[0]
+
+    def enter(self, subscription: Subscription) -> bool:
+        """Tells the server of a subscription, and returns whether the owner is alive."""
+        call = ("CALL @schema@.subscribe($1, $2, $3, false)", self.id, subscription.session, subscription.queue)
+        (outcome,) = self.server.call(*call)
+        if outcome == "no queue" and subscription.declaration:
+            self.topology.restore(subscription.declaration)
+            (outcome,) = self.server.call(*call)
+        if outcome == "no queue":
+            raise NotFound(f"no queue {subscription.queue}")
+        if outcome == "exclusive":
+            raise in_exclusive_use(subscription.queue)
+        return bool(outcome == "ok")

@@ -1,0 +1,177 @@
+"""The thread that polls, listens and renews the lease of a process, also while a task blocks Celery's loop."""
+
+from __future__ import annotations
+
+import math
+import os
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from logging import getLogger
+from time import monotonic, sleep
+from typing import TYPE_CHECKING, Any
+
+from kombu.utils.compat import detect_environment
+
+from .deliveries import Window
+from .errors import Lost, Refused
+from .owner import Owner
+from .waiting import Bell, wait
+
+if TYPE_CHECKING:
+    from .link import Link
+
+logger = getLogger(__package__)
+
+#: A frozen listener must not hold back the server's queue of notifications.
+LISTEN = ("SET tcp_user_timeout = 30000", "LISTEN @schema@")
+#: The pause after a failed attempt to listen.
+LISTEN_PAUSE = 30.0
+#: The pause after failed polls doubles from the first to the longest.
+FIRST_RETRY = 0.5
+LONGEST_RETRY = 8.0
+#: An idle owner stays for so long, because a client that has asked for a result soon asks again.
+LINGER = 3.0
+
+
+class Poller:
+    def __init__(self, owner: Owner) -> None:
+        self.owner, self.server = owner, owner.server
+        self.pid = os.getpid()
+        self.bell = Bell()
+        self.thread: threading.Thread | None = None
+        self.listener: Link | None = None
+        self.is_inside = False
+        self.failures = 0
+        #: The time at which the thread wakes by itself.
+        self.sleeps_until = -math.inf
+        self.used_at = self.listens_at = self.retries_at = -math.inf
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        """Lends the owner to a caller, after which the thread looks at it."""
+        with self.server.turn():
+            if self.is_inside:
+                raise Lost("A signal's handler cannot consume while it interrupts a poll")
+            try:
+                self.is_inside, self.used_at = True, monotonic()
+                yield
+            finally:
+                self.is_inside = False
+                self.start()
+
+    def settle(self, window: Window) -> None:
+        """Returns when the server has confirmed all ends so far. After an error, the thread goes on trying."""
+        if monotonic() < self.retries_at:
+            raise Lost(f"The broker {self.server.address} is away; this is settled when it is back")
+        with self.server.turn():
+            if self.owner.ended and not self.is_inside:
+                with self.turn():
+                    twice(lambda: self.owner.poll(only=window))
+
+    def start(self) -> None:
+        if self.thread is None and not (self.owner.is_idle and self.owner.needs_heir):
+            self.thread = threading.Thread(target=self.run, name="celeriac-postgres", daemon=True)
+            self.thread.start()
+            if detect_environment() != "default":
+                start_native_thread(self.renew_while_blocked, self.thread)
+        self.hurry()
+
+    def hurry(self) -> None:
+        """Wakes the thread if a poll has become due before its time."""
+        if self.thread and self.owner.due() < self.sleeps_until:
+            self.bell.ring()
+
+    def run(self) -> None:
+        while os.getpid() == self.pid:  # a greenlet survives a fork
+            self.sleeps_until = -math.inf
+            self.bell.clear()
+            self.listen()
+            with self.server.lock:
+                if self.owner.is_idle and (self.owner.needs_heir or monotonic() >= self.used_at + LINGER):
+                    return self.stop()
+                if monotonic() >= max(self.owner.due(), self.retries_at):
+                    self.poll()
+            # In this order, a change either counts here or rings the bell.
+            self.sleeps_until = math.inf
+            due = max(self.owner.due(), self.retries_at)
+            self.sleeps_until = min(due, monotonic() + LINGER)
+            sockets = [self.listener.pgconn.socket] if self.listener else []
+            wait([self.bell.fd, *sockets], self.sleeps_until - monotonic())
+
+    def poll(self) -> None:
+        try:
+            self.is_inside = True
+            twice(self.owner.poll)
+            self.failures = 0
+        except Exception as error:
+            self.retries_at = monotonic() + min(FIRST_RETRY * 2 ** min(self.failures, 10), LONGEST_RETRY)
+            self.failures += 1
+            for subscription in self.owner.subscriptions:
+                subscription.inbox.error = error
+                subscription.inbox.ring()
+        else:
+            for subscription in self.owner.subscriptions:
+                subscription.inbox.error = None
+        finally:
+            self.is_inside = False
+
+    def stop(self) -> None:
+        """After a failure the owner stays, so that its temporary queues await a client that connects again."""
+        self.thread, self.failures = None, 0
+        self.drop_listener()
+        if not self.owner.needs_heir:
+            with suppress(Lost, Refused):
+                self.owner.leave()
+        self.server.close_if_unused()
+
+    def listen(self) -> None:
+        """Passes on the notifications that `sql/waking.sql` describes. Polling alone is right, so errors only log."""
+        if self.listener and not (self.owner.may_listen and self.listener.is_open()):
+            self.drop_listener()
+        if not self.listener and self.owner.may_listen and not self.owner.needs_heir and monotonic() >= self.listens_at:
+            try:
+                self.listener = self.server.connect()
+                for statement in LISTEN:
+                    self.listener.call(statement)
+                self.owner.listens = True
+                self.owner.wake("")
+            except (Lost, Refused) as error:
+                logger.info("Polling without notifications: %s", error)
+                self.drop_listener()
+                self.listens_at = monotonic() + LISTEN_PAUSE
+        for payload in self.listener.notifications() if self.listener else ():
+            quiet, _, queue = payload.partition(" ")
+            # Any session of the database can notify.
+            self.owner.wake(*((queue, float(quiet) / 1000) if quiet.isdecimal() else ("", 0.1)))
+
+    def drop_listener(self) -> None:
+        if self.listener:
+            self.listener.close()
+        self.listener, self.owner.listens = None, False
+
+    def renew_while_blocked(self, thread: threading.Thread) -> None:
+        """With gevent or eventlet the thread is a greenlet, which a task can keep from running."""
+        while self.thread is thread:
+            sleep(self.owner.lapses_after / 4)
+            if self.owner.id is not None and monotonic() - self.owner.polled_at > self.owner.lapses_after / 3:
+                with suppress(Lost, Refused), closing(self.server.connect()) as link:
+                    link.call("CALL @schema@.renew($1)", self.owner.id)
+
+
+def twice(poll: Callable[[], Any]) -> Any:
+    """The second poll is an heir's, so a cut connection or a lapsed lease disturbs nobody."""
+    try:
+        return poll()
+    except Lost as error:
+        logger.info("Taking a new lease: %s", error)
+    return poll()
+
+
+def start_native_thread(function: Callable[..., None], *args: Any) -> None:
+    if detect_environment() == "gevent":
+        start = sys.modules["gevent.monkey"].get_original("_thread", "start_new_thread")
+    else:
+        start = sys.modules["eventlet.patcher"].original("_thread").start_new_thread
+    start(function, args)

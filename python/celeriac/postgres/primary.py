@@ -1,0 +1,88 @@
+"""Finds the primary of an address, and makes sure of its schema (`crates/postgres/src/link/target.rs`)."""
+
+from __future__ import annotations
+
+import re
+from time import monotonic
+
+from . import schema
+from .address import Address
+from .errors import Lost, Refused
+from .link import Link, hosts
+
+OLDEST_SERVER = 13
+#: Other processes may be installing the schema too, and a table may be locked.
+SCHEMA_TIMEOUT = 60.0
+
+FACTS = """SELECT current_setting('transaction_read_only') = 'on', current_setting('server_version_num')::integer,
+    pg_backend_pid(), extract(epoch FROM pg_postmaster_start_time())::float8"""
+IS_AT_WORK = """SELECT true FROM pg_stat_activity
+    WHERE pid = $1 AND state = 'active' AND wait_event_type IS DISTINCT FROM 'Client'"""
+#: libpq gives no code for a failed login. In another language, these count as an outage.
+REFUSALS = re.compile(r'password authentication failed|no password supplied|" does not exist|invalid \w+ value')
+
+
+def connect(address: Address, has_logged_in: bool) -> Link:
+    """After a first login, a refused one may be a password that is being changed."""
+    link = find(address, has_logged_in)
+    try:
+        install(link)
+    except BaseException:
+        link.close()
+        raise
+    link.is_forgotten = is_forgotten
+    return link
+
+
+def find(address: Address, has_logged_in: bool) -> Link:
+    reasons = []
+    for parameters in hosts(address):
+        try:
+            return examine(Link(address, parameters))
+        except Lost as error:
+            reasons.append(str(error))
+    reason = "; ".join(dict.fromkeys(reasons))
+    if not has_logged_in and all(map(REFUSALS.search, reasons)):
+        raise address.refusal(reason)
+    raise Lost(f"Cannot connect to the broker {address}: {reason}")
+
+
+def examine(link: Link) -> Link:
+    deadline = monotonic() + link.address.connect_timeout
+    is_read_only, version, process, link.server_started = link.call(FACTS, deadline=deadline)
+    if is_read_only:
+        host = f"{link.pgconn.host.decode()}:{link.pgconn.port.decode()}"
+        link.close()
+        raise Lost(f"{host} is a standby, or only allows reading")
+    if version < OLDEST_SERVER * 10_000:
+        link.close()
+        raise link.address.refusal(f"celeriac needs PostgreSQL {OLDEST_SERVER} or newer")
+    link.process = process if process == link.pgconn.backend_pid else None
+    return link
+
+
+def install(link: Link) -> None:
+    deadline = monotonic() + SCHEMA_TIMEOUT
+    if link.call("SELECT to_regclass('@schema@.version') IS NULL", deadline=deadline)[0]:
+        link.call(schema.installation(), deadline=deadline)
+    newest = "SELECT number, oldest_client FROM @schema@.version ORDER BY number DESC LIMIT 1"
+    number, oldest_client = link.call(newest, deadline=deadline) or (0, 0)
+    if oldest_client > schema.VERSION:
+        raise link.address.refusal(
+            f"its schema {link.address.schema} has version {number}, which is too new for this celeriac with "
+            f"version {schema.VERSION}; upgrade celeriac"
+        )
+
+
+def is_forgotten(link: Link) -> bool:
+    """Whether a primary answers, and does not say that it is at work for this link."""
+    try:
+        other = find(link.address, has_logged_in=True)
+        try:
+            if link.process is None or other.server_started != link.server_started:
+                return True
+            return not other.call(IS_AT_WORK, link.process, deadline=monotonic() + link.address.connect_timeout)
+        finally:
+            other.close()
+    except (Lost, Refused):
+        return False

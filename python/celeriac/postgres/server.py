@@ -1,0 +1,89 @@
+"""The one connection on which a process makes all its calls to a broker, whatever its threads and kombu's pools."""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from time import monotonic
+from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
+
+from .address import Address
+from .errors import Lost
+
+if TYPE_CHECKING:
+    from .link import Link, Row
+
+
+class Server:
+    def __init__(self, address: Address) -> None:
+        self.address = address
+        #: The only lock of this package. A signal's handler may send or cancel in the middle of a call, and with two
+        #: locks it could wait for a thread that waits for it.
+        self.lock = threading.RLock()
+        self.link: Link | None = None
+        #: The open kombu connections.
+        self.users: WeakSet[Any] = WeakSet()
+        self.is_calling = False
+        self.has_logged_in = False
+        #: When the last attempt to connect has failed, and why.
+        self.failure = (-math.inf, "")
+
+    @contextmanager
+    def turn(self, deadline: float = math.inf) -> Iterator[None]:
+        """Holds the lock. Those who have waited behind a failed attempt to connect fail with it."""
+        asked = monotonic()
+        if deadline < math.inf:
+            if not self.lock.acquire(timeout=max(deadline - asked, 0)):
+                raise Lost(f"The broker {self.address} has not answered in time")
+            self.lock.release()
+        with self.lock:
+            if self.failure[0] > asked:
+                raise Lost(self.failure[1])
+            yield
+
+    def call(self, sql: str, *values: Any, deadline: float = math.inf) -> Row:
+        """See `Link.call`. A connection that has ended while it was idle is replaced first."""
+        with self.turn(deadline):
+            if self.is_calling:  # a signal's handler has interrupted this thread
+                with closing(self.connect()) as link:
+                    return link.call(sql, *values, deadline=deadline)
+            try:
+                self.is_calling = True
+                return self.open_link().call(sql, *values, deadline=deadline)
+            finally:
+                self.is_calling = False
+
+    def open(self) -> bool:
+        """Connects unless it is connected, and returns whether no pooler is in between."""
+        with self.turn():
+            link = self.link if self.is_calling else self.open_link()
+            return link is not None and link.process is not None
+
+    def close_if_unused(self) -> None:
+        if not self.users and self.lock.acquire(blocking=False):
+            try:
+                if self.link and not self.is_calling:
+                    self.link.close()
+            finally:
+                self.lock.release()
+
+    def open_link(self) -> Link:
+        if self.link is None or not self.link.is_open():
+            self.link = None
+            try:
+                self.link = self.connect()
+            except Lost as error:
+                self.failure = (monotonic(), str(error))
+                raise
+        return self.link
+
+    def connect(self) -> Link:
+        """A further connection, which the caller closes."""
+        from .primary import connect
+
+        link = connect(self.address, self.has_logged_in)
+        self.has_logged_in = True
+        return link
