@@ -6,8 +6,8 @@ import os
 import re
 
 OWN_COMMANDS = (
-    "check", "check-worker", "demo", "export-config", "failed", "limits", "monitor", "probe", "redis", "schedule",
-    "show",
+    "check", "check-worker", "demo", "export-config", "failed", "limits", "monitor", "postgres", "probe", "redis",
+    "schedule", "show",
 )  # fmt: skip
 #: Options that a task does not depend on, and whether they take a value. Celery runs without them.
 OWN_OPTIONS = {

@@ -16,6 +16,7 @@ CELERYS = ("beat", "flower", "multi", "shell")
 #: The section with the options of a command that has subcommands.
 SUBCOMMANDS = {
     "redis": "redis doctor",
+    "postgres": "postgres migrate",
     "schedule": "schedule list",
     "failed": "failed list",
     "limits": "limits list",
@@ -80,7 +81,7 @@ def wrong_options(words: list[str], documented: dict[str, set[str]]) -> Iterator
     for word in words:
         if command == "celeriac" and word in (*CELERYS, "run"):
             return
-        if command == "celeriac" and word in documented.keys() | {"list", "redis", "schedule", "failed", "limits"}:
+        if command == "celeriac" and word in documented.keys() | {"list", *SUBCOMMANDS}:
             command = word
             known = documented.get(SUBCOMMANDS.get(word, word), set()) | {"--help", "-h"}
             if word in ("inspect", "control"):

@@ -7,7 +7,7 @@
 //! | `app` | what the worker's start says about the app |
 //! | `health` | the address and the file of health checks |
 //! | `uses` | what the worker would do on a broker |
-//! | `broker`, `tls`, `rights`, `rabbitmq`, `limits` | whether the brokers allow that |
+//! | `broker`, `tls`, `rights`, `rabbitmq`, `limits`, `postgres`, `requests` | whether the brokers allow that |
 //! | `cluster_limits` | the limit store, and workers that do not obey them |
 //! | `store` | the result store and the fast paths |
 //! | `defaults` | the mode of delivery, and its prices |
@@ -23,8 +23,10 @@ mod health;
 mod limits;
 pub mod options;
 mod output;
+mod postgres;
 mod process;
 mod rabbitmq;
+mod requests;
 mod rights;
 mod store;
 mod tls;

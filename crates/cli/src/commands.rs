@@ -8,7 +8,7 @@ use celeriac_broker::StandardFeature;
 
 use self::Runner::{AppOrBroker, Client, Local, Own, Python};
 use crate::python::{self, Globals, Stop};
-use crate::{check, export, monitor};
+use crate::{check, export, monitor, postgres};
 
 /// Runs a command line, whose command is at this position.
 type Run = fn(&[String], usize) -> Result<ExitCode, Stop>;
@@ -44,6 +44,7 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("limits", Python(monitor::run), "Show or return the tasks that wait for their limits"),
     ("show", Python(monitor::run), "Show what a task does, what waits, and what is slow"),
     ("export-config", Python(export::run), "Write the settings of an app to a file for Rust programs"),
+    ("postgres", Python(postgres::run), "Install the schema of a PostgreSQL broker, or print its SQL"),
     ("status", Client, "Show the workers that are online"),
     ("inspect", Client, "Ask workers for information"),
     ("control", Client, "Control workers"),

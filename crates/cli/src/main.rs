@@ -1,7 +1,7 @@
 //! The command `celeriac`.
 //!
 //! `commands.rs` has the table of all commands. `python.rs` runs those of a Python app, `check.rs`, `monitor.rs`,
-//! `export.rs`, `demo.rs` and `redis.rs` are celeriac's own.
+//! `export.rs`, `demo.rs`, `postgres.rs` and `redis.rs` are celeriac's own.
 //! `help.rs` completes `--help`, and `page.rs` generates `docs/reference/command-line.md`.
 
 mod allocator;
@@ -13,6 +13,7 @@ mod help;
 mod monitor;
 #[cfg(test)]
 mod page;
+mod postgres;
 mod python;
 mod redis;
 mod table;

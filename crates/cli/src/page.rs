@@ -24,7 +24,7 @@ Rust program the same commands for its own tasks.
 const OTHERS: &str = "\
 | `run`, `demo`, `redis` | See below |
 
-Only `celeriac` has [`check`](../guides/check.md), [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `show`, [`export-config`](../guides/move-a-task.md), `run`, `demo` and `redis`. For a
+Only `celeriac` has [`check`](../guides/check.md), [`multi`](../guides/multi.md), [`monitor`](../guides/monitor.md), [`failed`](../guides/failed-tasks.md), `show`, [`export-config`](../guides/move-a-task.md), [`postgres`](../brokers/postgresql.md#schema-and-roles), `run`, `demo` and `redis`. For a
 Python app, [`beat`](../guides/periodic-tasks.md) also takes all of Celery's options.
 
 With `-A APP`, the app's own Celery runs all other commands, such as `shell` and `flower`; `amqp`, `graph`,
@@ -85,6 +85,7 @@ fn page() -> String {
     page += &sections(&program, "");
     page += &sections(&Command::new("").subcommands(crate::monitor::commands()), "");
     page += &section(&crate::export::Options::command(), "export-config");
+    page += &sections(&crate::postgres::Command::command(), "postgres ");
     page += &sections(&crate::Cli::command(), "");
     let environment = program.get_after_help().map(ToString::to_string).unwrap_or_default();
     page + ENVIRONMENT + &format!("```text\n{environment}\n```\n")

@@ -17,9 +17,12 @@
 //! | `connection`, `life`, `topology`, `ledger` | the calls of a connection |
 //! | `row`, `outbox` | messages as columns, and sending them together |
 //! | `consume` | sessions, and the owner of what they hold |
+//! | `admin` | what the commands `postgres migrate` and `check` ask |
 //!
 //! `README.md` has the design of the schema.
 
+#[doc(hidden)]
+pub mod admin;
 mod connection;
 mod consume;
 mod description;

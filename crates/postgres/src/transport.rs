@@ -44,6 +44,12 @@ impl PostgresTransport {
         &self.server.target.schema
     }
 
+    /// libpq's settings that have no effect on it, each with the reason.
+    #[doc(hidden)]
+    pub fn ignored(&self) -> &[String] {
+        &self.server.target.address.ignored
+    }
+
     async fn open(&self, terms: Option<LeaseTerms>) -> Result<Arc<dyn Connection>, Error> {
         let (server, lost) = (self.server.clone(), self.lost.clone());
         Ok(Arc::new(IO.run(PostgresConnection::open(server, lost, terms)).await?))

@@ -59,9 +59,10 @@ def any_connection(app: Any) -> dict[str, Any]:
     """Celery applies the settings to an address from the environment too, but not the parameters of the app's URL."""
     driver = app.connection_for_write().transport.driver_type
     scheme = connection_facts(app.connection_for_write, [])["url"].partition(":")[0]
-    if driver not in ("amqp", "redis"):
+    kind = scheme if scheme in ("sentinel", "postgres", "postgresql") else driver
+    if kind not in ("amqp", "redis", "sentinel", "postgres", "postgresql"):
         return connection_facts(app.connection_for_write, [])
-    url = f"{scheme if scheme == 'sentinel' else driver}://{ANY_HOST}"
+    url = f"{kind}://{ANY_HOST}"
     return connection_facts(partial(app.connection_for_write, url), [])
 
 

@@ -18,9 +18,10 @@ use tokio::time::timeout;
 use super::app::Worker;
 use super::findings::{About, Area, Findings, Status};
 use super::process::AppProcess;
-use super::rights;
+use super::requests::{reason, within};
 use super::tls::Tls;
 use super::uses::{self, Use};
+use super::{postgres, rights};
 use crate::python::failover;
 
 /// One broker, and what the worker would do there.
@@ -32,10 +33,18 @@ struct Role {
     uses: Vec<Use>,
 }
 
+/// An address that has answered, or that has no server.
+enum Opened {
+    Local,
+    Connected(Arc<dyn Connection>),
+    Postgres(Box<postgres::Server>),
+}
+
 pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     for role in roles(worker, process, findings) {
         let opened =
-            join_all(role.addresses.iter().map(|(_, transport)| open(&**transport, &role, process))).await;
+            join_all(role.addresses.iter().map(|(url, transport)| open(url, &**transport, &role, process)))
+                .await;
         let used = opened.iter().position(Result::is_ok);
         for (index, ((url, transport), opened)) in role.addresses.iter().zip(opened).enumerate() {
             let mut about = findings.about(role.area, Some(&transport.display_url()));
@@ -46,8 +55,17 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
                 Err(reason) => about
                     .error("connection", reason)
                     .advise("Check the address, the credentials and the TLS options."),
-                Ok(None) => examine_local(url, &**transport, &worker.report.worker.identity, &mut about),
-                Ok(Some(connection)) => {
+                Ok(Opened::Local) => {
+                    examine_local(url, &**transport, &worker.report.worker.identity, &mut about)
+                }
+                Ok(Opened::Postgres(server)) => {
+                    server.describe(&mut about);
+                    if used == Some(index) && !server.examine(worker, &role.queues, process, &mut about).await
+                    {
+                        findings.lacks_schema = true;
+                    }
+                }
+                Ok(Opened::Connected(connection)) => {
                     describe(url, &**transport, &mut about);
                     if used == Some(index) {
                         examine_use(&role, url, &**transport, &*connection, process, &mut about).await;
@@ -130,14 +148,18 @@ fn check_of(transport: &dyn Transport) -> Check {
     transport.description().map_or(Check::Queues, |broker| broker.check)
 }
 
-/// `None` for a broker without a server.
 async fn open(
+    url: &str,
     transport: &dyn Transport,
     role: &Role,
     process: &AppProcess,
-) -> Result<Option<Arc<dyn Connection>>, String> {
-    if matches!(check_of(transport), Check::File | Check::Unreachable) {
-        return Ok(None);
+) -> Result<Opened, String> {
+    match check_of(transport) {
+        Check::File | Check::Unreachable => return Ok(Opened::Local),
+        Check::Postgres => {
+            return Ok(Opened::Postgres(Box::new(postgres::Server::open(url, process).await?)));
+        }
+        _ => {}
     }
     let connection = within(process, transport.connect()).await.map_err(reason)?;
     // A replica of Redis accepts connections, but none of the transport's scripts.
@@ -147,7 +169,7 @@ async fn open(
     {
         return Err(reason(error));
     }
-    Ok(Some(connection))
+    Ok(Opened::Connected(connection))
 }
 
 fn describe(url: &str, transport: &dyn Transport, about: &mut About<'_>) {
@@ -236,21 +258,5 @@ fn examine_local(url: &str, transport: &dyn Transport, user: &Identity, about: &
                 format!("cannot write to {} or its folder: {}", url.path, std::io::Error::from(error)),
             )
             .advise("Create the folder, and let the worker's user write to both."),
-    }
-}
-
-async fn within<T>(
-    process: &AppProcess,
-    request: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
-    let silence = |_| Error::Lost(format!("no answer within {} s", process.timeout.as_secs_f64()));
-    timeout(process.timeout, request).await.map_err(silence)?
-}
-
-/// An error without the broker's URL, which a finding has anyway.
-fn reason(error: Error) -> String {
-    match error {
-        Error::Connect { reason, .. } | Error::AccessRefused { reason, .. } | Error::Lost(reason) => reason,
-        other => other.to_string(),
     }
 }

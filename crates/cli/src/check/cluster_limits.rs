@@ -36,6 +36,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
         }
         return;
     };
+    let lacks_schema = findings.lacks_schema;
     let mut about = findings.about(Area::LimitStore, Some(store.display_url()));
     let obeying = match within(process, store.list(Query::default())).await {
         Ok(listing) => listing.workers,
@@ -52,6 +53,9 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
     durability(&store, process, &mut about).await;
     if limited.is_empty() {
         return;
+    }
+    if lacks_schema {
+        return about.not_checked("other workers", "the broker's schema is not ready");
     }
     match within(process, others(worker, process, &obeying)).await {
         Ok(warnings) => warnings.iter().for_each(|warning| {

@@ -1,5 +1,6 @@
 //! The parts of `docs/reference/guarantees.md` that apply to an app. None is a warning, so `--strict` passes.
 
+use celeriac_broker::description::Check;
 use celeriac_broker::{QueueKind, Transport};
 use celeriac_worker::settings::{Cure, Policy, Scope};
 
@@ -65,11 +66,14 @@ fn fixed_delivery(policy: &Policy) -> &'static str {
 /// Those of `docs/reference/prefetching.md` that a fixed count does not have.
 fn adaptive_prices(broker: &dyn Transport) -> Vec<&'static str> {
     let mut prices = Vec::new();
-    if !broker.quirks().prefetch_only_grows {
+    let quirks = broker.quirks();
+    if !quirks.prefetch_only_grows && !quirks.flags_revoked {
         prices.push("long tasks stay in their queue, so a worker that has missed their revoke may run them");
+    }
+    if !quirks.prefetch_only_grows && !quirks.holds_countdowns {
         prices.push("countdowns stay in their queue while all slots are busy, and look like a backlog");
     }
-    if broker.quirks().has_policies {
+    if quirks.has_policies {
         prices.push("RabbitMQ drops more tasks for expires or a policy, without a result");
     }
     prices
@@ -119,7 +123,9 @@ fn cures(worker: &Worker, policy: &Policy, broker: &dyn Transport, about: &mut A
         }
     };
     for cure @ Cure { name, switch, scope, cures, .. } in policy.cures() {
-        if applies(*scope) {
+        // On PostgreSQL every worker renews its leases, also Celery's, so only the early return makes a difference.
+        let is_postgres = broker.description().is_some_and(|broker| broker.check == Check::Postgres);
+        if applies(*scope) || (is_postgres && *switch == "celeriac_early_return") {
             let advice = format!("trade-off: {} {switch} = False turns it off.", policy.trade_off(cure));
             about.add(Status::Ok, "gain", format!("{name}. {cures}")).advise(advice);
         }

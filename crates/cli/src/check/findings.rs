@@ -49,6 +49,9 @@ pub struct Findings {
     pub fast_paths: BTreeMap<String, String>,
     #[serde(skip)]
     pub has_results_in_redis: bool,
+    /// A connection to one of the brokers would install its schema, or fail.
+    #[serde(skip)]
+    pub lacks_schema: bool,
 }
 
 /// Adds findings about one server, or about the app.

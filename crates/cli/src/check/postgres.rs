@@ -1,0 +1,203 @@
+//! PostgreSQL as the broker. A connection of the transport would install the schema, so this has one of its own.
+
+use std::time::Duration;
+
+use celeriac::cli::parts::plural;
+use celeriac_broker::Error;
+use celeriac_postgres::PostgresTransport;
+use celeriac_postgres::admin::{Admin, ConnectionLimit, Facts, Holder, MOST_COUNTED, SchemaState};
+use celeriac_worker::TaskQueue;
+
+use super::app::Worker;
+use super::findings::About;
+use super::process::AppProcess;
+use super::requests::{reason, within};
+use super::uses;
+
+/// The connections of a worker, without those of its pool.
+const OWN_CONNECTIONS: usize = 2;
+/// The default of `broker_pool_limit`: the most with which the threads of a process send.
+const POOL_LIMIT: usize = 10;
+/// A snapshot is old after so many transactions, or after this time.
+const OLD: (i32, Duration) = (10_000, Duration::from_secs(300));
+/// The most permissions that a finding names.
+const MAX_NAMES: usize = 3;
+const GRANT: &str = "Have an administrator run what `celeriac -A APP postgres migrate --sql` prints.";
+
+pub struct Server {
+    admin: Admin,
+    facts: Facts,
+    schema: String,
+}
+
+impl Server {
+    pub async fn open(url: &str, process: &AppProcess) -> Result<Self, String> {
+        let transport = url.parse::<PostgresTransport>().map_err(|error| error.reason)?;
+        let admin = within(process, Admin::open(&transport)).await.map_err(reason)?;
+        let facts = within(process, admin.facts()).await.map_err(reason)?;
+        Ok(Server { admin, facts, schema: transport.schema().name().to_owned() })
+    }
+
+    pub fn describe(&self, about: &mut About<'_>) {
+        let Facts { version, sslmode, has_tls, is_pooled, .. } = &self.facts;
+        let connected = format!("connected to PostgreSQL {}", version.split(' ').next().unwrap_or_default());
+        match has_tls {
+            Some(false) => about.ok("connection", format!("{connected} without TLS")),
+            Some(true) if sslmode == "verify-full" => {
+                about.ok("connection", format!("{connected} by TLS; certificate and host name are verified"))
+            }
+            Some(true) => about
+                .warning("connection", format!("{connected} by TLS, but sslmode={sslmode} accepts any host"))
+                .advise("Put sslmode=verify-full into the URL."),
+            None => {
+                about.ok("connection", connected);
+                about.not_checked("TLS", "the server does not see the connection to the pooler");
+            }
+        }
+        if *is_pooled {
+            about
+                .ok("pooler", "no notification passes it, so workers poll, and idle ones start a task later");
+        }
+    }
+
+    /// Returns whether the schema is ready for use.
+    pub async fn examine(
+        &self,
+        worker: &Worker,
+        queues: &[TaskQueue],
+        process: &AppProcess,
+        about: &mut About<'_>,
+    ) -> bool {
+        let is_ready = schema(&self.schema, within(process, self.admin.schema()).await, about);
+        for queue in queues.iter().filter(|_| is_ready) {
+            let lengths = within(process, self.admin.lengths(queue.name())).await;
+            let is_lost = matches!(lengths, Err(Error::Lost(_)));
+            length(queue, lengths, about);
+            if is_lost {
+                return false;
+            }
+        }
+        priorities(worker, queues, about);
+        match within(process, self.admin.connection_limit()).await {
+            Ok(limit) => connections(&limit, worker, self.facts.is_pooled, about),
+            Err(error) => about.not_checked("connections", reason(error)),
+        }
+        match within(process, self.admin.oldest_holder()).await {
+            Ok(holder) => dead_rows(holder, about),
+            Err(error) => about.not_checked("vacuum", reason(error)),
+        }
+        settings(&self.facts, about);
+        is_ready
+    }
+}
+
+fn schema(name: &str, state: Result<SchemaState, Error>, about: &mut About<'_>) -> bool {
+    match &state {
+        Ok(SchemaState::Ready(version)) => {
+            about.ok("schema", format!("{name} has version {version}"));
+            about.ok("rights", "the permissions suffice");
+        }
+        Ok(SchemaState::Missing { may_create: true }) => {
+            about.ok("schema", format!("{name} is not installed; the worker installs it"))
+        }
+        Ok(SchemaState::Missing { may_create: false }) => about
+            .error("schema", format!("{name} is not installed, and the role may not create it"))
+            .advise(GRANT),
+        Ok(SchemaState::Forbidden(lacking)) => {
+            let mut names = lacking[..lacking.len().min(MAX_NAMES)].join("; ");
+            if lacking.len() > MAX_NAMES {
+                names += &format!("; and {} more", lacking.len() - MAX_NAMES);
+            }
+            about
+                .error("rights", format!("the role lacks these permissions in {name}: {names}"))
+                .advise(GRANT)
+        }
+        Err(error) => _ = about.error("schema", reason(error.clone())),
+    }
+    matches!(state, Ok(SchemaState::Ready(_)))
+}
+
+fn length(queue: &TaskQueue, lengths: Result<(Option<i64>, i64), Error>, about: &mut About<'_>) {
+    let subject = uses::subject(queue);
+    let counted = |count: i64, noun| match count {
+        0 => format!("no {noun}s"),
+        _ if count >= MOST_COUNTED.into() => format!("at least {count} {noun}s"),
+        _ => format!("{count} {}", plural(count.unsigned_abs(), noun)),
+    };
+    match lengths {
+        Ok((None, _)) if queue.no_declare => about
+            .error(&subject, "it does not exist")
+            .advise("The worker does not create this queue. Create it, or leave it out with -X."),
+        Ok((None, 0)) => about.ok(&subject, "not found; the worker creates missing queues"),
+        Ok((Some(due), 0)) => about.ok(&subject, format!("{} waiting", counted(due, "message"))),
+        Ok((due, later)) => {
+            let (due, later) = (counted(due.unwrap_or(0), "message"), counted(later, "countdown"));
+            about.ok(&subject, format!("{due} waiting, and {later}"));
+        }
+        Err(error) => _ = about.error(&subject, reason(error)),
+    }
+}
+
+/// A call may have a priority that no task shows.
+fn priorities(worker: &Worker, queues: &[TaskQueue], about: &mut About<'_>) {
+    const NONE: &str = "they have no effect, because no queue has a max_priority";
+    let is_asked_for = worker.report.tasks.values().any(|task| task.priority.is_some());
+    match queues.iter().any(|queue| queue.queue.max_priority.is_some_and(|most| most > 0)) {
+        _ if queues.is_empty() => {}
+        true => about.ok("priorities", "the highest runs first, unlike on Redis"),
+        false if is_asked_for => about
+            .warning("priorities", NONE)
+            .advise("Set task_queue_max_priority. The highest then runs first, unlike on Redis."),
+        false => about.ok("priorities", NONE),
+    }
+}
+
+fn connections(limit: &ConnectionLimit, worker: &Worker, is_pooled: bool, about: &mut About<'_>) {
+    let (ConnectionLimit { name, most, used, reserved }, pool) = (limit, &worker.report.worker);
+    let slots = pool.autoscale.map_or(pool.concurrency, |(highest, _)| highest);
+    let has_children = ["prefork", "spawn"].contains(&pool.pool.as_str());
+    let senders = if has_children { slots } else { slots.min(pool.processes * POOL_LIMIT) };
+    let message = format!(
+        "{used} of {most} are in use ({name}); this worker needs {OWN_CONNECTIONS}, up to {senders} more if its tasks \
+         send, and those for results"
+    );
+    let free = usize::try_from(most - used - reserved).unwrap_or(0);
+    if is_pooled {
+        about.ok("connections", format!("{message}, but takes them from the pooler"));
+    } else if free < OWN_CONNECTIONS + senders {
+        about
+            .warning("connections", message)
+            .advise(format!("Only {free} are free. Raise the limit, or use PgBouncer."));
+    } else {
+        about.ok("connections", message);
+    }
+}
+
+fn dead_rows(holder: Option<Holder>, about: &mut About<'_>) {
+    let is_old = |holder: &Holder| holder.transactions >= OLD.0 || holder.age >= Some(OLD.1);
+    let Some(Holder { name, transactions, age }) = holder.filter(is_old) else {
+        return about.ok("vacuum", "no old snapshot keeps dead rows");
+    };
+    let age = age.map(|age| format!(" and is {} s old", age.as_secs())).unwrap_or_default();
+    about
+        .warning("vacuum", format!("{name} keeps the dead rows of the last {transactions} transactions{age}"))
+        .advise("Until it ends or catches up, the broker's tables grow, and workers slow down.");
+}
+
+fn settings(facts: &Facts, about: &mut About<'_>) {
+    for name in &facts.switched_off {
+        let (subject, effect) = match name.as_str() {
+            "fsync" => ("durability", "a crash of the host can lose or corrupt the queues"),
+            _ => ("vacuum", "the broker's tables grow until somebody runs VACUUM"),
+        };
+        about.warning(subject, format!("{name} is off, so {effect}")).advise(format!("Turn {name} on."));
+    }
+    if facts.encoding != "UTF8" {
+        about
+            .warning(
+                "encoding",
+                format!("it is {}, so names and ids outside ASCII may be refused", facts.encoding),
+            )
+            .advise("Use a database with the encoding UTF8.");
+    }
+}

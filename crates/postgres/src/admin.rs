@@ -1,0 +1,84 @@
+//! What `celeriac postgres migrate` and `celeriac check` do. Unlike a connection of the transport, it installs the schema only
+//! on request.
+
+mod facts;
+mod grants;
+
+use std::sync::Arc;
+
+use celeriac_broker::Error;
+use celeriac_postgres_client::{Fault, Session};
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
+
+pub use self::facts::{ConnectionLimit, Facts, Holder, SchemaState};
+pub use self::grants::script;
+use crate::link::{Parameter, Target, column};
+use crate::schema::VERSION;
+use crate::transport::PostgresTransport;
+
+/// Counting stops here, because it reads an entry of an index for each message.
+pub const MOST_COUNTED: i32 = 100_000;
+
+/// A connection to the primary, on the caller's runtime.
+pub struct Admin {
+    target: Arc<Target>,
+    session: Session,
+    is_pooled: bool,
+}
+
+/// What [`Admin::migrate`] has done, with the version that the schema has now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Migration {
+    /// The schema was missing.
+    Installed(i32),
+    /// Nothing.
+    Found(i32),
+}
+
+impl Admin {
+    /// Connects.
+    ///
+    /// # Errors
+    /// When no primary accepts the login.
+    pub async fn open(transport: &PostgresTransport) -> Result<Self, Error> {
+        let target = transport.server.target.clone();
+        let (session, backend) = target.connect_to_primary().await?;
+        Ok(Admin { target, session, is_pooled: backend.process.is_none() })
+    }
+
+    /// Installs the schema unless it is there.
+    ///
+    /// # Errors
+    /// When the role may not, or the schema is too new.
+    pub async fn migrate(&self) -> Result<Migration, Error> {
+        Ok(self.target.install(&self.session).await?.map_or(Migration::Installed(VERSION), Migration::Found))
+    }
+
+    /// The numbers of a queue's due messages and of its countdowns, each up to [`MOST_COUNTED`]. The first is `None` for a
+    /// queue that does not exist.
+    ///
+    /// # Errors
+    /// When the schema cannot be read.
+    pub async fn lengths(&self, queue: &str) -> Result<(Option<i64>, i64), Error> {
+        let sql =
+            "SELECT (SELECT messages FROM @schema@.queue_load($1, $2)), @schema@.count_countdowns($1, $2)";
+        let row = self.row(sql, &[(&queue, Type::TEXT), (&MOST_COUNTED, Type::INT4)]).await?;
+        Ok((column(&row, 0)?, column(&row, 1)?))
+    }
+
+    async fn rows(&self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Vec<Row>, Error> {
+        let rows = self.session.client.query_typed(&self.target.schema.apply(sql), parameters).await;
+        rows.map_err(|error| match Fault::from(error) {
+            Fault::Refused(reason) => {
+                Error::AccessRefused { broker: self.target.display_url.clone(), reason }
+            }
+            fault => Error::Lost(fault.to_string()),
+        })
+    }
+
+    async fn row(&self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error> {
+        let row = self.rows(sql, parameters).await?.pop();
+        row.ok_or_else(|| Error::Lost("the server's answer is empty".to_owned()))
+    }
+}

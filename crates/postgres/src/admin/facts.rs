@@ -1,0 +1,193 @@
+//! The state of a server, as far as an ordinary role sees it. Nothing here changes anything.
+
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use tokio_postgres::types::Type;
+
+use super::Admin;
+use super::grants::Objects;
+use crate::link::{Parameter, column};
+
+const SETTINGS: &str = "
+    SELECT current_setting('server_version'), current_setting('server_encoding'),
+        (SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()),
+        ARRAY(SELECT name FROM pg_settings WHERE name IN ('autovacuum', 'track_counts', 'fsync') AND setting = 'off' ORDER BY 1)";
+
+/// The kind of other roles' processes is hidden, but only clients have both a database and a role.
+const CONNECTION_LIMIT: &str = "
+    WITH client AS (SELECT * FROM pg_stat_activity WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()),
+        login AS (SELECT * FROM pg_roles WHERE rolname = session_user)
+    SELECT * FROM (
+        SELECT 'max_connections', current_setting('max_connections')::bigint, (SELECT count(*) FROM client),
+            (SELECT coalesce(sum(setting::integer), 0) FROM pg_settings, login
+                WHERE name IN ('superuser_reserved_connections', 'reserved_connections') AND NOT rolsuper)
+        UNION ALL SELECT 'the role''s connection limit', rolconnlimit, (SELECT count(*) FROM client WHERE usename = rolname), 0
+            FROM login WHERE rolconnlimit >= 0 AND NOT rolsuper
+        UNION ALL SELECT 'the database''s connection limit', datconnlimit, (SELECT count(*) FROM client WHERE datid = own.oid), 0
+            FROM pg_database AS own, login WHERE datname = current_database() AND datconnlimit >= 0 AND NOT rolsuper
+    ) AS limits (name, most, used, reserved) ORDER BY most - used - reserved LIMIT 1";
+
+/// A transaction that writes to another database counts too, because each snapshot here reaches back to it. Those snapshots
+/// are as old as their cause, so the order puts the cause first. Vacuums keep nothing.
+const OLDEST_HOLDER: &str = "
+    SELECT name, transactions, extract(epoch FROM clock_timestamp() - since)::float8 FROM (
+        SELECT format('the prepared transaction %L of the role %s', gid, owner), age(transaction), prepared, 1 FROM pg_prepared_xacts
+        UNION ALL SELECT format('the replication slot %s', slot_name), age(xmin), NULL, 2 FROM pg_replication_slots
+        UNION ALL SELECT
+            format('%s process %s (role %s, application %L)',
+                CASE WHEN pid IN (SELECT pid FROM pg_stat_replication) THEN 'the standby behind' ELSE 'the transaction of' END,
+                pid, usename, application_name),
+            greatest(age(backend_xid), CASE WHEN datname IS NULL OR datname = current_database() THEN age(backend_xmin) END),
+            xact_start, CASE WHEN age(backend_xid) >= coalesce(age(backend_xmin), 0) THEN 1 ELSE 3 END
+        FROM pg_stat_activity
+        WHERE pid <> pg_backend_pid() AND usesysid IS NOT NULL AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
+    ) AS holders (name, transactions, since, place) WHERE transactions > 0 ORDER BY transactions DESC, place, since LIMIT 1";
+
+/// It reads only catalogs, since even the name of a table needs a permission on its schema. `$1` is the schema's name.
+const PERMISSIONS: &str = "
+    SELECT EXISTS (SELECT FROM pg_class WHERE relnamespace = own.oid AND relname = 'version'),
+        coalesce(has_schema_privilege(own.oid, 'CREATE') AND has_schema_privilege(own.oid, 'USAGE'),
+            has_database_privilege(current_database(), 'CREATE')),
+        ARRAY(SELECT 'USAGE on the schema' WHERE NOT has_schema_privilege(own.oid, 'USAGE'))
+        || ARRAY(
+            SELECT format('%s on %s', string_agg(privilege, ', '), relname)
+            FROM pg_class, unnest('{SELECT, INSERT, UPDATE, DELETE}'::text[]) AS privilege
+            WHERE relnamespace = own.oid AND (relname = ANY ($2) OR relname = 'version' AND privilege = 'SELECT')
+                AND NOT has_table_privilege(pg_class.oid, privilege)
+            GROUP BY relname ORDER BY relname)
+        || ARRAY(
+            SELECT format('EXECUTE on %s', proname) FROM pg_proc
+            WHERE pronamespace = own.oid AND proname = ANY ($3) AND NOT has_function_privilege(pg_proc.oid, 'EXECUTE') ORDER BY 1)
+    FROM (SELECT (SELECT oid FROM pg_namespace WHERE nspname = $1)) AS own (oid)";
+
+/// A server and a connection to it.
+#[derive(Debug)]
+pub struct Facts {
+    /// As the server spells it.
+    pub version: String,
+    /// That of the database.
+    pub encoding: String,
+    /// Which of `autovacuum`, `fsync` and `track_counts` are off.
+    pub switched_off: Vec<String>,
+    /// Whether a pooler is in between.
+    pub is_pooled: bool,
+    /// libpq's parameter.
+    pub sslmode: String,
+    /// `None` if a pooler hides it.
+    pub has_tls: Option<bool>,
+}
+
+/// The limit that leaves the fewest connections.
+#[derive(Debug)]
+pub struct ConnectionLimit {
+    /// Such as `max_connections`.
+    pub name: String,
+    /// Its value.
+    pub most: i64,
+    /// Without this connection.
+    pub used: i64,
+    /// Those for administrators.
+    pub reserved: i64,
+}
+
+/// What keeps the server from removing dead rows.
+#[derive(Debug)]
+pub struct Holder {
+    /// It has no text of a query.
+    pub name: String,
+    /// How many transactions have begun since.
+    pub transactions: i32,
+    /// An ordinary role sees it only for its own and for prepared transactions.
+    pub age: Option<Duration>,
+}
+
+/// Whether the role can use the schema.
+#[derive(Debug)]
+pub enum SchemaState {
+    /// It is not installed.
+    Missing {
+        /// Whether the role could install it.
+        may_create: bool,
+    },
+    /// The role lacks these permissions.
+    Forbidden(Vec<String>),
+    /// It has this version, which suits.
+    Ready(i32),
+}
+
+impl Admin {
+    /// The server's version and settings.
+    ///
+    /// # Errors
+    /// When the server does not tell.
+    pub async fn facts(&self) -> Result<Facts, Error> {
+        let (row, address) = (self.row(SETTINGS, &[]).await?, &self.target.address);
+        let trusts_system = address.text("sslrootcert") == Some("system");
+        let sslmode = address.text("sslmode").unwrap_or(if trusts_system { "verify-full" } else { "prefer" });
+        // A Unix socket has no TLS in any mode.
+        let hosts = address.text("hostaddr").or(address.text("host")).unwrap_or_default();
+        let is_tcp = hosts.split(',').all(|host| !host.is_empty() && !host.starts_with('/'));
+        let has_tls = match sslmode {
+            _ if !self.is_pooled => column(&row, 2)?,
+            "disable" => Some(false),
+            "allow" | "prefer" => None,
+            _ => is_tcp.then_some(true),
+        };
+        Ok(Facts {
+            version: column(&row, 0)?,
+            encoding: column(&row, 1)?,
+            switched_off: column(&row, 3)?,
+            is_pooled: self.is_pooled,
+            sslmode: sslmode.to_owned(),
+            has_tls,
+        })
+    }
+
+    /// The tightest of the limits of the server, the database and the role.
+    ///
+    /// # Errors
+    /// When the server does not tell.
+    pub async fn connection_limit(&self) -> Result<ConnectionLimit, Error> {
+        let row = self.row(CONNECTION_LIMIT, &[]).await?;
+        let number = |index| column(&row, index);
+        Ok(ConnectionLimit {
+            name: column(&row, 0)?,
+            most: number(1)?,
+            used: number(2)?,
+            reserved: number(3)?,
+        })
+    }
+
+    /// What keeps the oldest dead rows, if anything does.
+    ///
+    /// # Errors
+    /// When the server does not tell.
+    pub async fn oldest_holder(&self) -> Result<Option<Holder>, Error> {
+        let Some(row) = self.rows(OLDEST_HOLDER, &[]).await?.pop() else { return Ok(None) };
+        let age =
+            column::<Option<f64>>(&row, 2)?.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        Ok(Some(Holder { name: column(&row, 0)?, transactions: column(&row, 1)?, age }))
+    }
+
+    /// Looks at the schema.
+    ///
+    /// # Errors
+    /// When it is too new.
+    pub async fn schema(&self) -> Result<SchemaState, Error> {
+        let (name, Objects { tables, routines }) =
+            (self.target.schema.name(), Objects::of(&self.target.schema));
+        let parameters: [Parameter<'_>; 3] =
+            [(&name, Type::TEXT), (&tables, Type::TEXT_ARRAY), (&routines, Type::TEXT_ARRAY)];
+        let row = self.row(PERMISSIONS, &parameters).await?;
+        let (missing, lacking) =
+            (SchemaState::Missing { may_create: column(&row, 1)? }, column::<Vec<_>>(&row, 2)?);
+        Ok(match column(&row, 0)? {
+            false => missing,
+            true if lacking.is_empty() => {
+                self.target.version(&self.session).await?.map_or(missing, SchemaState::Ready)
+            }
+            true => SchemaState::Forbidden(lacking),
+        })
+    }
+}
