@@ -11,7 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 README = ROOT / "README.md"
 #: What a snippet contains that needs something of the reader: an app, a folder, a server.
-NEEDS_READER = re.compile(r"\bproj\b|path/to|\b(amqps?|rediss?|sentinel|redis\+\w+)://")
+NEEDS_READER = re.compile(r"\bproj\b|path/to|\b(amqps?|postgresql|rediss?|sentinel|redis\+\w+)://")
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ TESTED_ELSEWHERE = (
     TUTORIAL,  # cargo xtask tutorial
     DOCS / "guides/move-a-task.md",  # tests/operations/tests/moved_task.rs
     DOCS / "guides/async.md",  # tests/operations/tests/async_caller.rs
+    DOCS / "guides/django-postgresql.md",  # tests/operations/tests/postgres_commands.rs
     DOCS / "guides/resumable-tasks.md",  # python/tests/test_resumable_guide.py
 )
 #: How long a worker may take to start, and any other line to end, in seconds.
