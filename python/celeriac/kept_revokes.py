@@ -1,10 +1,11 @@
-"""Stores the revokes that this process sends, if its app sets `celeriac_keep_revokes`.
+"""Stores the revokes that this process sends, if its app sets `celeriac_keep_revokes` or its broker is PostgreSQL.
 
 `crates/worker/src/control/kept.rs` describes the store. Importing the package installs this, before or after Celery.
 """
 
 from __future__ import annotations
 
+import sys
 import time
 from contextlib import suppress
 from functools import wraps
@@ -63,7 +64,8 @@ def keep(
 ) -> None:
     """The parameters are those of `Control.broadcast`, whose further options are arguments too."""
     app = control.app
-    if not own_flag(app, "celeriac_keep_revokes", False):
+    is_set = own_flag(app, "celeriac_keep_revokes", False)
+    if not is_set and not has_rows(app, connection):
         return
     named = {name: options[name] for name in ("task_id", "headers") if name in options}
     request = {
@@ -78,6 +80,16 @@ def keep(
             leave_note(used.default_channel, name, text_of(request, serializer))
         elif used.transport.driver_type == "amqp":
             send_copy(used, f"celeriac.{name}", request, serializer)
+        elif used.transport.driver_type == "postgresql":
+            from .postgres import revoking
+
+            revoking.store(used, request, (name, text_of(request, serializer)) if is_set else None)
+
+
+def has_rows(app: Any, connection: Any) -> bool:
+    """Whether the broker has revokes as rows, which need no option."""
+    is_known = f"{__package__}.postgres" in sys.modules
+    return is_known and (connection or app.pool.connection).transport.driver_type == "postgresql"
 
 
 def send_copy(connection: Any, queue: str, request: dict[str, Any], serializer: str) -> None:

@@ -1,0 +1,43 @@
+"""Stores a revoke before its broadcast, so that it needs no running worker and reaches countdowns in their rows."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from kombu.utils.functional import maybe_list
+
+from .revocation import id_key, stamp_keys
+
+#: The default of `CELERY_WORKER_REVOKE_EXPIRES`, in seconds.
+LIFETIME = 10800
+
+
+def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str] | None) -> None:
+    """The note is a ledger and a text, for `celeriac_keep_revokes`."""
+    # A row would hold for every worker.
+    keys = [] if request["destination"] or request["pattern"] else keys_of(request["method"], request["arguments"])
+    lifetime = float(os.environ.get("CELERY_WORKER_REVOKE_EXPIRES") or LIFETIME)
+
+    def write() -> None:
+        server = connection.default_channel.broker.server
+        if any(keys):
+            server.call("CALL @schema@.revoke($1, $2)", list(filter(None, keys)), lifetime or float("inf"))
+        if note:
+            millis = int(time.time() * 1000)
+            server.call("CALL @schema@.leave_note($1, $2, $3, true)", note[0], note[1].encode(), millis)
+
+    # It waits for an absent server exactly as the broadcast does.
+    connection.ensure(connection.Producer(connection.default_channel), write)()
+    if None in keys:
+        raise ValueError("PostgreSQL stores only ids and stamps that are integers, or texts of up to 1000 bytes")
+
+
+def keys_of(method: str, arguments: Mapping[str, Any]) -> list[str | None]:
+    """As `celery/worker/control.py` reads the arguments."""
+    if method != "revoke_by_stamped_headers":
+        return [id_key(task_id) for task_id in maybe_list(arguments.get("task_id")) or ()]
+    headers = arguments.get("headers") or {}
+    return stamp_keys(dict(pair.split("=")[:2] for pair in headers) if isinstance(headers, list) else headers)
