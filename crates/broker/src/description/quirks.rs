@@ -75,6 +75,7 @@ impl Quirks {
             },
             "postgresql" => Quirks {
                 suits_disabled_prefetch: true,
+                celery_has_event_loop: true,
                 celery_confirms_sends: true,
                 holds_countdowns: true,
                 flags_revoked: true,
