@@ -14,6 +14,7 @@ if not os.path.isdir(package):
     importer["install"](package)
 if __spec__:
     importlib.import_module("celeriac.system.identity").assume()
+importlib.import_module("celeriac.postgres")
 module = "start.launch" if arguments[0].isdigit() else arguments.pop(0)
 try:
     main = importlib.import_module(f"celeriac.{module}").prepare(*arguments)

@@ -117,7 +117,7 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
 
 
 def has_recovery(worker) -> bool:
-    has_log = worker._conninfo.transport.driver_type in ("amqp", "redis", "sql")
+    has_log = worker._conninfo.transport.driver_type in ("amqp", "postgresql", "redis", "sql")
     return has_log and policy.of(worker.app).recovers
 
 

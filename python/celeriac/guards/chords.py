@@ -51,7 +51,7 @@ def follow(app: Any, rules: Policy) -> None:
     global counts_once, waits_for_claims
     counts_once = (rules.skips_repeats or rules.recovers) and not installed.lacks(CHORD_GUARD)
     # With Celery's worker, a part returns after the visibility timeout, by which its claim has expired.
-    has_leases = any(kind in str(app.conf.broker_read_url) for kind in ("redis", "sentinel", "sqs"))
+    has_leases = any(kind in str(app.conf.broker_read_url) for kind in ("postgres", "redis", "sentinel", "sqs"))
     waits_for_claims = has_leases and rules.returns_early
 
 

@@ -28,4 +28,4 @@ def are_confirmed(connection: Any) -> bool:
 def are_durable(app: Any) -> bool:
     """Whether the message then also outlasts a failover."""
     with app.connection_for_write() as connection:
-        return are_confirmed(connection) and connection.transport.driver_type != "redis"
+        return are_confirmed(connection) and connection.transport.driver_type not in ("postgresql", "redis")

@@ -17,7 +17,7 @@ TOKEN = "celeriac_call"
 #: The header of `failed retry` with the id of the task that has failed.
 RETRY_OF = "celeriac_retry_of"
 #: On these brokers, both celeriac and kombu mark every message that comes again.
-MARKING_BROKERS = ("amqp", "pyamqp", "librabbitmq", "redis", "sentinel")
+MARKING_BROKERS = ("amqp", "pyamqp", "librabbitmq", "postgres", "redis", "sentinel")
 
 
 class Message:

@@ -94,10 +94,10 @@ class CeleryWorker:
         temporary = (one for one in app.amqp.queues.consume_from.values() if one.auto_delete or one.exclusive)
         is_temporary = any(one.name == route[1] or one.exchange and one.exchange.name == route[0] for one in temporary)
         with app.connection_for_read() as connection:
-            is_redis = connection.transport.driver_type == "redis"
+            requeues = connection.transport.driver_type in ("postgresql", "redis")
         obstacles = {
             # Other brokers keep a message's age or count its deliveries, and an unseen policy may drop it for that.
-            "Celery's worker hands tasks over only on Redis": not is_redis,
+            "Celery's worker hands tasks over only on Redis": not requeues,
             "it could expire in its queue": request.expires,
             "its queue ends with its workers": is_temporary,
         }
