@@ -34,10 +34,14 @@ BEGIN
 END
 $$;
 
--- Lets these ids run again.
+-- Lets these ids run again. The empty key stands for all ids, and leaves the stamps.
 CREATE PROCEDURE @schema@.undo_revoke(_keys text[]) LANGUAGE plpgsql AS $$
 BEGIN
     CALL @schema@.next_transaction(true);
-    DELETE FROM @schema@.revocation WHERE key = ANY (_keys);
+    IF '' = ANY (_keys) THEN
+        DELETE FROM @schema@.revocation WHERE key > '' AND strpos(key, E'\n') = 0;
+    ELSE
+        DELETE FROM @schema@.revocation WHERE key = ANY (_keys);
+    END IF;
 END
 $$;
