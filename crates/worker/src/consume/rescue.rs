@@ -72,7 +72,7 @@ impl Rescue {
         consumer: &Consumer,
     ) {
         let (queues, is_redis, is_rabbitmq) =
-            (consumer.queues.all(), session.may_roll_back(), session.can_renew());
+            (consumer.queues.all(), has_leases_of_redis(session, consumer), session.can_renew());
         let mut leased = Vec::new();
         for request in requests {
             let Some(tag) = request.ack.tag() else { continue };
@@ -173,6 +173,11 @@ impl Rescue {
             request.forget();
         }
     }
+}
+
+/// Whether its deliveries outlast their queue. PostgreSQL may roll back too, but deletes them with it.
+pub(super) fn has_leases_of_redis(session: &dyn Session, consumer: &Consumer) -> bool {
+    session.may_roll_back() && !consumer.broker.is_postgres()
 }
 
 /// Gives up its delivery, which returns to the queue.

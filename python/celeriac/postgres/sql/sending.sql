@@ -56,8 +56,10 @@ BEGIN
         stamp_keys := ARRAY(SELECT jsonb_array_elements_text(_stamps::jsonb));
     END IF;
     IF due IS NOT NULL THEN
-        -- A worker discards it at once, while the revoke is still known.
-        due := CASE WHEN NOT @schema@.is_revoked(_task_id, stamp_keys) THEN due END;
+        -- A worker discards it at once, while the revoke is still known. A broadcast waits in its workers, because their
+        -- queues end with their connections.
+        due := CASE WHEN NOT @schema@.is_revoked(_task_id, stamp_keys)
+            AND NOT EXISTS (SELECT FROM @schema@.exchange WHERE name = _exchange AND kind = 'fanout') THEN due END;
     END IF;
     INSERT INTO @schema@.message (queue, priority, due_at, task_id, stamps, envelope, body)
     SELECT target,

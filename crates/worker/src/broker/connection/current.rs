@@ -38,6 +38,10 @@ impl BrokerConnection {
         }
     }
 
+    pub(crate) fn is_postgres(&self) -> bool {
+        self.transport.name() == "postgresql"
+    }
+
     /// The current connection.
     ///
     /// # Errors

@@ -10,7 +10,7 @@ use super::DeliveryLoop;
 use crate::acks::{SessionAcks, consumer_timeout};
 use crate::broker::topology::TaskQueue;
 use crate::consume::dispatcher::Dispatcher;
-use crate::consume::rescue::is_deleted;
+use crate::consume::rescue::{has_leases_of_redis, is_deleted};
 use crate::consume::{delayed_delivery, sessions};
 use crate::dispatch::{Broker, Input, Rules};
 use crate::request::{RequestInfo, Stage};
@@ -174,7 +174,7 @@ impl DeliveryLoop {
         // Another worker may have declared a deleted queue again.
         let was_deleted = length.as_ref().map_or_else(is_deleted, |_| self.types.is_classic(&queue));
         // A lease of Redis outlasts its queue.
-        if was_deleted && !self.session.may_roll_back() {
+        if was_deleted && !has_leases_of_redis(&*self.session, &self.consumer) {
             let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
             for request in machine.take_scheduled(|request| *request.info.origin.queue == *name) {
                 rescue.keep(request);
