@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use celeriac::GossipMode;
 use celeriac::cli::parts::{self, Format, Level};
-use celeriac_broker::PublisherConnection;
+use celeriac_broker::{PublisherConnection, Transport};
 use celeriac_python::host::MainProcess;
 use celeriac_python::pool::Kind;
 use celeriac_python::report::Report;
@@ -151,7 +151,23 @@ pub fn limit_store(report: &Report) -> anyhow::Result<Option<celeriac_limits::St
 
 /// What sends the worker's own messages. It connects when it first sends.
 pub fn producer(report: &Report, credentials: &failover::AskApp) -> anyhow::Result<Producer> {
-    let publisher = Arc::new(PublisherConnection::new(failover::transport(&report.write, credentials)?));
+    producer_on(failover::transport(&report.write, credentials)?, report)
+}
+
+/// The same for a worker that reads by this transport. On PostgreSQL, one transport has two connections for all its users.
+pub fn producer_beside(
+    reading: &Arc<dyn Transport>,
+    report: &Report,
+    credentials: &failover::AskApp,
+) -> anyhow::Result<Producer> {
+    if reading.name() == "postgresql" && report.read.urls().eq(report.write.urls()) {
+        return producer_on(reading.clone(), report);
+    }
+    producer(report, credentials)
+}
+
+fn producer_on(transport: Arc<dyn Transport>, report: &Report) -> anyhow::Result<Producer> {
+    let publisher = Arc::new(PublisherConnection::new(transport));
     let mut producer = Producer::new(publisher, report.producer_settings()?).of_app(report.app_id());
     if let Some(url) = control_url(report) {
         producer = producer.control_broker(celeriac::connect::control_transport(&url)?);

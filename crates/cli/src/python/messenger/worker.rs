@@ -23,7 +23,7 @@ use celeriac_results::DisabledStore;
 use celeriac_worker::{Shutdown, Worker};
 
 use super::purge::Purge;
-use super::setup::{Setup, limit_store, notes, pool_kind, producer};
+use super::setup::{Setup, limit_store, notes, pool_kind, producer_beside};
 use super::signals::{OwnSignals, Signals};
 use super::user::become_user;
 use super::{control, shutdown};
@@ -61,7 +61,7 @@ pub async fn run(
     let purged = if report.purges() { setup.settings.consumed() } else { Vec::new() };
     let purge = Purge::now_or_later(transport.clone(), purged).await.map_err(parts::Error::from)?;
     let soft_timeout = report.seconds("worker_soft_shutdown_timeout").ok().flatten().unwrap_or_default();
-    let producer = Arc::new(producer(&report, &credentials(&main))?);
+    let producer = Arc::new(producer_beside(&transport, &report, &credentials(&main))?);
     producer.policy().exceptions_to_preset().iter().for_each(|line| tracing::warn!("{line}"));
     let keeps_rejected = report.keeps_rejected(&*transport);
     // Python stores the results.
