@@ -3,6 +3,8 @@
 //! Remote control finds those that Celery's workers hold too. Nobody can look into a queue, so an id that the app has
 //! chosen counts as unused only while its queue is empty. So does that of a task which may have sent its retry unnoticed.
 //!
+//! A broker that holds countdowns is asked for them before and after the workers, because a task moves between the two.
+//!
 //! Every worker answers every question, so all tasks that are lost at the time share one.
 
 use std::collections::{HashMap, HashSet};
@@ -12,6 +14,7 @@ use std::time::Duration;
 use celeriac_broker::Error;
 use celeriac_protocol::control::Request;
 use celeriac_protocol::{Map, Value};
+use futures_util::future::try_join_all;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 use uuid::{Uuid, Version};
@@ -32,11 +35,13 @@ const VALIDITY: Duration = Duration::from_secs(5);
 const VALIDITY_IF_CHOSEN: Duration = Duration::from_millis(500);
 /// The most tasks of one search.
 const MAX_TASKS: usize = 10_000;
+/// The most open questions about countdowns. The worker's own requests wait behind them.
+const AT_ONCE: usize = 64;
 
 /// Whether an id has another run.
 pub(super) enum OtherRun {
     None,
-    /// A worker holds one.
+    /// A worker holds one, or the broker holds its countdown.
     Held,
     /// One may wait in the queue.
     MayWait,
@@ -91,6 +96,8 @@ pub(super) struct Search {
 struct Findings {
     /// The ids that workers hold; `None` if they cannot be asked.
     held: Option<HashSet<String>>,
+    /// The ids that had countdowns in the broker before the question.
+    scheduled: HashSet<String>,
     /// The queues that had messages before the question.
     busy: HashSet<String>,
 }
@@ -110,8 +117,11 @@ impl Search {
     pub(super) async fn find(&self, consumer: &Consumer, id: &str, task: &Early) -> Result<OtherRun, Error> {
         let queue = &task.queue;
         let searching = || async { (in_time(self.run(consumer)).await, Instant::now()) };
-        let Findings { held, busy } =
+        let Findings { held, scheduled, busy } =
             self.findings.get_or_init(searching).await.0.as_ref().map_err(Error::clone)?;
+        if scheduled.contains(id) || in_time(has_countdown(consumer, id)).await? {
+            return Ok(OtherRun::Held);
+        }
         // A message may leave the queue for a worker that has answered already, or arrive meanwhile.
         let may_wait = (is_chosen(id) || task.hides_retries)
             && self.minds_queues
@@ -126,7 +136,12 @@ impl Search {
     }
 
     async fn run(&self, consumer: &Consumer) -> Result<Findings, Error> {
-        let mut busy = HashSet::new();
+        let (mut scheduled, mut busy) = (HashSet::new(), HashSet::new());
+        for ids in Vec::from_iter(&self.ids).chunks(AT_ONCE) {
+            let found =
+                try_join_all(Vec::from_iter(ids.iter().map(|id| has_countdown(consumer, id)))).await?;
+            scheduled.extend(ids.iter().zip(found).filter(|(_, waits)| *waits).map(|(id, _)| (*id).clone()));
+        }
         for queue in self.queues.iter().filter(|_| self.minds_queues) {
             busy.extend(may_have_messages(consumer, queue).await?.then(|| queue.clone()));
         }
@@ -134,7 +149,7 @@ impl Search {
             true => unless_refused(ask_workers(consumer, &self.ids, busy.len() < self.queues.len()).await)?,
             false => None,
         };
-        Ok(Findings { held, busy })
+        Ok(Findings { held, scheduled, busy })
     }
 }
 
@@ -147,6 +162,14 @@ fn is_chosen(id: &str) -> bool {
 
 async fn in_time<T>(asking: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     timeout(TIMEOUT, asking).await.unwrap_or_else(|_| Err(Error::Lost(format!("no answer in {TIMEOUT:?}"))))
+}
+
+async fn has_countdown(consumer: &Consumer, id: &str) -> Result<bool, Error> {
+    if !consumer.broker.transport.quirks().holds_countdowns {
+        return Ok(false);
+    }
+    let connection = consumer.connection()?;
+    connection.has_countdown(id).await
 }
 
 async fn may_have_messages(consumer: &Consumer, queue: &str) -> Result<bool, Error> {
