@@ -1,6 +1,7 @@
 //! The messages of a child as the pool reads them. The released [`Message`] and [`Answer`] have no room for all of it.
 
-use celeriac_protocol::Value;
+use celeriac_protocol::{Value, time};
+use chrono::{DateTime, Utc};
 
 use super::error::HostError;
 use super::message::{Answer, AnswerState, Bye, Message, parts, unexpected, unsigned};
@@ -14,8 +15,8 @@ pub(crate) enum Received {
         token: u64,
         since: u64,
     },
-    /// The task with this id is about to send its retry.
-    Retries(String),
+    /// The task with this id is about to send its retry, with this ETA.
+    Retries(String, Option<DateTime<Utc>>),
     Left(Vec<u64>),
     Bye(Bye),
 }
@@ -59,7 +60,9 @@ impl Received {
                 (Some(token), Some(since)) => Ok(Received::Began { token, since }),
                 _ => Err(unexpected(message)),
             },
-            Some(("retries", [Value::String(id)])) => Ok(Received::Retries(id.clone())),
+            Some(("retries", [Value::String(id), eta @ ..])) => {
+                Ok(Received::Retries(id.clone(), eta.first().and_then(|eta| time::parse(eta.as_str()?))))
+            }
             Some(("left", [Value::List(tokens)])) => {
                 let tokens = tokens.iter().map(|token| unsigned(token).ok_or_else(|| unexpected(message)));
                 tokens.collect::<Result<_, _>>().map(Received::Left)
@@ -124,7 +127,7 @@ impl From<Received> for Message {
             Received::Up => Message::Up,
             Received::Done(replies) => Message::Done(replies.into_iter().map(Reply::into_released).collect()),
             Received::Began { token, since } => Message::Began { token, since },
-            Received::Retries(_) => Message::Done(Vec::new()),
+            Received::Retries(..) => Message::Done(Vec::new()),
             Received::Left(tokens) => Message::Left(tokens),
             Received::Bye(reason) => Message::Bye(reason),
         }

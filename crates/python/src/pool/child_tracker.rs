@@ -57,10 +57,13 @@ impl ChildTracker {
                 state.processes.began(id, token, since);
                 state.started(id, token, true);
             }
-            Received::Retries(task_id) => {
+            Received::Retries(task_id, eta) => {
                 let own = state.scheduler.assigned(id).filter_map(|token| state.requests.get(token));
                 let infos = own.map(|held| &held.request.info);
-                infos.filter(|info| info.headers.id == task_id).for_each(|info| info.note_retry());
+                for info in infos.filter(|info| info.headers.id == task_id) {
+                    info.note_retry();
+                    eta.into_iter().for_each(|eta| info.note_retry_eta(eta));
+                }
             }
             Received::Left(tokens) => state.scheduler.returned(id, &tokens),
         }

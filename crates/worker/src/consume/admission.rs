@@ -18,7 +18,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::demand::Demand;
-use self::holders::Holders;
+use self::holders::{Holders, Subject};
 use self::offers::{Offers, Pending};
 use self::turns::Turns;
 use super::dispatcher::{Dispatcher, celery_count};
@@ -125,7 +125,9 @@ impl Admission {
     ) {
         self.wake_at = Some(Instant::now());
         match offer(&self.consumer, &request.info, publication).await {
-            Ok(offer) => self.offers.push(Pending { request, offer, since: Instant::now() }),
+            Ok(offer) => {
+                self.offers.push(Pending { request, offer, since: Instant::now(), scheduled_holder: None })
+            }
             Err(NoOffer::Unfit(reason)) => receiver.dismiss(request, Dismissal::Unfit(reason)).await,
             Err(NoOffer::NotNow) => receiver.requeue_undecoded(request).await,
         }
@@ -226,6 +228,10 @@ impl Admission {
     }
 
     async fn follow(&mut self, verdict: Verdict, mut pending: Pending, dispatcher: &mut Dispatcher) {
+        let verdict = match (verdict, pending.scheduled_holder.take()) {
+            (Verdict::Doubtful(holder), Some(scheduled)) if holder == scheduled => Verdict::Duplicate(holder),
+            (verdict, _) => verdict,
+        };
         let (Verdict::Duplicate(holder) | Verdict::Running(holder) | Verdict::Doubtful(holder)) = &verdict
         else {
             return pending.request.ack_for_copy();
@@ -242,7 +248,13 @@ impl Admission {
             dispatcher.machine.shift(&mut pending.request, State::Unstored);
         }
         match verdict {
-            Verdict::Running(holder) => self.holders.ask(holder, pending),
+            Verdict::Running(holder) => self.holders.ask(holder, Subject::HasEnded, pending),
+            Verdict::Doubtful(holder)
+                if self.consumer.broker.transport.quirks().holds_countdowns
+                    && pending.offer.overrides.as_ref() != Some(&holder) =>
+            {
+                self.holders.ask(holder, Subject::HasCountdown, pending);
+            }
             _ => self.holders.pause(pending, Instant::now()),
         }
     }

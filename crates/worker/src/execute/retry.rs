@@ -48,6 +48,7 @@ impl Running {
         let left = message.headers.expires.map(|expires| (expires - now).to_std().unwrap_or_default());
         message.properties.expiration = left.and_then(expiration);
         self.info.note_retry();
+        self.info.note_retry_eta(eta);
         let sent = resend(&tracer.producer, Resend::Retry(&self.info.origin, &message)).await;
         if let Err(error) = sent {
             // As in Celery, a task whose retry cannot be sent is rejected (`celery/app/task.py`, `retry`).

@@ -142,7 +142,7 @@ impl Keeper<'_> {
     /// Returns whether the store has answered.
     async fn exchange(&mut self, leaves: bool) -> bool {
         let (limiter, now) = (self.limiter, Instant::now());
-        let (round, retries, term) = {
+        let (round, mut retries, term) = {
             let outbox = &mut *lock(&limiter.outbox);
             (outbox.round.take(), std::mem::take(&mut outbox.retries), outbox.term)
         };
@@ -153,6 +153,9 @@ impl Keeper<'_> {
         let is_complete =
             leaves || !limiter.is_registered() || self.completed.is_none_or(|at| now >= at + PULSE);
         let (holds, starts) = limiter.permits.report(is_complete);
+        // On other brokers, the worker that receives a retry reports it.
+        let holds_countdowns = self.consumer.broker.transport.quirks().holds_countdowns;
+        retries.extend(limiter.permits.take_long_retries().into_iter().filter(|_| holds_countdowns));
         self.has_permits = !holds.is_empty();
         let ended: Vec<_> =
             holds.iter().filter(|hold| hold.state.is_final()).map(|hold| hold.permit.clone()).collect();
@@ -191,6 +194,10 @@ impl Keeper<'_> {
                     self.takes_at = Instant::now() + CALM;
                 }
                 self.completed = self.completed.filter(|_| !is_complete).or(Some(now));
+                if holds_countdowns && !retries.is_empty() {
+                    // They keep their locks, but only the broker can tell whether they still exist.
+                    limiter.forget_retries();
+                }
                 limiter.permits.confirm(now, &ended, &reply.lost);
                 let verdicts = std::mem::take(&mut reply.verdicts);
                 let taken = reply.taken.drain(..).filter_map(|taken| self.accept(taken)).collect();

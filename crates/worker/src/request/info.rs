@@ -119,6 +119,18 @@ impl RequestInfo {
         }
     }
 
+    /// Says when that retry is due.
+    #[doc(hidden)]
+    pub fn note_retry_eta(&self, eta: DateTime<Utc>) {
+        let wait = (eta - Utc::now()).num_seconds().clamp(0, u32::MAX.into());
+        self.progress.retry_wait.store(wait as u32, Ordering::Relaxed);
+    }
+
+    /// Whether it keeps its unique key while it waits for a retry.
+    pub(crate) fn locks_retries(&self) -> bool {
+        matches!(&self.task.task.limits, Ok(Some(limits)) if limits.locks_retries())
+    }
+
     /// Whether a second delivery that waits for this run can be skipped then, if the run succeeds.
     pub(crate) fn may_replace_repeat(&self, confirms_sends: bool) -> bool {
         self.key.is_some() && (confirms_sends || self.progress.has_timed_out())

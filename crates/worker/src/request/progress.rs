@@ -36,6 +36,8 @@ pub struct Progress {
     pid: AtomicU32,
     /// The seconds that its process has measured, as the bits of a float; zero if it has not.
     runtime: AtomicU32,
+    /// The seconds for which its retry waits.
+    pub(crate) retry_wait: AtomicU32,
     pub(crate) acknowledged: AtomicBool,
     /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], [`HANDED_OVER`], [`FAILED`], [`OTHER`], or 0 before its end.
     outcome: AtomicU8,

@@ -129,8 +129,7 @@ impl Limiter {
 
     /// Has a retry keep the lock of its unique task until it is due, or give it up if it will not run.
     pub(crate) fn note_retry(&self, info: &RequestInfo, will_run: bool, now: DateTime<Utc>) {
-        let locks = matches!(&info.task.task.limits, Ok(Some(limits)) if limits.locks_retries());
-        if !locks || info.headers.retries == 0 {
+        if !info.locks_retries() || info.headers.retries == 0 {
             return;
         }
         let wait = info.headers.eta.map_or(0.0, |eta| (eta - now).as_seconds_f64().max(0.0));

@@ -2,6 +2,8 @@
 //!
 //! The limit store learns of a task's end after the result store. A caller that has seen the result may call again
 //! in between, and that call is no duplicate. So the result store is asked about a holder that runs.
+//!
+//! No worker has a retry whose countdown waits in the broker, so the broker is asked about a holder that may be gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +27,15 @@ pub(super) struct Holders {
     /// The calls that wait to be offered again.
     paused: BTreeMap<Instant, Vec<Pending>>,
     /// By the id of a holder.
-    questions: BTreeMap<String, Question>,
+    questions: BTreeMap<(String, Subject), Question>,
     count: usize,
+}
+
+/// What is asked about a holder.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    HasEnded,
+    HasCountdown,
 }
 
 /// An answer holds only for the calls that came before its question.
@@ -46,9 +55,9 @@ impl Holders {
         self.paused.entry(now + ((now - call.since) / 2).clamp(PAUSES.0, PAUSES.1)).or_default().push(call);
     }
 
-    pub(super) fn ask(&mut self, holder: String, call: Pending) {
+    pub(super) fn ask(&mut self, holder: String, subject: Subject, call: Pending) {
         self.count += 1;
-        self.questions.entry(holder).or_default().next.push(call);
+        self.questions.entry((holder, subject)).or_default().next.push(call);
     }
 
     pub(super) fn wake_at(&self) -> Option<Instant> {
@@ -57,27 +66,36 @@ impl Holders {
 
     /// Asks the next questions, and returns the calls that are to be offered again.
     pub(super) fn advance(&mut self, consumer: &Arc<Consumer>, now: Instant) -> Vec<Pending> {
-        let mut due = Vec::new();
+        let (mut due, mut doubtful) = (Vec::new(), Vec::new());
         while let Some(first) = self.paused.first_entry().filter(|first| *first.key() <= now) {
             due.extend(first.remove());
         }
-        self.questions.retain(|holder, Question { open, next }| {
+        self.questions.retain(|(holder, subject), Question { open, next }| {
             let answer = open.as_mut().map(|(answer, _)| answer.try_recv());
             for mut call in
                 open.take_if(|_| answer != Some(Err(TryRecvError::Empty))).into_iter().flat_map(|open| open.1)
             {
-                let is_running = answer == Some(Ok(Some(false)));
-                *if is_running { &mut call.offer.follows } else { &mut call.offer.overrides } =
-                    Some(holder.clone());
+                let finding = match (subject, answer.clone().and_then(Result::ok).flatten()) {
+                    (Subject::HasEnded, Some(false)) => &mut call.offer.follows,
+                    (Subject::HasEnded, _) => &mut call.offer.overrides,
+                    (Subject::HasCountdown, Some(true)) => &mut call.scheduled_holder,
+                    (Subject::HasCountdown, _) => {
+                        doubtful.push(call);
+                        continue;
+                    }
+                };
+                *finding = Some(holder.clone());
                 due.push(call);
             }
             if let Some(first) = next.first().filter(|_| open.is_none()) {
-                let answer = has_ended(consumer.clone(), first.offer.source.task.clone(), holder.clone());
+                let answer =
+                    find_out(consumer.clone(), *subject, first.offer.source.task.clone(), holder.clone());
                 *open = Some((answer, std::mem::take(next)));
             }
             open.is_some()
         });
-        self.count -= due.len();
+        self.count -= due.len() + doubtful.len();
+        doubtful.into_iter().for_each(|call| self.pause(call, now));
         due
     }
 
@@ -90,14 +108,31 @@ impl Holders {
     }
 }
 
-fn has_ended(consumer: Arc<Consumer>, task: String, id: String) -> oneshot::Receiver<Option<bool>> {
+fn find_out(
+    consumer: Arc<Consumer>,
+    subject: Subject,
+    task: String,
+    id: String,
+) -> oneshot::Receiver<Option<bool>> {
     let (reply, answer) = oneshot::channel();
     tokio::spawn(async move {
-        if consumer.producer.recovery.as_ref().is_some_and(|settings| settings.replies) {
-            sleep(AFTER_REPLY).await;
-        }
-        let _ = reply.send(timeout(ANSWER, consumer.pool.backend.has_ended(&task, &id)).await.ok().flatten());
+        let _ = reply.send(match subject {
+            Subject::HasEnded => has_ended(&consumer, &task, &id).await,
+            Subject::HasCountdown => has_countdown(&consumer, &id).await,
+        });
         consumer.limiter.iter().for_each(|limiter| limiter.permits.news.notify_one());
     });
     answer
+}
+
+async fn has_ended(consumer: &Consumer, task: &str, id: &str) -> Option<bool> {
+    if consumer.producer.recovery.as_ref().is_some_and(|settings| settings.replies) {
+        sleep(AFTER_REPLY).await;
+    }
+    timeout(ANSWER, consumer.pool.backend.has_ended(task, id)).await.ok()?
+}
+
+async fn has_countdown(consumer: &Consumer, id: &str) -> Option<bool> {
+    let connection = consumer.connection().ok()?;
+    timeout(ANSWER, connection.has_countdown(id)).await.ok()?.ok()
 }

@@ -16,6 +16,8 @@ pub(super) struct Pending {
     pub request: Box<Request>,
     pub offer: Offer,
     pub since: Instant,
+    /// The holder of its unique key, if the broker has just shown the countdown of that task's retry.
+    pub scheduled_holder: Option<String>,
 }
 
 impl Pending {

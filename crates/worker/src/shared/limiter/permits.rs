@@ -1,11 +1,12 @@
 //! The permits that a worker holds, and what the store has yet to learn about them.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use celeriac_limits::{Hold, HoldState, LEASE};
+use celeriac_limits::{Hold, HoldState, LEASE, RETRY_GAP};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -43,6 +44,7 @@ struct Table {
     last_end: Option<(Instant, Duration)>,
     rejected: Vec<Rejected>,
     ended: Vec<Arc<RequestInfo>>,
+    long_retries: Vec<(String, f64)>,
     /// Whether the last exchange has failed.
     is_away: bool,
     /// When the last one was sent that has not.
@@ -142,14 +144,27 @@ impl Permits {
         std::mem::take(&mut lock(&self.table).ended)
     }
 
+    /// The unique tasks whose locks would end before their retries are due, each with the seconds that it needs.
+    pub(crate) fn take_long_retries(&self) -> Vec<(String, f64)> {
+        std::mem::take(&mut lock(&self.table).long_retries)
+    }
+
     pub(crate) fn take_rejected(&self) -> Vec<Rejected> {
         std::mem::take(&mut lock(&self.table).rejected)
     }
 
     pub(crate) fn set(&self, id: &str, state: HoldState) {
-        let mut table = lock(&self.table);
+        let table = &mut *lock(&self.table);
         let Some(held) = table.by_id.get_mut(id) else { return };
         held.hold.state = state;
+        if let Some(info) =
+            held.request.as_ref().filter(|info| state == HoldState::Retried && info.locks_retries())
+        {
+            let wait = f64::from(info.progress.retry_wait.load(Ordering::Relaxed));
+            table
+                .long_retries
+                .extend((wait > RETRY_GAP / 2.0).then(|| (info.headers.id.clone(), wait + RETRY_GAP)));
+        }
         let has_run = matches!(state, HoldState::Ended | HoldState::Succeeded | HoldState::Retried);
         if let Some(info) = held.request.take_if(|_| state.is_final())
             && has_run
