@@ -27,6 +27,8 @@ pub enum Action {
         tasks: Vec<i64>,
         terminate: bool,
     },
+    /// A task that only the broker knows, by its id.
+    RevokeCountdown(String),
     Dismiss(Vec<i64>),
     Pause(String),
     Resume(String),
@@ -54,6 +56,7 @@ impl Action {
                     counted(tasks.len() as u64, "task")
                 )
             }
+            Action::RevokeCountdown(id) => format!("revoke the task {id:?}"),
             Action::Dismiss(tasks) => format!("dismiss {}", counted(tasks.len() as u64, "failure")),
             Action::Pause(queue) => format!("pause the queue {queue:?}"),
             Action::Resume(queue) => format!("resume the queue {queue:?}"),
@@ -74,6 +77,10 @@ impl Action {
         match self {
             Action::Retry(tasks) => retry::retry(monitor, tasks).await,
             Action::Revoke { tasks, terminate } => revoke(monitor, &tasks, terminate).await,
+            Action::RevokeCountdown(id) => {
+                monitor.client.control().revoke([&id]).await?;
+                Ok(format!("Revoked {id}. It waits in its queue until a worker discards it."))
+            }
             Action::Dismiss(seqs) => {
                 let count = monitor.history.write(move |writer| tasks::dismiss(&writer.db, &seqs)).await?;
                 Ok(format!("Dismissed {}.", counted(count as u64, "failure")))

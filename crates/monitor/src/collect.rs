@@ -1,4 +1,4 @@
-//! The loops that keep the monitor's state true. None of them ends, and none waits for another.
+//! The loops that keep the monitor's state true. None of them fails, and none waits for another.
 //!
 //! | file | learns |
 //! |---|---|
@@ -7,11 +7,13 @@
 //! | `earlier` | the tasks that workers had before the monitor started |
 //! | `depths` | how many messages wait |
 //! | `due`, `held` | which of them are countdowns, and what the workers hold whose heartbeats do not state it |
+//! | `countdowns` | the countdowns that the broker holds apart from its queues |
 //! | `reserved` | which tasks wait in a busy worker beside an idle one |
 //! | `kept` | which failed tasks the broker keeps |
 //! | `unfinished` | how tasks have ended whose last event is missing |
 //! | `schedule` | the periodic tasks |
 
+mod countdowns;
 pub mod depths;
 mod due;
 mod earlier;
@@ -41,6 +43,7 @@ pub fn start(monitor: &Arc<Monitor>) -> JoinSet<()> {
     loops.spawn(workers::follow_opened(monitor.clone()));
     loops.spawn(earlier::follow(monitor.clone()));
     loops.spawn(depths::follow(monitor.clone()));
+    loops.spawn(countdowns::follow(monitor.clone()));
     loops.spawn(held::follow(monitor.clone()));
     loops.spawn(reserved::follow(monitor.clone()));
     loops.spawn(kept::follow(monitor.clone()));

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::allowance::Allowance;
 use crate::answers::uneven::Uneven;
+use crate::answers::waiting::Scheduled;
 use crate::app::Client;
 use crate::cluster::Cluster;
 use crate::error::Error;
@@ -54,6 +55,8 @@ pub struct Live {
     pub limited: celeriac_limits::Listing,
     /// Why it cannot be read.
     pub limits_error: Option<String>,
+    /// By queue, the countdowns in a broker that holds them.
+    pub scheduled: BTreeMap<String, Scheduled>,
     pub paused: Paused,
     pub metrics: Metrics,
     /// Those of all tasks since the monitor's start.

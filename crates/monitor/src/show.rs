@@ -17,7 +17,7 @@ use self::json::{OverdueAnswer, QueueAnswer, TaskAnswer};
 use crate::answers::comparison::{Choice, Comparison};
 use crate::answers::running::{Checkpoint, Process, Progress, overdue};
 use crate::answers::timing::{self, Column};
-use crate::answers::waiting::{Waiting, browse};
+use crate::answers::waiting::{LISTED, Scheduled, Waiting, browse};
 use crate::app::Client;
 use crate::collect::depths;
 use crate::error::Error;
@@ -183,6 +183,11 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
             return Ok(answer);
         }
     }
+    if client.holds_countdowns()
+        && client.producer().publisher().connection().await?.has_countdown(id).await?
+    {
+        (answer.state, answer.worker) = ("scheduled".to_owned(), None);
+    }
     let control = client.control().reply().timeout(REPLIES);
     let replies =
         control.broadcast("query_task", Map::from_iter([("ids", Value::List(vec![id.into()]))])).await?;
@@ -223,8 +228,9 @@ async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<Q
         depth => Some(depth? + depths::limited(client).await.waiting_in(name)),
     };
     let least_age = db.map(|db| backlog::least_age(db, name, now())).transpose()?.flatten();
-    let mut waiting = Waiting::of(db, name, (depth, least_age), browse(client, name).await)?;
-    if db.is_none() {
+    let scheduled = Scheduled::read(client, name, LISTED).await?;
+    let mut waiting = Waiting::of(db, name, (depth, least_age), browse(client, name).await, scheduled)?;
+    if db.is_none() && waiting.countdowns.is_none() {
         let note = waiting.note.take().map(|note| note + " ").unwrap_or_default();
         waiting.note =
             Some(note + "Scheduled tasks and events are in a monitor's history: name it with --db.");

@@ -1,6 +1,6 @@
 //! What waits in a queue.
 
-use celeriac_broker::Error;
+use celeriac_broker::{Countdowns, Error};
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::{Message, TaskHeaders, TaskMessage};
 use celeriac_worker::send_time;
@@ -88,6 +88,33 @@ pub async fn browse(client: &Client, queue: &str) -> Browsed {
     }
 }
 
+/// The tasks of a queue that wait in the broker for their ETA.
+#[derive(Debug, Clone, Default)]
+pub struct Scheduled {
+    pub count: u64,
+    pub first: Vec<Next>,
+}
+
+impl Scheduled {
+    /// `None` unless the broker holds countdowns. It lists up to `limit` of them.
+    pub async fn read(client: &Client, queue: &str, limit: usize) -> Result<Option<Self>, Error> {
+        if !client.holds_countdowns() {
+            return Ok(None);
+        }
+        let publisher = client.producer().publisher();
+        let connection = publisher.connection().await?;
+        let countdowns = connection.countdowns(queue, limit).await;
+        publisher.notice(&connection, &countdowns).await;
+        let Countdowns { count, first, .. } = countdowns?;
+        Ok(Some(Scheduled { count, first: first.into_iter().map(Next::from).collect() }))
+    }
+
+    /// Only their number, which is 0 on other brokers.
+    pub async fn count(client: &Client, queue: &str) -> Result<u64, Error> {
+        Ok(Self::read(client, queue, 0).await?.map_or(0, |scheduled| scheduled.count))
+    }
+}
+
 #[derive(Debug, Default, Serialize)]
 pub struct Waiting {
     pub depth: Option<u64>,
@@ -97,8 +124,11 @@ pub struct Waiting {
     pub next: Vec<Next>,
     /// Why `next` comes from events, or what is missing.
     pub note: Option<String>,
-    /// The tasks that workers hold until their ETA.
+    /// The first tasks that wait for their ETA.
     pub scheduled: Vec<Next>,
+    /// How many do so in a broker that holds countdowns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub countdowns: Option<u64>,
 }
 
 impl Waiting {
@@ -108,11 +138,14 @@ impl Waiting {
         queue: &str,
         (depth, least_age): (Option<u64>, Option<f64>),
         browsed: Browsed,
+        in_broker: Option<Scheduled>,
     ) -> rusqlite::Result<Self> {
         let (mut is_head, note) = (browsed.is_ok(), browsed.as_ref().err().cloned());
-        let (mut next, mut scheduled, now) = (browsed.unwrap_or_default(), Vec::new(), now());
+        let (countdowns, scheduled) = in_broker.map(|Scheduled { count, first }| (count, first)).unzip();
+        let (mut next, mut scheduled, now) =
+            (browsed.unwrap_or_default(), scheduled.unwrap_or_default(), now());
         if let Some(db) = db {
-            for one in &mut next {
+            for one in next.iter_mut().chain(&mut scheduled) {
                 let known = tasks::by_id(db, &one.id)?;
                 (one.is_known, one.sent) = (known.is_some(), known.and_then(|task| task.sent).or(one.sent));
             }
@@ -123,8 +156,16 @@ impl Waiting {
                 let oldest: Vec<_> = pending.into_iter().rev().take(LISTED).collect();
                 next = tasks::by_seq(db, &oldest)?.iter().map(Next::from).collect();
             }
-            scheduled =
-                unfinished::scheduled(db, queue, now, LISTED as u32)?.iter().map(Next::from).collect();
+            // Workers hold broadcasts and the tasks of protocol 1 on any broker.
+            let held = unfinished::scheduled(db, queue, now, LISTED as u32)?;
+            let is_missing = |task: &&Task| {
+                countdowns.is_none()
+                    || task.worker().is_some() && scheduled.iter().all(|one| one.id != task.id)
+            };
+            let mut held: Vec<_> = held.iter().filter(is_missing).map(Next::from).collect();
+            scheduled.append(&mut held);
+            scheduled.sort_by(|one, other| one.eta.unwrap_or(0.0).total_cmp(&other.eta.unwrap_or(0.0)));
+            scheduled.truncate(LISTED);
         }
         let by_sending = next.iter().filter_map(|one| Some((now - one.sent?).max(0.0))).reduce(f64::max);
         // With priorities, older tasks may wait behind these.
@@ -133,7 +174,7 @@ impl Waiting {
             is_head && is_in_order && by_sending.is_some() && next.iter().all(|one| one.sent.is_some());
         let least = by_sending.into_iter().chain(least_age.filter(|_| !is_oldest_exact)).reduce(f64::max);
         let oldest_seconds = least.filter(|_| depth != Some(0));
-        Ok(Waiting { depth, oldest_seconds, is_oldest_exact, next, note, scheduled })
+        Ok(Waiting { depth, oldest_seconds, is_oldest_exact, next, note, scheduled, countdowns })
     }
 
     /// The age of the oldest task in words.

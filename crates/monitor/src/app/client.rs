@@ -105,6 +105,10 @@ impl Client {
         Ok(vec![key.to_owned(), format!("concurrency:{key}"), format!("rate:{key}"), unique])
     }
 
+    pub(crate) fn holds_countdowns(&self) -> bool {
+        self.producer().publisher().transport().quirks().holds_countdowns
+    }
+
     pub(crate) fn producer(&self) -> &Producer {
         &self.parts.producer
     }

@@ -9,6 +9,7 @@ use celeriac_limits::{Listing, Query};
 use celeriac_worker::wall::now;
 
 use super::due;
+use crate::answers::waiting::Scheduled;
 use crate::app::Client;
 use crate::history::backlog;
 use crate::monitor::{Live, Monitor};
@@ -111,7 +112,10 @@ pub async fn search(client: &Client, is_known: impl Fn(&str) -> bool) -> Result<
     for name in BTreeSet::from_iter(bindings.into_iter().map(|binding| binding.queue)) {
         let is_new = !is_internal(&name) && !is_known(&name);
         // The queue of a client's results has a UUID as its name.
-        if is_new && name.parse::<uuid::Uuid>().is_err() && depth(client, &name).await? > 0 {
+        if is_new
+            && name.parse::<uuid::Uuid>().is_err()
+            && (depth(client, &name).await? > 0 || Scheduled::count(client, &name).await? > 0)
+        {
             found.push(name);
         }
     }

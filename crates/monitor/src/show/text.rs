@@ -80,13 +80,23 @@ pub(super) fn overdue(tasks: &[OverdueAnswer], out: &mut Vec<u8>) -> Result<(), 
 }
 
 pub(super) fn queues(all: &BTreeMap<String, QueueAnswer>, out: &mut Vec<u8>) -> Result<(), Error> {
-    let rows =
-        all.iter().map(|(name, queue)| vec![name.clone(), depth(&queue.waiting), queue.waiting.oldest()]);
-    table([["queue", "waiting", "oldest"].map(str::to_owned).into()].into_iter().chain(rows).collect(), out)
+    let rows = all.iter().map(|(name, QueueAnswer { waiting, .. })| {
+        [name.clone(), depth(waiting), waiting.oldest()]
+            .into_iter()
+            .chain(waiting.countdowns.map(count))
+            .collect()
+    });
+    let scheduled = all.values().any(|queue| queue.waiting.countdowns.is_some()).then_some("scheduled");
+    let head = ["queue", "waiting", "oldest"].into_iter().chain(scheduled).map(str::to_owned).collect();
+    table([head].into_iter().chain(rows).collect(), out)
 }
 
 pub(super) fn queue(waiting: &Waiting, out: &mut Vec<u8>) -> Result<(), Error> {
     writeln!(out, "waiting  {}\noldest   {}", depth(waiting), waiting.oldest())?;
+    waiting
+        .countdowns
+        .iter()
+        .try_for_each(|number| writeln!(out, "later    {} scheduled", count(*number)))?;
     waiting.note.iter().try_for_each(|note| writeln!(out, "\n{}", printable(note, false)))?;
     list(&waiting.next, "sent", |task| task.sent, out)?;
     list(&waiting.scheduled, "scheduled", |task| task.eta, out)

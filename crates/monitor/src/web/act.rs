@@ -16,6 +16,7 @@ use super::request::{Caller, Parameters, Refusal};
 use super::site::{Notice, Question, Site};
 use crate::actions::Action;
 use crate::actions::scope::{FOREIGN, Scope, check_queue, check_worker};
+use crate::answers::waiting::Scheduled;
 use crate::collect::depths::{depth, limited};
 use crate::history::{Filter, State as TaskState, Term, tasks};
 use crate::monitor::Monitor;
@@ -41,14 +42,26 @@ pub async fn start(
                 Err(text) => refuse(text),
             };
         }
+        "revoke-countdown" => {
+            let id = form.required("id")?.to_owned();
+            if let Err(error) = check_queue(&site.monitor, form.required("queue")?) {
+                return refuse(format!("Cannot revoke {id}: {error}."));
+            }
+            let details = vec!["Workers discard it instead of running it. This cannot be undone.".to_owned()];
+            let (title, button) = (format!("Revoke {id}?"), "Revoke".to_owned());
+            let action = Action::RevokeCountdown(id);
+            return Ok(pose(&site, Question { action, title, details, button, back }));
+        }
         "purge" => {
             let queue = target()?;
             if let Err(error) = check_queue(&site.monitor, &queue) {
                 return refuse(format!("Cannot purge {queue}: {error}."));
             }
             let client = &site.monitor.client;
-            let messages = match (depth(client, &queue).await, limited(client).await) {
-                (Ok(depth), limited) => counted(depth + limited.waiting_in(&queue), "message"),
+            let messages = match (depth(client, &queue).await, Scheduled::count(client, &queue).await) {
+                (Ok(depth), Ok(scheduled)) => {
+                    counted(depth + scheduled + limited(client).await.waiting_in(&queue), "message")
+                }
                 _ => "all messages".to_owned(),
             };
             let details = vec![

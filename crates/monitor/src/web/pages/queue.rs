@@ -57,9 +57,10 @@ pub async fn show(
     let (browsed, table) = tokio::join!(browsing, Table::read(&monitor.history, Some(name.clone()), &query));
     let browsed = browsed.unwrap_or_else(|| Err("The broker has not shown the queue yet.".to_owned()));
     let (queue, first) = (name.clone(), range.first_minute(now));
+    let scheduled = monitor.live().scheduled.get(&name).cloned();
     let read = move |db: &rusqlite::Connection| {
         Ok((
-            Waiting::of(Some(db), &queue, known, browsed)?,
+            Waiting::of(Some(db), &queue, known, browsed, scheduled)?,
             backlog::depths(db, &queue, first, range.minutes, range.bars)?,
             timeline::gaps(db, first as f64 * 60.0)?,
         ))

@@ -16,12 +16,15 @@ use crate::web::site::Site;
 struct Queues {
     frame: Frame,
     rows: Vec<Row>,
+    holds_countdowns: bool,
 }
 
 pub struct Row {
     pub name: String,
     pub path: String,
     pub depth: String,
+    /// The countdowns in a broker that holds them.
+    pub scheduled: String,
     pub trend: String,
     /// Arriving, succeeding and failing tasks per second.
     pub rates: [String; 3],
@@ -39,6 +42,7 @@ impl Row {
             name: name.to_owned(),
             path: path_of("queue", name),
             depth: number(queue.depth()),
+            scheduled: number(live.scheduled.get(name).map(|scheduled| scheduled.count)),
             trend: sparkline(&queue.depths().collect::<Vec<_>>()),
             rates: [
                 shown(|rates| rates.received + rates.growth.unwrap_or(0.0)),
@@ -64,6 +68,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
     };
     render(&Queues {
         frame: frame.titled("Queues", "/queues"),
+        holds_countdowns: site.monitor.client.holds_countdowns(),
         rows: live.queues.0.iter().map(row).collect(),
     })
 }

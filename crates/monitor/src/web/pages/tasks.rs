@@ -34,6 +34,8 @@ struct Tasks {
     older: Option<String>,
     thorough: Option<String>,
     is_history_empty: bool,
+    /// Whether it lists scheduled tasks, of which no worker knows on this broker.
+    lacks_countdowns: bool,
 }
 
 struct StateLink {
@@ -154,6 +156,7 @@ pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters
         newest: before.map(|_| path.clone()),
         older: tasks.last().filter(|_| found > ROWS).map(|last| format!("{path}&before={}", last.seq)),
         thorough: (is_partial && !is_thorough).then(|| format!("{path}&all=1")),
+        lacks_countdowns: text.contains("state:scheduled") && site.monitor.client.holds_countdowns(),
         is_history_empty: counts.iter().all(|count| *count == 0),
     })
 }
