@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 from billiard.einfo import ExceptionInfo
 from celery import states
-from celery.app.task import Context
+from celery.app.task import Context, Task
 from celery.app.trace import task_has_custom
 from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
@@ -72,16 +72,17 @@ class Delivered(Message):
         self.actions.reject(requeue=requeue)
 
 
-def request_of(worker, actions, name, request, body, content_type, content_encoding):
+def request_of(worker, actions, name, request, body, content_type, content_encoding, task=None):
     """Celery's request; a body without a content type is decoded."""
     decoded = content_type is None
     if decoded and type(body) is bytes:
         raise ValueError("a body without a content type must be bytes")
     message = Delivered(worker.app, actions, request, body, content_type, content_encoding)
-    return symbol_by_name(worker.app.tasks[name].Request)(
+    task = worker.app.tasks[name] if task is None else task
+    return symbol_by_name(task.Request)(
         message,
         app=worker.app,
-        task=worker.app.tasks[name],
+        task=task,
         hostname=worker.hostname,
         eventer=actions,
         on_ack=actions.ack,
@@ -101,7 +102,9 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
         with guards.storing(task, task.request):
             unregistered(worker, actions, name, *given)
         return actions.wanted
-    lost = request_of(worker, actions, name, *given)
+    # A broker that flags revoked tasks has any worker discard them.
+    is_unknown = kind == "revoked" and name not in worker.app.tasks
+    lost = request_of(worker, actions, name, *given, task=stand_in(worker.app, name) if is_unknown else None)
     # These have a second attempt that outlasts the worker: a duplicate is delivered again, and recovery fails a lost task.
     is_recovered = kind == "lost" and not lost.task.acks_late and has_recovery(worker)
     holds = not (is_recovered or str(arguments.get("reason")).startswith("duplicate of "))
@@ -114,6 +117,13 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
             raise
         logging.getLogger("celery.worker").critical("Cannot store the outcome of %s", lost.humaninfo(), exc_info=True)
     return actions.wanted
+
+
+def stand_in(app, name):
+    """A task with the app's defaults, which is not registered."""
+    task = type("Unregistered", (Task,), {"name": name})()
+    task.bind(app)
+    return task
 
 
 def has_recovery(worker) -> bool:

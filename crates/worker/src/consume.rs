@@ -24,6 +24,7 @@ mod delayed_delivery;
 mod delivery_loop;
 mod dispatcher;
 mod give_back;
+mod priorities;
 mod queue_types;
 mod receive;
 mod rescue;

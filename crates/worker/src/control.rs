@@ -10,6 +10,7 @@ mod commands;
 mod conf;
 mod error;
 mod events;
+mod flags;
 mod inspect;
 mod kept;
 mod memory;
@@ -30,6 +31,8 @@ pub use self::commands::{Handler, call_builtin};
 #[doc(hidden)]
 pub use self::conf::shown as without_secrets;
 pub use self::error::CommandError;
+#[doc(hidden)]
+pub use self::flags::RevokeRows;
 pub(crate) use self::kept::{KeepRevokes, ReadAhead};
 #[doc(hidden)]
 pub use self::kept::{keep_revoke, kept_revokes_topology};

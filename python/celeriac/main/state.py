@@ -103,7 +103,7 @@ class Revoked(LimitedSet):
     pop_value = discard
 
     def clear(self) -> None:
-        call("discard_revoked", ids=list(self)) if is_connected() else super().clear()
+        call("discard_revoked", ids=None) if is_connected() else super().clear()
 
     def as_dict(self) -> Any:
         return dict.fromkeys(self, time.monotonic()) if is_connected() else super().as_dict()

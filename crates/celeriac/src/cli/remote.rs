@@ -1,7 +1,9 @@
 //! `status`, `inspect` and `control` (`celery/bin/control.py`).
 
+use celeriac_protocol::control::Request;
 use celeriac_protocol::control::commands::{COMMANDS, Command, Kind, Type};
 use celeriac_protocol::{Map, Value};
+use celeriac_worker::control::RevokeRows;
 use celeriac_worker::settings::text;
 
 use super::args::{Asked, Remote};
@@ -44,12 +46,24 @@ pub(super) async fn run(app: &App, console: Console, kind: Kind, options: Remote
     let command = find(kind, &name)?;
     let arguments = compile(command, options.arguments)?;
     let is_json = options.asked.json;
+    let request = Request {
+        method: name.clone(),
+        arguments: arguments.clone(),
+        destination: options.asked.destination.as_ref().map(|nodes| nodes.0.clone()),
+        ..Request::default()
+    };
     let replies = ask(asking(app, options.asked), &name, arguments, |reply| {
         if !is_json {
             pretty::say(console, reply, true);
         }
     })
-    .await?;
+    .await;
+    if matches!(replies, Err(Error::NoNodes))
+        && RevokeRows::of(app.producer().publisher(), &request).is_some()
+    {
+        eprintln!("The broker keeps this revoke for workers that start later.");
+    }
+    let replies = replies?;
     match (kind, is_json) {
         (Kind::Inspect, true) => console.say(&json::line(&Value::Map(by_node(replies)))),
         (Kind::Control, true) => {

@@ -6,16 +6,16 @@ use celeriac_broker::{Address, Error, Published};
 use celeriac_protocol::codec::Foreign;
 use celeriac_protocol::control::{self, ReplyTo, Request};
 use celeriac_protocol::{Map, Message, Value};
-use celeriac_worker::control as by_codec;
+use celeriac_worker::control::{self as by_codec, RevokeRows};
 use celeriac_worker::wall::now;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::options::BroadcastOptions;
 use super::reply::Reply;
-use crate::ControlError;
 use crate::client_context::ClientContext;
 use crate::mailbox::Mailbox;
+use crate::{ControlError, environment};
 
 /// The most replies that are collected.
 const MAX_REPLIES: usize = 100_000;
@@ -44,7 +44,7 @@ pub(super) async fn broadcast(
         reply_to: None,
     };
     if !options.reply {
-        let message = prepare(app, request, options.timeout).await?;
+        let (message, stored) = prepare(app, request, options.timeout).await?;
         let address = Address::exchange(control::exchange(&settings.namespace), "");
         // The connection may turn out to be lost if it was idle: like kombu, this tries once more.
         let line = app.control_publisher()?;
@@ -52,6 +52,7 @@ pub(super) async fn broadcast(
             Err(Error::Lost(_)) => line.publish_to(&settings.requests(), &address, message).await?,
             published => published?,
         };
+        stored?;
         return Ok(Vec::new());
     }
     let ticket = Uuid::new_v4().to_string();
@@ -60,22 +61,24 @@ pub(super) async fn broadcast(
         ReplyTo { exchange: control::reply_exchange(&settings.namespace), routing_key: oid.clone() };
     request.ticket = Some(ticket.clone());
     request.reply_to = Some(reply_to.clone());
-    let message = prepare(app, request, options.timeout).await?;
+    let (message, stored) = prepare(app, request, options.timeout).await?;
     let mut topology = settings.reply_box(&oid);
     topology.exchanges.extend(settings.requests().exchanges);
     let mut mailbox = Mailbox::open(app.control_publisher()?, &topology).await?;
     let replies = ask(&mut mailbox, app, &ticket, message, options, heard).await;
     mailbox.close().await;
     app.control_publisher()?.notice(&mailbox.connection, &replies).await;
-    Ok(replies?)
+    Ok(stored.and(replies)?)
 }
 
-/// Encodes a request. A revoke is stored too, if workers keep those.
+/// Encodes a request. A revoke is stored too, if the broker or the workers keep those. If the broker fails to, running
+/// workers still get the request before the caller gets that error.
 async fn prepare(
     app: &dyn ClientContext,
     request: Request,
     timeout: Duration,
-) -> Result<Message, ControlError> {
+) -> Result<(Message, Result<(), Error>), ControlError> {
+    let rows = RevokeRows::of(app.producer().publisher(), &request);
     let (method, settings) = (request.method.clone(), &app.settings().control);
     let encoded = async {
         let message = settings.request(request, timeout).map_err(|error| error.to_string())?;
@@ -83,7 +86,22 @@ async fn prepare(
     };
     let message = encoded.await.map_err(|reason| ControlError::Encode { method: method.clone(), reason })?;
     by_codec::keep_revoke(app.producer(), settings, &method, &message).await;
-    Ok(message)
+    let Some(rows) = rows else { return Ok((message, Ok(()))) };
+    Ok((message, rows.store(revoke_lifetime(app)).await))
+}
+
+/// Only the settings of a worker have this variable.
+fn revoke_lifetime(app: &dyn ClientContext) -> Duration {
+    let Some(text) = environment::variable("CELERY_WORKER_REVOKE_EXPIRES") else {
+        return app.settings().revoke_expires;
+    };
+    let seconds = text.trim().replace('_', "").parse().ok();
+    seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).unwrap_or_else(|| {
+        tracing::warn!(
+            "Skipped the variable CELERY_WORKER_REVOKE_EXPIRES: {text:?} is not a number of seconds"
+        );
+        app.settings().revoke_expires
+    })
 }
 
 /// Publishes a request whose replies go to the mailbox, and collects them.

@@ -1,6 +1,7 @@
 //! What the app's code in the main process can ask of the worker (`python/celeriac/steps`, `main/state.py`).
 
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};
@@ -10,6 +11,9 @@ use celeriac_worker::{Consumer, Shutdown, ShutdownHandle, members_with_load};
 use super::gossip;
 use crate::host::CallHandler;
 use crate::report::added_tasks;
+
+/// How long the app waits for a broker that has to forget revokes.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Answers with the built-in remote control commands, and with calls that remote control lacks.
 pub struct Calls {
@@ -75,7 +79,15 @@ impl CallHandler for Calls {
                 consumer()?.declare_tasks(&added_tasks(argument("tasks")).map_err(|error| error.to_string())?)
             }
             "add_revoked" => consumer()?.revokes().take_over(&ids(argument("ids"))),
-            "discard_revoked" => consumer()?.revokes().forget(&ids(argument("ids"))),
+            "discard_revoked" => {
+                let consumer = consumer()?;
+                match argument("ids") {
+                    Value::Null => consumer.revokes().clear(),
+                    named => consumer.revokes().forget(&ids(named)),
+                }
+                // The app may send a task with such an id next.
+                consumer.revokes().until_stored(UNDO_TIMEOUT).await;
+            }
             "is_revoked" => {
                 let consumer = consumer()?;
                 return Ok(argument("id")

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Delivery;
+use celeriac_broker::revocation::REVOKED_HEADER;
 use celeriac_protocol::codec::{Compression, DecodeError};
 use celeriac_protocol::{Message, TaskError, TaskHeaders, TaskMessage, Value, repr};
 use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
 
 use super::announce::Announcer;
+use super::priorities::Priorities;
 use super::unknown::{self, Unknown};
 use crate::acks::{AckHandle, MessageKey};
 use crate::base::offload;
@@ -20,8 +22,8 @@ use crate::limits::{is_limited, warn_of_bypass};
 use crate::observe::events::Observer;
 use crate::request::revokes::Revocation;
 use crate::request::{
-    self, Announced, Origin, Recognized, Request, RequestInfo, dead_letter_reason, is_original, label,
-    log_invalid,
+    self, Announced, Origin, Recognized, Request, RequestInfo, TaskEntry, dead_letter_reason, is_original,
+    label, log_invalid,
 };
 use crate::shared::Consumer;
 
@@ -39,6 +41,8 @@ pub(super) struct Receiver {
     /// Whether a task stays here once it is delivered.
     keeps_tasks: bool,
     skips_repeats: bool,
+    flags_revoked: bool,
+    priorities: Priorities,
     /// Discards revoked and unregistered tasks, which need no runner.
     discarding: JoinSet<()>,
 }
@@ -60,6 +64,8 @@ impl Receiver {
             announcer: Announcer::new(consumer),
             keeps_tasks,
             skips_repeats: consumer.producer.policy().skips_repeats,
+            flags_revoked: consumer.broker.transport.quirks().flags_revoked,
+            priorities: Priorities::new(consumer),
             discarding: JoinSet::new(),
         }
     }
@@ -67,6 +73,9 @@ impl Receiver {
     /// Turns a delivery into a request, or handles it otherwise.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
         let body = delivery.message.body.clone();
+        // No copy of the message gets the flag, which would outlast the revoke.
+        let is_flagged = self.flags_revoked && delivery.message.headers.remove(REVOKED_HEADER).is_some();
+        self.priorities.check(&self.consumer, &delivery);
         unknown::restore(&self.consumer, &mut delivery);
         let original = unknown::original(&self.consumer, &delivery).filter(|_| ack.is_from_broker());
         let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
@@ -132,16 +141,19 @@ impl Receiver {
             Ok(ack) => ack,
             Err(received) => return received,
         };
-        let Some(task) = self.consumer.tasks.get(&message.headers.task) else {
-            return self.receive_unknown(original, (message, origin, ack));
+        let (task, metrics) = match self.consumer.tasks.get(&message.headers.task) {
+            Some(task) => (task, self.consumer.metrics.as_deref()),
+            None if is_flagged => {
+                (TaskEntry::stand_in(&message.headers.task, &self.consumer.settings)?, None)
+            }
+            None => return self.receive_unknown(original, (message, origin, ack)),
         };
         // The limit store hands a task over with its first message.
         let continues = !is_from_broker && origin.redelivered && task.task.task.is_resumable();
         if continues && message.headers.other.get(celeriac_limits::CANCELLED).is_none() {
             message.headers.expires = None;
         }
-        let (connection, metrics) =
-            (self.consumer.requests.acknowledged.connection(), self.consumer.metrics.as_deref());
+        let connection = self.consumer.requests.acknowledged.connection();
         let mut info =
             RequestInfo::new(message, origin, key, connection, task, &self.consumer.settings, metrics);
         if is_from_broker && self.postpones_acks() {
@@ -162,7 +174,7 @@ impl Receiver {
         let info = Arc::new(info);
         self.announcer.recognize(&info, announced);
         let request = Request::new(info.clone(), ack, self.consumer.requests.list(&info));
-        self.sort(request, is_from_broker).await
+        self.sort(request, is_from_broker, is_flagged).await
     }
 
     /// Lets an unregistered task wait if it has an `original` to copy, and otherwise discards it.
@@ -210,9 +222,14 @@ impl Receiver {
     }
 
     /// Discards a revoked request, and announces one that waits here whatever other workers do.
-    async fn sort(&mut self, request: Box<Request>, is_from_broker: bool) -> Option<Received> {
+    async fn sort(
+        &mut self,
+        request: Box<Request>,
+        is_from_broker: bool,
+        is_flagged: bool,
+    ) -> Option<Received> {
         let (info, now) = (request.info.clone(), self.consumer.producer.now());
-        let revocation = self.consumer.revokes.check(&info, now);
+        let revocation = self.consumer.revokes.check(&info, now).or(is_flagged.then_some(Revocation::Id));
         let eta = info.headers.eta.filter(|eta| is_from_broker && *eta > now);
         let is_limited = is_from_broker && is_limited(&info.task, &self.consumer.settings);
         let limiter = self.consumer.limiter.as_ref().filter(|_| is_limited);

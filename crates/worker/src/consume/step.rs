@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use super::admission::Admission;
 use super::delivery_loop::DeliveryLoop;
 use super::dispatcher::{Dispatch, Dispatcher, celery_count, rules};
+use super::priorities::explain_order;
 use super::queue_types::{QueueTypes, refuses_sharing};
 use super::sessions::Sessions;
 use super::subscribe::Subscriber;
@@ -55,6 +56,9 @@ impl Step for ConsumeTasks {
             .map_or(Prefetch::Unlimited, Prefetch::Session);
         let (session, inbox) = connection.open_session(prefetch).await?;
         let rules = rules(consumer, &*connection, &*session);
+        if self.dispatch.is_none() {
+            explain_order(consumer);
+        }
         if consumer.producer.is_adaptive() && !rules.is_adaptive {
             tracing::info!("The prefetch count does not adapt: this server is not RabbitMQ");
         }

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `record` | what a series of requests has revoked |
 //! | `snapshot` | the row of the ledger, and requests as text |
-//! | `notes` | the backlog on Redis and SQLite, which senders and workers write, and anybody can read |
+//! | `notes` | the backlog on Redis, PostgreSQL and SQLite, which senders and workers write, and anybody can read |
 //! | `inbox` | the backlog on RabbitMQ: a queue that gets all commands, and that one worker reads for the others |
 //! | `keeper` | what the mailbox has heard, and the worker has yet to store |
 //! | `step` | reads before the first task, and stores afterwards |

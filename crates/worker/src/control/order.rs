@@ -41,10 +41,10 @@ pub(super) async fn call<F: Future>(
             let ids = again?;
             let _turn = commands.turn.lock().await;
             commands.keeper.revoke_again(ids.clone());
-            revoke::ids(ids).map(|ids| revoke::flag(consumer, &ids)).ok()
+            revoke::ids(ids).map(|ids| consumer.revokes.revoke(&ids)).ok()
         };
         let answer = async {
-            tokio::join!(consumer.revoked_results.settled(STALLED), commands.keeper.until_stored(STALLED));
+            tokio::join!(consumer.revoked_results.settled(STALLED), until_stored(consumer, commands));
             reply(outcome).await;
         };
         tokio::join!(repeat, answer);
@@ -61,7 +61,11 @@ pub(super) async fn call<F: Future>(
     drop(turn);
     // It may have revoked a stamp, or undone a revoke.
     if !is_free || method == "revoke_by_stamped_headers" {
-        commands.keeper.until_stored(STALLED).await;
+        until_stored(consumer, commands).await;
     }
     reply(outcome).await;
+}
+
+async fn until_stored(consumer: &Consumer, commands: &Commands) {
+    tokio::join!(commands.keeper.until_stored(STALLED), consumer.revokes.until_stored(STALLED));
 }

@@ -35,22 +35,13 @@ pub(super) fn terminate(consumer: &Arc<Consumer>, mut arguments: Arguments) -> R
     revoke_ids(consumer, ids, Some(arguments.take("signal")))
 }
 
-pub(super) fn flag(consumer: &Consumer, ids: &[String]) {
-    let now = now();
-    consumer.revokes.change_ids(|revoked| {
-        for id in ids {
-            revoked.revoke(id, now);
-        }
-    });
-}
-
 /// As in Celery, an invalid signal is reported after the tasks were revoked.
 fn revoke_ids(
     consumer: &Arc<Consumer>,
     ids: Vec<String>,
     signal: Option<Value>,
 ) -> Result<Value, CommandError> {
-    flag(consumer, &ids);
+    consumer.revokes.revoke(&ids);
     let signal = signal.map(|signal| signum(&signal)).transpose();
     let ends = matches!(signal, Ok(Some(_)));
     let is_reported = |id: &str| {

@@ -1,10 +1,12 @@
 //! Revoked tasks, by id and by stamp.
 
 mod results;
+mod rows;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use celeriac_protocol::codec::{self, Serializer};
@@ -12,6 +14,7 @@ use celeriac_protocol::{Revoked, Value, repr};
 use chrono::{DateTime, Utc};
 
 pub(crate) use self::results::RevokedResults;
+pub(crate) use self::rows::Rows;
 use crate::base::lock::lock;
 use crate::base::{log_target, wall};
 use crate::metrics::counters::{Counters, TaskState};
@@ -22,6 +25,9 @@ pub(crate) const STAMPS: usize = 10_000;
 
 /// The longest header and value of a stamp, in bytes.
 pub(crate) const SIZE: usize = 1024;
+
+/// With more ids, a worker that forgets all says only that. Each worker of a cluster says it.
+pub(crate) const MAX_NAMED: usize = 100;
 
 /// Revoked values by header, as JSON so that they can be hashed.
 pub(crate) type Stamps = HashMap<String, HashSet<Bytes>>;
@@ -42,6 +48,8 @@ pub struct Revokes {
     pub(crate) stamp_changes: AtomicU64,
     /// With a mutex, this type stays `UnwindSafe`.
     on_forget: Mutex<Option<OnForget>>,
+    /// Only on a broker that flags revoked tasks.
+    rows: Mutex<Option<Rows>>,
 }
 
 /// Why a task does not run.
@@ -94,6 +102,10 @@ impl Revokes {
         Revokes { ids: Mutex::new(Revoked::new(limit, expires)), ..Revokes::default() }
     }
 
+    pub(crate) fn with_rows(self, rows: Option<Rows>) -> Self {
+        Revokes { rows: Mutex::new(rows), ..self }
+    }
+
     /// Why a request must not run, if so.
     pub fn check(&self, info: &RequestInfo, now: DateTime<Utc>) -> Option<Revocation> {
         if info.is_expired(info.progress.held_up().map_or(now, |since| since.min(now))) {
@@ -139,9 +151,40 @@ impl Revokes {
 
     /// Lets these ids run again. Other workers that know them may pass them on once more.
     pub fn forget(&self, ids: &[String]) {
+        let known = self.ids().len();
+        let is_all = self.remove(ids) == 0 && known > MAX_NAMED;
+        lock(&self.rows).iter().for_each(|rows| if is_all { rows.undo_all() } else { rows.undo(ids) });
+    }
+
+    /// Lets all ids run again, also those that only the broker knows.
+    #[doc(hidden)]
+    pub fn clear(&self) {
+        self.remove(&self.all());
+        lock(&self.rows).iter().for_each(Rows::undo_all);
+    }
+
+    /// Waits for a limited time until the broker flags no forgotten id.
+    #[doc(hidden)]
+    pub async fn until_stored(&self, limit: Duration) {
+        let storing = lock(&self.rows).as_ref().map(|rows| rows.until_stored(limit));
+        if let Some(storing) = storing {
+            storing.await;
+        }
+    }
+
+    /// Revokes ids now, also those that are revoked already.
+    pub(crate) fn revoke(&self, ids: &[String]) {
+        let now = wall::now();
+        self.change_ids(|revoked| ids.iter().for_each(|id| _ = revoked.revoke(id, now)));
+        lock(&self.rows).iter().for_each(|rows| rows.redo(ids));
+    }
+
+    /// Returns how many are left.
+    fn remove(&self, ids: &[String]) -> usize {
         self.change_ids(|revoked| ids.iter().for_each(|id| revoked.remove(id)));
         let left = self.ids().len();
         lock(&self.on_forget).iter().filter(|_| !ids.is_empty()).for_each(|tell| tell(ids, left));
+        left
     }
 
     pub(crate) fn on_forget(&self, tell: impl Fn(&[String], usize) + Send + Sync + 'static) {

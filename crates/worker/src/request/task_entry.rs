@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use crate::settings::Settings;
-use crate::task::{Rate, Registered, Registry};
+use crate::task::{Rate, Registered, Registry, TaskOptions};
 
 /// The tasks of a worker by name. A Python app may add some while the worker runs.
 #[derive(Default)]
@@ -63,6 +63,13 @@ impl TaskEntry {
             soft_time: task.options.soft_time_limit.or(settings.task_soft_time_limit),
         };
         TaskEntry { name: name.to_owned(), task, runs: AtomicU64::new(0), limits: RwLock::new(limits) }
+    }
+
+    /// Stands for an unregistered task that is only discarded.
+    pub(crate) fn stand_in(name: &str, settings: &Settings) -> Option<Arc<Self>> {
+        let mut registry = Registry::default();
+        registry.declare(name, TaskOptions::default());
+        Some(Arc::new(TaskEntry::new(name, registry.task(name)?.clone(), settings)))
     }
 
     /// Counts a start.

@@ -21,7 +21,7 @@ use crate::metrics::traffic::ClusterTraffic;
 use crate::observe::events::{Dispatcher, EventFormat, Observer};
 use crate::publish::Producer;
 use crate::publish::canvas::{Accumulate, Chords, Unlock};
-use crate::request::revokes::{RevokedResults, Revokes};
+use crate::request::revokes::{RevokedResults, Revokes, Rows};
 use crate::request::{Handovers, HeldRequests, TaskEntries};
 use crate::settings::{GossipMode, InstalledCelery, Settings};
 use crate::shared::lifecycle::Lifecycle;
@@ -68,7 +68,10 @@ impl Assembly {
         self.suit_control_broker();
         let settings = Arc::new(self.settings.clone());
         let traffic = Arc::<ClusterTraffic>::default();
-        let revokes = Arc::new(Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64()));
+        let rows = (self.transport.quirks().flags_revoked)
+            .then(|| Rows::start(self.producer.publisher().clone(), settings.revoke_expires));
+        let revokes = Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64());
+        let revokes = Arc::new(revokes.with_rows(rows));
         let events = Arc::new(Dispatcher::new(
             &settings,
             EventFormat::new(&settings, self.event_codec.clone(), self.codec.clone()),

@@ -14,12 +14,11 @@ use tokio::sync::{Notify, watch};
 use super::record::{FORGET, RECORD, REVOKING, Record, request};
 use crate::base::lock::lock;
 use crate::base::wall::now;
+use crate::request::revokes::MAX_NAMED;
 use crate::shared::Consumer;
 
 /// A backlog of this [`weight`] is worth a fold.
 pub(super) const LONG_BACKLOG: usize = 200;
-/// With more ids, a worker that forgets all says only that. Each worker of a cluster says it.
-const MAX_NAMED: usize = 100;
 
 /// For so many seconds after this worker has undone revokes, the backlog may have later ones in front of that.
 const REORDERED: f64 = 60.0;

@@ -41,7 +41,7 @@ fn include(consumer: &Consumer) -> Include {
 /// Why this worker cannot keep revokes.
 fn lack(consumer: &Consumer) -> Option<&'static str> {
     if !consumer.control_broker().transport.has_ledgers() {
-        Some("it needs RabbitMQ, Redis or SQLite, also as celeriac_control_url")
+        Some("it needs RabbitMQ, Redis, PostgreSQL or SQLite, also as celeriac_control_url")
     } else {
         (!consumer.settings.enable_remote_control).then_some("remote control is off")
     }

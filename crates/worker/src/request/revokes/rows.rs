@@ -1,0 +1,118 @@
+//! Changes the rows of a broker that flags revoked tasks, when the program undoes revokes. Senders write all other rows.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use celeriac_broker::revocation::id_key;
+use celeriac_broker::{Error, PublisherConnection};
+use celeriac_protocol::{REVOKES_MAX, Revoked};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::base::backoff::Backoff;
+use crate::base::lock::lock;
+use crate::base::log_target;
+use crate::base::wall::now;
+
+/// For so many seconds after an undo, a revoke that arrives may be one whose row the undo has deleted.
+const REORDERED: f64 = 60.0;
+/// The most changes that wait for the broker.
+const CAPACITY: usize = 50_000;
+/// The first and the longest pause after a failure.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
+/// For an undo, the empty key stands for all ids.
+const ALL: String = String::new();
+
+pub(crate) struct Rows {
+    changes: mpsc::Sender<Change>,
+    /// How many of them the broker does not have yet.
+    open: watch::Sender<usize>,
+    /// The keys that were undone recently, and when all were.
+    undone: Mutex<(Revoked, f64)>,
+}
+
+enum Change {
+    Undo(Vec<String>),
+    Redo(Vec<String>),
+}
+
+impl Rows {
+    pub(crate) fn start(publisher: Arc<PublisherConnection>, lifetime: Duration) -> Self {
+        let ((changes, waiting), open) = (mpsc::channel(CAPACITY), watch::Sender::new(0));
+        tokio::spawn(store_all(publisher, lifetime, waiting, open.clone()));
+        Rows { changes, open, undone: Mutex::new((Revoked::new(REVOKES_MAX, REORDERED), f64::MIN)) }
+    }
+
+    pub(super) fn undo(&self, ids: &[String]) {
+        let keys: Vec<_> = ids.iter().filter_map(|id| id_key(id)).filter(|key| *key != ALL).collect();
+        let (recent, _) = &mut *lock(&self.undone);
+        keys.iter().for_each(|key| _ = recent.revoke(key, now()));
+        self.add(Change::Undo(keys));
+    }
+
+    pub(super) fn undo_all(&self) {
+        let (_, cleared) = &mut *lock(&self.undone);
+        *cleared = now();
+        self.add(Change::Undo(vec![ALL]));
+    }
+
+    /// Writes the rows of newly revoked ids again, if this worker may have deleted them.
+    pub(super) fn redo(&self, ids: &[String]) {
+        let (recent, cleared) = &mut *lock(&self.undone);
+        recent.purge(now());
+        let is_cleared = now() < *cleared + REORDERED;
+        let keys = ids.iter().filter(|id| is_cleared || recent.contains(id)).filter_map(|id| id_key(id));
+        self.add(Change::Redo(keys.collect()));
+    }
+
+    /// Waits until the broker has all changes, for a limited time.
+    pub(super) fn until_stored(&self, limit: Duration) -> impl Future<Output = ()> + use<> {
+        let mut open = self.open.subscribe();
+        async move { _ = timeout(limit, open.wait_for(|count| *count == 0)).await }
+    }
+
+    fn add(&self, change: Change) {
+        let (Change::Undo(keys) | Change::Redo(keys)) = &change;
+        if keys.is_empty() {
+            return;
+        }
+        match self.changes.try_reserve() {
+            Ok(place) => {
+                self.open.send_modify(|count| *count += 1);
+                place.send(change);
+            }
+            Err(_) => {
+                tracing::warn!(target: log_target::REVOKES, "The broker misses a change of revokes: too many wait");
+            }
+        }
+    }
+}
+
+async fn store_all(
+    publisher: Arc<PublisherConnection>,
+    lifetime: Duration,
+    mut waiting: mpsc::Receiver<Change>,
+    open: watch::Sender<usize>,
+) {
+    while let Some(change) = waiting.recv().await {
+        let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
+        while let Err(error) = store(&publisher, &change, lifetime).await {
+            tracing::warn!(target: log_target::REVOKES, "Cannot change the revokes in the broker: {error}");
+            if !matches!(error, Error::Connect { .. } | Error::Lost(_)) || waiting.is_closed() {
+                break;
+            }
+            sleep(pauses.next()).await;
+        }
+        open.send_modify(|count| *count -= 1);
+    }
+}
+
+async fn store(publisher: &PublisherConnection, change: &Change, lifetime: Duration) -> Result<(), Error> {
+    let connection = publisher.connection().await?;
+    let stored = match change {
+        Change::Undo(keys) => connection.undo_revoke(keys).await,
+        Change::Redo(keys) => connection.revoke(keys, lifetime).await,
+    };
+    publisher.notice(&connection, &stored).await;
+    stored
+}
