@@ -131,3 +131,21 @@ async fn a_crash_undoes_no_send_claim_or_acknowledgement() {
     assert_eq!(database.sql(rows), "held true, waiting false");
     assert_eq!(database.worker().await.has_mark(&mark).await, Ok(false));
 }
+
+#[tokio::test]
+async fn a_full_server_refuses_sends_and_claims_but_takes_acknowledgements() {
+    let database = Database::new();
+    let (client, worker) = (database.client().await, database.worker().await);
+    send(&*client, &["held", "waiting"]).await;
+    let mut consumer = Consumer::new(&*worker, "q", 1).await;
+    consumer.next().await;
+    database.sql(
+        "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'; \
+         CREATE TRIGGER no_room BEFORE INSERT OR UPDATE ON celeriac.message FOR EACH ROW EXECUTE FUNCTION no_room()",
+    );
+    assert!(matches!(client.publish(&Address::queue("q"), task("more", &[])).await, Err(Error::Storage(_))));
+    consumer.session.settle(&[Settlement::Ack(1)]).await.unwrap();
+    assert_eq!(database.sql("SELECT task_id FROM celeriac.message"), "waiting");
+    database.sql("DROP TRIGGER no_room ON celeriac.message");
+    assert_eq!(consumer.bodies(1).await, ["waiting"]);
+}

@@ -3,14 +3,14 @@
 //! A worker's next connection *carries* the rows of its lost sessions. Requeued with the rest, a task that has ended would run
 //! again, and one that still runs would start beside itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Mutex;
 
 use celeriac_broker::{AskUnsettled, Error, Unsettled};
 use tokio_postgres::types::Type;
 
 use super::poll::End;
-use crate::link::{Link, Parameter};
+use crate::link::{Link, Parameter, column};
 use crate::lock::lock;
 
 /// The owners of a transport that the server still takes for alive.
@@ -33,6 +33,15 @@ pub(super) struct Carried {
     pub has_lapsed: bool,
 }
 
+/// The rows of an owner that do not return to their queues when it ends.
+#[derive(Default)]
+pub(super) struct Inheritance {
+    pub heir: Option<i64>,
+    pub acknowledged: Vec<i64>,
+    /// These go to the heir.
+    pub kept: Vec<i64>,
+}
+
 impl LostOwners {
     pub(super) fn add(&self, owner: i64, is_worker: bool) {
         lock(if is_worker { &self.workers } else { &self.clients }).push(owner);
@@ -40,49 +49,47 @@ impl LostOwners {
 
     /// Requeues what lost clients have held, and frees their exclusive queues.
     pub async fn release_clients(&self, link: &Link) -> Result<(), Error> {
-        release_all(&self.clients, link, None, (&[], &[])).await
+        release_all(&self.clients, link, &Inheritance::default()).await.map(drop)
     }
 
-    /// The same for workers. The heir acknowledges some of their rows, and keeps others.
+    /// The same for workers. Returns the rows that the heir has got.
     pub(super) async fn release_workers(
         &self,
         link: &Link,
-        heir: i64,
-        acknowledged: &[i64],
-        kept: &[i64],
-    ) -> Result<(), Error> {
-        release_all(&self.workers, link, Some(heir), (acknowledged, kept)).await
+        inheritance: &Inheritance,
+    ) -> Result<HashSet<i64>, Error> {
+        release_all(&self.workers, link, inheritance).await
     }
 }
 
 async fn release_all(
     owners: &Mutex<Vec<i64>>,
     link: &Link,
-    heir: Option<i64>,
-    rows: (&[i64], &[i64]),
-) -> Result<(), Error> {
-    let lost = lock(owners).clone();
+    inheritance: &Inheritance,
+) -> Result<HashSet<i64>, Error> {
+    let (lost, mut inherited) = (lock(owners).clone(), HashSet::new());
     for owner in lost {
-        release(link, owner, heir, rows).await?;
+        inherited.extend(release(link, owner, inheritance).await?.1);
         lock(owners).retain(|other| *other != owner);
     }
-    Ok(())
+    Ok(inherited)
 }
 
-/// Ends an owner, and returns the number of messages that are back in their queues.
+/// Ends an owner. Returns the number of messages that are back in their queues, and the rows that the heir has got.
 pub(super) async fn release(
     link: &Link,
     owner: i64,
-    heir: Option<i64>,
-    (acknowledged, kept): (&[i64], &[i64]),
-) -> Result<i32, Error> {
+    inheritance: &Inheritance,
+) -> Result<(i32, Vec<i64>), Error> {
+    let Inheritance { heir, acknowledged, kept } = inheritance;
     let parameters: [Parameter<'_>; 4] = [
         (&owner, Type::INT8),
-        (&heir, Type::INT8),
-        (&acknowledged, Type::INT8_ARRAY),
-        (&kept, Type::INT8_ARRAY),
+        (heir, Type::INT8),
+        (acknowledged, Type::INT8_ARRAY),
+        (kept, Type::INT8_ARRAY),
     ];
-    link.value("CALL @schema@.release($1, $2, $3, $4)", &parameters).await
+    let answer = link.row("CALL @schema@.release($1, $2, $3, $4)", &parameters).await?;
+    Ok((column(&answer, 0)?, column::<Option<_>>(&answer, 1)?.unwrap_or_default()))
 }
 
 impl Carried {

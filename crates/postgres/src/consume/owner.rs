@@ -1,19 +1,19 @@
-//! Registers an owner, polls for it until its connection ends, and leaves.
+//! An owner from its registration to its end.
 
-use std::collections::HashSet;
-use std::pin::pin;
+mod carrying;
+mod polling;
+
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use celeriac_broker::presence::{self, Presence};
 use celeriac_broker::{AskUnsettled, Claim, Error, LeaseTerms};
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, sleep_until};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use super::lost::{Carried, LostOwners, release};
-use super::poll::{Answer, End, Poll};
+use self::polling::SLOW_POLL;
+use super::lost::{Carried, Inheritance, LostOwners, release};
 use super::state::State;
 use super::wakeups::Wakeups;
 use crate::life::{self, Life};
@@ -26,10 +26,8 @@ use crate::topology::lapsed;
 const LAPSES_AFTER: Duration = Duration::from_millis(7500);
 /// For how long an answered call proves that the owner has not lapsed. Its lease may be 1.5 s older than the call.
 const CLAIM: Duration = Duration::from_secs(5);
-/// While a poll takes longer, as for a large message, the other link renews the lease.
-const SLOW_POLL: Duration = Duration::from_millis(1500);
-/// The time between two looks whether a carried task has ended.
-const LOOK: Duration = Duration::from_millis(50);
+/// The longest time for which the link for requests is unused. A server or a gateway may end an idle connection.
+const IDLE: Duration = Duration::from_secs(20);
 
 /// A closed connection proves no death, so the presence lasts as long as the process.
 static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
@@ -108,7 +106,12 @@ impl Owner {
     /// Waits until the server has confirmed all settlements so far.
     pub(super) async fn confirmed(&self) -> Result<(), Error> {
         let (wanted, _) = self.state().settlements();
-        self.until(|_| self.state().settlements().1 >= wanted).await
+        let mut is_polling = self.is_polling.subscribe();
+        tokio::select! {
+            biased;
+            _ = is_polling.wait_for(|_| self.state().settlements().1 >= wanted) => Ok(()),
+            reason = self.life.ended() => Err(reason),
+        }
     }
 
     /// The same after the current poll, which may have claimed messages that nobody wants any more.
@@ -142,25 +145,19 @@ impl Owner {
     /// Requeues all that it holds, and ends its queues. If that fails, its next connection or the sweep does it.
     pub async fn leave(&self) {
         let leaving = async {
-            self.change(|state| Ok(state.close_all()))?;
+            self.life.link()?;
+            self.state().close_all();
             self.settle_carried().await?;
             self.drained().await?;
             let link = self.life.link()?;
             lock(&self.carried).clear();
             self.life.end(LEFT.clone());
-            release(&link, self.id, None, (&[], &[])).await.inspect_err(|_| self.lost.add(self.id, false))
+            release(&link, self.id, &Inheritance::default())
+                .await
+                .inspect_err(|_| self.lost.add(self.id, false))
         };
         if let Err(error) = leaving.await {
             tracing::debug!("what this connection holds returns later: {error}");
-        }
-    }
-
-    async fn until(&self, is_done: impl Fn(&bool) -> bool) -> Result<(), Error> {
-        let mut is_polling = self.is_polling.subscribe();
-        tokio::select! {
-            biased;
-            _ = is_polling.wait_for(is_done) => Ok(()),
-            reason = self.life.ended() => Err(reason),
         }
     }
 
@@ -170,6 +167,7 @@ impl Owner {
             reason = self.life.ended() => reason,
             reason = link.ended() => reason,
             Err(reason) = self.keep_polling(&link, wakeups) => reason,
+            reason = self.keep_renewing(IDLE) => reason,
         };
         if reason != *LEFT {
             self.lost.add(self.id, self.terms.is_some());
@@ -177,98 +175,6 @@ impl Owner {
         }
         self.life.end(reason.clone());
         self.state().lose(&reason);
-    }
-
-    async fn keep_polling(&self, link: &Link, mut wakeups: Wakeups) -> Result<(), Error> {
-        loop {
-            while let Some((queue, quiet)) = wakeups.arrived() {
-                self.state().wake(&queue, Instant::now(), quiet);
-            }
-            let asked = Instant::now();
-            let next = self.state().next(asked);
-            match next {
-                Ok(round) => {
-                    self.is_polling.send_replace(true);
-                    let mut answer = self.poll(link, &round.poll).await?;
-                    self.claim.extend((asked + CLAIM).into());
-                    let suspects = std::mem::take(&mut answer.suspects);
-                    self.state().apply(round, answer, Instant::now());
-                    self.is_polling.send_replace(false);
-                    release_dead(link, suspects).await?;
-                }
-                Err(due) => tokio::select! {
-                    () = self.changed.notified() => {}
-                    () = sleep_until(due.into()) => {}
-                    (queue, quiet) = wakeups.next() => self.state().wake(&queue, Instant::now(), quiet),
-                },
-            }
-        }
-    }
-
-    async fn poll(&self, link: &Link, poll: &Poll) -> Result<Answer, Error> {
-        let renewing = async {
-            loop {
-                sleep(SLOW_POLL).await;
-                let (asked, requests) = (Instant::now(), self.life.link()?);
-                if !requests.value::<bool>("CALL @schema@.renew($1)", &[(&self.id, Type::INT8)]).await? {
-                    return Err(lapsed());
-                }
-                self.claim.extend((asked + CLAIM).into());
-            }
-        };
-        tokio::select! {
-            biased;
-            answer = poll.call(link, self.id) => answer,
-            failed = pin!(renewing) => failed,
-        }
-    }
-
-    /// Takes over from the lost connections of this worker.
-    async fn inherit(self: &Arc<Self>) -> Result<(), Error> {
-        let sessions = std::mem::take(&mut *lock(&self.lost.sessions));
-        *lock(&self.carried) = sessions;
-        let (mut acknowledged, mut kept) = (Vec::new(), Vec::new());
-        for (id, end) in self.carried_rows() {
-            match end {
-                Some(End::Acknowledged) => acknowledged.push(id),
-                Some(_) => {}
-                None => kept.push(id),
-            }
-        }
-        self.lost.release_workers(&*self.life.link()?, self.id, &acknowledged, &kept).await?;
-        let kept = HashSet::<i64>::from_iter(kept);
-        self.carry_only(|id| kept.contains(&id));
-        let owner = self.clone();
-        tokio::spawn(async move {
-            while !lock(&owner.carried).is_empty() && owner.settle_carried().await.is_ok() {
-                sleep(LOOK).await;
-            }
-        });
-        Ok(())
-    }
-
-    /// Settles the carried rows whose tasks have ended.
-    async fn settle_carried(&self) -> Result<(), Error> {
-        let ended: Vec<_> =
-            self.carried_rows().into_iter().filter_map(|(id, end)| Some((id, end?))).collect();
-        let ids: HashSet<i64> = ended.iter().map(|(id, _)| *id).collect();
-        self.change(|state| Ok(ended.into_iter().for_each(|(id, end)| state.end_row(id, end))))?;
-        self.confirmed().await?;
-        self.carry_only(|id| !ids.contains(&id));
-        Ok(())
-    }
-
-    fn carried_rows(&self) -> Vec<(i64, Option<End>)> {
-        // Celery requeues the messages of its running tasks when it reconnects.
-        let keeps_running = self.terms.is_some_and(|terms| terms.renews);
-        lock(&self.carried).iter().flat_map(|session| session.ends(&self.mark, keeps_running)).collect()
-    }
-
-    fn carry_only(&self, is_kept: impl Fn(i64) -> bool) {
-        lock(&self.carried).retain_mut(|session| {
-            session.rows.retain(|_, id| is_kept(*id));
-            !session.rows.is_empty()
-        });
     }
 }
 
@@ -288,20 +194,4 @@ async fn register(link: &Link, id: i64, terms: Option<LeaseTerms>) -> Result<boo
         (process, Type::TEXT),
     ];
     link.value("CALL @schema@.register($1, $2, $3, $4, $5, $6)", &parameters).await
-}
-
-/// Ends the silent owners of this machine whose processes are certainly gone.
-async fn release_dead(link: &Link, suspects: Vec<(i64, String)>) -> Result<(), Error> {
-    // Each worker here has the same list, so each takes only a few of them.
-    let start = Uuid::new_v4().as_u128() as usize % suspects.len().max(1);
-    let in_turn = suspects.iter().cycle().skip(start).take(suspects.len());
-    let dead: Vec<_> = in_turn.filter(|(_, process)| Presence::claim(process).is_some()).take(8).collect();
-    for (owner, _) in dead {
-        if let count @ 1.. = release(link, *owner, None, (&[], &[])).await? {
-            tracing::warn!(
-                "A worker of this machine is gone: {count} messages that it held are back in their queues"
-            );
-        }
-    }
-    Ok(())
 }

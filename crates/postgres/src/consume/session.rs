@@ -72,7 +72,7 @@ impl Handle {
 
     async fn unsubscribe(self, queue: String) -> Result<(), Error> {
         let _alone = self.owner.subscribing.lock().await;
-        self.owner.change(|state| Ok(state.session(self.id)?.unsubscribe(&queue)))?;
+        self.owner.change(|state| state.session(self.id).map(|session| session.unsubscribe(&queue)))?;
         self.remove_consumer(&queue).await
     }
 

@@ -15,6 +15,8 @@ use crate::row::{self, Outgoing};
 
 /// The most messages that one poll takes from a queue.
 const MAX_CLAIMED: usize = 512;
+/// The most that it settles, so that no time limit of statements is reached.
+const MAX_SETTLED: usize = 2048;
 /// The longest time between two polls. The server renews a lease that is 1.5 s old.
 const RENEWAL: Duration = Duration::from_millis(1600);
 /// An empty poll that takes longer shows a server in trouble, as behind an old snapshot. The owner then rests.
@@ -186,7 +188,12 @@ impl State {
         if self.unconfirmed.is_empty() && due > now {
             return Err(due);
         }
-        let ends = self.unconfirmed.iter().map(|settled| (settled.id, settled.end.clone())).collect();
+        let ends = self
+            .unconfirmed
+            .iter()
+            .take(MAX_SETTLED)
+            .map(|settled| (settled.id, settled.end.clone()))
+            .collect();
         let poll = Poll { ends, queues: Vec::new() };
         let mut round = Round { poll, takers: Vec::new(), asked: now, last_id: self.last_id };
         // After a pause, all queues go along, so that their timers stay together.

@@ -16,6 +16,19 @@ async fn a_connection_that_a_proxy_keeps_in_vain_ends() {
 }
 
 #[tokio::test]
+async fn a_worker_that_sends_nothing_outlasts_a_limit_for_idle_connections() {
+    let database = Database::new();
+    database.sql(&format!("ALTER DATABASE {} SET idle_session_timeout = '30 s'", database.name));
+    database.client().await;
+    let worker = database.worker().await;
+    let mut consumer = Consumer::new(&*worker, "q", 1).await;
+    let later = transport(&database.url()).connect().await.unwrap();
+    soon(later.closed()).await;
+    send(&*database.client().await, &["one"]).await;
+    assert_eq!(consumer.bodies(1).await, ["one"]);
+}
+
+#[tokio::test]
 async fn a_send_that_waits_for_a_lock_is_not_given_up() {
     let database = Database::new();
     database.client().await;

@@ -153,7 +153,7 @@ $$;
 -- the _heir: it acknowledges some of them, and keeps those whose tasks still run.
 CREATE PROCEDURE @schema@.release(
     _owner bigint, _heir bigint DEFAULT NULL, _acknowledged bigint[] DEFAULT '{}', _kept bigint[] DEFAULT '{}',
-    INOUT requeued integer DEFAULT NULL
+    INOUT requeued integer DEFAULT NULL, INOUT inherited bigint[] DEFAULT NULL
 ) LANGUAGE plpgsql AS $$
 DECLARE
     queues text[];
@@ -166,7 +166,8 @@ BEGIN
     PERFORM pg_advisory_xact_lock(_owner);
     DELETE FROM @schema@.message WHERE id = ANY (_acknowledged) AND owner IS NOT DISTINCT FROM _owner;
     IF cardinality(_kept) > 0 AND @schema@.lock_owner(_heir) IS NOT NULL THEN
-        UPDATE @schema@.message SET owner = _heir WHERE id = ANY (_kept) AND owner IS NOT DISTINCT FROM _owner;
+        WITH kept AS (UPDATE @schema@.message SET owner = _heir WHERE id = ANY (_kept) AND owner IS NOT DISTINCT FROM _owner RETURNING id)
+        SELECT array_agg(id) INTO inherited FROM kept;
     END IF;
     queues := @schema@.remove_owner(_owner);
     requeued := cardinality(queues);

@@ -25,6 +25,8 @@ CREATE PROCEDURE @schema@.poll(
 DECLARE
     renewed timestamptz;
     moment timestamptz;
+    returned bigint;
+    fresh jsonb;
     requeued text[];
     source text;
     room integer;
@@ -56,16 +58,18 @@ BEGIN
         DELETE FROM @schema@.message WHERE id = ANY (_acknowledged) AND owner IS NOT DISTINCT FROM _owner;
     END IF;
     IF cardinality(_returned) > 0 THEN
-        WITH returned AS (
+        requeued := '{}';
+        FOR returned, fresh IN SELECT * FROM unnest(_returned, _fresh::jsonb[]) LOOP
             UPDATE @schema@.message SET
                 owner = NULL,
-                is_redelivered = is_redelivered OR _fresh[array_position(_returned, id)] IS NULL,
-                added_headers = coalesce(
-                    nullif(coalesce(added_headers, '{}') || _fresh[array_position(_returned, id)]::jsonb, '{}'), added_headers)
-            WHERE id = ANY (_returned) AND owner IS NOT DISTINCT FROM _owner
-            RETURNING queue
-        )
-        SELECT @schema@.wakeup_names(array_agg(queue)) INTO requeued FROM returned;
+                is_redelivered = is_redelivered OR fresh IS NULL,
+                added_headers = coalesce(nullif(coalesce(added_headers, '{}') || fresh, '{}'), added_headers)
+            WHERE id = returned AND owner IS NOT DISTINCT FROM _owner
+            RETURNING queue INTO source;
+            IF FOUND AND source <> ALL (requeued) THEN
+                requeued := requeued || source;
+            END IF;
+        END LOOP;
     END IF;
 
     moment := clock_timestamp();
@@ -139,7 +143,7 @@ BEGIN
     IF requeued IS NULL THEN
         COMMIT;
     ELSE
-        CALL @schema@.commit_and_wake(requeued);
+        CALL @schema@.commit_and_wake(@schema@.wakeup_names(requeued));
     END IF;
 END
 $$;

@@ -1,0 +1,69 @@
+//! Carries the rows of a worker's lost sessions until their tasks end.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::Error;
+use tokio::time::sleep;
+
+use super::Owner;
+use crate::consume::lost::Inheritance;
+use crate::consume::poll::End;
+use crate::lock::lock;
+
+/// The time between two looks whether a carried task has ended.
+const LOOK: Duration = Duration::from_millis(50);
+
+impl Owner {
+    /// Takes over from the lost connections of this worker.
+    pub(super) async fn inherit(self: &Arc<Self>) -> Result<(), Error> {
+        let sessions = std::mem::take(&mut *lock(&self.lost.sessions));
+        *lock(&self.carried) = sessions;
+        let mut inheritance = Inheritance { heir: Some(self.id), ..Inheritance::default() };
+        for (id, end) in self.carried_rows() {
+            match end {
+                Some(End::Acknowledged) => inheritance.acknowledged.push(id),
+                Some(_) => {}
+                None => inheritance.kept.push(id),
+            }
+        }
+        // After a long silence, others have requeued the rest.
+        let kept = self.lost.release_workers(&*self.life.link()?, &inheritance).await?;
+        self.carry_only(|id| kept.contains(&id));
+        let owner = self.clone();
+        tokio::spawn(async move {
+            while !lock(&owner.carried).is_empty() && owner.settle_carried().await.is_ok() {
+                sleep(LOOK).await;
+            }
+        });
+        Ok(())
+    }
+
+    /// Settles the carried rows whose tasks have ended.
+    pub(super) async fn settle_carried(&self) -> Result<(), Error> {
+        let ended: Vec<_> =
+            self.carried_rows().into_iter().filter_map(|(id, end)| Some((id, end?))).collect();
+        let ids: HashSet<i64> = ended.iter().map(|(id, _)| *id).collect();
+        self.change(|state| {
+            ended.into_iter().for_each(|(id, end)| state.end_row(id, end));
+            Ok(())
+        })?;
+        self.confirmed().await?;
+        self.carry_only(|id| !ids.contains(&id));
+        Ok(())
+    }
+
+    fn carried_rows(&self) -> Vec<(i64, Option<End>)> {
+        // Celery requeues the messages of its running tasks when it reconnects.
+        let keeps_running = self.terms.is_some_and(|terms| terms.renews);
+        lock(&self.carried).iter().flat_map(|session| session.ends(&self.mark, keeps_running)).collect()
+    }
+
+    fn carry_only(&self, is_kept: impl Fn(i64) -> bool) {
+        lock(&self.carried).retain_mut(|session| {
+            session.rows.retain(|_, id| is_kept(*id));
+            !session.rows.is_empty()
+        });
+    }
+}

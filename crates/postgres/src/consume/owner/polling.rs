@@ -1,0 +1,112 @@
+//! Polls for an owner, and keeps its lease.
+
+use std::time::{Duration, Instant};
+
+use celeriac_broker::Error;
+use celeriac_broker::presence::Presence;
+use tokio::time::{sleep, sleep_until};
+use tokio_postgres::types::Type;
+use uuid::Uuid;
+
+use super::{CLAIM, Owner};
+use crate::consume::lost::{Inheritance, release};
+use crate::consume::poll::{Answer, Poll};
+use crate::consume::wakeups::Wakeups;
+use crate::link::Link;
+use crate::topology::lapsed;
+
+/// While a poll takes longer, as for a large message, the other link renews the lease.
+pub(super) const SLOW_POLL: Duration = Duration::from_millis(1500);
+/// The pause after a poll for which the server had no room, and between two warnings of that.
+const FULL_PAUSE: Duration = Duration::from_secs(1);
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+/// The most dead owners that one poll releases.
+const MAX_RELEASED: usize = 8;
+
+impl Owner {
+    /// Returns only with an error.
+    pub(super) async fn keep_polling(&self, link: &Link, mut wakeups: Wakeups) -> Result<(), Error> {
+        let mut warned_at = None;
+        loop {
+            while let Some((queue, quiet)) = wakeups.arrived() {
+                self.state().wake(&queue, Instant::now(), quiet);
+            }
+            let asked = Instant::now();
+            let next = self.state().next(asked);
+            match next {
+                Ok(mut round) => {
+                    self.is_polling.send_replace(true);
+                    let mut answer = self.poll(link, &mut round.poll, &mut warned_at).await?;
+                    self.claim.extend((asked + CLAIM).into());
+                    let suspects = std::mem::take(&mut answer.suspects);
+                    self.state().apply(round, answer, Instant::now());
+                    self.is_polling.send_replace(false);
+                    release_dead(link, suspects).await?;
+                }
+                Err(due) => tokio::select! {
+                    () = self.changed.notified() => {}
+                    () = sleep_until(due.into()) => {}
+                    (queue, quiet) = wakeups.next() => self.state().wake(&queue, Instant::now(), quiet),
+                },
+            }
+        }
+    }
+
+    /// Renews the lease on the link for requests after each pause, until it has lapsed.
+    pub(super) async fn keep_renewing(&self, pause: Duration) -> Error {
+        loop {
+            sleep(pause).await;
+            let asked = Instant::now();
+            let renewing =
+                async { self.life.link()?.value("CALL @schema@.renew($1)", &[(&self.id, Type::INT8)]).await };
+            match renewing.await {
+                Ok(true) => self.claim.extend((asked + CLAIM).into()),
+                Ok(false) => return lapsed(),
+                // The end of a link ends the connection, and a poll meets any other trouble too.
+                Err(error) => tracing::debug!("cannot renew the lease: {error}"),
+            }
+        }
+    }
+
+    /// A new connection would find no more room on a full server. Acknowledgements need none, so they go on without a claim.
+    async fn poll(
+        &self,
+        link: &Link,
+        poll: &mut Poll,
+        warned_at: &mut Option<Instant>,
+    ) -> Result<Answer, Error> {
+        loop {
+            let answer = tokio::select! {
+                biased;
+                answer = poll.call(link, self.id) => answer,
+                reason = self.keep_renewing(SLOW_POLL) => Err(reason),
+            };
+            let Err(Error::Storage(reason)) = answer else { return answer };
+            if warned_at.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+                tracing::error!(
+                    "PostgreSQL has no room, so the tasks stay in their queues for now: {reason}"
+                );
+                *warned_at = Some(Instant::now());
+            }
+            poll.queues.clear();
+            sleep(FULL_PAUSE).await;
+        }
+    }
+}
+
+/// Ends the silent owners of this machine whose processes are certainly gone.
+async fn release_dead(link: &Link, suspects: Vec<(i64, String)>) -> Result<(), Error> {
+    // Each worker here has the same list, so each takes only a few of them.
+    let start = Uuid::new_v4().as_u128() as usize % suspects.len().max(1);
+    let in_turn = suspects.iter().cycle().skip(start).take(suspects.len());
+    let dead: Vec<_> =
+        in_turn.filter(|(_, process)| Presence::claim(process).is_some()).take(MAX_RELEASED).collect();
+    for (owner, _) in dead {
+        if let (count @ 1.., _) = release(link, *owner, &Inheritance::default()).await? {
+            tracing::warn!(
+                "A worker of this machine is gone: {count} messages that it held are back in their queues"
+            );
+        }
+    }
+    Ok(())
+}
