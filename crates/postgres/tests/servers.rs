@@ -13,10 +13,13 @@ async fn refusal(url: &str) -> Error {
 
 #[tokio::test]
 async fn fifty_first_starts_create_one_schema() {
-    let database = Database::new();
+    let server = Postgres::start();
+    let database = Database::on(&server);
     database
         .sql(&format!("ALTER DATABASE {} SET default_transaction_isolation = serializable", database.name));
-    join_all((0..50).map(|_| database.client())).await;
+    // The socket asks for no password. Computing fifty would spread the starts over seconds.
+    let url = format!("{}?host={}", database.url(), server.socket_dir().display());
+    join_all((0..50).map(async |_| transport(&url).connect().await.unwrap())).await;
     assert_eq!(database.sql("SELECT number FROM celeriac.version"), "1");
 }
 
