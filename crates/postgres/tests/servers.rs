@@ -1,7 +1,8 @@
 //! The schema, and the settings and states that a server may have.
 
 use celeriac_broker::ledger::Purpose;
-use celeriac_broker::{Address, Error, Queue, Settlement, Transport};
+use celeriac_broker::{Address, BrokerUrl, Error, Queue, Settlement, Transport};
+use celeriac_postgres_client::{self as client, Session};
 use celeriac_testkit::{Postgres, Tls, free_port};
 use futures_util::future::join_all;
 
@@ -151,4 +152,38 @@ async fn a_full_server_refuses_sends_and_claims_but_takes_acknowledgements() {
     assert_eq!(database.sql("SELECT task_id FROM celeriac.message"), "waiting");
     database.sql("DROP TRIGGER no_room ON celeriac.message");
     assert_eq!(consumer.bodies(1).await, ["waiting"]);
+}
+
+#[tokio::test]
+async fn behind_an_old_snapshot_claims_take_a_shortcut_and_still_find_every_message() {
+    let server = Postgres::start();
+    let database = Database::on(&server);
+    let client = database.client().await;
+    send(&*client, &["returns"]).await;
+    let mut holder = Consumer::new(&*client, "q", 1).await;
+    holder.next().await;
+    holder.session.unsubscribe("q").await.unwrap();
+    let address = client::Address::read(&BrokerUrl::parse(&database.url()).unwrap(), &[]).unwrap();
+    let snapshot = Session::connect(&address, async |session| Ok(session)).await.unwrap();
+    snapshot.client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT").await.unwrap();
+    database.sql(
+        "INSERT INTO celeriac.message (queue, priority, envelope, body) SELECT 'q', 0, '', '' FROM generate_series(1, 20000); \
+         DELETE FROM celeriac.message WHERE owner IS NULL",
+    );
+    let entries = || {
+        let count = "pg_stat_get_xact_tuples_returned('celeriac.message_ready'::regclass)";
+        let plans = "SET enable_seqscan = off; SET enable_bitmapscan = off; SET enable_sort = off";
+        let answer = database.sql(&format!("{plans}; SELECT {count} FROM celeriac.pick('q', 1, 1)"));
+        answer.lines().last().unwrap().parse::<u32>().unwrap()
+    };
+    assert!(entries() >= 20_000);
+    database.sql("UPDATE celeriac.shortcut SET lifetime = '1 hour'");
+    assert!(entries() < 300);
+
+    database.sql("UPDATE celeriac.shortcut SET lifetime = '1 s'");
+    holder.session.settle(&[Settlement::Requeue(1)]).await.unwrap();
+    send(&*client, &["new"]).await;
+    let mut bodies = Consumer::new(&*client, "q", 2).await.bodies(2).await;
+    bodies.sort();
+    assert_eq!(bodies, ["new", "returns"]);
 }

@@ -1,3 +1,51 @@
+-- With the rights of its owner, so that a role needs none on the sequence.
+CREATE FUNCTION @schema@.last_id() RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+    SELECT last_value FROM @schema@.message_id_seq
+$$;
+
+-- Locks the next ready messages of a queue: at most _room, and no further one once they have _budget bytes.
+--
+-- An old snapshot keeps every claimed row in the index, where each claim would have to pass them all. So a claim that has
+-- passed many leaves a shortcut for ten times as long as that takes. Until then, a message that returns, becomes due or is
+-- committed late waits behind newer ones.
+CREATE FUNCTION @schema@.pick(_queue text, _room integer, _budget bigint, OUT picked bigint[], OUT bytes bigint)
+LANGUAGE plpgsql AS $$
+DECLARE
+    start @schema@.shortcut;
+    passed bigint;
+BEGIN
+    SELECT * INTO start FROM @schema@.shortcut WHERE queue = _queue ORDER BY made_at DESC LIMIT 1;
+    -- Only one caller takes the long way again.
+    IF NOT FOUND OR NOT @schema@.is_recent(start.made_at, start.lifetime)
+        AND pg_try_advisory_xact_lock('@schema@.shortcut'::regclass::oid::integer, hashtext(_queue))
+    THEN
+        start.top_priority := 255;
+        start.first_id := 0;
+        passed := -pg_stat_get_xact_tuples_returned('@schema@.message_ready'::regclass);
+    END IF;
+    SELECT array_agg(id), sum(size) INTO picked, bytes FROM (
+        SELECT id, size, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS earlier FROM (
+            SELECT id, octet_length(envelope) + octet_length(body) AS size FROM @schema@.message
+            WHERE queue = _queue AND owner IS NULL AND due_at IS NULL AND priority <= start.top_priority AND id >= start.first_id
+            ORDER BY priority DESC, id LIMIT _room FOR UPDATE SKIP LOCKED
+        ) AS locked
+    ) AS sized WHERE earlier < _budget;
+
+    passed := passed + pg_stat_get_xact_tuples_returned('@schema@.message_ready'::regclass);
+    IF passed > 5000 THEN
+        -- The margin is for sends that have their ids, and have yet to commit.
+        INSERT INTO @schema@.shortcut VALUES (
+            _queue, clock_timestamp(), least(greatest(passed * interval '0.004 ms', '0.1 s'), '30 s'),
+            coalesce((SELECT max_priority FROM @schema@.queue WHERE name = _queue), 0),
+            coalesce(picked[1], @schema@.last_id()) - 200
+        ) ON CONFLICT DO NOTHING;
+    ELSIF passed IS NOT NULL AND start.queue IS NOT NULL THEN
+        DELETE FROM @schema@.shortcut WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM @schema@.shortcut WHERE queue = _queue FOR UPDATE SKIP LOCKED));
+    END IF;
+END
+$$;
+
 -- Settles messages, claims the next ones, and renews the owner if that is due. All is committed before the answer.
 --
 -- _returned messages go back to their queues. For each, _fresh has NULL if it counts as redelivered, or else a JSON object
@@ -107,13 +155,7 @@ BEGIN
         END IF;
 
         IF room > 0 AND budget > 0 THEN
-            SELECT array_agg(id), sum(size) INTO picked, bytes FROM (
-                SELECT id, size, sum(size) OVER (ROWS UNBOUNDED PRECEDING) - size AS earlier FROM (
-                    SELECT id, octet_length(envelope) + octet_length(body) AS size FROM @schema@.message
-                    WHERE queue = source AND owner IS NULL AND due_at IS NULL
-                    ORDER BY priority DESC, id LIMIT room FOR UPDATE SKIP LOCKED
-                ) AS locked
-            ) AS sized WHERE earlier < budget;
+            SELECT * INTO picked, bytes FROM @schema@.pick(source, room, budget);
             IF picked IS NOT NULL THEN
                 budget := budget - bytes;
                 WITH taken AS (

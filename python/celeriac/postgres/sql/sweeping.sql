@@ -56,12 +56,17 @@ EXCEPTION WHEN lock_not_available THEN
 END
 $$;
 
--- Deletes a bounded amount of what has expired.
+-- Deletes a bounded amount of what has expired. Behind an old snapshot that gets slow, so it has a twentieth of the time.
 CREATE FUNCTION @schema@.delete_expired() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     moment timestamptz := clock_timestamp();
     ended text;
 BEGIN
+    IF NOT pg_try_advisory_xact_lock('@schema@.sweep'::regclass::oid::integer, 1)
+        OR (SELECT @schema@.is_recent(cleaned_at, least(20 * cleaning_took, '30 s')) FROM @schema@.sweep WHERE id)
+    THEN
+        RETURN;
+    END IF;
     DELETE FROM @schema@.transient_message WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM @schema@.transient_message WHERE expires_at <= moment LIMIT 50000 FOR UPDATE SKIP LOCKED));
     -- A reader that lags loses the oldest events or commands. Results have no time to live, and only end with their queue.
@@ -77,12 +82,15 @@ BEGIN
         SELECT key FROM @schema@.revocation WHERE expires_at <= moment LIMIT 50000 FOR UPDATE SKIP LOCKED));
     DELETE FROM @schema@.wakeup WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM @schema@.wakeup WHERE NOT @schema@.is_recent(sent_at, '1 s') FOR UPDATE SKIP LOCKED));
+    DELETE FROM @schema@.shortcut WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM @schema@.shortcut WHERE NOT @schema@.is_recent(made_at, '1 min') FOR UPDATE SKIP LOCKED));
     DELETE FROM @schema@.stamp WHERE name = ANY (ARRAY(
         SELECT name FROM @schema@.stamp WHERE expires_at <= moment FOR UPDATE SKIP LOCKED));
     FOR ended IN SELECT name FROM @schema@.ledger WHERE expires AND holder_until < moment - interval '1 hour' FOR UPDATE SKIP LOCKED LOOP
         DELETE FROM @schema@.ledger_row WHERE ledger = ended;
         DELETE FROM @schema@.ledger WHERE name = ended;
     END LOOP;
+    UPDATE @schema@.sweep SET cleaned_at = moment, cleaning_took = clock_timestamp() - moment WHERE id;
 END
 $$;
 

@@ -99,6 +99,16 @@ CREATE INDEX message_waiting ON @schema@.message (queue, due_at) WHERE due_at IS
 CREATE INDEX message_waiting_task ON @schema@.message (task_id) WHERE due_at IS NOT NULL AND task_id IS NOT NULL;
 CREATE INDEX message_waiting_stamps ON @schema@.message USING gin (stamps) WHERE due_at IS NOT NULL AND stamps IS NOT NULL;
 
+-- Where claims begin for a while, if an old snapshot keeps many claimed rows at the head of a queue.
+CREATE UNLOGGED TABLE @schema@.shortcut (
+    queue text COLLATE "C",
+    made_at timestamptz,
+    lifetime interval NOT NULL,
+    top_priority smallint NOT NULL,
+    first_id bigint NOT NULL,
+    PRIMARY KEY (queue, made_at)
+);
+
 -- Events, commands and replies. Their delivery deletes them, and so does a crash or a failover.
 CREATE UNLOGGED TABLE @schema@.transient_message (
     queue text COLLATE "C",
@@ -138,7 +148,10 @@ CREATE UNLOGGED TABLE @schema@.sweep (
     -- Since then, sweeps have followed each other closely, so the server has answered.
     watched_since timestamptz NOT NULL,
     -- The least time between two notifications for one queue.
-    wakeup_pause interval NOT NULL
+    wakeup_pause interval NOT NULL,
+    -- When what has expired was last deleted, and how long that took.
+    cleaned_at timestamptz NOT NULL DEFAULT '-infinity',
+    cleaning_took interval NOT NULL DEFAULT '0'
 ) WITH (fillfactor = 50);
 
 CREATE TABLE @schema@.ledger (
