@@ -60,9 +60,12 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
                 }
                 Ok(Opened::Postgres(server)) => {
                     server.describe(&mut about);
-                    if used == Some(index) && !server.examine(worker, &role.queues, process, &mut about).await
-                    {
-                        findings.lacks_schema = true;
+                    if used == Some(index) {
+                        let is_ready = server.examine(worker, &role.queues, process, &mut about).await;
+                        if role.uses.iter().any(|one| one.subject == uses::SENDING) {
+                            postgres::examine_sending(process, &mut about).await;
+                        }
+                        findings.lacks_schema |= !is_ready;
                     }
                 }
                 Ok(Opened::Connected(connection)) => {

@@ -6,6 +6,7 @@ use celeriac::cli::parts::plural;
 use celeriac_broker::Error;
 use celeriac_postgres::PostgresTransport;
 use celeriac_postgres::admin::{Admin, ConnectionLimit, Facts, Holder, MOST_COUNTED, SchemaState};
+use celeriac_protocol::Map;
 use celeriac_worker::TaskQueue;
 
 use super::app::Worker;
@@ -14,10 +15,8 @@ use super::process::AppProcess;
 use super::requests::{reason, within};
 use super::uses;
 
-/// The connections of a worker, without those of its pool.
+/// The connections of a worker, without those of its pool and its scheduler.
 const OWN_CONNECTIONS: usize = 2;
-/// The default of `broker_pool_limit`: the most with which the threads of a process send.
-const POOL_LIMIT: usize = 10;
 /// A snapshot is old after so many transactions, or after this time.
 const OLD: (i32, Duration) = (10_000, Duration::from_secs(300));
 /// The most permissions that a finding names.
@@ -91,6 +90,16 @@ impl Server {
     }
 }
 
+/// Tasks send through kombu, so they may fail where the worker itself connects.
+pub async fn examine_sending(process: &AppProcess, about: &mut About<'_>) {
+    match process.ask::<Option<()>>("postgres_login", Map::new()).await {
+        Ok(_) => about.ok(uses::SENDING, "psycopg connects too"),
+        Err(reason) => about
+            .error(uses::SENDING, reason)
+            .advise("Retries, workflows and the app's own calls connect through psycopg."),
+    }
+}
+
 fn schema(name: &str, state: Result<SchemaState, Error>, about: &mut About<'_>) -> bool {
     match &state {
         Ok(SchemaState::Ready(version)) => {
@@ -154,17 +163,20 @@ fn priorities(worker: &Worker, queues: &[TaskQueue], about: &mut About<'_>) {
 
 fn connections(limit: &ConnectionLimit, worker: &Worker, is_pooled: bool, about: &mut About<'_>) {
     let (ConnectionLimit { name, most, used, reserved }, pool) = (limit, &worker.report.worker);
-    let slots = pool.autoscale.map_or(pool.concurrency, |(highest, _)| highest);
-    let has_children = ["prefork", "spawn"].contains(&pool.pool.as_str());
-    let senders = if has_children { slots } else { slots.min(pool.processes * POOL_LIMIT) };
+    // The threads of a process share one connection.
+    let senders = match pool.pool.as_str() {
+        "prefork" | "spawn" => pool.autoscale.map_or(pool.concurrency, |(highest, _)| highest),
+        _ => pool.processes,
+    };
+    let own = OWN_CONNECTIONS + usize::from(worker.facts.has_beat);
     let message = format!(
-        "{used} of {most} are in use ({name}); this worker needs {OWN_CONNECTIONS}, up to {senders} more if its tasks \
+        "{used} of {most} are in use ({name}); this worker needs {own}, up to {senders} more if its tasks \
          send, and those for results"
     );
     let free = usize::try_from(most - used - reserved).unwrap_or(0);
     if is_pooled {
         about.ok("connections", format!("{message}, but takes them from the pooler"));
-    } else if free < OWN_CONNECTIONS + senders {
+    } else if free < own + senders {
         about
             .warning("connections", message)
             .advise(format!("Only {free} are free. Raise the limit, or use PgBouncer."));

@@ -16,6 +16,8 @@ use super::findings::Status;
 pub const GRANT: &str = "Grant them: the manual's page on security has the least privileges.";
 /// The subject of the findings about recovery.
 pub const DEAD_WORKERS: &str = "dead workers";
+/// The subject of those about what tasks send.
+pub const SENDING: &str = "sending tasks";
 /// Stands for the random part of a name. Messages show it as `UUID`.
 pub const RANDOM: &str = "c4ec4c4e-c4ec-4c4e-8c4e-c4ec4c4ec4ec";
 
@@ -102,7 +104,7 @@ pub fn consuming(worker: &Worker, transport: &dyn Transport) -> Vec<Use> {
 /// What tasks send: retries, following tasks, and the results of `rpc://`.
 pub fn sending(worker: &Worker) -> Vec<Use> {
     let mut tasks = Use::new(
-        "sending tasks",
+        SENDING,
         Status::Warning,
         "Grant them, or retries and following tasks for these queues fail.",
     );
