@@ -32,6 +32,7 @@ mod multi;
 mod outcomes;
 mod own_classes;
 mod own_tests;
+mod postgres_commands;
 mod prefetching;
 mod process_state;
 mod project;
