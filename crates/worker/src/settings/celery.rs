@@ -36,7 +36,7 @@ pub const OTHERS: &[Row] = &[
     row(Celeriac, &["broker_login_method"],
         "PLAIN, AMQPLAIN and EXTERNAL"),
     row(Celeriac, &["broker_transport_options"],
-        "see [Redis](../brokers/redis.md), [SQS](../brokers/sqs.md) and [Pub/Sub](../brokers/pubsub.md); tasks publish through the app's own Celery, which gets all options"),
+        "see [Redis](../brokers/redis.md), [PostgreSQL](../brokers/postgresql.md), [SQS](../brokers/sqs.md) and [Pub/Sub](../brokers/pubsub.md); tasks publish through the app's own Celery, which gets all options"),
     row(App, &["broker_pool_limit", "broker_pool_acquire_timeout"],
         "the worker itself uses one connection to consume and one to publish"),
     row(App, &["result_backend_transport_options", "result_cache_max", "result_exchange",

@@ -59,7 +59,7 @@ settings! {
         /// The silence after which others fail or take the tasks of a worker; with 0, they do only if its death is certain.
         celeriac_lost_after: Duration = Duration::from_secs(300), Celeriac "see [dead workers](../guides/dead-workers.md)";
         /// How long a late-acknowledged task waits after a second worker has died with it. It doubles with each further one.
-        /// Unless it is set, it is 60, and applies only on Redis and SQLite, or with `celeriac_max_deliveries`.
+        /// Unless it is set, it is 60, and applies only on Redis, PostgreSQL and SQLite, or with `celeriac_max_deliveries`.
         celeriac_recovery_backoff: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md#poison-tasks)";
         /// Whether the messages of a dead worker return before the visibility timeout; none follows `celeriac_delivery`.
         celeriac_early_return: Option<bool> = None, Celeriac "see [guarantees](guarantees.md#the-cures)";
