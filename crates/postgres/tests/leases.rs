@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use celeriac_broker::{Queue, Unsettled};
-use celeriac_testkit::Proxy;
+use celeriac_testkit::{Postgres, Proxy};
 
 use crate::support::*;
 
@@ -101,6 +101,37 @@ async fn the_next_connection_settles_and_keeps_what_a_lost_one_has_held() {
     database.until(HELD, "").await;
     assert_eq!(Consumer::new(&*client, "q", 5).await.bodies(2).await, ["fails", "prefetched"]);
     assert_eq!(database.sql("SELECT count(*) FROM celeriac.message"), "2");
+}
+
+#[tokio::test]
+async fn a_task_that_has_ended_returns_after_a_failover_but_not_after_a_crash() {
+    let primary = Postgres::start();
+    let (database, proxy) = (Database::on(&primary), Proxy::start(primary.port()));
+    send(&*database.client().await, &["crash", "failover"]).await;
+    let transport = database.behind(&proxy);
+    let end_one_during = async |fault: &dyn Fn()| {
+        let connection = worker(&transport).await;
+        let mut consumer = Consumer::new(&*connection, "q", 1).await;
+        consumer.next().await;
+        fault();
+        soon(connection.closed()).await;
+        consumer.session.hand_over(Arc::new(|| {
+            let mut unsettled = Unsettled::default();
+            unsettled.provisional = vec![1];
+            unsettled
+        }));
+    };
+    end_one_during(&|| primary.restart()).await;
+    let standby = primary.synchronous_standby();
+    end_one_during(&|| {
+        primary.crash();
+        standby.promote();
+        proxy.redirect(standby.port());
+    })
+    .await;
+    let _heir = worker(&transport).await;
+    let rows = "SELECT string_agg(task_id || ' ' || is_redelivered, ', ') FROM celeriac.message";
+    assert_eq!(standby.sql(&database.name, rows), "failover true");
 }
 
 #[tokio::test]

@@ -27,8 +27,8 @@ pub(super) struct Carried {
     /// The ids of its rows, by tag.
     pub rows: BTreeMap<u64, i64>,
     pub unsettled: AskUnsettled,
-    /// The server's mark in the time of the session.
-    pub mark: String,
+    /// The server's in the time of the session.
+    pub marks: Marks,
     /// Whether its owner has only been silent for too long.
     pub has_lapsed: bool,
 }
@@ -40,6 +40,20 @@ pub(super) struct Inheritance {
     pub acknowledged: Vec<i64>,
     /// These go to the heir.
     pub kept: Vec<i64>,
+}
+
+/// What the schema's functions of these names answer.
+#[derive(Clone, Default)]
+pub(super) struct Marks {
+    mark: String,
+    timeline: String,
+}
+
+impl Marks {
+    pub async fn read(link: &Link) -> Result<Self, Error> {
+        let row = link.row("SELECT @schema@.mark(), @schema@.timeline()", &[]).await?;
+        Ok(Marks { mark: column(&row, 0)?, timeline: column(&row, 1)? })
+    }
 }
 
 impl LostOwners {
@@ -93,13 +107,16 @@ pub(super) async fn release(
 }
 
 impl Carried {
-    /// Its rows, each with its end. Those without one belong to tasks that still run. `mark` is the server's now.
-    pub fn ends(&self, mark: &str, keeps_running: bool) -> impl Iterator<Item = (i64, Option<End>)> {
+    /// Its rows, each with its end. Those without one belong to tasks that still run. `now` has the server's marks.
+    pub fn ends(&self, now: &Marks, keeps_running: bool) -> impl Iterator<Item = (i64, Option<End>)> {
         let Unsettled { mut acknowledged, provisional, failed, held, .. } = (self.unsettled)();
         // Another server may lack what these tasks have written.
-        if self.mark == mark {
-            acknowledged
-                .extend(provisional.into_iter().chain(failed.into_iter().filter(|_| self.has_lapsed)));
+        if self.marks.timeline == now.timeline {
+            acknowledged.extend(provisional);
+        }
+        // Behind a pooler, a restart ends a lease too, and may be why they have failed.
+        if self.has_lapsed && self.marks.mark == now.mark {
+            acknowledged.extend(failed);
         }
         acknowledged.sort_unstable();
         self.rows.iter().map(move |(tag, id)| match acknowledged.binary_search(tag) {

@@ -13,7 +13,7 @@ use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 use self::polling::SLOW_POLL;
-use super::lost::{Carried, Inheritance, LostOwners, release};
+use super::lost::{Carried, Inheritance, LostOwners, Marks, release};
 use super::state::State;
 use super::wakeups::Wakeups;
 use crate::life::{self, Life};
@@ -44,7 +44,7 @@ pub(crate) struct Owner {
     pub(super) subscribing: tokio::sync::Mutex<()>,
     terms: Option<LeaseTerms>,
     /// The server's, for a worker.
-    mark: String,
+    marks: Marks,
     state: Mutex<State>,
     /// The state has changed, so a poll may be due.
     changed: Notify,
@@ -67,15 +67,14 @@ impl Owner {
             (server.polls().await?, Uuid::new_v4().as_u64_pair().1.cast_signed(), Instant::now());
         let listens = register(&link, id, terms).await?;
         let notifications = if listens { Some(link.listen().await?) } else { None };
-        let mark =
-            if terms.is_some() { link.value("SELECT @schema@.mark()", &[]).await? } else { String::new() };
+        let marks = if terms.is_some() { Marks::read(&link).await? } else { Marks::default() };
         let owner = Arc::new(Owner {
             id,
             life,
             claim: Arc::default(),
             subscribing: tokio::sync::Mutex::default(),
             terms,
-            mark,
+            marks,
             state: Mutex::new(State::new(terms.is_some(), listens, asked)),
             changed: Notify::new(),
             is_polling: watch::Sender::new(false),
@@ -136,9 +135,9 @@ impl Owner {
             self.life.end(Error::Lost("the server has not confirmed the last acknowledgements".to_owned()));
         }
         if let Err(reason) = self.life.link() {
-            let (rows, mark, has_lapsed) =
-                (self.state().rows_of(session), self.mark.clone(), reason == lapsed());
-            lock(&self.lost.sessions).push(Carried { rows, unsettled, mark, has_lapsed });
+            let (rows, marks, has_lapsed) =
+                (self.state().rows_of(session), self.marks.clone(), reason == lapsed());
+            lock(&self.lost.sessions).push(Carried { rows, unsettled, marks, has_lapsed });
         }
     }
 

@@ -33,6 +33,16 @@ CREATE FUNCTION @schema@.mark() RETURNS text LANGUAGE sql AS $$
     SELECT concat(extract(epoch FROM pg_postmaster_start_time()), '-', (SELECT extract(epoch FROM created_at) FROM @schema@.sweep))
 $$;
 
+-- Changes with a failover, but not with a restart or a crash, which lose no durable commit. A promotion begins a timeline.
+CREATE FUNCTION @schema@.timeline() RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT system_identifier FROM pg_control_system()) || '-' || left(pg_walfile_name(pg_current_wal_lsn()), 8);
+-- Some hosted servers hide their log.
+EXCEPTION WHEN OTHERS THEN
+    RETURN @schema@.mark();
+END
+$$;
+
 -- Stores a number for a day, and answers with the one before, or 0.
 CREATE PROCEDURE @schema@.set_stamp(_name text, _number bigint, INOUT previous bigint DEFAULT NULL) LANGUAGE plpgsql AS $$
 BEGIN
