@@ -16,7 +16,9 @@ impl Judge<'_> {
         let Judge { deployment, history } = self;
         let (call, is_redis) = (&deployment.calls[number], deployment.reference_broker() == "redis");
         let is_awaited = deployment.confirms || deployment.settings.get("celeriac_lost_after").is_some();
-        let is_killed = |run: &Run| history.lives[run.life].is_killed && self.is_cut_short(run);
+        // Each play ends by killing Celery's workers, so a child that was killed before must not count.
+        let is_killed =
+            |run: &Run| history.death(run) >= history.lives[run.life].ended && self.is_cut_short(run);
         let is_returned = history.runs_of(number).iter().any(is_killed) || self.has_met_verdict(number);
         !deployment.has_preset()
             && (call.sticks && (is_redis || is_awaited) && !history.runs_of(number).is_empty()
