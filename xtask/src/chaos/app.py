@@ -175,8 +175,9 @@ def confirm_sends(app: Celery) -> None:
     """Has the app retry a send until the broker has the message, so that a lost one is the worker's fault."""
     from redis.exceptions import OutOfMemoryError
 
-    # kombu gives up at the second refusal of a full Redis unless it is told otherwise.
-    app.conf.task_publish_retry_policy = {"max_retries": None, "interval_max": 0.2, "retry_errors": (OutOfMemoryError,)}
+    # kombu gives up at the second refusal of a full Redis unless it is told otherwise. Celery 5.7 takes `None` for
+    # three retries when it sends a callback.
+    app.conf.task_publish_retry_policy = {"max_retries": 9999, "interval_max": 0.2, "retry_errors": (OutOfMemoryError,)}
     if BROKER.startswith("amqp"):
         # The first connection of a process does not follow the retry policy. It would give up after 4 s, or else pause
         # between its attempts for longer than a slot may idle.
