@@ -48,7 +48,8 @@ cargo xtask chaos          runs generated deployments on celeriac and on Celery,
 cargo xtask chaos --beat   faults for three schedulers on each broker, and counts missing and repeated runs (--times N)
 cargo xtask fuzz           builds the fuzz targets, and runs each for 10 s (--seconds N, names of targets)
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
-cargo xtask upstream       Celery's own integration tests, with celeriac's worker; arguments go to pytest
+cargo xtask upstream       Celery's own integration tests, with celeriac's worker; arguments go to pytest;
+                           --postgresql, as the first: on that broker
 cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
 cargo xtask tutorial       follows the Rust tutorial outside the checkout, with the last commit as its git dependency;
                            --prebuilt: only its requests, to the example `tutorial`

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use anyhow::{Context, Result};
-use celeriac_testkit::{RabbitMq, Redis, workspace_root};
+use celeriac_testkit::{Postgres, RabbitMq, Redis, workspace_root};
 
 use crate::cargo::{output, run};
 use crate::setup::setup;
@@ -32,8 +32,10 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ),
 ];
 const NO_SUCCESSES: &str = "these two wait for `state.successful_requests`, which is always empty";
+/// The further ones on PostgreSQL.
+const LEFT_OUT_ON_POSTGRES: &[(&str, &str)] = &[];
 
-/// `args` are for pytest.
+/// `args` are for pytest, after `--postgresql` if that is the broker in place of RabbitMQ.
 ///
 /// # Errors
 /// When a test fails.
@@ -41,19 +43,32 @@ pub fn upstream(args: &[&str]) -> Result<()> {
     let python = setup()?;
     build()?;
     let source = source(&python)?;
-    let (rabbitmq, redis) = (RabbitMq::start(), Redis::start());
+    let redis = Redis::start();
+    let (rabbitmq, postgres);
+    let (broker, plugins, further, args): (_, &[&str], _, _) = match args {
+        ["--postgresql", args @ ..] => {
+            postgres = Postgres::start();
+            (postgres.url("postgres"), &["-p", "celeriac.postgres"], LEFT_OUT_ON_POSTGRES, args)
+        }
+        _ => {
+            rabbitmq = RabbitMq::start();
+            (rabbitmq.url(), &[], &[][..], args)
+        }
+    };
+    let left_out = [LEFT_OUT, further].concat();
     let celeriac = env::current_exe().context("the path of xtask")?.with_file_name("celeriac");
-    LEFT_OUT.iter().for_each(|(test, reason)| eprintln!("left out: {test}: {reason}"));
+    left_out.iter().for_each(|(test, reason)| eprintln!("left out: {test}: {reason}"));
     // Each file has its own process: one stops all workers of the session, and one makes its app sign messages.
     let run_file = |name| {
         run(Command::new(&celeriac)
             .arg("run")
             .arg(&python)
             .args(PYTEST.split(' '))
+            .args(plugins)
             .arg(format!("t/integration/test_{name}.py"))
-            .args(LEFT_OUT.iter().map(|(test, _)| format!("--deselect=t/integration/{test}")))
+            .args(left_out.iter().map(|(test, _)| format!("--deselect=t/integration/{test}")))
             .args(args)
-            .envs([("TEST_BROKER", rabbitmq.url()), ("TEST_BACKEND", redis.url(0))])
+            .envs([("TEST_BROKER", broker.clone()), ("TEST_BACKEND", redis.url(0))])
             .envs([("REDIS_HOST", "127.0.0.1".to_owned()), ("REDIS_PORT", redis.port().to_string())])
             .env("WORKER_LOGLEVEL", "INFO")
             .current_dir(&source))

@@ -58,6 +58,11 @@ pub const SAMPLES: &[Step] = &[
 
 /// Only `--full` runs these.
 pub const LONG: &[Step] = &[
+    Step::new(
+        "upstream-postgresql",
+        "Celery's own integration tests on PostgreSQL",
+        &["upstream --postgresql"],
+    ),
     Step::new("tests", "the tests of the tier long", &["test --long"]),
     Step::new(
         "rabbitmq-4",
