@@ -14,7 +14,7 @@ PACKAGE = Path(__file__).parents[1] / "python/celeriac"
 LIST = "compat/private_names.py"
 #: Python or Django documents these, although they begin with an underscore.
 DOCUMENTED = {"_current_frames", "_default_manager", "_exit", "_fields", "_getframe", "_make", "_meta", "_replace"}
-DOCUMENTED |= {"_asdict", "_xoptions"}
+DOCUMENTED |= {"_asdict", "_thread", "_xoptions"}
 #: The package's own attributes on other objects, and texts that are only parts of names.
 OWN = {"_gossip", "_impatient", "_orig_", "_proxy", "_REGION", "_twophase"}
 #: Celery's private names that look like Python's special ones.

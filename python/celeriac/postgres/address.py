@@ -24,7 +24,7 @@ KOMBU_OPTIONS = (
 SECRETS = ("password", "sslpassword", "oauth_client_secret", "scram_client_key", "scram_server_key")
 
 URL = re.compile(
-    r"(?:postgres(?:ql)?(?:\+psycopg)?)://(?:(?P<login>[^/]*)@)?(?P<hosts>[^/?@]*)(?:/(?P<path>[^?@]*))?"
+    r"(?:postgres(?:ql)?(?:\+psycopg)?)://(?:(?P<login>[^/?]*)@)?(?P<hosts>[^/?@]*)(?:/(?P<path>[^?@]*))?"
     r"(?:\?(?P<query>.*))?",
     re.DOTALL | re.IGNORECASE,
 )
@@ -95,6 +95,13 @@ class Address:
 
     def check(self) -> None:
         """Raises `Refused` unless it can be used, and warns of what has no effect."""
+        self.require_valid()
+        for name in self.ignored:
+            warn_once(f"PostgreSQL ignores {name} of broker_transport_options; it has {' and '.join(DEFAULTS)}")
+        if self.given.get("client_encoding", "utf8").lower().replace("-", "") != "utf8":
+            warn_once(f"The broker {self} ignores client_encoding")
+
+    def require_valid(self) -> None:
         if self.problem:
             raise Refused(f"The PostgreSQL broker is invalid: {self.problem}")
         if self.has_ssl_setting:
@@ -106,10 +113,6 @@ class Address:
             raise self.refusal(f"visibility_timeout must be a number of seconds, not {self.visibility_timeout!r}")
         if not re.fullmatch(r"\d+", timeout := self.given.get("connect_timeout", "0")):
             raise self.refusal(f"connect_timeout must be a whole number of seconds, not {timeout!r}")
-        for name in self.ignored:
-            warn_once(f"PostgreSQL ignores {name} of broker_transport_options; it has {' and '.join(DEFAULTS)}")
-        if self.given.get("client_encoding", "utf8").lower().replace("-", "") != "utf8":
-            warn_once(f"The broker {self} ignores client_encoding")
 
     def refusal(self, reason: str) -> Refused:
         return Refused(f"Cannot use the broker {self}: {reason}")

@@ -129,7 +129,7 @@ class Channel(base.StdChannel):
         self, queue: str, no_ack: bool, callback: Callable[[Any], Any], consumer_tag: str, **_: Any
     ) -> str:
         broker = self.broker
-        if self.closed:
+        if self.closed or not self.connection.is_open:
             raise Lost("The channel is closed")
         if declaration := broker.topology.queues.get(queue):
             declaration.warn_of_ignored()
@@ -154,7 +154,7 @@ class Channel(base.StdChannel):
         if (subscription := self.subscriptions.pop(consumer_tag, None)) is None:
             return
         with broker.server.lock:
-            with suppress(ValueError):  # the process is ending
+            with suppress(ValueError):  # the server has refused it, or the process is ending
                 broker.owner.subscriptions.remove(subscription)
             unseen = list(iter(subscription.take, None))
             for delivery in unseen:
@@ -172,7 +172,7 @@ class Channel(base.StdChannel):
                 return None
             if not no_ack:
                 self.window.unsettled[delivery.tag] = delivery
-        return self.message_of(delivery, no_ack)
+            return self.message_of(delivery, no_ack)
 
     def basic_ack(self, delivery_tag: int, multiple: bool = False) -> None:
         earlier = [tag for tag in self.seen() if tag < delivery_tag] if multiple else []

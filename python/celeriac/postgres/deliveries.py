@@ -70,6 +70,12 @@ class Inbox:
             self.own_bell.ring()
         return self.own_bell
 
+    def raise_error(self) -> None:
+        """Each is raised once, because the subscriptions go on when the server is back."""
+        error, self.error = self.error, None
+        if error:
+            raise error
+
     def ring(self) -> None:
         if self.own_bell:
             self.own_bell.ring()

@@ -148,17 +148,16 @@ class Link:
         return Lost(f"The broker {self.address} has failed: {text}")
 
     def is_open(self) -> bool:
-        """Also finds out whether the server or a pooler has closed it since the last call."""
-        try:
-            while self.pgconn.status == pq.ConnStatus.OK and wait([self.pgconn.socket], 0):
-                self.pgconn.consume_input()
-            # A signal's exception can strike before `call` has closed it.
-            return bool(self.pgconn.transaction_status == pq.TransactionStatus.IDLE)
-        except psycopg.Error:
-            return False
+        """Between two calls, a server or a pooler speaks only to end a connection that does not listen."""
+        # A signal's exception can strike before `call` has closed it.
+        return self.pgconn.transaction_status == pq.TransactionStatus.IDLE and not wait([self.pgconn.socket], 0)
 
     def notifications(self) -> list[str]:
-        """The payloads that `is_open` has read."""
+        """The payloads that have arrived."""
+        try:
+            self.pgconn.consume_input()
+        except psycopg.Error as error:
+            raise Lost(f"Lost the broker {self.address}: {one_line(str(error))}") from None
         return [note.extra.decode(errors="replace") for note in iter(self.pgconn.notifies, None)]
 
     def close(self) -> None:

@@ -61,9 +61,11 @@ class Owner:
             if self.needs_heir or not self.enter(subscription):
                 self.succeed()
         except BaseException:
-            self.subscriptions.remove(subscription)
+            self.subscriptions = [one for one in self.subscriptions if one is not subscription]
             self.needs_heir = True
             raise
+        if subscription not in self.subscriptions:
+            subscription.inbox.raise_error()
 
     def unsubscribe(self, subscription: Subscription) -> None:
         """The caller has removed it from the list."""
@@ -225,14 +227,15 @@ class Owner:
             del self.predecessors[0]
 
     def enter(self, subscription: Subscription) -> bool:
-        """Tells the server of a subscription, and returns whether the owner is alive."""
+        """Tells the server of a subscription, and returns whether the owner is alive. A refusal ends only this one."""
         call = ("CALL @schema@.subscribe($1, $2, $3, false)", self.id, subscription.session, subscription.queue)
         (outcome,) = self.server.call(*call)
         if outcome == "no queue" and subscription.declaration:
             self.topology.restore(subscription.declaration)
             (outcome,) = self.server.call(*call)
-        if outcome == "no queue":
-            raise NotFound(f"no queue {subscription.queue}")
-        if outcome == "exclusive":
-            raise in_exclusive_use(subscription.queue)
-        return bool(outcome == "ok")
+        if outcome in ("no queue", "exclusive"):
+            queue, inbox = subscription.queue, subscription.inbox
+            self.subscriptions.remove(subscription)
+            inbox.error = in_exclusive_use(queue) if outcome == "exclusive" else NotFound(f"no queue {queue}")
+            inbox.ring()
+        return bool(outcome != "lapsed")

@@ -27,7 +27,7 @@ logger = getLogger(__package__)
 #: A frozen listener must not hold back the server's queue of notifications.
 LISTEN = ("SET tcp_user_timeout = 30000", "LISTEN @schema@")
 #: The pause after a failed attempt to listen.
-LISTEN_PAUSE = 30.0
+LISTEN_PAUSE = 10.0
 #: The pause after failed polls doubles from the first to the longest.
 FIRST_RETRY = 0.5
 LONGEST_RETRY = 8.0
@@ -39,7 +39,7 @@ class Poller:
     def __init__(self, owner: Owner) -> None:
         self.owner, self.server = owner, owner.server
         self.pid = os.getpid()
-        self.bell = Bell()
+        self.bell: Bell | None = None
         self.thread: threading.Thread | None = None
         self.listener: Link | None = None
         self.is_inside = False
@@ -57,6 +57,7 @@ class Poller:
             try:
                 self.is_inside, self.used_at = True, monotonic()
                 yield
+                self.failures, self.retries_at = 0, -math.inf
             finally:
                 self.is_inside = False
                 self.start()
@@ -72,21 +73,23 @@ class Poller:
 
     def start(self) -> None:
         if self.thread is None and not (self.owner.is_idle and self.owner.needs_heir):
-            self.thread = threading.Thread(target=self.run, name="celeriac-postgres", daemon=True)
-            self.thread.start()
+            self.bell = Bell()
+            thread = threading.Thread(target=self.run, args=[self.bell], name="celeriac-postgres", daemon=True)
+            thread.start()
+            self.thread = thread
             if detect_environment() != "default":
                 start_native_thread(self.renew_while_blocked, self.thread)
         self.hurry()
 
     def hurry(self) -> None:
         """Wakes the thread if a poll has become due before its time."""
-        if self.thread and self.owner.due() < self.sleeps_until:
+        if self.thread and self.bell and self.owner.due() < self.sleeps_until:
             self.bell.ring()
 
-    def run(self) -> None:
+    def run(self, bell: Bell) -> None:
         while os.getpid() == self.pid:  # a greenlet survives a fork
             self.sleeps_until = -math.inf
-            self.bell.clear()
+            bell.clear()
             self.listen()
             with self.server.lock:
                 if self.owner.is_idle and (self.owner.needs_heir or monotonic() >= self.used_at + LINGER):
@@ -98,7 +101,7 @@ class Poller:
             due = max(self.owner.due(), self.retries_at)
             self.sleeps_until = min(due, monotonic() + LINGER)
             sockets = [self.listener.pgconn.socket] if self.listener else []
-            wait([self.bell.fd, *sockets], self.sleeps_until - monotonic())
+            wait([bell.fd, *sockets], self.sleeps_until - monotonic())
 
     def poll(self) -> None:
         try:
@@ -113,7 +116,8 @@ class Poller:
                 subscription.inbox.ring()
         else:
             for subscription in self.owner.subscriptions:
-                subscription.inbox.error = None
+                if isinstance(subscription.inbox.error, Lost):  # nobody has seen it, and it is over
+                    subscription.inbox.error = None
         finally:
             self.is_inside = False
 
@@ -128,23 +132,24 @@ class Poller:
 
     def listen(self) -> None:
         """Passes on the notifications that `sql/waking.sql` describes. Polling alone is right, so errors only log."""
-        if self.listener and not (self.owner.may_listen and self.listener.is_open()):
-            self.drop_listener()
-        if not self.listener and self.owner.may_listen and not self.owner.needs_heir and monotonic() >= self.listens_at:
-            try:
+        had_listened = self.owner.listens
+        try:
+            if not self.owner.may_listen:
+                self.drop_listener()
+            elif not self.listener and not self.failures and monotonic() >= self.listens_at:
                 self.listener = self.server.connect()
                 for statement in LISTEN:
-                    self.listener.call(statement)
+                    self.listener.call(statement, deadline=monotonic() + self.server.address.connect_timeout)
                 self.owner.listens = True
                 self.owner.wake("")
-            except (Lost, Refused) as error:
-                logger.info("Polling without notifications: %s", error)
-                self.drop_listener()
-                self.listens_at = monotonic() + LISTEN_PAUSE
-        for payload in self.listener.notifications() if self.listener else ():
-            quiet, _, queue = payload.partition(" ")
-            # Any session of the database can notify.
-            self.owner.wake(*((queue, float(quiet) / 1000) if quiet.isdecimal() else ("", 0.1)))
+            for payload in self.listener.notifications() if self.listener else ():
+                quiet, _, queue = payload.partition(" ")
+                # Any session of the database can notify.
+                self.owner.wake(*((queue, float(quiet) / 1000) if quiet.isdecimal() else ("", 0.1)))
+        except (Lost, Refused) as error:
+            logger.info("Polling without notifications: %s", error)
+            self.drop_listener()
+            self.listens_at = monotonic() + (FIRST_RETRY if had_listened else LISTEN_PAUSE)
 
     def drop_listener(self) -> None:
         if self.listener:

@@ -17,8 +17,7 @@ LIFETIME = 10800
 
 def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str] | None) -> None:
     """The note is a ledger and a text, for `celeriac_keep_revokes`."""
-    # A row would hold for every worker.
-    keys = [] if request["destination"] or request["pattern"] else keys_of(request["method"], request["arguments"])
+    keys = keys_of(request)
     lifetime = float(os.environ.get("CELERY_WORKER_REVOKE_EXPIRES") or LIFETIME)
 
     def write() -> None:
@@ -35,9 +34,13 @@ def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str] | N
         raise ValueError("PostgreSQL stores only ids and stamps that are integers, or texts of up to 1000 bytes")
 
 
-def keys_of(method: str, arguments: Mapping[str, Any]) -> list[str | None]:
-    """As `celery/worker/control.py` reads the arguments."""
-    if method != "revoke_by_stamped_headers":
+def keys_of(request: Mapping[str, Any]) -> list[str | None]:
+    """It reads the arguments as `celery/worker/control.py` does."""
+    arguments = request["arguments"]
+    if request["method"] != "revoke_by_stamped_headers":
         return [id_key(task_id) for task_id in maybe_list(arguments.get("task_id")) or ()]
+    # A worker passes an id on by mingle, but keeps a stamp to itself.
+    if request["destination"] or request["pattern"]:
+        return []
     headers = arguments.get("headers") or {}
     return stamp_keys(dict(pair.split("=")[:2] for pair in headers) if isinstance(headers, list) else headers)

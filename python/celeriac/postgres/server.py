@@ -35,11 +35,11 @@ class Server:
     def turn(self, deadline: float = math.inf) -> Iterator[None]:
         """Holds the lock. Those who have waited behind a failed attempt to connect fail with it."""
         asked = monotonic()
-        if deadline < math.inf:
-            if not self.lock.acquire(timeout=max(deadline - asked, 0)):
-                raise Lost(f"The broker {self.address} has not answered in time")
-            self.lock.release()
+        if deadline < math.inf and not self.lock.acquire(timeout=max(deadline - asked, 0)):
+            raise Lost(f"The broker {self.address} has not answered in time")
         with self.lock:
+            if deadline < math.inf:
+                self.lock.release()
             if self.failure[0] > asked:
                 raise Lost(self.failure[1])
             yield

@@ -56,9 +56,7 @@ class Connection:
     def deliver(self) -> bool:
         if not self.is_open:
             raise Lost("The connection is closed")
-        error, self.inbox.error = self.inbox.error, None
-        if error:
-            raise error
+        self.inbox.raise_error()
         while self.inbox.arrivals:
             subscription = self.inbox.arrivals.popleft()
             if delivery := subscription.take():

@@ -8,6 +8,7 @@ from typing import Any, Callable
 
 import kombu
 from kombu import Connection
+from kombu.exceptions import OperationalError
 
 from .credentials import provider_name
 from .own_transport import resolve_transport
@@ -55,7 +56,7 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
     """The URL, and what is no part of a URL."""
     if conn.transport.driver_type == "amqp":
         apply_overrides(conn)
-    refusal = resolve_transport(conn)
+    refusal = resolve_transport(conn) or postgres_refusal(conn)
     url = url_of(conn)
     scheme = url.partition(":")[0].lower()
     if scheme.endswith("+cluster") and conn.uri_prefix and type(conn.transport).__module__ == "kombu.transport.redis":
@@ -72,6 +73,16 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
         "connect_timeout": timeout("broker_connection_timeout", conn.connect_timeout, notes),
         "login_method": conn.login_method,
     }
+
+
+def postgres_refusal(conn: Connection) -> str | None:
+    """What the tasks' own sends would refuse. The messenger would see only what is left of an invalid URL."""
+    if conn.transport.driver_type == "postgresql":
+        try:
+            conn.transport.address.require_valid()
+        except OperationalError as error:
+            return str(error)
+    return None
 
 
 def apply_overrides(conn: Connection) -> None:
