@@ -54,6 +54,13 @@ class HandOver(unittest.TestCase):
         )
         self.assertEqual(self.python("-c", script), (0, "7\n", []))
 
+    def test_kombu_learns_of_postgres(self):
+        script = (
+            "import celeriac.postgres, kombu; from celeriac.postgres import schema\n"
+            "print(kombu.Connection('postgres://db/app').transport.driver_type, '@include' in schema.installation())"
+        )
+        self.assertEqual(self.python("-c", script), (0, "postgresql False\n", []))
+
     def python(self, *words, **variables):
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("CELER")}
         done = subprocess.run(

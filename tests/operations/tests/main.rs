@@ -22,6 +22,7 @@ mod health;
 mod hosted;
 mod instrumentation;
 mod kept_revokes;
+mod kombu_on_postgres;
 mod limits;
 mod loggers;
 mod main_process;

@@ -19,8 +19,9 @@ const PYTEST_RUNNER: &str = "tests/operations/tests/own_tests.rs";
 const RUNNERS: [(&str, &str); 2] =
     [("apps/suite", PYTEST_RUNNER), ("apps/caller", "tests/operations/tests/async_caller.rs")];
 
-/// The folders whose `test_*.py` are run. `test_queries.py` runs the last one.
-const PYTHON: [&str; 3] = ["python/tests", "python/tests/long", "python/tests/queries"];
+/// The folders whose `test_*.py` are run. `kombu_on_postgres.rs` runs the third, and `test_queries.py` the last one.
+const PYTHON: [&str; 4] =
+    ["python/tests", "python/tests/long", "python/tests/postgres", "python/tests/queries"];
 
 /// A line for each test program, module and file whose tests have no tier, or not the one that its place suggests.
 pub fn check<'a>(root: &Path, targets: impl IntoIterator<Item = &'a Target>) -> Result<Vec<String>> {

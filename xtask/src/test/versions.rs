@@ -14,6 +14,8 @@ use crate::setup::setup;
 
 /// It runs one project on Celery's worker and on ours, and compares the outcomes.
 const APP: &str = "hosted::frameworks::ci::a_django_project_stores_its_results_in_its_database";
+/// kombu's transport depends on the versions of kombu, Celery and psycopg.
+const POSTGRES: &str = "kombu_on_postgres::ci::";
 
 /// Returns whether both sets have passed.
 ///
@@ -26,7 +28,7 @@ pub fn passes() -> Result<bool> {
     let variables = Vec::from_iter(servers.variables());
     let with_servers = || {
         let mut app = rust("run", "ci")?;
-        app.arg(APP).envs(variables.iter().cloned()).env(BUILT, "1");
+        app.args([APP, POSTGRES]).envs(variables.iter().cloned()).env(BUILT, "1");
         anyhow::Ok(app)
     };
     let (first, second) = (with_servers()?, with_servers()?);

@@ -1,0 +1,141 @@
+"""Sends, declarations and deliveries."""
+
+import json
+import os
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timezone
+
+from amqp.exceptions import NotFound, PreconditionFailed
+from fixture import DEADLINE, DIRECT, JOBS, POOLED, Case, eventually
+from kombu import Exchange, Queue
+from kombu.exceptions import ChannelError, OperationalError
+
+HELD = "SELECT count(*) FROM @.message WHERE owner IS NOT NULL"
+
+
+class Clients(Case):
+    def test_a_message_keeps_its_bytes_and_headers_also_behind_a_pooler(self):
+        for number, server in enumerate((DIRECT, POOLED)):
+            connection, queue = self.connect(self.url(server)), Queue(f"it's \"{{NULL}}\", \\ $1 @schema@ ü{number}")
+            body, headers = os.urandom(3 << 20), {"null": "\0", "time": datetime.now(timezone.utc)}
+            receive = self.consume(connection, queue)
+            self.send(connection, body, queue=queue, headers=headers, content_type="raw/bytes", correlation_id="c")
+            message = receive()
+            self.assertEqual((message.body, message.headers), (body, headers))
+            self.assertEqual(message.properties["correlation_id"], "c")
+            self.assertEqual(self.sql("SELECT count(*) FROM @.owner WHERE listens"), [int(server is DIRECT)])
+            message.ack()
+            self.assertEqual(self.sql("SELECT id FROM @.message"), [])
+            connection.close()
+            self.assertEqual(self.sql("SELECT id FROM @.owner"), [])
+
+    def test_a_row_has_the_id_the_stamps_and_the_due_time_of_its_task(self):
+        connection, task = self.connect(), {"task": "t", "id": "i"}
+        for headers, columns in (
+            ({"id": "i", "eta": "2100-01-01T00:00:00Z"}, [None, None, None]),
+            ({**task, "eta": "2100-01-01T01:00:00+01:00"}, ["i", None, 4102444800]),
+            ({**task, "eta": "2100-01-01T14:00:00"}, ["i", None, 4102444800]),
+            ({**task, "eta": "soon", "id": "\0"}, ["", None, None]),
+            ({**task, "stamps": {"a": ["x", 1, True, 1.5], "b": "y"}}, ["i", ["a\nx", "a\n\n1", "b\ny"], None]),
+        ):
+            self.send(connection, "body", headers=headers)
+            taken = "DELETE FROM @.message RETURNING json_build_array(task_id, stamps, extract(epoch FROM due_at))"
+            self.assertEqual(self.sql(taken), [columns])
+
+    def test_the_prefetch_count_holds_for_all_queues_of_a_channel(self):
+        connection, other = self.connect(), Queue("other")
+        self.send(connection, 1, 2, 3)
+        self.send(connection, 4, 5, 6, queue=other)
+        messages = []
+        connection.Consumer([JOBS, other], on_message=messages.append, prefetch_count=2).consume()
+        for left in range(6, 0, -1):
+            while len(messages) < min(left, 2):
+                connection.drain_events(timeout=DEADLINE)
+            self.assertEqual(self.sql(HELD), [min(left, 2)])
+            messages.pop(0).ack()
+
+    def test_only_a_message_that_was_seen_returns_as_redelivered(self):
+        connection = self.connect()
+        self.send(connection, "seen", "unseen")
+        self.consume(connection)()
+        connection.close()
+        queue = JOBS(self.connect())
+        marks = {message.payload: message.delivery_info.get("redelivered") for message in iter(queue.get, None)}
+        self.assertEqual(marks, {"seen": True, "unseen": None})
+
+    def test_a_consumer_sets_the_priorities_of_its_queue(self):
+        connection = self.connect()
+        with self.assertLogs("celeriac.postgres") as logs:
+            self.send(connection, 0, 0, priority=1, headers={"task": "t", "id": "i"})
+        self.assertEqual(["unlike on Redis" in line for line in logs.output], [True])
+        receive = self.consume(connection, Queue("jobs", max_priority=9), prefetch_count=1, no_ack=True)
+        for priority in 1, 9, 5:
+            self.send(connection, priority, priority=priority)
+        self.assertEqual([receive().payload for _ in range(5)], [9, 5, 1, 0, 0])
+
+    def test_exchanges_route_and_a_missing_one_raises(self):
+        connection, topics = self.connect(), Exchange("topics", "topic")
+        queue = Queue("some", topics, "a.*", durable=False, auto_delete=True)(connection)
+        queue.declare()
+        for key in "a.b", "b.b":
+            connection.Producer().publish(key, exchange="topics", routing_key=key)
+        queue.get().requeue()
+        self.assertEqual(tuple(queue.queue_declare(passive=True)), ("some", 1, 0))
+        self.assertEqual(queue.purge(), 1)
+        self.assertRaises(NotFound, connection.Producer().publish, 1, exchange="missing")
+        self.assertRaises(NotFound, JOBS(connection).queue_declare, passive=True)
+        self.assertRaises(PreconditionFailed, Exchange("topics", "direct")(connection).declare)
+        self.assertRaises(ChannelError, self.send, connection, 1, queue=Queue("jobs\0more"))
+
+    def test_a_result_that_a_consumer_has_claimed_can_still_be_fetched(self):
+        connection = self.connect()
+        self.send(connection, 1, 2)
+        self.assertEqual(self.consume(connection, no_ack=True)().payload, 1)
+        self.assertEqual(JOBS(self.connect()).get().payload, 2)
+
+    def test_all_threads_share_one_connection_which_ends_with_the_last_user(self):
+        connections = [self.connect() for _ in range(8)]
+        with ThreadPoolExecutor(8) as threads:
+            list(threads.map(lambda connection: self.send(connection, *range(10)), connections))
+        self.assertEqual((self.sql("SELECT count(*) FROM @.message"), len(self.backends())), ([80], 1))
+        for connection in connections:
+            connection.close()
+        eventually(lambda: not self.backends())
+
+    def test_revokes_are_rows_without_a_worker_and_without_an_option(self):
+        control = self.app().control
+        control.revoke(["a", 'b"'])
+        control.terminate("c")
+        control.revoke_by_stamped_headers({"batch": ["x", 1]})
+        control.revoke_by_stamped_headers({"batch": "only there"}, destination=["one@test"])
+        with self.assertLogs("celery.app.control", "WARNING"):
+            control.revoke("x" * 1001)
+        self.assertEqual(self.sql("SELECT key FROM @.revocation"), ["a", 'b"', "c", "batch\n\n1", "batch\nx"])
+        self.assertEqual(self.sql("SELECT ledger FROM @.ledger_note"), [])
+        self.app(celeriac_keep_revokes=True).control.revoke("d")
+        self.assertEqual(self.sql("SELECT ledger FROM @.ledger_note"), ["revokes.celery"])
+        self.app().send_task("note", task_id="d")
+        message = Queue("celery")(self.connect()).get()
+        self.assertNotIn("celeriac_revoked", json.dumps(message.headers))
+
+    def test_mistakes_are_named_and_not_retried(self):
+        self.connect().connect().client.close()
+        self.sql("CREATE ROLE @ LOGIN PASSWORD 's3cret'")
+        self.addCleanup(self.sql, "DROP ROLE @")
+        self.sql("INSERT INTO @.version VALUES (9, 9)")
+        for url, words in (
+            (self.url(more="&connect_timeout=60"), "too new"),
+            (self.url(more=f"&user={self.schema}&password=s3cret"), "permission denied.*postgres migrate --sql"),
+            (self.url(more="&password=s3cret&sslmod=require"), "sslmod"),
+            (self.url(more="&password=s3cret&sslmode=always"), "sslmode"),
+            (self.url(more="&password=s3cret"), "password authentication failed"),
+            (self.url(more="&dbname=missing"), "does not exist"),
+        ):
+            with self.assertRaisesRegex(OperationalError, words) as caught:
+                self.connect(url).ensure_connection(errback=lambda error, _: self.fail(error))
+            self.assertNotIn("s3cret", str(caught.exception))
+
+    def test_an_unknown_option_is_named(self):
+        with self.assertLogs("celeriac.postgres") as logs:
+            self.connect(transport_options={"max_retries": 1, "global_keyprefix": "a"}).connect()
+        self.assertEqual(["global_keyprefix" in line for line in logs.output], [True])
