@@ -33,7 +33,16 @@ const LEFT_OUT: &[(&str, &str)] = &[
 ];
 const NO_SUCCESSES: &str = "these two wait for `state.successful_requests`, which is always empty";
 /// The further ones on PostgreSQL.
-const LEFT_OUT_ON_POSTGRES: &[(&str, &str)] = &[];
+const LEFT_OUT_ON_POSTGRES: &[(&str, &str)] = &[
+    (
+        "test_inspect.py::test_Inspect::test_scheduled",
+        "it looks for a countdown in a worker, but that waits in its row",
+    ),
+    (
+        "test_canvas.py::test_chain::test_chord_header_id_duplicated_on_rabbitmq_msg_duplication",
+        "its duplicate has a property that JSON cannot hold; on Redis it is expected to fail too",
+    ),
+];
 
 /// `args` are for pytest, after `--postgresql` if that is the broker in place of RabbitMQ.
 ///
