@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import count
+from time import monotonic
 from typing import Any
 
 from .pace import Pace
@@ -19,6 +20,8 @@ from .waiting import Bell
 
 #: The most messages that wait for the callback of one consumer.
 MAX_CLAIMED = 512
+#: A consumer that nobody has drained for so long stops listening. With `rpc://`, every client that has waited has one.
+LISTENS_FOR = 30.0
 
 numbers = count(1)
 
@@ -96,6 +99,11 @@ class Subscription:
         is_control = self.queue.endswith(".pidbox")
         self.pace = Pace(awaits_replies=is_control and ".reply." in self.queue)
         self.gets_commands = is_control and not self.pace.awaits_replies
+        self.began = monotonic()
+
+    @property
+    def wants_notifications(self) -> bool:
+        return not self.pace.awaits_replies and monotonic() < max(self.began, self.inbox.wanted_until) + LISTENS_FOR
 
     @property
     def shares_window(self) -> bool:

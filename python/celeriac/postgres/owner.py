@@ -10,6 +10,7 @@ import math
 import secrets
 from collections import deque
 from time import monotonic
+from typing import Any
 
 from amqp.exceptions import NotFound
 
@@ -53,12 +54,15 @@ class Owner:
     def is_idle(self) -> bool:
         return not (self.subscriptions or self.held)
 
+    def is_outdated(self) -> bool:
+        """Only a new owner can take one of the places for listeners, or give it back."""
+        wishes = [one.wants_notifications for one in self.subscriptions]
+        return self.needs_heir or (bool(wishes) and any(wishes) != self.wants_notifications)
+
     def subscribe(self, subscription: Subscription) -> None:
         try:
             self.subscriptions.append(subscription)
-            if not self.wants_notifications and not subscription.pace.awaits_replies:
-                self.needs_heir = True
-            if self.needs_heir or not self.enter(subscription):
+            if self.is_outdated() or not self.enter(subscription):
                 self.succeed()
         except BaseException:
             self.subscriptions = [one for one in self.subscriptions if one is not subscription]
@@ -161,10 +165,10 @@ class Owner:
 
     def exchange(self, requests: list[Request]) -> list[tuple[list[Delivery], float | None]]:
         """One call of `poll`. Until the caller has noted the deliveries, an exception calls for an heir."""
-        if self.needs_heir:
+        if self.is_outdated():
             self.succeed()
         ended = list(self.ended)
-        ends = {delivery.id: delivery.end for delivery in ended if self.holds(delivery)}
+        ends: dict[Any, Any] = {delivery.id: delivery.end for delivery in ended if self.holds(delivery)}
         acknowledged = [row for row, end in ends.items() if end is End.ACKNOWLEDGED]
         returned = {row: "{}" if end is End.FRESH else None for row, end in ends.items() if end is not End.ACKNOWLEDGED}
         settled = (acknowledged, list(returned), list(returned.values()))
@@ -175,7 +179,7 @@ class Owner:
         if not is_alive:
             raise Lost("The lease of this process has ended")
         for row in ends:
-            self.held.pop(row or 0, None)
+            del self.held[row]
         for _ in ended:
             self.ended.popleft()
         if consumed is not None:
@@ -204,7 +208,7 @@ class Owner:
         is_direct = self.server.open()
         self.retire()
         self.id = secrets.randbits(63)
-        self.wants_notifications = any(not one.pace.awaits_replies for one in self.subscriptions)
+        self.wants_notifications = any(one.wants_notifications for one in self.subscriptions)
         terms = (self.lapses_after, self.lost_after, is_direct and self.wants_notifications)
         (self.may_listen,) = self.server.call("CALL @schema@.register($1, $2, $3, $4, NULL, NULL)", self.id, *terms)
         self.polled_at = monotonic()

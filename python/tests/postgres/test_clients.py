@@ -4,6 +4,7 @@ import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
+from unittest import mock
 
 from amqp.exceptions import NotFound, PreconditionFailed
 from fixture import DEADLINE, DIRECT, JOBS, POOLED, Case, eventually
@@ -92,6 +93,18 @@ class Clients(Case):
         self.send(connection, 1, 2)
         self.assertEqual(self.consume(connection, no_ack=True)().payload, 1)
         self.assertEqual(JOBS(self.connect()).get().payload, 2)
+
+    def test_a_consumer_listens_only_while_it_is_drained(self):
+        connection = self.connect()
+        receive = self.consume(connection)
+        eventually(lambda: len(self.backends()) == 2)
+        with mock.patch("celeriac.postgres.deliveries.LISTENS_FOR", 0):
+            JOBS(connection).get()
+            self.assertEqual(self.sql("SELECT listens FROM @.owner"), [False])
+            eventually(lambda: len(self.backends()) == 1)
+        self.send(connection, 1)
+        receive()
+        self.assertEqual(self.sql("SELECT listens FROM @.owner"), [True])
 
     def test_all_threads_share_one_connection_which_ends_with_the_last_user(self):
         connections = [self.connect() for _ in range(8)]
