@@ -9,6 +9,10 @@ from kombu.exceptions import OperationalError
 class Lost(RecoverableConnectionError):
     """The server is away, or refuses something for now. kombu and Celery connect again."""
 
+    def __repr__(self) -> str:
+        """Celery logs this, and py-amqp's has its empty fields."""
+        return f"Lost({str(self)!r})"
+
 
 class Refused(OperationalError):
     """The URL, a setting, the schema or a right is wrong. Nobody tries again."""

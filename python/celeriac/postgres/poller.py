@@ -115,11 +115,16 @@ class Poller:
                 subscription.inbox.error = error
                 subscription.inbox.ring()
         else:
-            for subscription in self.owner.subscriptions:
-                if isinstance(subscription.inbox.error, Lost):  # nobody has seen it, and it is over
-                    subscription.inbox.error = None
+            self.forget_outage()
         finally:
             self.is_inside = False
+
+    def forget_outage(self) -> None:
+        """A client need not learn of one that is over. A green worker restarts its mailbox only if it does."""
+        workers = {one.inbox for one in self.owner.subscriptions if not one.no_ack}
+        for inbox in {one.inbox for one in self.owner.subscriptions} - workers:
+            if isinstance(inbox.error, Lost):
+                inbox.error = None
 
     def stop(self) -> None:
         """After a failure the owner stays, so that its temporary queues await a client that connects again."""
