@@ -2,6 +2,16 @@
 
 It imports neither kombu nor psycopg, so it may come before the patches of gevent or eventlet. The files in `sql` are
 the contract with the Rust transport, `crates/postgres`.
+
+Each module uses only those that follow it:
+
+    transport, channel, revoking    what kombu and `kept_revokes.py` call
+    broker                          what the connections of a process share
+    poller, owner                   its thread and its lease
+    deliveries, pace                what waits for callbacks, and when to poll
+    topology, row, revocation       declarations, and the stored formats
+    server, primary, link           the one connection for calls, and how it is opened
+    address, schema, waiting        URLs, the script that installs, and sockets
 """
 
 from __future__ import annotations
