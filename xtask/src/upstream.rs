@@ -54,14 +54,14 @@ pub fn upstream(args: &[&str]) -> Result<()> {
     let source = source(&python)?;
     let redis = Redis::start();
     let (rabbitmq, postgres);
-    let (broker, plugins, further, args): (_, &[&str], _, _) = match args {
+    let (broker, plugins, further, args) = match args {
         ["--postgresql", args @ ..] => {
             postgres = Postgres::start();
-            (postgres.url("postgres"), &["-p", "celeriac.postgres"], LEFT_OUT_ON_POSTGRES, args)
+            (postgres.url("postgres"), &["-p", "celeriac.postgres"][..], LEFT_OUT_ON_POSTGRES, args)
         }
         _ => {
             rabbitmq = RabbitMq::start();
-            (rabbitmq.url(), &[], &[][..], args)
+            (rabbitmq.url(), &[][..], &[][..], args)
         }
     };
     let left_out = [LEFT_OUT, further].concat();
