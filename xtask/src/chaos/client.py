@@ -151,7 +151,9 @@ class Client:
         for number, call in enumerate(CALLS):
             if not call["task"].endswith(".ignored") and not call["is_forgotten"]:
                 note("state", number, self.apps[call["store"]].backend.get_task_meta(id_of(number))["status"])
-        left = [json.loads(envelope)["headers"] for (envelope,) in rows("SELECT envelope FROM celeriac.message")]
+        messages = rows("SELECT queue, envelope FROM celeriac.message")
+        # Failed tasks are kept in another queue.
+        left = [json.loads(envelope)["headers"] for queue, envelope in messages if queue in PLAN["queues"]]
         for headers in self.drain() if BROKER.startswith(("amqp", "redis")) else left:
             # Two calls may have one id, but the first argument is the number.
             if (headers or {}).get("task") in PLAN["tasks"]:

@@ -144,7 +144,7 @@ mod tests {
         type Has = fn(&Deployment) -> bool;
         let all: [(_, Has); 8] = [
             ("postgresql", |one| one.has_pooler),
-            ("postgresql", |one| one.has_fault(Kind::Switchover)),
+            ("postgresql", |one| one.faults().any(|fault| fault.replaces_broker())),
             ("postgresql", |one| one.hits_broker() && !one.has_fault(Kind::Switchover)),
             ("redis", |one| one.has_fault(Kind::Switchover)),
             ("redis", |one| one.has_cache),
