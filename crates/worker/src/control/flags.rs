@@ -7,17 +7,23 @@ use celeriac_broker::{Error, PublisherConnection};
 use celeriac_protocol::control::Request;
 
 use super::revoke::{ids, valid_stamps};
+use crate::request::revokes::{Rows, items};
 
 /// The rows that a command leaves in the broker of the tasks.
 pub struct RevokeRows<'a> {
     publisher: &'a PublisherConnection,
-    keys: Vec<String>,
+    keys: Vec<Option<String>>,
 }
 
 impl<'a> RevokeRows<'a> {
-    /// `None` unless the command revokes, and the broker flags revoked tasks.
+    /// `None` unless the command revokes for all workers, as a row does, and the broker flags revoked tasks.
     pub fn of(publisher: &'a PublisherConnection, request: &Request) -> Option<Self> {
-        let keys = if publisher.transport().quirks().flags_revoked { keys(request) } else { Vec::new() };
+        let is_for_all = request.destination.is_none() && request.pattern.is_none();
+        let keys = if is_for_all && publisher.transport().quirks().flags_revoked {
+            keys(request)
+        } else {
+            Vec::new()
+        };
         (!keys.is_empty()).then_some(RevokeRows { publisher, keys })
     }
 
@@ -26,31 +32,31 @@ impl<'a> RevokeRows<'a> {
     /// # Errors
     /// When the broker fails.
     pub async fn store(&self, lifetime: Duration) -> Result<(), Error> {
-        let attempt = || async {
-            let connection = self.publisher.connection().await?;
-            let stored = connection.revoke(&self.keys, lifetime).await;
-            self.publisher.notice(&connection, &stored).await;
-            stored
-        };
-        match attempt().await {
+        let keys: Vec<_> = self.keys.iter().flatten().cloned().collect();
+        if keys.len() < self.keys.len() {
+            tracing::warn!(
+                "Only running workers get a part of this revoke: the broker stores only integers, and texts of up to 1000 bytes"
+            );
+        }
+        match Rows::write(self.publisher, &keys, lifetime).await {
             // The connection may turn out to be lost if it was idle.
-            Err(Error::Lost(_)) => attempt().await,
+            Err(Error::Lost(_)) => Rows::write(self.publisher, &keys, lifetime).await,
             stored => stored,
         }
     }
 }
 
-/// Arguments that workers refuse have no keys.
-fn keys(request: &Request) -> Vec<String> {
+/// `None` stands for an id or a stamp that no row can hold. Arguments that workers refuse have no keys.
+fn keys(request: &Request) -> Vec<Option<String>> {
     let argument = |name| request.arguments.get(name).cloned().unwrap_or_default();
     match &*request.method {
-        // A worker that gets an id passes it on by mingle, but keeps a stamp to itself.
-        "revoke" | "terminate" => {
-            ids(argument("task_id")).iter().flatten().filter_map(|id| id_key(id)).collect()
-        }
-        "revoke_by_stamped_headers" if request.destination.is_none() && request.pattern.is_none() => {
+        "revoke" | "terminate" => ids(argument("task_id")).iter().flatten().map(|id| id_key(id)).collect(),
+        "revoke_by_stamped_headers" => {
             let headers = valid_stamps(argument("headers")).unwrap_or_default();
-            headers.iter().flat_map(|(header, stamps)| stamp_keys(header, stamps)).collect()
+            let stamps = headers
+                .iter()
+                .flat_map(|(header, stamps)| items(stamps).iter().map(move |one| (header, one)));
+            stamps.map(|(header, stamp)| stamp_keys(header, stamp).pop()).collect()
         }
         _ => Vec::new(),
     }

@@ -43,6 +43,19 @@ impl Rows {
         Rows { changes, open, undone: Mutex::new((Revoked::new(REVOKES_MAX, REORDERED), f64::MIN)) }
     }
 
+    /// As in Celery, a revoke without a lifetime never expires (`celery/utils/collections.py`, `LimitedSet`).
+    pub(crate) async fn write(
+        publisher: &PublisherConnection,
+        keys: &[String],
+        lifetime: Duration,
+    ) -> Result<(), Error> {
+        let connection = publisher.connection().await?;
+        let written =
+            connection.revoke(keys, if lifetime.is_zero() { Duration::MAX } else { lifetime }).await;
+        publisher.notice(&connection, &written).await;
+        written
+    }
+
     pub(super) fn undo(&self, ids: &[String]) {
         let keys: Vec<_> = ids.iter().filter_map(|id| id_key(id)).filter(|key| *key != ALL).collect();
         let (recent, _) = &mut *lock(&self.undone);
@@ -108,11 +121,12 @@ async fn store_all(
 }
 
 async fn store(publisher: &PublisherConnection, change: &Change, lifetime: Duration) -> Result<(), Error> {
-    let connection = publisher.connection().await?;
-    let stored = match change {
-        Change::Undo(keys) => connection.undo_revoke(keys).await,
-        Change::Redo(keys) => connection.revoke(keys, lifetime).await,
+    let keys = match change {
+        Change::Undo(keys) => keys,
+        Change::Redo(keys) => return Rows::write(publisher, keys, lifetime).await,
     };
-    publisher.notice(&connection, &stored).await;
-    stored
+    let connection = publisher.connection().await?;
+    let undone = connection.undo_revoke(keys).await;
+    publisher.notice(&connection, &undone).await;
+    undone
 }
