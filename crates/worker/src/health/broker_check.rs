@@ -8,7 +8,9 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use celeriac_broker::{Connection, Error, Prefetch, Queue, QueueKind, Session, Subscription, Topology};
+use celeriac_broker::{
+    Connection, ConnectionState, Error, Prefetch, Queue, QueueKind, Session, Subscription, Topology,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::lock::lock;
@@ -57,7 +59,14 @@ impl BrokerCheck {
             sleep(INTERVAL).await;
             let queue = consumer.queues.lock().first().map(|queue| queue.name().to_owned());
             if let (true, Some(queue)) = (consumer.lifecycle.state().consumes(), queue) {
-                let asking = async { consumer.connection()?.queue_len(&queue).await };
+                let asking = async {
+                    let connection = consumer.connection()?;
+                    // The worker polls PostgreSQL all the time, so only an open request needs a further one.
+                    let is_answered = consumer.broker.is_postgres()
+                        && connection.state() == ConnectionState::Open
+                        && connection.silence().is_zero();
+                    if is_answered { Ok(()) } else { connection.queue_len(&queue).await.map(drop) }
+                };
                 let _ = self.broker.ask(asking).await;
             }
         }
