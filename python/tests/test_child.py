@@ -50,7 +50,7 @@ class Answers(unittest.TestCase):
     def test_retry_is_told_with_its_reason(self):
         type(self).token += 1
         self.child.run(job(self.token, "basic.again", id=self.id()))
-        self.assertEqual(self.child.receive(), ("retries", self.id()))
+        self.assertEqual(self.child.receive()[:2], ("retries", self.id()))
         state, _, first, second, _, may_be_lost = self.child.answers(1)[self.token][1:]
         self.assertFalse(may_be_lost)
         self.assertEqual((state, first), ("retry", "KeyError('gone')"))

@@ -25,7 +25,7 @@ def install(packets: wire.Packets | None) -> None:
         # Protocol 1 has the fields in its body.
         for fields in (kwargs.get("headers"), *args[:1]):
             if isinstance(fields, dict) and fields.get("retries"):
-                announce_retry(fields.get("id"))
+                announce_retry(fields.get("id"), fields.get("eta"))
         return full.wait_for_room(producer, partial(send, producer, args, kwargs))
 
     def send(producer: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -40,8 +40,8 @@ def install(packets: wire.Packets | None) -> None:
     original = replace_once(Producer, publish)
 
 
-def announce_retry(task_id: Any) -> None:
+def announce_retry(task_id: Any, eta: Any) -> None:
     """Recovery must not fail a task whose retry waits in a queue, where nobody can find it."""
     if messenger and isinstance(task_id, str):
         with suppress(OSError, ValueError):  # the worker has ended, or a task has forked this process
-            messenger.send(("retries", task_id))
+            messenger.send(("retries", task_id, eta if type(eta) is str else None))
