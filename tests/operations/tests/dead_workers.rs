@@ -29,11 +29,11 @@ fn confirming() -> String {
 fn on_each_broker(test: impl Fn(Project) + Sync) {
     let mut sqlite = Project::on_redis(APP);
     sqlite.broker = format!("sqla+sqlite:///{}", sqlite.dir.path().join("broker.db").display());
-    on_each([Project::on_rabbitmq(APP), Project::on_redis(APP), sqlite], test);
+    on_each([Project::on_rabbitmq(APP), Project::on_redis(APP), Project::on_postgres(APP), sqlite], test);
 }
 
 fn on_each_server(test: impl Fn(Project) + Sync) {
-    on_each([Project::on_rabbitmq(APP), Project::on_redis(APP)], test);
+    on_each([Project::on_rabbitmq(APP), Project::on_redis(APP), Project::on_postgres(APP)], test);
 }
 
 fn on_each(projects: impl IntoIterator<Item = Project>, test: impl Fn(Project) + Sync) {

@@ -54,7 +54,15 @@ print(app.control.inspect(['one@h'], timeout=60).revoked())"#;
 
 #[test]
 fn the_winner_of_an_election_acts_through_the_app() {
-    let project = Project::on_redis(APP);
+    elect_and_kill_the_leader(Project::on_redis(APP));
+}
+
+#[test]
+fn it_does_so_on_postgres() {
+    elect_and_kill_the_leader(Project::on_postgres(APP));
+}
+
+fn elect_and_kill_the_leader(project: Project) {
     let workers = ["one@h", "two@h", "three@h"].map(|name| worker(&project, Program::Celeriac, name));
     let hello = "from proj import *; until(lambda: on('three@h', 'sorted(mingle.send_hello(c))') == \"['one@h', 'two@h']\")";
     project.python(hello);

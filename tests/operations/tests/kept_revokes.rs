@@ -14,6 +14,11 @@ fn on_both_brokers(test: impl Fn(Project)) {
     }
 }
 
+fn on_each_broker(test: impl Fn(Project)) {
+    on_both_brokers(&test);
+    test(Project::on_postgres(APP));
+}
+
 fn worker(project: &Project, name: &str) -> Process {
     project.worker(Program::Celeriac, &["-c", "1", "-n", name])
 }
@@ -40,7 +45,7 @@ fn ran(project: &Project, names: &str) -> Vec<String> {
 
 #[test]
 fn clearing_the_revokes_clears_the_kept_ones() {
-    on_both_brokers(|project| {
+    on_each_broker(|project| {
         let evening = worker(&project, "evening@h");
         for count in [200, 1] {
             project.in_app(&format!(
@@ -136,7 +141,7 @@ for number in range(1200): app.control.revoke(str(number))",
 
 #[test]
 fn the_command_of_a_rust_program_needs_no_setting() {
-    for on in [Project::on_rabbitmq, Project::on_redis, Project::on_sqlite] {
+    for on in [Project::on_rabbitmq, Project::on_redis, Project::on_postgres, Project::on_sqlite] {
         let mut project = on("").with("CELERIAC_KEEP_REVOKES", "true");
         stop(&project.worker(Program::Hello, &[]));
         project.variables.clear();

@@ -34,6 +34,7 @@ mod outcomes;
 mod own_classes;
 mod own_tests;
 mod postgres_commands;
+mod postgres_workers;
 mod prefetching;
 mod process_state;
 mod project;

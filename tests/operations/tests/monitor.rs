@@ -31,6 +31,10 @@ fn on_redis() -> Project {
     Project::on_redis(APP)
 }
 
+fn on_postgres() -> Project {
+    Project::on_postgres(APP)
+}
+
 fn on_sqlite() -> Project {
     let mut project = on_redis();
     project.broker = format!("sqla+sqlite:///{}", project.dir.path().join("broker.db").display());
@@ -279,6 +283,13 @@ fn other_tasks_are_retried_from_their_results_or_not_at_all() {
 #[test]
 fn a_signed_app_is_watched_and_controlled() {
     check(on_redis(), "signed_app", KEEP);
+}
+
+#[test]
+fn failed_tasks_and_the_history_are_the_same_on_postgres() {
+    let limits = format!(r#"{KEEP}, "celeriac_failed_max_count": 4, "task_acks_late": true"#);
+    check(on_postgres(), "failed_command", &limits);
+    check(on_postgres(), "history_survives_a_kill", "");
 }
 
 #[test]

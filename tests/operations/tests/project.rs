@@ -7,7 +7,8 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use celeriac_testkit::{
-    Process, Proxy, Python, Signal, TempDir, Vhost, cargo_bin, eventually, example_bin, rabbitmq, redis,
+    Process, Proxy, Python, Signal, TempDir, Vhost, cargo_bin, eventually, example_bin, postgres, rabbitmq,
+    redis, workspace_root,
 };
 
 /// How long a test waits for anything.
@@ -49,6 +50,13 @@ impl Project {
 
     pub fn on_redis(app: &str) -> Self {
         Self::at(app, redis().fresh_url(), redis().fresh_url())
+    }
+
+    /// The app gets the import that this broker needs. Its results are in Redis.
+    pub fn on_postgres(app: &str) -> Self {
+        let broker = postgres().url(&postgres().fresh_database());
+        Self::at(&format!("{app}\nimport celeriac.postgres"), broker, redis().fresh_url())
+            .with("PYTHONPATH", workspace_root().join("python").display().to_string())
     }
 
     pub fn on_sqlite(app: &str) -> Self {

@@ -82,6 +82,16 @@ impl Exports {
     }
 }
 
+#[test]
+fn a_task_is_handed_over_on_postgres() {
+    let site = Exports::new(Project::on_postgres, "", "");
+    let first = site.worker();
+    let id = site.begin("export.delay('a')");
+    let _second = site.deploy(&first, || site.worker());
+    assert_eq!(site.finish(&id), SUCCESS);
+    site.assert_each_ran_once();
+}
+
 mod ci {
     use super::*;
 

@@ -51,6 +51,11 @@ fn takeovers_on_redis() {
 }
 
 #[test]
+fn takeovers_on_postgres() {
+    no_takeover_loses_a_run(&Project::on_postgres(super::APP).with("SCHEDULE", OFTEN), 0);
+}
+
+#[test]
 fn takeovers_on_rabbitmq() {
     // The kill and the freeze may each come within a publish.
     no_takeover_loses_a_run(&on_rabbitmq(OFTEN), 2);

@@ -64,6 +64,16 @@ fn one_that_waits_in_its_queue_and_then_ends() {
 }
 
 #[test]
+fn one_whose_countdown_waits_in_postgres() {
+    for id in [UUID, "job"] {
+        let project = Project::on_postgres(APP);
+        lose(&project, id, Signal::KILL).wait(DEADLINE);
+        project.in_app(&format!("early.apply_async(['second'], task_id={id:?}, countdown=600)"));
+        is_spared(&project, id, &judge(&project));
+    }
+}
+
+#[test]
 fn without_remote_control_the_outcome_of_a_chosen_id_is_unknown() {
     let project = Project::on_rabbitmq(APP);
     lose(&project, "job", Signal::KILL).wait(DEADLINE);

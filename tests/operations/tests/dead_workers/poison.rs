@@ -3,7 +3,7 @@
 use celeriac_testkit::{Process, eventually};
 
 use super::{APP, on_each_broker};
-use crate::project::{DEADLINE, Program, Project, stop};
+use crate::project::{DEADLINE, Ended, Program, Project, stop};
 
 /// Restarts a worker, as a supervisor would, until it logs this text.
 fn supervise(project: &Project, concurrency: &str, text: &str) -> Process {
@@ -26,9 +26,10 @@ fn it_backs_off_after_the_second_death_and_those_that_only_waited_do_not() {
         project.in_app("poison.delay(); step.apply_async([1], task_id='behind')");
         let worker = supervise(&project, "1", "ran on 2 workers that died: it runs again in");
         assert_eq!(project.outcome("behind"), "SUCCESS int");
-        let is_back = || {
-            project.run(Program::Celeriac, &["-A", "proj", "inspect", "scheduled"]).stdout.contains("poison")
-        };
+        let is_in_broker = project.broker.starts_with("postgresql:");
+        let line = if is_in_broker { "show queue celery" } else { "inspect scheduled" };
+        let is_back =
+            || Ended::from(project.line(Program::Celeriac, line).output().unwrap()).stdout.contains("poison");
         eventually(DEADLINE, "the postponed task", || is_back().then_some(()));
         stop(&worker);
         assert_eq!(project.notes("poison").len(), 2);

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use celeriac::App;
-use celeriac_testkit::eventually;
+use celeriac_testkit::{eventually, redis};
 
 use super::{APP, URL, on_each, on_rabbitmq, on_redis};
 use crate::project::{DEADLINE, Program, Project, stop};
@@ -50,6 +50,27 @@ fn a_call_runs_whose_holder_was_purged() {
         assert_eq!(project.in_app("print(outcome(once.delay('next')))"), "'next'");
         stop(&new);
     });
+}
+
+#[test]
+fn a_retry_that_waits_in_postgres_keeps_its_key_until_it_is_purged() {
+    for store in ["sqlite:limits.db".to_owned(), redis().fresh_url()] {
+        let project = Project::on_postgres(APP).with(URL, &store);
+        let worker = project.limited_worker("only", "1");
+        project.in_app("once.apply_async(['purged'], {'countdown': 3600}, task_id='first')");
+        worker.wait_for_line("Retry in 3600s", DEADLINE);
+        project.wait_for_store(0, 0);
+        if store.starts_with("sqlite") {
+            // The store's clock began with this test.
+            let lasts = "import sqlite3
+print(*sqlite3.connect('limits.db').execute('SELECT kept > 3600 FROM celeriac_limit_lock').fetchone())";
+            assert_eq!(project.python(lasts), "1");
+        }
+        let dropped = project.in_app("print(outcome(once.delay('dropped')))");
+        assert_eq!(dropped, "TaskRevokedError('duplicate of first')");
+        assert_eq!(project.in_app("print(app.control.purge(), outcome(once.delay('next')))"), "1 'next'");
+        stop(&worker);
+    }
 }
 
 #[test]

@@ -1,0 +1,89 @@
+//! Workers and the monitor with PostgreSQL as their broker. The tests of dead workers, gossip, limits, resumable tasks and the
+//! scheduler have further cases on it.
+
+mod connections;
+mod countdowns;
+mod revokes;
+
+use celeriac_testkit::{Process, eventually, postgres};
+
+use crate::project::{DEADLINE, Program, Project, output, start, stop};
+
+const APP: &str = include_str!("apps/postgres_workers.py");
+
+fn worker(project: &Project, name: &str) -> Process {
+    project.worker(Program::Celeriac, &["-c", "1", "-n", name])
+}
+
+fn database(project: &Project) -> &str {
+    project.broker.rsplit('/').next().unwrap()
+}
+
+fn sql(project: &Project, statement: &str) -> String {
+    postgres().sql(database(project), statement)
+}
+
+fn wait_for_no_tasks(project: &Project) {
+    let count = "SELECT count(*) FROM celeriac.message WHERE task_id IS NOT NULL AND queue = 'celery'";
+    eventually(DEADLINE, "all acknowledgements", || (sql(project, count) == "0").then_some(()));
+}
+
+#[test]
+fn a_failed_task_is_kept_and_runs_again() {
+    let project = Project::on_postgres(APP).with("SETTINGS", r#"{"celeriac_keep_failed": true}"#);
+    let worker = worker(&project, "one@h");
+    assert_eq!(project.in_app("fragile.apply_async(task_id='first'); print(ended('first'))"), "FAILURE");
+    let list = || output(&project.line(Program::Celeriac, "failed list"));
+    eventually(DEADLINE, "its copy", || list().contains("FileNotFoundError").then_some(()));
+    project.release("mended");
+    output(&project.line(Program::Celeriac, "failed retry first"));
+    assert_eq!(project.wait_for_notes("fragile", 2), ["False", "True"]);
+    assert!(!list().contains("FileNotFoundError"));
+    stop(&worker);
+}
+
+#[test]
+fn a_new_worker_gets_the_revokes_by_mingle_and_the_survivors_report_a_killed_leader() {
+    let project = Project::on_postgres(APP);
+    let leader = worker(&project, "leader@h");
+    project.in_app("ask('revoke', task_id='unwanted')");
+    let others = ["two@h", "three@h"]
+        .map(|name| project.worker(Program::Celeriac, &["-c", "1", "-n", name, "-l", "debug"]));
+    let revoked = "print(list(app.control.inspect(timeout=100, limit=3).revoked().values()))";
+    assert_eq!(project.in_app(revoked), "[['unwanted'], ['unwanted'], ['unwanted']]");
+    others[0].wait_for_line("three@h joined the party", DEADLINE);
+    leader.kill();
+    for other in &others {
+        other.wait_for_line("missed heartbeat from leader@h", DEADLINE);
+        assert_eq!(other.log().matches("missed heartbeat").count(), 1, "{}", other.log());
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn workflows_priorities_broadcasts_events_and_commands_need_no_other_server() {
+        let mut project = Project::on_postgres(APP);
+        project.backend = project.broker.replace("postgresql:", "db+postgresql+psycopg:");
+        project.in_app("for rank in 1, 9, 0, 5: work.apply_async([rank], queue='ranked', priority=rank)");
+        let one = project.worker(Program::Celeriac, &["-c", "1", "-n", "one@h", "-E"]);
+        assert_eq!(project.wait_for_notes("work", 4), ["9", "5", "1", "0"]);
+        assert_eq!(one.log().matches("the highest priority runs first").count(), 1, "{}", one.log());
+
+        let two = project.worker(Program::Celeriac, &["-c", "1", "-n", "two@h", "-E"]);
+        two.wait_for_line("mingle: sync with 1 nodes", DEADLINE);
+        let events = start(&project.line(Program::Celeriac, "events --dump"), "heartbeat");
+        let workflow = "chord([work.s(1) | work.s(), work.s(2)], work.s())().get(timeout=100)";
+        assert_eq!(project.in_app(&format!("print({workflow})")), "[1, 2]");
+        events.wait_for_line("task succeeded", DEADLINE);
+
+        let ping = "print(sorted(app.control.inspect(timeout=100, limit=2).ping()))";
+        assert_eq!(
+            project.in_app(&format!("work.apply_async(['all'], exchange='all', routing_key='all')\n{ping}")),
+            "['one@h', 'two@h']"
+        );
+        assert_eq!(project.wait_for_notes("work", 10)[8..], ["all", "all"]);
+        [&one, &two].into_iter().for_each(stop);
+    }
+}
