@@ -31,6 +31,16 @@ impl Database {
         }
         Database { url: format!("{}?schema=Other-1", pooler.url(&name)), _pooler: Some(pooler) }
     }
+
+    /// The role owns nothing, and has only what `celeriac postgres migrate --sql` grants.
+    fn restricted() -> Self {
+        let (name, port) = (postgres().fresh_database(), postgres().port());
+        let url = format!("postgresql://{name}:secret@127.0.0.1:{port}/{name}");
+        postgres().sql(&name, &format!("CREATE ROLE {name} LOGIN PASSWORD 'secret'"));
+        postgres().sql(&name, "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON ROUTINES FROM PUBLIC");
+        postgres().sql(&name, &celeriac_postgres::admin::script(&url.parse().unwrap(), None).unwrap());
+        Database { url, _pooler: None }
+    }
 }
 
 impl Fixture for Database {
@@ -49,4 +59,10 @@ mod pooled {
     use super::*;
 
     celeriac_broker::conformance_suite!(Database::pooled());
+}
+
+mod long {
+    use super::*;
+
+    celeriac_broker::conformance_suite!(Database::restricted());
 }
