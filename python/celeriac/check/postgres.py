@@ -1,4 +1,4 @@
-"""Logs in to a PostgreSQL broker as the app's tasks do. They need psycopg, and libpq has its own defaults for TLS."""
+"""Logs in to a PostgreSQL broker as the app's tasks do. They use libpq, which has its own defaults for TLS."""
 
 from __future__ import annotations
 

@@ -174,12 +174,7 @@ fn check_creates_nothing_and_counts_what_waits() {
             "ok | priorities | the highest runs first",
         ],
     );
-    let without_psycopg = "import sys; sys.modules['psycopg'] = None";
-    site.set("SETUP", without_psycopg);
-    assert_has(&site.check(1), &["error | sending tasks | Refused: The PostgreSQL broker needs psycopg"]);
-
     let pooler = PgBouncer::start(postgres());
-    site.set("SETUP", "");
     site.set("ADDRESS", pooler.url(&site.database));
     assert_has(&site.check(0), &["ok | pooler", "not_checked | TLS", "2 messages waiting"]);
 }
@@ -204,6 +199,11 @@ fn check_names_what_harms_the_broker_to_an_ordinary_role() {
             "warning | durability | fsync is off",
         ],
     );
+
+    // Unlike the worker, libpq does not fall back on the system's authorities.
+    site.set("ADDRESS", format!("{url}?sslmode=verify-full"));
+    site.set("SSL_CERT_FILE", tls.authority().display().to_string());
+    assert_has(&site.check(1), &["ok | connection", "error | sending tasks", "root certificate file"]);
 
     site.sql("ALTER SYSTEM SET autovacuum = off");
     site.sql("ALTER SYSTEM SET max_prepared_transactions = 1");
