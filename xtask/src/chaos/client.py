@@ -42,7 +42,7 @@ def rows(query: str) -> list[Any]:
     import psycopg
 
     with psycopg.connect(BROKER) as connection:
-        return connection.execute(query.encode()).fetchall()
+        return list(connection.execute(query.encode()))
 
 
 class Client:
