@@ -192,7 +192,7 @@ pub trait Connection: Send + Sync {
         Ok(())
     }
 
-    /// Ends that for some keys.
+    /// Ends that for some keys. The empty key stands for all ids.
     ///
     /// # Errors
     /// Those of [`publish`](Self::publish).

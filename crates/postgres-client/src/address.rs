@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use celeriac_broker::BrokerUrl;
+use celeriac_broker::dial::TcpOptions;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 
@@ -27,8 +28,7 @@ pub struct Address {
     given: HashMap<String, String>,
     /// The time for each step of connecting.
     pub connect_timeout: Duration,
-    /// After this time without a sign of the server's host, a connection is dead. Zero leaves that to the caller.
-    pub user_timeout: Duration,
+    pub(crate) tcp: TcpOptions,
     /// libpq's settings that have no effect, each with the reason.
     pub ignored: Vec<String>,
 }
@@ -49,6 +49,8 @@ impl Address {
         // In libpq, 0 means no limit, but nothing may hang.
         let connect_timeout =
             number("connect_timeout", text("connect_timeout").filter(|text| *text != "0"), 10)?;
+        let mut tcp = TcpOptions::default();
+        tcp.user_timeout = Duration::ZERO;
         Ok(Address {
             hosts: Hosts::read(&given)?,
             login: login(&given)?,
@@ -60,10 +62,34 @@ impl Address {
             methods: text("require_auth").map(Methods::read).transpose()?.unwrap_or_default(),
             encryption: Encryption::read(&given, home.as_deref(), &mut ignored)?,
             connect_timeout: Duration::from_secs(connect_timeout.into()),
-            user_timeout: Duration::ZERO,
+            tcp,
             ignored,
             given,
         })
+    }
+
+    /// Lets TCP find a dead host, by libpq's parameters. A caller whose statements have time limits does not need that.
+    pub fn watch_host(&mut self) -> Result<(), String> {
+        let names = [
+            ("keepalives_idle", "tcp_keepidle"),
+            ("keepalives_interval", "tcp_keepintvl"),
+            ("keepalives_count", "tcp_keepcnt"),
+            ("tcp_user_timeout", "tcp_user_timeout"),
+        ];
+        let is_known = |name: &str| name == "keepalives" || names.iter().any(|(known, _)| *known == name);
+        if let Some(name) = self.given.keys().find(|name| name.starts_with("keepalives") && !is_known(name)) {
+            return Err(format!("it has the unknown parameter {name:?}"));
+        }
+        self.tcp = TcpOptions::default();
+        self.tcp.keepalive = self.text("keepalives") != Some("0");
+        for (name, option) in names {
+            // In libpq, 0 stands for the default.
+            if let Some(value) = self.text(name).filter(|value| *value != "0") {
+                let read = self.tcp.clone().read(&[(option.to_owned(), value.to_owned())]);
+                self.tcp = read.map_err(|reason| reason.replace(option, name))?;
+            }
+        }
+        Ok(())
     }
 
     /// The value of a parameter.

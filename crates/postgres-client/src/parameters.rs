@@ -123,9 +123,9 @@ fn of_url(url: &BrokerUrl, further: &[&str]) -> Result<HashMap<String, String>, 
 }
 
 fn is_of_libpq(name: &str) -> bool {
-    // The callers' time limits find a dead connection.
-    let is_needless = name.starts_with("keepalives") || name == "tcp_user_timeout";
-    is_needless || LIBPQ.iter().any(|(known, _)| *known == name)
+    // Only `Address::watch_host` reads these.
+    let is_of_tcp = name.starts_with("keepalives") || name == "tcp_user_timeout";
+    is_of_tcp || LIBPQ.iter().any(|(known, _)| *known == name)
 }
 
 /// Its lines in the first file that has it, in reverse, because libpq takes the first of two equal keys.

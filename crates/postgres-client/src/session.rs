@@ -127,9 +127,7 @@ impl Session {
 }
 
 fn dialer(address: &Address) -> Dialer {
-    let mut tcp = TcpOptions::default();
-    tcp.user_timeout = address.user_timeout;
-    Dialer::new(address.connect_timeout, tcp)
+    Dialer::new(address.connect_timeout, address.tcp.clone())
 }
 
 async fn open(address: &Address, server: Server<'_>, login: &Config) -> Result<Session, Fault> {

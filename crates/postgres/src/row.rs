@@ -27,6 +27,9 @@ impl Outgoing {
     pub fn new(address: &Address, mut message: Message) -> Result<Self, Error> {
         let (body, headers) = (std::mem::take(&mut message.body), &message.headers);
         let id = headers.get("task").and(headers.get("id")).and_then(Value::to_name);
+        // Protocol 1 has no headers. Its properties have the id, and unlike those of a result they name a queue for that.
+        let id = id
+            .or_else(|| message.properties.reply_to.as_ref().and(message.properties.correlation_id.clone()));
         let eta = headers.get("eta").and_then(Value::as_str).and_then(time::parse);
         let mut outgoing = Outgoing {
             exchange: address.exchange.clone(),

@@ -18,8 +18,6 @@ use crate::server::{IO, Server};
 
 /// The default of `visibility_timeout`, as on Redis.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(3600);
-/// A connection is dead when the server's host has acknowledged nothing for so long.
-const USER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A schema in a PostgreSQL database as a broker. The first connection creates it.
 ///
@@ -71,7 +69,7 @@ impl FromStr for PostgresTransport {
             return Err(fail("its scheme is not postgresql".to_owned()));
         }
         let mut address = Address::read(&url, &OPTIONS).map_err(fail)?;
-        address.user_timeout = USER_TIMEOUT;
+        address.watch_host().map_err(fail)?;
         for setting in &address.ignored {
             tracing::warn!("The broker {display_url} ignores {setting}");
         }
@@ -145,6 +143,8 @@ mod tests {
             "visibility_timeout=-1",
             "visibility_timeout=soon",
             "pool_size=2",
+            "keepalives_idel=5",
+            "keepalives_count=many",
             "sslmod=require",
         ] {
             let error =

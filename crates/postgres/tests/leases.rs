@@ -104,10 +104,10 @@ async fn the_next_connection_settles_and_keeps_what_a_lost_one_has_held() {
 }
 
 #[tokio::test]
-async fn a_task_that_has_ended_returns_after_a_failover_but_not_after_a_crash() {
+async fn a_task_that_has_ended_returns_only_after_a_failover_that_may_lose_commits() {
     let primary = Postgres::start();
     let (database, proxy) = (Database::on(&primary), Proxy::start(primary.port()));
-    send(&*database.client().await, &["crash", "failover"]).await;
+    send(&*database.client().await, &["crash", "synchronous", "asynchronous"]).await;
     let transport = database.behind(&proxy);
     let end_one_during = async |fault: &dyn Fn()| {
         let connection = worker(&transport).await;
@@ -122,16 +122,22 @@ async fn a_task_that_has_ended_returns_after_a_failover_but_not_after_a_crash() 
         }));
     };
     end_one_during(&|| primary.restart()).await;
+    let fail_over = |old: &Postgres, new: &Postgres| {
+        old.crash();
+        new.promote();
+        proxy.redirect(new.port());
+    };
     let standby = primary.synchronous_standby();
+    end_one_during(&|| fail_over(&primary, &standby)).await;
+    let last = standby.standby();
     end_one_during(&|| {
-        primary.crash();
-        standby.promote();
-        proxy.redirect(standby.port());
+        last.catch_up_with(&standby);
+        fail_over(&standby, &last);
     })
     .await;
     let _heir = worker(&transport).await;
     let rows = "SELECT string_agg(task_id || ' ' || is_redelivered, ', ') FROM celeriac.message";
-    assert_eq!(standby.sql(&database.name, rows), "failover true");
+    assert_eq!(last.sql(&database.name, rows), "asynchronous true");
 }
 
 #[tokio::test]

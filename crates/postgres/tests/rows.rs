@@ -221,3 +221,37 @@ async fn topics_match_as_on_other_brokers() {
         assert_eq!(client.queue_len(&number.to_string()).await, Ok(expected[number]), "{pattern:?}");
     }
 }
+
+#[tokio::test]
+async fn a_queue_without_consumers_ends_unless_tasks_or_results_wait_there() {
+    let database = Database::new();
+    let client = database.client().await;
+    let queues = vec![
+        Queue { expires: Some(Duration::from_secs(60)), ..Queue::new("tasks") },
+        Queue { auto_delete: true, ..Queue::new("share") },
+        Queue { durable: false, auto_delete: true, ..Queue::new("results") },
+    ];
+    let (exchanges, bindings) =
+        (vec![Exchange::new("all", ExchangeKind::Fanout)], vec![Binding::new("share", "all", "")]);
+    let topology = Topology { exchanges, queues, bindings };
+    for _ in 0..2 {
+        client.declare(&topology).await.unwrap();
+    }
+    let mut of_protocol_1 = Message::default();
+    (of_protocol_1.properties.correlation_id, of_protocol_1.properties.reply_to) =
+        (Some("old".to_owned()), Some(String::new()));
+    client.publish(&Address::queue("tasks"), of_protocol_1).await.unwrap();
+    client.publish(&Address::exchange("all", ""), task("broadcast", &[])).await.unwrap();
+    let caller = database.client().await;
+    let _consumer = Consumer::new(&*caller, "results", 1).await;
+    caller.close().await;
+
+    database
+        .sql("UPDATE celeriac.queue SET ends_at = ends_at - interval '2 hours'; DELETE FROM celeriac.sweep");
+    database.sql("CALL celeriac.sweep_if_due()");
+    assert_eq!(
+        database.sql("SELECT string_agg(name, ' ' ORDER BY name) FROM celeriac.queue"),
+        "q results tasks"
+    );
+    assert_eq!(database.sql("SELECT task_id FROM celeriac.message"), "old");
+}

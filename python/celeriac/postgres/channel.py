@@ -224,8 +224,9 @@ class Channel(base.StdChannel):
         fields = row.read(delivery.envelope, delivery.added_headers, delivery.is_redelivered)
         headers = fields["headers"]
         is_flagged = headers.pop(REVOKED_HEADER, None) and delivery.added_headers
-        if is_flagged and "id" in headers and "celery.worker.consumer" in sys.modules:
-            sys.modules["celery.worker.state"].revoked.add(headers["id"])
+        if is_flagged and "celery.worker.consumer" in sys.modules:
+            task_id = headers.get("id") or fields.get("properties", {}).get("correlation_id")
+            sys.modules["celery.worker.state"].revoked.add(task_id)
         return self.Message(delivery.body, delivery_tag=delivery.tag, channel=self, **fields)
 
     def message_to_python(self, message: Any) -> Any:

@@ -16,8 +16,6 @@ SCHEMA_TIMEOUT = 60.0
 
 FACTS = """SELECT current_setting('transaction_read_only') = 'on', current_setting('server_version_num')::integer,
     pg_backend_pid(), extract(epoch FROM pg_postmaster_start_time())::float8"""
-IS_AT_WORK = """SELECT true FROM pg_stat_activity
-    WHERE pid = $1 AND state = 'active' AND wait_event_type IS DISTINCT FROM 'Client'"""
 #: libpq gives no code for a failed login. In another language, these count as an outage.
 REFUSALS = re.compile(r'password authentication failed|no password supplied|" does not exist|invalid \w+ value')
 
@@ -79,9 +77,10 @@ def is_forgotten(link: Link) -> bool:
     try:
         other = find(link.address, has_logged_in=True)
         try:
-            if link.process is None or other.server_started != link.server_started:
+            if other.server_started != link.server_started:
                 return True
-            return not other.call(IS_AT_WORK, link.process, deadline=monotonic() + link.address.connect_timeout)
+            deadline = monotonic() + link.address.connect_timeout
+            return not other.call("SELECT @schema@.is_at_work($1)", link.process, deadline=deadline)[0]
         finally:
             other.close()
     except (Lost, Refused):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timezone
 from logging import getLogger
 from typing import Any, NamedTuple
 from uuid import uuid4
@@ -18,8 +18,6 @@ logger = getLogger(__package__)
 
 #: The server takes a gigabyte at most for all parameters of a call, and for its answer.
 MAX_SIZE = 512 << 20
-#: A time without a zone means no earlier instant than in this one.
-EARLIEST_ZONE = timezone(timedelta(hours=14))
 
 
 class Outgoing(NamedTuple):
@@ -49,12 +47,15 @@ def write(message: Mapping[str, Any], exchange: str, routing_key: str) -> Outgoi
     if (size := len(envelope) + len(body)) > MAX_SIZE:
         raise ChannelError(f"A message of {size} bytes is too large for PostgreSQL, which takes {MAX_SIZE}")
     outgoing = Outgoing(exchange, routing_key, envelope, body, priority_of(properties))
-    if "task" not in headers or headers.get("id") is None:
+    # Protocol 1 has no headers. Its properties have the id, and unlike those of a result they name a queue for that.
+    is_of_protocol_1 = properties.get("reply_to") is not None
+    task_id = headers.get("id") if "task" in headers else properties.get("correlation_id") if is_of_protocol_1 else None
+    if task_id is None:
         return outgoing
     stamps = headers.get("stamps")
     keys = [key for key in stamp_keys(stamps) if key] if isinstance(stamps, Mapping) else []
     return outgoing._replace(
-        task_id=id_key(headers["id"]) or "", stamps=json.dumps(keys) if keys else None, due=due_of(headers.get("eta"))
+        task_id=id_key(task_id) or "", stamps=json.dumps(keys) if keys else None, due=due_of(headers.get("eta"))
     )
 
 
@@ -66,10 +67,10 @@ def priority_of(properties: Mapping[str, Any]) -> int:
 
 
 def due_of(eta: Any) -> float | None:
-    """The worker waits for whatever is left of a countdown, so a row may be due too early but never too late."""
+    """Celery reads a time without a zone as UTC. The worker waits for one that this cannot read."""
     try:
         time = datetime.fromisoformat(eta.replace("Z", "+00:00"))
-        return (time if time.tzinfo else time.replace(tzinfo=EARLIEST_ZONE)).timestamp()
+        return (time if time.tzinfo else time.replace(tzinfo=timezone.utc)).timestamp()
     except (AttributeError, TypeError, ValueError, OverflowError):
         return None
 

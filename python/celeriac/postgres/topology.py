@@ -109,6 +109,7 @@ class Topology:
             self.bind(queue.name, exchange, routing_key)
 
     def delete(self, queue: str) -> None:
+        self.purge(queue)
         self.server.call("CALL @schema@.delete_queue($1)", queue)
         self.queues.pop(queue, None)
 
@@ -136,7 +137,7 @@ class Load:
     @cached_property
     def counts(self) -> tuple[int, ...]:
         """It is empty if the queue does not exist."""
-        return self.server.call("SELECT * FROM @schema@.queue_load($1, NULL)", self.queue)
+        return self.server.call("SELECT * FROM @schema@.queue_load($1, 1000000)", self.queue)
 
     @property
     def message_count(self) -> int:

@@ -47,12 +47,14 @@ pub(super) struct Inheritance {
 pub(super) struct Marks {
     mark: String,
     timeline: String,
+    pub is_replicated: bool,
 }
 
 impl Marks {
     pub async fn read(link: &Link) -> Result<Self, Error> {
-        let row = link.row("SELECT @schema@.mark(), @schema@.timeline()", &[]).await?;
-        Ok(Marks { mark: column(&row, 0)?, timeline: column(&row, 1)? })
+        let row =
+            link.row("SELECT @schema@.mark(), @schema@.timeline(), @schema@.is_replicated()", &[]).await?;
+        Ok(Marks { mark: column(&row, 0)?, timeline: column(&row, 1)?, is_replicated: column(&row, 2)? })
     }
 }
 
@@ -111,7 +113,7 @@ impl Carried {
     pub fn ends(&self, now: &Marks, keeps_running: bool) -> impl Iterator<Item = (i64, Option<End>)> {
         let Unsettled { mut acknowledged, provisional, failed, held, .. } = (self.unsettled)();
         // Another server may lack what these tasks have written.
-        if self.marks.timeline == now.timeline {
+        if self.marks.is_replicated || self.marks.timeline == now.timeline {
             acknowledged.extend(provisional);
         }
         // Behind a pooler, a restart ends a lease too, and may be why they have failed.

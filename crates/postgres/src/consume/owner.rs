@@ -44,7 +44,7 @@ pub(crate) struct Owner {
     pub(super) subscribing: tokio::sync::Mutex<()>,
     terms: Option<LeaseTerms>,
     /// The server's, for a worker.
-    marks: Marks,
+    marks: Mutex<Marks>,
     state: Mutex<State>,
     /// The state has changed, so a poll may be due.
     changed: Notify,
@@ -74,7 +74,7 @@ impl Owner {
             claim: Arc::default(),
             subscribing: tokio::sync::Mutex::default(),
             terms,
-            marks,
+            marks: Mutex::new(marks),
             state: Mutex::new(State::new(terms.is_some(), listens, asked)),
             changed: Notify::new(),
             is_polling: watch::Sender::new(false),
@@ -136,7 +136,7 @@ impl Owner {
         }
         if let Err(reason) = self.life.link() {
             let (rows, marks, has_lapsed) =
-                (self.state().rows_of(session), self.marks.clone(), reason == lapsed());
+                (self.state().rows_of(session), lock(&self.marks).clone(), reason == lapsed());
             lock(&self.lost.sessions).push(Carried { rows, unsettled, marks, has_lapsed });
         }
     }

@@ -42,6 +42,8 @@ pub(super) struct Answer {
     pub consumed: Option<Vec<String>>,
     /// The silent owners of this place, with their processes.
     pub suspects: Vec<(i64, String)>,
+    /// After a renewal, whether commits wait for a standby.
+    pub is_replicated: Option<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -104,6 +106,7 @@ fn read(row: &Row) -> Result<Answer, Error> {
     Ok(Answer {
         queues: queues.collect(),
         consumed: column(row, 8)?,
+        is_replicated: column(row, 11)?,
         suspects: list(row, 9)?.zip(list(row, 10)?).collect(),
     })
 }

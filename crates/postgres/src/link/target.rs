@@ -16,8 +16,6 @@ const SCHEMA_TIMEOUT: Duration = Duration::from_secs(60);
 
 const FACTS: &str = "SELECT current_setting('transaction_read_only') = 'on', current_setting('server_version_num')::integer, \
                      pg_backend_pid(), extract(epoch FROM pg_postmaster_start_time())::float8";
-const IS_AT_WORK: &str = "SELECT FROM pg_stat_activity WHERE pid = $1 AND state = 'active' \
-                          AND wait_event_type IS DISTINCT FROM 'Client'";
 
 /// Where the broker is.
 pub(crate) struct Target {
@@ -109,11 +107,12 @@ impl Target {
     /// Whether a primary answers, and does not say that it is at work for this backend.
     pub(super) async fn has_forgotten(&self, backend: &Backend) -> bool {
         let Ok((session, other)) = self.connect_to_primary().await else { return false };
-        let Some(process) = backend.process.filter(|_| other.server_started == backend.server_started) else {
+        if other.server_started != backend.server_started {
             return true;
-        };
-        let asking = async { session.client.query_typed_opt(IS_AT_WORK, &[(&process, Type::INT4)]).await };
-        timeout(self.address.connect_timeout, asking).await.is_ok_and(|row| !matches!(row, Ok(Some(_))))
+        }
+        let sql = self.schema.apply("SELECT WHERE @schema@.is_at_work($1)");
+        let asking = async { session.client.query_typed_opt(&sql, &[(&backend.process, Type::INT4)]).await };
+        matches!(timeout(self.address.connect_timeout, asking).await, Ok(Ok(None)))
     }
 
     fn error(&self, fault: Fault) -> Error {

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use celeriac_broker::{Address, Transport};
-use celeriac_testkit::Proxy;
+use celeriac_testkit::{PgBouncer, Proxy, postgres};
 
 use crate::support::*;
 
@@ -31,8 +31,18 @@ async fn a_worker_that_sends_nothing_outlasts_a_limit_for_idle_connections() {
 #[tokio::test]
 async fn a_send_that_waits_for_a_lock_is_not_given_up() {
     let database = Database::new();
+    wait_for_a_lock(&database, &database.url()).await;
+}
+
+#[tokio::test]
+async fn nor_is_it_behind_a_pooler() {
+    let (database, pooler) = (Database::new(), PgBouncer::start(postgres()));
+    wait_for_a_lock(&database, &pooler.url(&database.name)).await;
+}
+
+async fn wait_for_a_lock(database: &Database<'static>, url: &str) {
     database.client().await;
-    let client = transport(&database.url()).connect().await.unwrap();
+    let client = transport(url).connect().await.unwrap();
     let (server, name) = (database.server, database.name.clone());
     let locker = std::thread::spawn(move || {
         server.sql(&name, "BEGIN; LOCK celeriac.message; SELECT pg_sleep(20); COMMIT")

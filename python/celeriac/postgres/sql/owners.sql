@@ -71,13 +71,10 @@ BEGIN
 END
 $$;
 
--- Whether tasks are in a queue that is not one worker's share of a broadcast. Those of its last consumer count too.
+-- Whether a queue that is no broadcast has tasks. Those that an owner holds count too.
 CREATE FUNCTION @schema@.has_own_tasks(_queue text, _owner bigint) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    RETURN NOT EXISTS (
-        SELECT FROM @schema@.exchange
-        WHERE name = ANY (ARRAY(SELECT exchange FROM @schema@.binding WHERE queue = _queue)) AND kind = 'fanout'
-    ) AND (
+    RETURN NOT @schema@.is_broadcast(_queue) AND (
         EXISTS (SELECT FROM @schema@.message WHERE queue = _queue AND owner IS NULL AND due_at IS NULL AND task_id IS NOT NULL)
         OR EXISTS (SELECT FROM @schema@.message WHERE queue = _queue AND due_at IS NOT NULL)
         OR EXISTS (SELECT FROM @schema@.message WHERE owner = _owner AND queue = _queue AND task_id IS NOT NULL)
@@ -90,6 +87,7 @@ CREATE FUNCTION @schema@.remove_consumer(_owner bigint, _session bigint, _queue 
 DECLARE
     known @schema@.queue;
     has_ended boolean;
+    is_for_results boolean;
 BEGIN
     SELECT * INTO known FROM @schema@.queue
     WHERE name = _queue AND (auto_delete OR expires IS NOT NULL OR exclusive_to IS NOT NULL) FOR UPDATE;
@@ -97,9 +95,11 @@ BEGIN
     IF known.name IS NOT NULL AND NOT EXISTS (
         SELECT FROM @schema@.consumer WHERE queue = _queue AND (owner, session) <> (_owner, coalesce(_session, session))
     ) THEN
-        -- As on Redis, tasks outlast the restart of their only worker.
-        IF (has_ended OR known.auto_delete) AND NOT @schema@.has_own_tasks(_queue, _owner) THEN
-            PERFORM @schema@.drop_queue(_queue);
+        -- As on Redis, tasks outlast the restart of their only worker, and results wait for a caller that was cut off.
+        is_for_results := known.is_temporary AND known.exclusive_to IS NULL AND known.message_ttl IS NULL
+            AND NOT EXISTS (SELECT FROM @schema@.binding WHERE queue = _queue);
+        IF (has_ended OR known.auto_delete) AND NOT is_for_results AND NOT @schema@.has_own_tasks(_queue, _owner) THEN
+            PERFORM @schema@.drop_queue(_queue, @schema@.is_broadcast(_queue));
         ELSE
             UPDATE @schema@.queue
             SET ends_at = clock_timestamp() + expires, exclusive_to = CASE WHEN has_ended THEN NULL ELSE exclusive_to END

@@ -68,7 +68,9 @@ CREATE PROCEDURE @schema@.poll(
     -- Only after a renewal: the queues that the owner still consumes, and the silent owners of its place with their processes.
     INOUT consumed text[] DEFAULT NULL,
     INOUT suspects bigint[] DEFAULT NULL,
-    INOUT processes text[] DEFAULT NULL
+    INOUT processes text[] DEFAULT NULL,
+    -- The same for the function of this name.
+    INOUT is_replicated boolean DEFAULT NULL
 ) LANGUAGE plpgsql AS $$
 DECLARE
     renewed timestamptz;
@@ -92,6 +94,7 @@ BEGIN
         CALL @schema@.renew(_owner, is_alive);
         CALL @schema@.next_transaction(true);
         renewed := @schema@.lock_owner(_owner);
+        is_replicated := @schema@.is_replicated();
         consumed := ARRAY(SELECT queue FROM @schema@.consumer WHERE owner = _owner);
         SELECT array_agg(id), array_agg(process) INTO suspects, processes FROM @schema@.owner
         WHERE place = (SELECT place FROM @schema@.owner WHERE id = _owner) AND renewed_at < renewed - interval '4 s';

@@ -48,7 +48,7 @@ $$;
 CREATE PROCEDURE @schema@.purge(_queue text, INOUT deleted integer DEFAULT NULL) LANGUAGE plpgsql AS $$
 BEGIN
     CALL @schema@.next_transaction(true);
-    deleted := @schema@.delete_some_messages(_queue);
+    deleted := @schema@.delete_some_messages(_queue, true);
     IF deleted = 0 AND NOT EXISTS (SELECT FROM @schema@.queue WHERE name = _queue) THEN
         deleted := NULL;
     END IF;

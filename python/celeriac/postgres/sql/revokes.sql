@@ -18,9 +18,9 @@ DECLARE
 BEGIN
     CALL @schema@.sweep_if_due();
     CALL @schema@.next_transaction(true);
-    INSERT INTO @schema@.revocation
+    INSERT INTO @schema@.revocation AS known
     SELECT DISTINCT key, now() + make_interval(secs => least(_lifetime, 3e9)) FROM unnest(_keys) AS key WHERE key <> '' ORDER BY key
-    ON CONFLICT (key) DO UPDATE SET expires_at = excluded.expires_at;
+    ON CONFLICT (key) DO UPDATE SET expires_at = greatest(known.expires_at, excluded.expires_at);
     -- The index of stamps has no other kind of scan.
     PERFORM set_config('enable_bitmapscan', 'on', true);
     WITH released AS (

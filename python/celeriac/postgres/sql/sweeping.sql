@@ -126,7 +126,11 @@ BEGIN
         CALL @schema@.next_transaction(false);
         SELECT name INTO ended FROM @schema@.queue WHERE ends_at <= now() LIMIT 1 FOR UPDATE SKIP LOCKED;
         EXIT WHEN NOT FOUND;
-        PERFORM @schema@.drop_queue(ended);
+        IF @schema@.has_own_tasks(ended, NULL) THEN
+            UPDATE @schema@.queue SET ends_at = clock_timestamp() + greatest(expires, interval '1 min') WHERE name = ended;
+        ELSE
+            PERFORM @schema@.drop_queue(ended, @schema@.is_broadcast(ended));
+        END IF;
         EXIT WHEN clock_timestamp() > deadline;
     END LOOP;
     COMMIT;

@@ -62,7 +62,8 @@ BEGIN
     UPDATE @schema@.queue SET
         auto_delete = wanted.auto_delete, max_priority = wanted.max_priority, message_ttl = wanted.message_ttl,
         expires = wanted.expires,
-        ends_at = CASE WHEN NOT EXISTS (SELECT FROM @schema@.consumer WHERE queue = _name) THEN clock_timestamp() + wanted.expires END
+        ends_at = CASE WHEN NOT EXISTS (SELECT FROM @schema@.consumer WHERE queue = _name) THEN clock_timestamp()
+            + coalesce(wanted.expires, CASE WHEN wanted.auto_delete AND @schema@.is_broadcast(_name) THEN interval '1 hour' END) END
     WHERE name = _name;
     COMMIT;
 END
@@ -106,6 +107,10 @@ BEGIN
     INSERT INTO @schema@.binding
     VALUES (_exchange, _routing_key, _queue, CASE WHEN exchange_kind = 'topic' THEN @schema@.topic_pattern(_routing_key) END)
     ON CONFLICT DO NOTHING;
+    -- A process that only purges declares such a queue too, which would get every broadcast for good.
+    UPDATE @schema@.queue SET ends_at = clock_timestamp() + interval '1 hour'
+    WHERE name = _queue AND exchange_kind = 'fanout' AND auto_delete AND ends_at IS NULL
+        AND NOT EXISTS (SELECT FROM @schema@.consumer WHERE queue = _queue);
     COMMIT;
 END
 $$;
@@ -125,15 +130,25 @@ CREATE FUNCTION @schema@.has_exchange(_name text) RETURNS boolean LANGUAGE sql A
     SELECT EXISTS (SELECT FROM @schema@.exchange WHERE name = _name)
 $$;
 
+-- Whether a queue is one worker's share of a broadcast. The tasks of any other queue never end with it, unless somebody
+-- deletes it.
+CREATE FUNCTION @schema@.is_broadcast(_queue text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM @schema@.exchange
+        WHERE name = ANY (ARRAY(SELECT exchange FROM @schema@.binding WHERE queue = _queue)) AND kind = 'fanout');
+END
+$$;
+
 -- Deletes up to 10,000 messages that nobody holds, and returns their number.
-CREATE FUNCTION @schema@.delete_some_messages(_queue text) RETURNS integer LANGUAGE plpgsql AS $$
+CREATE FUNCTION @schema@.delete_some_messages(_queue text, _with_tasks boolean) RETURNS integer LANGUAGE plpgsql AS $$
 DECLARE
     doomed bigint[];
     transient integer;
 BEGIN
-    doomed := ARRAY(SELECT id FROM @schema@.message WHERE queue = _queue AND owner IS NULL AND due_at IS NULL
-        LIMIT 10000 FOR UPDATE SKIP LOCKED);
-    doomed := doomed || ARRAY(SELECT id FROM @schema@.message WHERE queue = _queue AND due_at IS NOT NULL
+    doomed := ARRAY(SELECT id FROM @schema@.message
+        WHERE queue = _queue AND owner IS NULL AND due_at IS NULL AND (_with_tasks OR task_id IS NULL) LIMIT 10000 FOR UPDATE SKIP LOCKED);
+    doomed := doomed || ARRAY(SELECT id FROM @schema@.message WHERE _with_tasks AND queue = _queue AND due_at IS NOT NULL
         LIMIT 10000 - cardinality(doomed) FOR UPDATE SKIP LOCKED);
     DELETE FROM @schema@.message WHERE id = ANY (doomed);
     DELETE FROM @schema@.transient_message WHERE queue = _queue AND id = ANY (ARRAY(
@@ -143,32 +158,34 @@ BEGIN
 END
 $$;
 
--- Deletes a queue whose row the caller has locked. The sweep finishes a long one.
-CREATE FUNCTION @schema@.drop_queue(_name text) RETURNS void LANGUAGE plpgsql AS $$
+-- Deletes a queue whose row the caller has locked. The sweep finishes a long one, which keeps its bindings until then.
+CREATE FUNCTION @schema@.drop_queue(_name text, _with_tasks boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     unused text[];
 BEGIN
+    DELETE FROM @schema@.message WHERE id = ANY (ARRAY(
+        SELECT id FROM @schema@.message
+        WHERE owner = ANY (ARRAY(SELECT owner FROM @schema@.consumer WHERE queue = _name)) AND queue = _name
+            AND (_with_tasks OR task_id IS NULL)
+        FOR UPDATE SKIP LOCKED));
+    DELETE FROM @schema@.consumer WHERE queue = _name;
+    IF @schema@.delete_some_messages(_name, _with_tasks) = 10000 THEN
+        UPDATE @schema@.queue SET ends_at = clock_timestamp(), exclusive_to = NULL WHERE name = _name;
+        RETURN;
+    END IF;
     unused := ARRAY(SELECT name FROM @schema@.exchange WHERE auto_delete
         AND name = ANY (ARRAY(SELECT exchange FROM @schema@.binding WHERE queue = _name)) FOR UPDATE SKIP LOCKED);
     DELETE FROM @schema@.binding WHERE queue = _name;
     DELETE FROM @schema@.exchange WHERE name = ANY (unused) AND NOT EXISTS (SELECT FROM @schema@.binding WHERE exchange = name);
-    DELETE FROM @schema@.message WHERE id = ANY (ARRAY(
-        SELECT id FROM @schema@.message
-        WHERE owner = ANY (ARRAY(SELECT owner FROM @schema@.consumer WHERE queue = _name)) AND queue = _name
-        FOR UPDATE SKIP LOCKED));
-    DELETE FROM @schema@.consumer WHERE queue = _name;
-    IF @schema@.delete_some_messages(_name) < 10000 THEN
-        DELETE FROM @schema@.queue WHERE name = _name;
-    ELSE
-        UPDATE @schema@.queue SET ends_at = clock_timestamp(), exclusive_to = NULL WHERE name = _name;
-    END IF;
+    DELETE FROM @schema@.queue WHERE name = _name;
 END
 $$;
 
+-- The caller purges it first.
 CREATE PROCEDURE @schema@.delete_queue(_name text) LANGUAGE plpgsql AS $$
 BEGIN
     CALL @schema@.next_transaction(true);
     PERFORM FROM @schema@.queue WHERE name = _name FOR UPDATE;
-    PERFORM @schema@.drop_queue(_name);
+    PERFORM @schema@.drop_queue(_name, true);
 END
 $$;

@@ -43,6 +43,11 @@ EXCEPTION WHEN OTHERS THEN
 END
 $$;
 
+-- Whether commits wait for a standby, so that a failover loses none.
+CREATE FUNCTION @schema@.is_replicated() RETURNS boolean LANGUAGE sql AS $$
+    SELECT current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') NOT IN ('off', 'local')
+$$;
+
 -- Stores a number for a day, and answers with the one before, or 0.
 CREATE PROCEDURE @schema@.set_stamp(_name text, _number bigint, INOUT previous bigint DEFAULT NULL) LANGUAGE plpgsql AS $$
 BEGIN
@@ -52,4 +57,14 @@ BEGIN
     ON CONFLICT (name) DO UPDATE SET number = excluded.number, expires_at = excluded.expires_at;
     COMMIT;
 END
+$$;
+
+-- Whether the server works on a call of a client that has heard nothing for a while. Behind a pooler, the client does not know
+-- its process, so any call of that age may be its own.
+CREATE FUNCTION @schema@.is_at_work(_process integer) RETURNS boolean LANGUAGE sql AS $$
+    SELECT EXISTS (
+        SELECT FROM pg_stat_activity
+        WHERE state = 'active' AND wait_event_type IS DISTINCT FROM 'Client' AND coalesce(
+            pid = _process,
+            datname = current_database() AND starts_with(query, 'CALL @schema@.') AND query_start < now() - interval '8 s'))
 $$;

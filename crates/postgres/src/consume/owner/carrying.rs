@@ -57,7 +57,8 @@ impl Owner {
     fn carried_rows(&self) -> Vec<(i64, Option<End>)> {
         // Celery requeues the messages of its running tasks when it reconnects.
         let keeps_running = self.terms.is_some_and(|terms| terms.renews);
-        lock(&self.carried).iter().flat_map(|session| session.ends(&self.marks, keeps_running)).collect()
+        let marks = lock(&self.marks).clone();
+        lock(&self.carried).iter().flat_map(|session| session.ends(&marks, keeps_running)).collect()
     }
 
     fn carry_only(&self, is_kept: impl Fn(i64) -> bool) {

@@ -13,6 +13,7 @@ use crate::consume::lost::{Inheritance, release};
 use crate::consume::poll::{Answer, Poll};
 use crate::consume::wakeups::Wakeups;
 use crate::link::Link;
+use crate::lock::lock;
 use crate::topology::lapsed;
 
 /// While a poll takes longer, as for a large message, the other link renews the lease.
@@ -38,6 +39,9 @@ impl Owner {
                     self.is_polling.send_replace(true);
                     let mut answer = self.poll(link, &mut round.poll, &mut warned_at).await?;
                     self.claim.extend((asked + CLAIM).into());
+                    if let Some(is_replicated) = answer.is_replicated {
+                        lock(&self.marks).is_replicated = is_replicated;
+                    }
                     let suspects = std::mem::take(&mut answer.suspects);
                     self.state().apply(round, answer, Instant::now());
                     self.is_polling.send_replace(false);
