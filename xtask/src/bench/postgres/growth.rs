@@ -39,6 +39,7 @@ pub fn growth(options: &Options) -> Result<()> {
     let (programs, server) = (Programs::new(options)?, Server::start(&[]));
     let trial = Trial::new(Contender::Standard, &programs, &server)?;
     let launcher = trial.launcher.clone().env("CELERY_WORKER_REVOKE_EXPIRES", REVOKE_SECONDS);
+    let launcher = launcher.env("FLOWER_DB", trial.launcher.files.path().join("monitor.db"));
     let celeriac = |line: &str| launcher.command(&programs.celeriac, &format!("-A with_celeriac {line}"));
     // Without a reader, events would not be stored.
     let monitor = Process::start(&celeriac(&format!("monitor --port={}", free_port())));
