@@ -192,6 +192,22 @@ impl Postgres {
         server.wait(DEADLINE);
     }
 
+    /// Stops all its processes. The kernel still accepts connections and takes their bytes.
+    ///
+    /// # Panics
+    /// On a shared server.
+    pub fn freeze(&self) {
+        freeze::signal_all(&self.server(), Signal::STOP);
+    }
+
+    /// Lets them go on.
+    ///
+    /// # Panics
+    /// On a shared server.
+    pub fn thaw(&self) {
+        freeze::signal_all(&self.server(), Signal::CONT);
+    }
+
     /// Stops it at once, so that it has to recover its data from its log.
     ///
     /// # Panics

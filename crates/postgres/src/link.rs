@@ -4,6 +4,7 @@
 
 mod silence;
 mod target;
+mod unanswered;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,9 +16,9 @@ use tokio_postgres::Row;
 use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::types::{FromSql, ToSql, Type};
 
-use self::silence::Unanswered;
 use self::target::Backend;
 pub(crate) use self::target::Target;
+use self::unanswered::Unanswered;
 use crate::lock::lock;
 
 /// A frozen listener must not hold back the server's queue of notifications.
@@ -51,7 +52,7 @@ impl Link {
         tokio::spawn(async move {
             let reason = tokio::select! {
                 ended = end.wait_for(Option::is_some) => ended.ok().and_then(|reason| reason.clone()),
-                reason = silence::until_replaced(&weak) => reason,
+                reason = Link::until_replaced(&weak) => reason,
             };
             if let Some(link) = weak.upgrade() {
                 link.end(Error::Lost(reason.unwrap_or_default()));

@@ -187,3 +187,27 @@ async fn behind_an_old_snapshot_claims_take_a_shortcut_and_still_find_every_mess
     bodies.sort();
     assert_eq!(bodies, ["new", "returns"]);
 }
+
+#[tokio::test]
+async fn a_send_waits_for_maintenance_beyond_the_time_limits_and_needs_no_notification() {
+    let database = Database::new();
+    database.client().await;
+    let address = client::Address::read(&BrokerUrl::parse(&database.url()).unwrap(), &[]).unwrap();
+    let connect = || Session::connect(&address, async |session| Ok(session));
+    let (of_messages, of_wakeups) = (connect().await.unwrap(), connect().await.unwrap());
+    database.sql(&format!(
+        "ALTER DATABASE {0} SET lock_timeout = 100; ALTER DATABASE {0} SET statement_timeout = 2000",
+        database.name
+    ));
+    let client = database.client().await;
+    of_messages.client.batch_execute("BEGIN; LOCK celeriac.message").await.unwrap();
+    let maintenance = async {
+        let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock' \
+                       AND query_start < now() - interval '2.2 s'";
+        database.until(waiting, "1").await;
+        of_wakeups.client.batch_execute("BEGIN; LOCK celeriac.wakeup").await.unwrap();
+        of_messages.client.batch_execute("COMMIT").await.unwrap();
+    };
+    soon(async { tokio::join!(send(&*client, &["one"]), maintenance) }).await;
+    assert_eq!(client.queue_len("q").await, Ok(1));
+}

@@ -16,6 +16,9 @@ SCHEMA_TIMEOUT = 60.0
 
 FACTS = """SELECT current_setting('transaction_read_only') = 'on', current_setting('server_version_num')::integer,
     pg_backend_pid(), extract(epoch FROM pg_postmaster_start_time())::float8"""
+#: A time limit can strike while a commit waits for the disk. The message is then stored, and sent again.
+NO_LIMITS = """SELECT set_config(name, '0', false)
+    FROM unnest('{statement_timeout, transaction_timeout}'::text[]) AS name WHERE current_setting(name, true) <> '0'"""
 #: libpq gives no code for a failed login. In another language, these count as an outage.
 REFUSALS = re.compile(r'password authentication failed|no password supplied|" does not exist|invalid \w+ value')
 
@@ -56,6 +59,8 @@ def examine(link: Link) -> Link:
         link.close()
         raise link.address.refusal(f"celeriac needs PostgreSQL {OLDEST_SERVER} or newer")
     link.process = process if process == link.pgconn.backend_pid else None
+    if link.process:  # behind a pooler, it would change the sessions of others
+        link.call(NO_LIMITS, deadline=deadline)
     return link
 
 

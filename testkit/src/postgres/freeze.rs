@@ -4,26 +4,7 @@ use std::fs;
 
 use rustix::process::{Pid, kill_process};
 
-use super::Postgres;
 use crate::{Process, Signal};
-
-impl Postgres {
-    /// Stops all its processes. The kernel still accepts connections and takes their bytes.
-    ///
-    /// # Panics
-    /// On a shared server.
-    pub fn freeze(&self) {
-        signal_all(&self.server(), Signal::STOP);
-    }
-
-    /// Lets them go on.
-    ///
-    /// # Panics
-    /// On a shared server.
-    pub fn thaw(&self) {
-        signal_all(&self.server(), Signal::CONT);
-    }
-}
 
 /// Each child leads a session of its own, so a signal to the group would miss them.
 pub(super) fn signal_all(server: &Process, signal: Signal) {

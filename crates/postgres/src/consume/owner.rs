@@ -12,7 +12,6 @@ use tokio::sync::{Notify, watch};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use self::polling::SLOW_POLL;
 use super::lost::{Carried, Inheritance, LostOwners, Marks, release};
 use super::state::State;
 use super::wakeups::Wakeups;
@@ -26,6 +25,8 @@ use crate::topology::lapsed;
 const LAPSES_AFTER: Duration = Duration::from_millis(7500);
 /// For how long an answered call proves that the owner has not lapsed. Its lease may be 1.5 s older than the call.
 const CLAIM: Duration = Duration::from_secs(5);
+/// While a poll takes longer, as for a large message, the other link renews the lease.
+const SLOW_POLL: Duration = Duration::from_millis(1500);
 /// The longest time for which the link for requests is unused. A server or a gateway may end an idle connection.
 const IDLE: Duration = Duration::from_secs(20);
 

@@ -4,13 +4,12 @@
 //! or a standby, and would still store what a new connection sends again. So a link ends only once a server has answered
 //! another connection, and is not at work for this one.
 
-use std::sync::{Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::sync::Weak;
+use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::Link;
-use crate::lock::lock;
 
 /// The silence after which another connection is tried. The pauses between further ones grow to `LONGEST_PAUSE`.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -18,67 +17,29 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// How long a server that has just resumed may take to answer the link too.
 const HEAD_START: Duration = Duration::from_secs(2);
 
-/// The calls that wait for an answer.
-#[derive(Default)]
-pub(super) struct Unanswered {
-    count: usize,
-    /// Since when an answer is due. That may be one to a call that was given up.
-    since: Option<Instant>,
-}
-
-/// Counts a call until it is dropped.
-pub(super) struct Waiting<'a>(&'a Mutex<Unanswered>);
-
-impl Unanswered {
-    pub fn add(calls: &Mutex<Self>) -> Waiting<'_> {
-        let mut all = lock(calls);
-        all.count += 1;
-        all.since.get_or_insert_with(Instant::now);
-        Waiting(calls)
-    }
-
-    pub fn silence(&mut self, progress: Option<Instant>) -> Duration {
-        if self.count == 0 && progress > self.since {
-            self.since = None;
-        }
-        self.since.and(self.since.max(progress)).map_or(Duration::ZERO, |since| since.elapsed())
-    }
-}
-
-impl Waiting<'_> {
-    pub fn answered(self) {
-        let mut all = lock(self.0);
-        all.since = (all.count > 1).then(Instant::now);
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        lock(self.0).count -= 1;
-    }
-}
-
-/// Returns the reason when the link is dead, or `None` when it is gone.
-pub(super) async fn until_replaced(link: &Weak<Link>) -> Option<String> {
-    let silence = || Some(link.upgrade()?.silence());
-    let mut pause = PATIENCE / 2;
-    loop {
-        if silence()? < PATIENCE {
-            pause = PATIENCE / 2;
-            sleep(PATIENCE.saturating_sub(silence()?)).await;
-            continue;
-        }
-        let (target, backend) = link.upgrade().map(|link| (link.target.clone(), link.backend.clone()))?;
-        if target.has_forgotten(&backend).await {
-            sleep(HEAD_START).await;
-            if silence()? >= PATIENCE {
-                return Some(format!(
-                    "the server answers others, but not this connection for {:.0?}",
-                    silence()?
-                ));
+impl Link {
+    /// Returns the reason when the link is dead, or `None` when it is gone.
+    pub(super) async fn until_replaced(link: &Weak<Self>) -> Option<String> {
+        let silence = || Some(link.upgrade()?.silence());
+        let mut pause = PATIENCE / 2;
+        loop {
+            if silence()? < PATIENCE {
+                pause = PATIENCE / 2;
+                sleep(PATIENCE.saturating_sub(silence()?)).await;
+                continue;
             }
+            let (target, backend) = link.upgrade().map(|link| (link.target.clone(), link.backend.clone()))?;
+            if target.has_forgotten(&backend).await {
+                sleep(HEAD_START).await;
+                if silence()? >= PATIENCE {
+                    return Some(format!(
+                        "the server answers others, but not this connection for {:.0?}",
+                        silence()?
+                    ));
+                }
+            }
+            sleep(pause).await;
+            pause = LONGEST_PAUSE.min(2 * pause);
         }
-        sleep(pause).await;
-        pause = LONGEST_PAUSE.min(2 * pause);
     }
 }

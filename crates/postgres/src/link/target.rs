@@ -16,6 +16,9 @@ const SCHEMA_TIMEOUT: Duration = Duration::from_secs(60);
 
 const FACTS: &str = "SELECT current_setting('transaction_read_only') = 'on', current_setting('server_version_num')::integer, \
                      pg_backend_pid(), extract(epoch FROM pg_postmaster_start_time())::float8";
+/// A time limit can strike while a commit waits for the disk. The message is then stored, and sent again.
+const NO_LIMITS: &str = "SELECT set_config(name, '0', false) FROM unnest('{statement_timeout, transaction_timeout}'::text[]) AS name \
+                         WHERE current_setting(name, true) <> '0'";
 
 /// Where the broker is.
 pub(crate) struct Target {
@@ -133,5 +136,9 @@ async fn examine(session: Session) -> Result<(Session, Backend), Fault> {
     }
     let (process, server_started) = (facts.try_get(2)?, facts.try_get(3)?);
     let process = session.process_id().await.filter(|named| *named == process);
+    // Behind a pooler, that would change the sessions of others.
+    if process.is_some() {
+        session.client.query_typed(NO_LIMITS, &[]).await?;
+    }
     Ok((session, Backend { process, server_started }))
 }

@@ -103,6 +103,7 @@ DECLARE
     ended text;
     queues text[];
 BEGIN
+    PERFORM set_config('lock_timeout', '0', true);
     IF (SELECT @schema@.is_recent(swept_at, '1 s') FROM @schema@.sweep WHERE id) THEN
         RETURN;
     END IF;

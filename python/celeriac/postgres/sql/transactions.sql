@@ -15,6 +15,8 @@ BEGIN
     ignored := set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true)
         || set_config('enable_sort', 'off', true) || set_config('jit', 'off', true)
         || set_config('plan_cache_mode', 'force_generic_plan', true);
+    -- A send waits for maintenance. A task would lose the retry that it cannot send.
+    ignored := set_config('lock_timeout', '0', true);
     IF NOT _is_durable THEN
         ignored := set_config('synchronous_commit', 'off', true);
     ELSIF current_setting('synchronous_commit') = 'off' THEN

@@ -14,36 +14,32 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION @schema@.notify(_name text, _pause interval) RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    -- A full queue of notifications would fail the commit.
-    IF pg_notification_queue_usage() < 0.5 THEN
-        INSERT INTO @schema@.wakeup VALUES (_name, clock_timestamp()) ON CONFLICT DO NOTHING;
-        PERFORM pg_notify(btrim('@schema@', '"'), ceil(extract(epoch FROM _pause) * 1000) || ' ' || _name);
-    END IF;
--- The messages are committed, so the caller must not get an error.
-EXCEPTION WHEN OTHERS OR query_canceled THEN
-    RAISE WARNING 'celeriac cannot notify its workers: %', SQLERRM;
-END
-$$;
-
--- Commits, and then notifies. Within one transaction, a notification would keep commits from sharing a flush.
-CREATE PROCEDURE @schema@.commit_and_wake(_names text[]) LANGUAGE plpgsql AS $$
+CREATE FUNCTION @schema@.notify(_names text[]) RETURNS void LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
 DECLARE
     woken text;
     pause interval;
     moment timestamptz;
 BEGIN
+    SELECT wakeup_pause, clock_timestamp() INTO STRICT pause, moment FROM @schema@.sweep WHERE id;
+    FOREACH woken IN ARRAY _names LOOP
+        CONTINUE WHEN EXISTS (SELECT FROM @schema@.wakeup WHERE queue = woken AND sent_at BETWEEN moment - pause AND moment + pause);
+        -- A full queue of notifications would fail the commit.
+        EXIT WHEN pg_notification_queue_usage() > 0.5;
+        INSERT INTO @schema@.wakeup VALUES (woken, moment) ON CONFLICT DO NOTHING;
+        PERFORM pg_notify(btrim('@schema@', '"'), ceil(extract(epoch FROM pause) * 1000) || ' ' || woken);
+    END LOOP;
+-- The messages are committed. After an error the caller would send them again, and a poll finds them in any case.
+EXCEPTION WHEN OTHERS OR query_canceled THEN
+    NULL;
+END
+$$;
+
+-- Commits, and then notifies. Within one transaction, a notification would keep commits from sharing a flush.
+CREATE PROCEDURE @schema@.commit_and_wake(_names text[]) LANGUAGE plpgsql AS $$
+BEGIN
     IF cardinality(_names) > 0 THEN
         CALL @schema@.next_transaction(false);
-        SELECT wakeup_pause, clock_timestamp() INTO pause, moment FROM @schema@.sweep WHERE id;
-        FOREACH woken IN ARRAY _names LOOP
-            IF pause IS NOT NULL
-                AND NOT EXISTS (SELECT FROM @schema@.wakeup WHERE queue = woken AND sent_at BETWEEN moment - pause AND moment + pause)
-            THEN
-                PERFORM @schema@.notify(woken, pause);
-            END IF;
-        END LOOP;
+        PERFORM @schema@.notify(_names);
     END IF;
     COMMIT;
 END

@@ -8,7 +8,7 @@ use tokio::time::{sleep, sleep_until};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use super::{CLAIM, Owner};
+use super::{CLAIM, Owner, SLOW_POLL};
 use crate::consume::lost::{Inheritance, release};
 use crate::consume::poll::{Answer, Poll};
 use crate::consume::wakeups::Wakeups;
@@ -16,8 +16,6 @@ use crate::link::Link;
 use crate::lock::lock;
 use crate::topology::lapsed;
 
-/// While a poll takes longer, as for a large message, the other link renews the lease.
-pub(super) const SLOW_POLL: Duration = Duration::from_millis(1500);
 /// The pause after a poll for which the server had no room, and between two warnings of that.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
