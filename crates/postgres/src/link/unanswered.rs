@@ -1,0 +1,46 @@
+//! For how long a link has been waiting for its server.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use crate::lock::lock;
+
+/// The calls that wait for an answer.
+#[derive(Default)]
+pub(super) struct Unanswered {
+    count: usize,
+    /// Since when an answer is due. That may be one to a call that was given up.
+    since: Option<Instant>,
+}
+
+/// Counts a call until it is dropped.
+pub(super) struct Waiting<'a>(&'a Mutex<Unanswered>);
+
+impl Unanswered {
+    pub fn add(calls: &Mutex<Self>) -> Waiting<'_> {
+        let mut all = lock(calls);
+        all.count += 1;
+        all.since.get_or_insert_with(Instant::now);
+        Waiting(calls)
+    }
+
+    pub fn silence(&mut self, progress: Option<Instant>) -> Duration {
+        if self.count == 0 && progress > self.since {
+            self.since = None;
+        }
+        self.since.and(self.since.max(progress)).map_or(Duration::ZERO, |since| since.elapsed())
+    }
+}
+
+impl Waiting<'_> {
+    pub fn answered(self) {
+        let mut all = lock(self.0);
+        all.since = (all.count > 1).then(Instant::now);
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        lock(self.0).count -= 1;
+    }
+}
