@@ -26,11 +26,13 @@ pub(super) struct Pace {
     /// The end of the time in which senders have notified nobody.
     unnotified_until: Option<Instant>,
     pause: Duration,
+    /// Whether the next poll has a known cause, so that its messages show nothing about unannounced ones.
+    is_woken: bool,
 }
 
 impl Pace {
     pub fn new(now: Instant) -> Self {
-        Pace { due: now, unnotified_until: None, pause: FIRST_PAUSE / 2 }
+        Pace { due: now, unnotified_until: None, pause: FIRST_PAUSE / 2, is_woken: false }
     }
 
     pub fn due(&self) -> Instant {
@@ -40,6 +42,7 @@ impl Pace {
     /// A message has arrived. For the time `quiet`, further ones come without a notification.
     pub fn wake(&mut self, now: Instant, quiet: Duration) {
         self.due = now;
+        self.is_woken = true;
         if !quiet.is_zero() {
             self.unnotified_until = Some(now + quiet.min(LONGEST_PAUSE));
         }
@@ -48,8 +51,10 @@ impl Pace {
     /// A poll that began at `asked` has ended. After `wait`, the server has more.
     pub fn polled(&mut self, asked: Instant, found: Found, wait: Option<Duration>, listens: bool) {
         self.unnotified_until.take_if(|until| *until <= asked);
+        let was_woken = std::mem::take(&mut self.is_woken);
         self.pause = match found {
             Found::Enough | Found::Rows if !listens => FIRST_PAUSE,
+            Found::TransientMessages if was_woken => self.pause.max(SHORT_PAUSE),
             Found::Nothing if self.pause < SHORT_PAUSE => 2 * self.pause,
             Found::Nothing if listens => LONGEST_PAUSE,
             Found::Nothing => LONGEST_UNNOTIFIED_PAUSE,
@@ -58,5 +63,27 @@ impl Pace {
         let pause =
             if found == Found::Enough { Duration::ZERO } else { self.pause.min(wait.unwrap_or(self.pause)) };
         self.due = self.unnotified_until.map_or(asked + pause, |until| until.min(asked + pause));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unannounced_heartbeats_shorten_the_pause() {
+        let now = Instant::now();
+        let mut pace = Pace::new(now);
+        (0..10).for_each(|_| pace.polled(now, Found::Nothing, None, true));
+        let mut pause_after_heartbeat = |is_own| {
+            if is_own {
+                pace.wake(now, Duration::ZERO);
+            }
+            pace.polled(now, Found::TransientMessages, None, true);
+            pace.due() - now
+        };
+        assert_eq!(pause_after_heartbeat(true), LONGEST_PAUSE);
+        assert_eq!(pause_after_heartbeat(false), SHORT_PAUSE);
+        assert_eq!(pause_after_heartbeat(true), SHORT_PAUSE);
     }
 }
