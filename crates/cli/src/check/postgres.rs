@@ -204,6 +204,14 @@ fn settings(facts: &Facts, about: &mut About<'_>) {
         };
         about.warning(subject, format!("{name} is off, so {effect}")).advise(format!("Turn {name} on."));
     }
+    if let Some(limit) = &facts.statement_timeout {
+        about
+            .warning(
+                "time limit",
+                format!("statement_timeout is {limit}, so a slow send can fail or be stored twice"),
+            )
+            .advise("Give the broker a role with statement_timeout = 0.");
+    }
     if facts.encoding != "UTF8" {
         about
             .warning(

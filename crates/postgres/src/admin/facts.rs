@@ -12,7 +12,8 @@ use crate::link::{Parameter, column};
 const SETTINGS: &str = "
     SELECT current_setting('server_version'), current_setting('server_encoding'),
         (SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()),
-        ARRAY(SELECT name FROM pg_settings WHERE name IN ('autovacuum', 'track_counts', 'fsync') AND setting = 'off' ORDER BY 1)";
+        ARRAY(SELECT name FROM pg_settings WHERE name IN ('autovacuum', 'track_counts', 'fsync') AND setting = 'off' ORDER BY 1),
+        nullif(current_setting('statement_timeout'), '0')";
 
 /// The kind of other roles' processes is hidden, but only clients have both a database and a role.
 const CONNECTION_LIMIT: &str = "
@@ -70,6 +71,8 @@ pub struct Facts {
     pub encoding: String,
     /// Which of `autovacuum`, `fsync` and `track_counts` are off.
     pub switched_off: Vec<String>,
+    /// Only a pooler keeps the broker from turning it off.
+    pub statement_timeout: Option<String>,
     /// Whether a pooler is in between.
     pub is_pooled: bool,
     /// libpq's parameter.
@@ -138,6 +141,7 @@ impl Admin {
             version: column(&row, 0)?,
             encoding: column(&row, 1)?,
             switched_off: column(&row, 3)?,
+            statement_timeout: column(&row, 4)?,
             is_pooled: self.is_pooled,
             sslmode: sslmode.to_owned(),
             has_tls,
