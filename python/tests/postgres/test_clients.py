@@ -35,7 +35,7 @@ class Clients(Case):
         for headers, columns in (
             ({"id": "i", "eta": "2100-01-01T00:00:00Z"}, [None, None, None]),
             ({**task, "eta": "2100-01-01T01:00:00+01:00"}, ["i", None, 4102444800]),
-            ({**task, "eta": "2100-01-01T14:00:00"}, ["i", None, 4102444800]),
+            ({**task, "eta": "2100-01-01T00:00:00"}, ["i", None, 4102444800]),
             ({**task, "eta": "soon", "id": "\0"}, ["", None, None]),
             ({**task, "stamps": {"a": ["x", 1, True, 1.5], "b": "y"}}, ["i", ["a\nx", "a\n\n1", "b\ny"], None]),
         ):

@@ -285,8 +285,8 @@ mod ci {
         let help = run(&["--help"]).stdout;
         let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
         let names: Vec<_> = commands.map_while(|line| line.split_whitespace().next()).collect();
-        let expected = "worker check beat run multi schedule monitor failed limits show export-config status inspect control events list call \
-                        result purge probe graph demo redis help";
+        let expected = "worker check beat run multi schedule monitor failed limits show export-config postgres status inspect control events \
+                        list call result purge probe graph demo redis help";
         assert_eq!(names.join(" "), expected, "{help}");
         assert_eq!(run(&["help", "worker"]).stdout, run(&["worker", "--help"]).stdout);
         let ended = run(&["wroker"]);
