@@ -97,7 +97,7 @@ class CeleryWorker:
             requeues = connection.transport.driver_type in ("postgresql", "redis")
         obstacles = {
             # Other brokers keep a message's age or count its deliveries, and an unseen policy may drop it for that.
-            "Celery's worker hands tasks over only on Redis": not requeues,
+            "Celery's worker hands tasks over only on Redis and PostgreSQL": not requeues,
             "it could expire in its queue": request.expires,
             "its queue ends with its workers": is_temporary,
         }
