@@ -66,6 +66,7 @@ class Addresses(unittest.TestCase):
             ("postgresql://db", {"password": lambda: "s3cret"}, "password"),
             ("postgresql://db?schema=a'b", {}, "schema"),
             ("postgresql://db", {"transport_options": {"visibility_timeout": -1}}, "visibility_timeout"),
+            ("postgresql://db", {"transport_options": {"priority_order": "redis"}}, "priority_order"),
         ):
             with self.assertRaisesRegex(OperationalError, words) as caught:
                 Connection(url, **options).clone().connect()

@@ -4,6 +4,7 @@ use celeriac_broker::description::Extra::{
     DeadLetters, Durable, Expiry, FanoutQueues, Ledgers, Priorities, QueueLimits, QuorumQueues, Streams,
 };
 use celeriac_broker::description::kombu::GLOBAL_QOS;
+use celeriac_broker::description::priority_order::{self, HIGHEST_FIRST};
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters};
 use celeriac_broker::dial::TcpOptions;
 use celeriac_protocol::Value;
@@ -84,6 +85,9 @@ fn heartbeat(app: &dyn AppSettings) -> Result<u64, InvalidSetting> {
 fn read_options(options: &Value, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     let mut ignored = Vec::new();
     for (name, value) in Parameters::entries(options).filter(|(name, _)| !OBEYED.contains(name)) {
+        if name == priority_order::OPTION && value.as_str() == Some(HIGHEST_FIRST) {
+            continue;
+        }
         if name == GLOBAL_QOS {
             parameters.add(name, value.is_true());
             continue;

@@ -2,6 +2,7 @@
 
 pub mod kombu;
 mod parameters;
+pub mod priority_order;
 mod quirks;
 
 pub use self::parameters::{AppSettings, InvalidSetting, Parameters};

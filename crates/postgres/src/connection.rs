@@ -112,7 +112,8 @@ impl Connection for PostgresConnection {
     }
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
-        let sending = self.0.life.outbox()?.send(Outgoing::new(address, message)?);
+        let sending =
+            self.0.life.outbox()?.send(Outgoing::new(address, message, self.0.server.target.order)?);
         Ok(if sending.await? == 0 && address.mandatory { Published::Returned } else { Published::Accepted })
     }
 

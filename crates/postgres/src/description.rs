@@ -2,7 +2,9 @@
 
 use celeriac_broker::StandardFeature::ArgumentChecks;
 use celeriac_broker::description::Extra::{Durable, FanoutQueues, KeptPlaces, Ledgers, Priorities};
-use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters};
+use celeriac_broker::description::{
+    AppSettings, Check, Description, InvalidSetting, Parameters, priority_order,
+};
 
 /// A worker changes the arguments of its queues, so that a deployment needs no new queue for that.
 pub static DESCRIPTION: Description = Description::new("PostgreSQL", &["postgresql", "postgres"])
@@ -13,7 +15,18 @@ pub static DESCRIPTION: Description = Description::new("PostgreSQL", &["postgres
     .check(Check::Postgres);
 
 /// The parameters beside libpq's, which are also `broker_transport_options`.
-pub(crate) const OPTIONS: [&str; 2] = ["schema", "visibility_timeout"];
+pub(crate) const OPTIONS: [&str; 3] = ["schema", "visibility_timeout", priority_order::OPTION];
+
+/// `broker_transport_options` that hold without a parameter. Every send is confirmed, and the retries are those of kombu's
+/// publishers, which tasks still use.
+const MET: [&str; 6] = [
+    "confirm_publish",
+    "connect_retries_timeout",
+    "interval_max",
+    "interval_start",
+    "interval_step",
+    "max_retries",
+];
 
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     if app.tls().is_true() {
@@ -25,6 +38,16 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
         // libpq takes whole seconds, and at least two.
         parameters.add("connect_timeout", timeout.as_secs_f64().ceil().clamp(2.0, u16::MAX.into()));
     }
-    parameters.add_options(app.options(), |name| OPTIONS.contains(&name), &[]);
+    let url = parameters.url();
+    for (name, value) in Parameters::entries(app.options()) {
+        if OPTIONS.contains(&name) {
+            // As in Python, the URL comes first.
+            if !["?", "&"].iter().any(|mark| url.contains(&format!("{mark}{name}="))) {
+                parameters.add_value("", name, value)?;
+            }
+        } else if !MET.contains(&name) {
+            parameters.report(name);
+        }
+    }
     Ok(())
 }

@@ -66,7 +66,9 @@ impl Candidate for PostgresCandidate {
 
     async fn commit(&self, change: Change) -> Result<(), Error> {
         let Change { key, value, message, .. } = change;
-        let message = message.map(|(address, message)| Outgoing::new(&address, message)).transpose()?;
+        let order = self.life.link()?.target.order;
+        let message =
+            message.map(|(address, message)| Outgoing::new(&address, message, order)).transpose()?;
         let envelope = message.as_ref().map(|message| message.envelope.clone());
         let (key, value, envelope) =
             (key.as_bytes(), value.as_deref().map(str::as_bytes), envelope.as_deref());

@@ -15,7 +15,7 @@
 //! | `schema` | its version, and how it is installed |
 //! | `server`, `link` | the two connections to the server that all of a transport shares |
 //! | `connection`, `life`, `topology`, `ledger` | the calls of a connection |
-//! | `row`, `outbox` | messages as columns, and sending them together |
+//! | `row`, `priorities`, `outbox` | messages as columns, and sending them together |
 //! | `consume` | sessions, and the owner of what they hold |
 //! | `admin` | what the commands `postgres migrate` and `check` ask |
 //!
@@ -31,6 +31,7 @@ mod life;
 mod link;
 mod lock;
 mod outbox;
+mod priorities;
 mod row;
 mod schema;
 mod server;

@@ -7,6 +7,8 @@ use celeriac_protocol::codec::{self, Serializer};
 use celeriac_protocol::{Map, Message, Value, time};
 use uuid::Uuid;
 
+use crate::priorities::Order;
+
 /// The server takes a gigabyte at most for all parameters of a call, and for its answer.
 const MAX_SIZE: usize = 512 << 20;
 
@@ -24,7 +26,7 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    pub fn new(address: &Address, mut message: Message) -> Result<Self, Error> {
+    pub fn new(address: &Address, mut message: Message, order: Order) -> Result<Self, Error> {
         let (body, headers) = (std::mem::take(&mut message.body), &message.headers);
         let id = headers.get("task").and(headers.get("id")).and_then(Value::to_name);
         // Protocol 1 has no headers. Its properties have the id, and unlike those of a result they name a queue for that.
@@ -36,7 +38,7 @@ impl Outgoing {
             routing_key: address.routing_key.clone(),
             envelope: Bytes::new(),
             body,
-            priority: message.properties.priority.unwrap_or(0).into(),
+            priority: order.column(message.properties.priority),
             task_id: id.map(|id| id_key(&id).unwrap_or_default()),
             stamps: stamps(headers),
             due: eta.map(|eta| eta.timestamp_micros() as f64 / 1e6),

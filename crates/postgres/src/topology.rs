@@ -1,9 +1,11 @@
 //! Declares exchanges, queues and bindings. Each has its own transaction, so no two declarations wait for each other in a circle.
 
+use std::sync::Once;
+
 use celeriac_broker::{Binding, Error, Exchange, Queue, QueueKind};
 use tokio_postgres::types::Type;
 
-use crate::link::{Link, Parameter};
+use crate::link::{Link, Parameter, column};
 
 pub(crate) async fn declare_exchange(link: &Link, exchange: &Exchange) -> Result<(), Error> {
     let Exchange { name, kind, auto_delete, .. } = exchange;
@@ -25,13 +27,16 @@ pub(crate) async fn declare_queue(
     if is_worker {
         warn_of_ignored(queue);
     }
+    if queue.durable {
+        compare_order(link, &queue.name).await?;
+    }
     let seconds = [queue.message_ttl, queue.expires].map(|time| time.map(|time| time.as_secs_f64()));
     let parameters: [Parameter<'_>; 8] = [
         (&queue.name, Type::TEXT),
         (&queue.durable, Type::BOOL),
         (&queue.auto_delete, Type::BOOL),
         (&exclusive_to, Type::INT8),
-        (&queue.max_priority.map(i32::from), Type::INT4),
+        (&link.target.order.max_priority(queue.max_priority), Type::INT4),
         (&seconds[0], Type::FLOAT8),
         (&seconds[1], Type::FLOAT8),
         (&is_worker, Type::BOOL),
@@ -71,6 +76,18 @@ pub(crate) async fn outcome(
 /// The error of an owner or a ledger's holder that others have taken for dead.
 pub(crate) fn lapsed() -> Error {
     Error::Lost("the lease of this connection has ended".to_owned())
+}
+
+/// Warns once if a queue exists with another order of priorities.
+async fn compare_order(link: &Link, queue: &str) -> Result<(), Error> {
+    static WARNING: Once = Once::new();
+    let sql = "SELECT max_priority FROM @schema@.queue WHERE name = $1";
+    if let Some(known) = link.rows(sql, &[(&queue, Type::TEXT)]).await?.pop()
+        && let Some(conflict) = link.target.order.conflict(queue, column(&known, 0)?)
+    {
+        WARNING.call_once(|| tracing::warn!("{conflict}"));
+    }
+    Ok(())
 }
 
 fn warn_of_ignored(queue: &Queue) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::description::Description;
+use celeriac_broker::description::{Description, Quirks, priority_order};
 use celeriac_broker::url::UrlError;
 use celeriac_broker::{BrokerUrl, Connection, Error, LeaseTerms, Transport};
 use celeriac_postgres_client::{Address, Session, with_hosts_as_parameter};
@@ -13,6 +13,7 @@ use crate::connection::PostgresConnection;
 use crate::consume::LostOwners;
 use crate::description::{DESCRIPTION, OPTIONS};
 use crate::link::Target;
+use crate::priorities::Order;
 use crate::schema::Schema;
 use crate::server::{IO, Server};
 
@@ -54,7 +55,8 @@ impl PostgresTransport {
     }
 }
 
-/// Reads a URL of libpq, with its environment variables. It may also have `schema` and `visibility_timeout`.
+/// Reads a URL of libpq, with its environment variables. It may also have `schema`, `visibility_timeout` and
+/// `priority_order`.
 impl FromStr for PostgresTransport {
     type Err = UrlError;
 
@@ -81,7 +83,8 @@ impl FromStr for PostgresTransport {
                 fail(format!("visibility_timeout must be a number of seconds, not {text:?}"))
             })?,
         };
-        let server = Arc::new(Server::new(Target::new(address, schema, display_url)));
+        let order = Order::read(address.text(priority_order::OPTION)).map_err(fail)?;
+        let server = Arc::new(Server::new(Target::new(address, schema, order, display_url)));
         Ok(PostgresTransport { server, lost: Arc::default(), visibility_timeout })
     }
 }
@@ -108,6 +111,13 @@ impl Transport for PostgresTransport {
 
     fn description(&self) -> Option<&'static Description> {
         Some(&DESCRIPTION)
+    }
+
+    fn quirks(&self) -> Quirks {
+        let (mut quirks, order) = (Quirks::of(self.name()), self.server.target.order);
+        quirks.has_priority_steps = order == Order::LowestFirst;
+        quirks.lacks_priority_order = order == Order::Unstated;
+        quirks
     }
 
     fn redelivery_delay(&self) -> Duration {
@@ -142,6 +152,7 @@ mod tests {
             "schema=a.b",
             "visibility_timeout=-1",
             "visibility_timeout=soon",
+            "priority_order=redis",
             "pool_size=2",
             "keepalives_idel=5",
             "keepalives_count=many",

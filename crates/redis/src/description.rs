@@ -2,6 +2,7 @@
 
 use celeriac_broker::description::Extra::{Durable, KeptPlaces, Ledgers};
 use celeriac_broker::description::kombu::{QUEUE_EXPIRY, WIDE_WILDCARDS};
+use celeriac_broker::description::priority_order::{self, LOWEST_FIRST};
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters};
 use celeriac_broker::dial::TcpOptions;
 use celeriac_protocol::Value;
@@ -64,7 +65,7 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
             sentinel_kwargs(value, parameters)?;
         } else if name == "socket_keepalive_options" {
             keepalive_options(app.options(), value, parameters)?;
-        } else if !(MET.contains(&name) || name == "ack_emulation" && value.is_true()) {
+        } else if !is_met(name, value) {
             parameters.report(name);
         }
     }
@@ -75,6 +76,14 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
         _ => {}
     }
     parameters.add_tls("", app.tls())
+}
+
+fn is_met(name: &str, value: &Value) -> bool {
+    match name {
+        "ack_emulation" => value.is_true(),
+        priority_order::OPTION => value.as_str() == Some(LOWEST_FIRST),
+        _ => MET.contains(&name),
+    }
 }
 
 /// redis-py sets them only together with `socket_keepalive`.

@@ -10,6 +10,7 @@ Each module uses only those that follow it:
     poller, owner                   its thread and its lease
     deliveries, pace                what waits for callbacks, and when to poll
     topology, row, revocation       declarations, and the stored formats
+    priorities                      the order that an app has stated
     server, primary, link           the one connection for calls, and how it is opened
     address, schema, waiting        URLs, the script that installs, and sockets
 """

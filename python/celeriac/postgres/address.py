@@ -15,11 +15,12 @@ from .errors import Refused
 logger = getLogger(__package__)
 
 #: The parameters beside libpq's, which are also `broker_transport_options`.
-DEFAULTS = {"schema": "celeriac", "visibility_timeout": "3600"}
-#: kombu reads these options itself, and adds those of each retry policy.
+DEFAULTS = {"schema": "celeriac", "visibility_timeout": "3600", "priority_order": ""}
+LOWEST_FIRST, HIGHEST_FIRST = "lowest_first", "highest_first"
+#: kombu reads these options itself, and adds those of each retry policy. Every send is confirmed.
 KOMBU_OPTIONS = (
     *("callback", "connect_retries_timeout", "errback", "interval_max", "interval_start", "interval_step"),
-    *("max_retries", "on_revive", "retry_errors"),
+    *("confirm_publish", "max_retries", "on_revive", "retry_errors"),
 )
 SECRETS = ("password", "sslpassword", "oauth_client_secret", "scram_client_key", "scram_server_key")
 
@@ -63,7 +64,7 @@ class Address:
 
         options = {name: value for name, value in client.transport_options.items() if value is not None}
         self.ignored = tuple(name for name in options if name not in DEFAULTS and name not in KOMBU_OPTIONS)
-        self.schema, self.visibility_timeout = (
+        self.schema, self.visibility_timeout, self.priority_order = (
             self.given.get(name, str(options.get(name, default))) for name, default in DEFAULTS.items()
         )
         self.has_ssl_setting = bool(client.ssl)
@@ -97,7 +98,7 @@ class Address:
         """Raises `Refused` unless it can be used, and warns of what has no effect."""
         self.require_valid()
         for name in self.ignored:
-            warn_once(f"PostgreSQL ignores {name} of broker_transport_options; it has {' and '.join(DEFAULTS)}")
+            warn_once(f"PostgreSQL ignores {name} of broker_transport_options; it has {', '.join(DEFAULTS)}")
         if self.given.get("client_encoding", "utf8").lower().replace("-", "") != "utf8":
             warn_once(f"The broker {self} ignores client_encoding")
 
@@ -111,6 +112,8 @@ class Address:
             raise self.refusal(f"{rule}, unlike {self.schema!r}")
         if not re.fullmatch(r"\d+\.?\d*(e[+-]?\d+)?", self.visibility_timeout):
             raise self.refusal(f"visibility_timeout must be a number of seconds, not {self.visibility_timeout!r}")
+        if self.priority_order not in ("", LOWEST_FIRST, HIGHEST_FIRST):
+            raise self.refusal(f"priority_order must be {LOWEST_FIRST} or {HIGHEST_FIRST}, not {self.priority_order!r}")
         if not re.fullmatch(r"\d+", timeout := self.given.get("connect_timeout", "0")):
             raise self.refusal(f"connect_timeout must be a whole number of seconds, not {timeout!r}")
 

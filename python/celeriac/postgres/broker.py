@@ -12,7 +12,7 @@ from typing import Any
 
 from amqp.exceptions import NotFound
 
-from .address import Address
+from .address import HIGHEST_FIRST, Address
 from .deliveries import Delivery, End
 from .errors import Lost, Refused
 from .owner import Owner
@@ -26,8 +26,7 @@ logger = getLogger(__package__)
 PUBLISH = """CALL @schema@.publish(ARRAY[$1::text], ARRAY[$2::text], ARRAY[$3::bytea], ARRAY[$4::bytea],
     ARRAY[$5::integer], ARRAY[$6::text], ARRAY[$7::text], ARRAY[$8::float8])"""
 NO_PRIORITIES = (
-    "The priority of a task has no effect, because its queue %s has no max_priority; task_queue_max_priority sets one. "
-    "On PostgreSQL the highest priority runs first, unlike on Redis."
+    "The priority of a task has no effect, because its queue %s has no max_priority; task_queue_max_priority sets one."
 )
 #: How long an ending process tries to return its messages.
 EXIT_TIMEOUT = 5.0
@@ -36,7 +35,7 @@ brokers: dict[tuple[Any, ...], Broker] = {}
 
 
 def broker_at(address: Address) -> Broker:
-    key = (os.getpid(), address.url(mask=None), address.schema, address.visibility_timeout)
+    key = (os.getpid(), address.url(mask=None), address.schema, address.visibility_timeout, address.priority_order)
     return brokers.get(key) or brokers.setdefault(key, Broker(address))
 
 
@@ -65,7 +64,8 @@ class Broker:
 
     def check_priorities(self, queue: str, deadline: float) -> None:
         """The declaration of a worker counts, so only the server knows."""
-        if queue not in self.prioritized and len(self.prioritized) < REMEMBERED:
+        needs_maximum = self.server.address.priority_order == HIGHEST_FIRST
+        if needs_maximum and queue not in self.prioritized and len(self.prioritized) < REMEMBERED:
             self.prioritized.add(queue)
             # The task is stored, and an error would have it sent again.
             with suppress(Lost, Refused):

@@ -118,7 +118,8 @@ class Channel(base.StdChannel):
         confirm_timeout: float | None = None,
         **_: Any,
     ) -> None:
-        self.broker.send(row.write(message, exchange or "", routing_key or ""), timeout or confirm_timeout)
+        outgoing = row.write(message, exchange or "", routing_key or "", self.address.priority_order)
+        self.broker.send(outgoing, timeout or confirm_timeout)
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:
         poller = self.broker.poller

@@ -12,6 +12,7 @@ from uuid import uuid4
 from kombu.exceptions import ChannelError
 from kombu.utils.json import dumps, loads
 
+from .priorities import column_of
 from .revocation import id_key, stamp_keys
 
 logger = getLogger(__package__)
@@ -33,8 +34,8 @@ class Outgoing(NamedTuple):
     due: float | None = None
 
 
-def write(message: Mapping[str, Any], exchange: str, routing_key: str) -> Outgoing:
-    """The message is from `Channel.prepare_message`."""
+def write(message: Mapping[str, Any], exchange: str, routing_key: str, priority_order: str) -> Outgoing:
+    """The message is from `Channel.prepare_message`, and the order is that of the `Address`."""
     body, headers = message["body"], message["headers"]
     body = body.encode() if isinstance(body, str) else bytes(body or b"")
     properties = {
@@ -46,7 +47,7 @@ def write(message: Mapping[str, Any], exchange: str, routing_key: str) -> Outgoi
     envelope = dumps({**message, "body": "", "properties": properties}).encode()
     if (size := len(envelope) + len(body)) > MAX_SIZE:
         raise ChannelError(f"A message of {size} bytes is too large for PostgreSQL, which takes {MAX_SIZE}")
-    outgoing = Outgoing(exchange, routing_key, envelope, body, priority_of(properties))
+    outgoing = Outgoing(exchange, routing_key, envelope, body, column_of(properties, priority_order))
     # Protocol 1 has no headers. Its properties have the id, and unlike those of a result they name a queue for that.
     is_of_protocol_1 = properties.get("reply_to") is not None
     task_id = headers.get("id") if "task" in headers else properties.get("correlation_id") if is_of_protocol_1 else None
@@ -57,13 +58,6 @@ def write(message: Mapping[str, Any], exchange: str, routing_key: str) -> Outgoi
     return outgoing._replace(
         task_id=id_key(task_id) or "", stamps=json.dumps(keys) if keys else None, due=due_of(headers.get("eta"))
     )
-
-
-def priority_of(properties: Mapping[str, Any]) -> int:
-    try:
-        return int(min(max(float(properties.get("priority") or 0), 0), 255))
-    except (TypeError, ValueError, OverflowError):
-        return 0
 
 
 def due_of(eta: Any) -> float | None:

@@ -10,6 +10,7 @@ from typing import Any
 
 from amqp.exceptions import NotFound, PreconditionFailed, ResourceLocked
 
+from . import priorities
 from .address import warn_once
 from .server import Server
 
@@ -70,7 +71,10 @@ class Topology:
         """Only a consumer's declaration `replaces` the arguments of an existing queue."""
         sql = "CALL @schema@.declare_queue($1, $2, $3, NULL, $4, $5, $6, $7)"
         times = (queue.seconds("x-message-ttl"), queue.seconds("x-expires"))
-        values = (queue.name, queue.durable, queue.auto_delete, queue.arguments.get("x-max-priority"), *times, replaces)
+        most = priorities.max_priority_of(queue.arguments.get("x-max-priority"), self.server.address.priority_order)
+        values = (queue.name, queue.durable, queue.auto_delete, most, *times, replaces)
+        if queue.durable and queue.name not in self.queues:
+            self.compare_order(queue.name)
         deadline = monotonic() + EXCLUSIVE_WAIT
         while self.server.call(sql, *values) != ("ok",):
             if monotonic() > deadline:
@@ -80,6 +84,10 @@ class Topology:
         if known := self.queues.get(queue.name):
             queue.bindings = known.bindings
         self.remember(self.queues, queue.name, queue)
+
+    def compare_order(self, queue: str) -> None:
+        if known := self.server.call("SELECT max_priority FROM @schema@.queue WHERE name = $1", queue):
+            priorities.compare(queue, known[0], self.server.address.priority_order)
 
     def bind(self, queue: str, exchange: str, routing_key: str) -> None:
         """The queue or the exchange may have ended with its last user since it was declared."""

@@ -11,6 +11,8 @@ from fixture import DEADLINE, DIRECT, JOBS, POOLED, Case, eventually
 from kombu import Exchange, Queue
 from kombu.exceptions import ChannelError, OperationalError
 
+from celeriac.postgres.address import warn_once
+
 HELD = "SELECT count(*) FROM @.message WHERE owner IS NOT NULL"
 
 
@@ -65,14 +67,34 @@ class Clients(Case):
         self.assertEqual(marks, {"seen": True, "unseen": None})
 
     def test_a_consumer_sets_the_priorities_of_its_queue(self):
-        connection = self.connect()
+        connection = self.connect(transport_options={"priority_order": "highest_first"})
         with self.assertLogs("celeriac.postgres") as logs:
             self.send(connection, 0, 0, priority=1, headers={"task": "t", "id": "i"})
-        self.assertEqual(["unlike on Redis" in line for line in logs.output], [True])
+        self.assertEqual(["no max_priority" in line for line in logs.output], [True])
         receive = self.consume(connection, Queue("jobs", max_priority=9), prefetch_count=1, no_ack=True)
         for priority in 1, 9, 5:
             self.send(connection, priority, priority=priority)
         self.assertEqual([receive().payload for _ in range(5)], [9, 5, 1, 0, 0])
+
+    def test_the_lowest_priority_runs_first_if_the_app_says_so_and_keeps_its_number(self):
+        connection = self.connect(transport_options={"priority_order": "lowest_first"})
+        for priority in 200, 9, 3, None, 1, 0:
+            self.send(connection, [priority], priority=priority, headers={"task": "t", "id": "i"})
+        receive = self.consume(connection, Queue("jobs", max_priority=2), prefetch_count=1, no_ack=True)
+        received = [(*message.payload, message.properties["priority"]) for message in (receive() for _ in range(6))]
+        self.assertEqual(received, [(None, 0), (0, 0), (1, 1), (3, 3), (200, 200), (9, 9)])
+
+    def test_a_sender_warns_of_an_order_that_is_unstated_or_not_that_of_its_queue(self):
+        warn_once.cache_clear()
+        stated, unstated = self.connect(transport_options={"priority_order": "lowest_first"}), self.connect()
+        with self.assertLogs("celeriac.postgres") as logs:
+            self.send(stated, 0, priority=1)
+            self.send(unstated, 0)
+            for connection in unstated, stated:
+                self.send(connection, 0, 0, queue=Queue("other", max_priority=254), priority=1)
+        self.assertEqual(len(logs.output), 3, logs.output)
+        for line, text in zip(logs.output, ("lacks priority_order", "not stated their order", "has priority_order")):
+            self.assertIn(text, line)
 
     def test_exchanges_route_and_a_missing_one_raises(self):
         connection, topics = self.connect(), Exchange("topics", "topic")

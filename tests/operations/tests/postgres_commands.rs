@@ -160,12 +160,12 @@ fn check_creates_nothing_and_counts_what_waits() {
         &[
             "ok | connection | connected to PostgreSQL 1",
             "ok | schema | celeriac is not installed; the worker installs it",
-            "warning | priorities | they have no effect",
+            "warning | priorities | the app has not stated their order",
         ],
     );
     assert_eq!(site.sql(SCHEMAS), "");
 
-    site.set("SETUP", "app.conf.task_queue_max_priority = 5");
+    site.set("SETUP", "app.conf.task_queue_max_priority = 5\napp.conf.broker_transport_options['priority_order'] = 'highest_first'");
     site.project.in_app("add.delay(1, 1); add.delay(1, 2); add.apply_async((1, 3), countdown=3600)");
     assert_has(
         &site.check(0),

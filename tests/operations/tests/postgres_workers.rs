@@ -69,7 +69,7 @@ mod ci {
         project.in_app("for rank in 1, 9, 0, 5: work.apply_async([rank], queue='ranked', priority=rank)");
         let one = project.worker(Program::Celeriac, &["-c", "1", "-n", "one@h", "-E"]);
         assert_eq!(project.wait_for_notes("work", 4), ["9", "5", "1", "0"]);
-        assert_eq!(one.log().matches("the highest priority runs first").count(), 1, "{}", one.log());
+        assert_eq!(one.log().matches("has not stated their order").count(), 1, "{}", one.log());
 
         let two = project.worker(Program::Celeriac, &["-c", "1", "-n", "two@h", "-E"]);
         two.wait_for_line("mingle: sync with 1 nodes", DEADLINE);

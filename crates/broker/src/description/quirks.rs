@@ -48,10 +48,13 @@ pub struct Quirks {
     pub holds_countdowns: bool,
     /// It stores revokes, and flags the tasks that they concern when it delivers them.
     pub flags_revoked: bool,
+    /// It can order priorities either way, and the app has not said which it needs.
+    pub lacks_priority_order: bool,
 }
 
 impl Quirks {
-    pub(crate) fn of(transport: &str) -> Self {
+    /// Those of every transport with this name.
+    pub fn of(transport: &str) -> Self {
         match transport {
             "amqp" => Quirks {
                 speaks_amqp: true,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::description::Description;
+use celeriac_broker::description::{Description, Quirks};
 use celeriac_broker::{Capabilities, Connection, Error, StandardFeature, Transport};
 use futures_util::future::BoxFuture;
 
@@ -73,6 +73,10 @@ impl Transport for Failover {
 
     fn description(&self) -> Option<&'static Description> {
         self.current().description()
+    }
+
+    fn quirks(&self) -> Quirks {
+        self.current().quirks()
     }
 
     fn capabilities(&self) -> Capabilities {

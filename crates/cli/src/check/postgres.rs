@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use celeriac::cli::parts::plural;
-use celeriac_broker::Error;
+use celeriac_broker::description::Quirks;
+use celeriac_broker::{Error, Transport};
 use celeriac_postgres::PostgresTransport;
 use celeriac_postgres::admin::{Admin, ConnectionLimit, Facts, Holder, MOST_COUNTED, SchemaState};
 use celeriac_protocol::Map;
@@ -27,6 +28,7 @@ pub struct Server {
     admin: Admin,
     facts: Facts,
     schema: String,
+    quirks: Quirks,
 }
 
 impl Server {
@@ -34,7 +36,7 @@ impl Server {
         let transport = url.parse::<PostgresTransport>().map_err(|error| error.reason)?;
         let admin = within(process, Admin::open(&transport)).await.map_err(reason)?;
         let facts = within(process, admin.facts()).await.map_err(reason)?;
-        Ok(Server { admin, facts, schema: transport.schema().name().to_owned() })
+        Ok(Server { admin, facts, schema: transport.schema().name().to_owned(), quirks: transport.quirks() })
     }
 
     pub fn describe(&self, about: &mut About<'_>) {
@@ -76,7 +78,7 @@ impl Server {
                 return false;
             }
         }
-        priorities(worker, queues, about);
+        priorities(worker, queues, self.quirks, about);
         match within(process, self.admin.connection_limit()).await {
             Ok(limit) => connections(&limit, worker, self.facts.is_pooled, about),
             Err(error) => about.not_checked("connections", reason(error)),
@@ -148,15 +150,20 @@ fn length(queue: &TaskQueue, lengths: Result<(Option<i64>, i64), Error>, about: 
 }
 
 /// A call may have a priority that no task shows.
-fn priorities(worker: &Worker, queues: &[TaskQueue], about: &mut About<'_>) {
+fn priorities(worker: &Worker, queues: &[TaskQueue], quirks: Quirks, about: &mut About<'_>) {
     const NONE: &str = "they have no effect, because no queue has a max_priority";
     let is_asked_for = worker.report.tasks.values().any(|task| task.priority.is_some());
     match queues.iter().any(|queue| queue.queue.max_priority.is_some_and(|most| most > 0)) {
         _ if queues.is_empty() => {}
-        true => about.ok("priorities", "the highest runs first, unlike on Redis"),
-        false if is_asked_for => about
-            .warning("priorities", NONE)
-            .advise("Set task_queue_max_priority. The highest then runs first, unlike on Redis."),
+        _ if quirks.has_priority_steps => about.ok("priorities", "the lowest runs first, as on Redis"),
+        has_maximum if quirks.lacks_priority_order && (has_maximum || is_asked_for) => {
+            about.warning("priorities", "the app has not stated their order").advise(
+                "Set priority_order in broker_transport_options: lowest_first as on Redis, or highest_first as on \
+                 RabbitMQ.",
+            )
+        }
+        true => about.ok("priorities", "the highest runs first, as on RabbitMQ"),
+        false if is_asked_for => about.warning("priorities", NONE).advise("Set task_queue_max_priority."),
         false => about.ok("priorities", NONE),
     }
 }

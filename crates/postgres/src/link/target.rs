@@ -8,6 +8,7 @@ use celeriac_postgres_client::{Address, Fault, Session};
 use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
+use crate::priorities::Order;
 use crate::schema::{Schema, VERSION};
 
 const OLDEST_SERVER: i32 = 130_000;
@@ -24,6 +25,7 @@ const NO_LIMITS: &str = "SELECT set_config(name, '0', false) FROM unnest('{state
 pub(crate) struct Target {
     pub address: Address,
     pub schema: Schema,
+    pub order: Order,
     pub display_url: String,
     /// From then on a refused login may be a password that is being changed.
     has_logged_in: AtomicBool,
@@ -38,8 +40,8 @@ pub(crate) struct Backend {
 }
 
 impl Target {
-    pub fn new(address: Address, schema: Schema, display_url: String) -> Self {
-        Target { address, schema, display_url, has_logged_in: AtomicBool::new(false) }
+    pub fn new(address: Address, schema: Schema, order: Order, display_url: String) -> Self {
+        Target { address, schema, order, display_url, has_logged_in: AtomicBool::new(false) }
     }
 
     /// Connects, and installs the schema if it is missing.

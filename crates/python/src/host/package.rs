@@ -72,7 +72,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "pools/green/pool.py"
     "postgres/__init__.py" "postgres/address.py" "postgres/broker.py" "postgres/channel.py" "postgres/deliveries.py"
     "postgres/errors.py" "postgres/link.py" "postgres/owner.py" "postgres/pace.py" "postgres/poller.py"
-    "postgres/primary.py" "postgres/revocation.py" "postgres/revoking.py" "postgres/row.py" "postgres/schema.py" "postgres/server.py"
+    "postgres/primary.py" "postgres/priorities.py" "postgres/revocation.py" "postgres/revoking.py" "postgres/row.py" "postgres/schema.py" "postgres/server.py"
     "postgres/topology.py" "postgres/transport.py" "postgres/waiting.py"
     "postgres/sql/install.sql" "postgres/sql/ledgers.sql" "postgres/sql/owners.sql" "postgres/sql/polling.sql"
     "postgres/sql/queues.sql" "postgres/sql/revokes.sql" "postgres/sql/sending.sql" "postgres/sql/sweeping.sql"

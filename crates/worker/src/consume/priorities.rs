@@ -1,19 +1,16 @@
-//! Warns where PostgreSQL orders tasks otherwise than Redis, from which most of its apps come.
+//! Warns where PostgreSQL may order tasks otherwise than the broker from which an app has come.
 
+use celeriac_broker::description::priority_order::UNSTATED;
 use celeriac_broker::{Delivery, Queue};
 
 use crate::shared::Consumer;
 
 /// Call it once, when the worker starts.
 pub(super) fn explain_order(consumer: &Consumer) {
-    let queues = consumer.queues.all();
-    let ordered = queues.iter().filter(|queue| has_priorities(&queue.queue));
-    let names: Vec<_> = ordered.map(|queue| queue.name()).collect();
-    if consumer.broker.is_postgres() && !names.is_empty() {
-        tracing::warn!(
-            "On PostgreSQL, the task with the highest priority runs first, unlike on Redis. This concerns: {}",
-            names.join(", ")
-        );
+    if consumer.broker.transport.quirks().lacks_priority_order
+        && consumer.queues.lock().iter().any(|queue| has_priorities(&queue.queue))
+    {
+        tracing::warn!("{UNSTATED}");
     }
 }
 
@@ -24,7 +21,8 @@ pub(super) struct Priorities {
 
 impl Priorities {
     pub(super) fn new(consumer: &Consumer) -> Self {
-        Priorities { is_looking: consumer.broker.is_postgres() }
+        let broker = &consumer.broker;
+        Priorities { is_looking: broker.is_postgres() && !broker.transport.quirks().has_priority_steps }
     }
 
     pub(super) fn check(&mut self, consumer: &Consumer, delivery: &Delivery) {
@@ -35,8 +33,8 @@ impl Priorities {
         {
             self.is_looking = false;
             tracing::warn!(
-                "Priorities have no effect in the queue {}. On PostgreSQL they need task_queue_max_priority, and \
-                 the highest runs first.",
+                "Priorities have no effect in the queue {}. On PostgreSQL they need priority_order=lowest_first for \
+                 the order of Redis, or task_queue_max_priority for that of RabbitMQ.",
                 delivery.queue
             );
         }
