@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use celeriac_protocol::Message;
 
 use crate::ledger::{Leave, Ledger, Note, Purpose, Rows};
+use crate::transaction::{self, CallerTransaction, JoinError};
 use crate::{Address, Binding, Error, Inbox, Prefetch, Published, QueueKind, Session, Topology};
 
 /// The silence from which on a connection is stalled. Until then, heartbeats keep their interval.
@@ -101,6 +102,20 @@ pub trait Connection: Send + Sync {
     /// - [`Error::AccessRefused`]: the user may not write to the exchange.
     /// - [`Error::TooLarge`]: the message exceeds the broker's limit.
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error>;
+
+    /// Stores all of these tasks in a caller's transaction, or none, if the broker
+    /// [can](crate::description::Quirks::joins_transactions).
+    ///
+    /// # Errors
+    /// After [`JoinError::Broker`], nothing is stored.
+    #[doc(hidden)]
+    async fn publish_in(
+        &self,
+        _transaction: &mut dyn CallerTransaction,
+        _messages: &[(Address, Message)],
+    ) -> Result<(), JoinError> {
+        Err(transaction::unsupported("broker's").into())
+    }
 
     /// Opens a session, which consumes nothing yet. Its deliveries come out of the inbox, as many unsettled
     /// ones as `prefetch` allows.

@@ -47,6 +47,8 @@ mod routing;
 mod session;
 mod subscription;
 mod topology;
+#[doc(hidden)]
+pub mod transaction;
 mod transport;
 pub mod url;
 

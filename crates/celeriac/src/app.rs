@@ -152,8 +152,17 @@ impl App {
     /// # Errors
     /// [`SendError`]. After [`SendError::Broker`] the call may or may not have been sent.
     pub async fn send<T>(&self, call: TaskCall<T>) -> Result<AsyncResult<T>, SendError> {
-        let Inner { store, producer, .. } = &*self.0;
-        let mut call = call.into_call()?;
+        let (id, call, result) = self.prepare_call(call).await?;
+        self.0.producer.send(id, call).await?;
+        Ok(result)
+    }
+
+    /// Completes a call, gives it an id, and prepares the result store for it.
+    pub(crate) async fn prepare_call<T>(
+        &self,
+        call: TaskCall<T>,
+    ) -> Result<(String, Call, AsyncResult<T>), SendError> {
+        let (store, mut call) = (&self.0.store, call.into_call()?);
         let options = &mut call.options;
         let is_resumable = || self.0.registry.task(&call.task).is_some_and(|known| known.task.is_resumable());
         if options.task_id.is_some() && options.headers.get(RETRY_OF).is_none() && is_resumable() {
@@ -174,8 +183,7 @@ impl App {
                 answer_to(link, reply_to.as_deref(), &**store).await?;
             }
         }
-        producer.send(id.clone(), call).await?;
-        Ok(AsyncResult::new(id, store.clone(), ignored))
+        Ok((id.clone(), call, AsyncResult::new(id, store.clone(), ignored)))
     }
 
     /// Sends a call by the name of the task. [`TaskCall::new`] does the same, and gives the result a type.

@@ -43,6 +43,7 @@
 //! | give tasks a pool of connections; wrap them all | [`extract`], [`AppBuilder::state`], [`AppBuilder::middleware`] |
 //! | call tasks: countdown, queue, callbacks | [`TaskCall`], [`App::send`] |
 //! | run chains, groups and chords | [`workflow`], [`App::start`] |
+//! | send tasks in a transaction of PostgreSQL | `App::send_in` and `App::start_in`, with the feature `postgres` |
 //! | test tasks without a broker | [`testing`] |
 //! | read results | [`AsyncResult`], [`GroupResult`], [`ResultError`] |
 //! | run a worker | [`App::worker`], [`Worker`] |
@@ -69,8 +70,8 @@
 //! | `statedb` | keeps revoked tasks, clock and counters over restarts |
 //! | `cli` | Celery's command line; `cli-core` leaves out the full-screen view of `events` |
 //!
-//! The brokers `sqs` and `gcpubsub`, `postgres` for results in PostgreSQL, and `otel` for OpenTelemetry, are off. The
-//! broker in memory and results by `rpc://` need no feature.
+//! The brokers `sqs` and `gcpubsub`, `postgres` for PostgreSQL as broker and result store, and `otel` for OpenTelemetry, are
+//! off. The broker in memory and results by `rpc://` need no feature.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -102,6 +103,8 @@ pub mod results;
 mod revoke;
 mod schedule;
 pub mod testing;
+#[cfg(feature = "postgres")]
+mod transaction;
 pub mod worker;
 pub mod workflow;
 
@@ -242,6 +245,8 @@ pub use client_context::of_parts::ClientParts;
 pub use error::{ControlError, ResultError};
 pub use group_result::{GroupResult, GroupStream};
 pub use schedule::Schedule;
+#[cfg(feature = "postgres")]
+pub use transaction::{Transaction, TransactionError};
 
 #[cfg(feature = "otel")]
 pub use celeriac_otel as otel;

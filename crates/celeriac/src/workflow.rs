@@ -62,7 +62,7 @@
 
 mod ending;
 mod plan;
-mod start;
+pub(crate) mod start;
 mod typed;
 
 pub use self::ending::{Ending, FanOut, Group, Single};

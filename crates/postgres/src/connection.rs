@@ -4,6 +4,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows, polled};
+use celeriac_broker::transaction::{CallerTransaction, JoinError};
 use celeriac_broker::{
     Address, Binding, Connection, ConnectionState, Countdowns, Error, Exchange, Inbox, LeaseTerms, Prefetch,
     Published, QueueLoad, Session, Topology,
@@ -20,6 +21,7 @@ use crate::outbox::Outbox;
 use crate::row::{self, Outgoing};
 use crate::server::{IO, Server};
 use crate::topology;
+use crate::transaction::Transactions;
 
 /// Counting reads each message's entry in an index. A worker asks often, and only has to know whether many wait.
 const MOST_COUNTED: i32 = 1_000_000;
@@ -38,6 +40,7 @@ struct Shared {
     terms: Option<LeaseTerms>,
     /// A connection that only sends has none.
     owner: OnceCell<Arc<Owner>>,
+    transactions: Transactions,
 }
 
 impl PostgresConnection {
@@ -49,8 +52,9 @@ impl PostgresConnection {
     ) -> Result<Self, Error> {
         let link = server.requests().await?;
         let life = Life::begin(link.clone(), Outbox::start(server.clone(), link.clone()));
+        let (owner, transactions) = (OnceCell::new(), Transactions::new(server.clone(), life.clone()));
         let connection =
-            PostgresConnection(Arc::new(Shared { server, lost, life, terms, owner: OnceCell::new() }));
+            PostgresConnection(Arc::new(Shared { server, lost, life, terms, owner, transactions }));
         connection.0.lost.release_clients(&link).await?;
         if terms.is_some() {
             connection.owner().await?;
@@ -61,7 +65,7 @@ impl PostgresConnection {
     async fn owner(&self) -> Result<Arc<Owner>, Error> {
         let shared = self.0.clone();
         IO.run(async move {
-            let Shared { server, lost, life, terms, owner } = &*shared;
+            let Shared { server, lost, life, terms, owner, .. } = &*shared;
             life.link()?;
             owner
                 .get_or_try_init(|| Owner::register(server, lost.clone(), life.clone(), *terms))
@@ -115,6 +119,18 @@ impl Connection for PostgresConnection {
         let sending =
             self.0.life.outbox()?.send(Outgoing::new(address, message, self.0.server.target.order)?);
         Ok(if sending.await? == 0 && address.mandatory { Published::Returned } else { Published::Accepted })
+    }
+
+    async fn publish_in(
+        &self,
+        transaction: &mut dyn CallerTransaction,
+        messages: &[(Address, Message)],
+    ) -> Result<(), JoinError> {
+        let (link, mut rows) = (self.0.life.link()?, Vec::new());
+        for (address, message) in messages {
+            rows.push(Outgoing::new(address, message.clone(), link.target.order)?);
+        }
+        self.0.transactions.publish(&link, transaction, &rows).await
     }
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {

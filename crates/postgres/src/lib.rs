@@ -16,6 +16,7 @@
 //! | `server`, `link` | the two connections to the server that all of a transport shares |
 //! | `connection`, `life`, `topology`, `ledger` | the calls of a connection |
 //! | `row`, `priorities`, `outbox` | messages as columns, and sending them together |
+//! | `transaction` | sending in a caller's transaction, and waking workers after its commit |
 //! | `consume` | sessions, and the owner of what they hold |
 //! | `admin` | what the commands `postgres migrate` and `check` ask |
 //!
@@ -36,6 +37,7 @@ mod row;
 mod schema;
 mod server;
 mod topology;
+mod transaction;
 mod transport;
 
 #[doc(hidden)]
@@ -44,4 +46,6 @@ pub use description::DESCRIPTION;
 pub use schema::Schema;
 #[doc(hidden)]
 pub use server::serve_here;
+#[doc(hidden)]
+pub use transaction::examine_transaction;
 pub use transport::PostgresTransport;

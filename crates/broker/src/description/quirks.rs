@@ -48,6 +48,8 @@ pub struct Quirks {
     pub holds_countdowns: bool,
     /// It stores revokes, and flags the tasks that they concern when it delivers them.
     pub flags_revoked: bool,
+    /// It can store tasks in the transaction of their caller.
+    pub joins_transactions: bool,
     /// It can order priorities either way, and the app has not said which it needs.
     pub lacks_priority_order: bool,
 }
@@ -82,6 +84,7 @@ impl Quirks {
                 celery_confirms_sends: true,
                 holds_countdowns: true,
                 flags_revoked: true,
+                joins_transactions: true,
                 ..Quirks::default()
             },
             "sqlite" => Quirks { is_file: true, suits_disabled_prefetch: true, ..Quirks::default() },

@@ -25,6 +25,16 @@ impl App {
     where
         W::Input: CanStart,
     {
+        let (signature, results) = self.prepare_workflow(workflow).await?;
+        canvas::start(self.producer(), &**self.result_store(), signature).await?;
+        result_of::<W>(results)
+    }
+
+    /// Gives the tasks of a workflow their ids, and prepares the result store for them.
+    pub(crate) async fn prepare_workflow<W: IntoWorkflow>(
+        &self,
+        workflow: W,
+    ) -> Result<(Signature, GroupResult<W::Item>), SendError> {
         let plan = workflow.into_workflow().plan?;
         let plan = if W::Ending::IS_SINGLE { plan.with_single_result() } else { plan };
         if plan.has_chord() {
@@ -42,13 +52,19 @@ impl App {
                 store.expect(&step.id).await?;
             }
         }
-        canvas::start(self.producer(), &**store, canvas::chain(steps)).await?;
         let results =
             results.into_iter().filter_map(|lineage| AsyncResult::of(lineage.into(), store.clone()));
         let results = GroupResult::new(group.unwrap_or_default(), results)
             .after(AsyncResult::of(earlier, store.clone()));
-        W::Ending::result(results).ok_or_else(|| SendError::Encode("the workflow has no task".to_owned()))
+        Ok((canvas::chain(steps), results))
     }
+}
+
+/// What the caller of a workflow gets.
+pub(crate) fn result_of<W: IntoWorkflow>(
+    results: GroupResult<W::Item>,
+) -> Result<<W::Ending as Ending>::Result<W::Item>, SendError> {
+    W::Ending::result(results).ok_or_else(|| SendError::Encode("the workflow has no task".to_owned()))
 }
 
 impl<T, I: CanStart, E: Ending<Output<T> = R>, R> Replacement<R> for Workflow<T, I, E> {

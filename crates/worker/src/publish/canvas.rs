@@ -31,6 +31,6 @@ pub(crate) use self::callbacks::{after_failure, after_success};
 pub(crate) use self::chord::{Chords, Ended};
 pub(crate) use self::failure::{Received, describe as describe_failure};
 pub(crate) use self::replace::{in_place_of, stamped_headers};
-pub use self::send::start;
+pub use self::send::{first_calls, start};
 pub use self::signatures::{chain, chord, group};
 pub(crate) use self::unlock::Unlock;

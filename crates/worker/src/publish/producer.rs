@@ -1,5 +1,7 @@
 //! Sending tasks.
 
+mod transaction;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +14,10 @@ use chrono::{DateTime, Utc};
 
 use super::call::{Call, CallOptions, Expires};
 use super::delay::Delays;
-use super::route::{Route, Routes};
+use super::route::{Route, Routes, publish_backoff};
 use super::router::Router;
 use super::sent_event;
 use super::testing::Testing;
-use crate::base::backoff::Backoff;
 use crate::broker::topology::TaskQueue;
 use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
@@ -364,9 +365,7 @@ impl Producer {
 
     async fn publish(&self, route: &Route, message: Message, max_retries: u32) -> Result<(), SendError> {
         super::sends::add();
-        // Similar to kombu's default, which tries again at once and then waits 0.2 s longer each time.
-        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-        let mut tries = 0;
+        let (mut backoff, mut tries) = (publish_backoff(), 0);
         loop {
             match self.routes().attempt(route, message.clone()).await {
                 Ok(Published::Accepted) => return Ok(()),

@@ -1,10 +1,18 @@
 //! Publishes one message, and declares what its route needs.
 
+use std::time::Duration;
+
 use celeriac_broker::{Address, Error, Exchange, Published, PublisherConnection, StandardFeature, Topology};
 use celeriac_protocol::Message;
 
 use super::delay::{Delayed, Delays};
+use crate::base::backoff::Backoff;
 use crate::broker::topology::Queues;
+
+/// The pauses between attempts. They resemble kombu's default, which tries again at once and then waits 0.2 s longer each time.
+pub(super) fn publish_backoff() -> Backoff {
+    Backoff::new(Duration::from_millis(100), Duration::from_secs(1))
+}
 
 /// The address of a message, and the queue that must exist for it.
 pub(super) struct Route {

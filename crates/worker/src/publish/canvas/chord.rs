@@ -285,7 +285,7 @@ impl Chords {
 
     /// Sends signatures on behalf of a task.
     pub(crate) fn sender<'a>(&'a self, parent: &'a TaskHeaders) -> SignatureSender<'a> {
-        SignatureSender { producer: &self.producer, store: &*self.store, parent: Some(parent) }
+        SignatureSender { producer: &self.producer, store: &*self.store, parent: Some(parent), kept: None }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Sends signatures: tasks, chains, groups and chords.
 
+use std::sync::Mutex;
+
 use celeriac_protocol::{Signature, TaskHeaders, Value};
 use celeriac_results::{ResultStore, Saved};
 use futures_util::future::BoxFuture;
@@ -8,6 +10,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::accumulate::accumulate;
 use super::open::{Opened, end_id, open};
 use super::signatures::{UNLOCK, fill, new_id, prepend, text};
+use crate::base::lock::lock;
 use crate::error::SendError;
 use crate::publish::{Call, Producer, retry_until_sent};
 
@@ -26,7 +29,21 @@ pub async fn start(
     store: &dyn ResultStore,
     workflow: Signature,
 ) -> Result<(), SendError> {
-    SignatureSender { producer, store, parent: None }.send(workflow, &[]).await.map(drop)
+    SignatureSender { producer, store, parent: None, kept: None }.send(workflow, &[]).await.map(drop)
+}
+
+/// Prepares the result store like [`start`], but returns the first tasks with their ids instead of sending them.
+///
+/// # Errors
+/// When the workflow is invalid, or the result store fails.
+pub async fn first_calls(
+    producer: &Producer,
+    store: &dyn ResultStore,
+    workflow: Signature,
+) -> Result<Vec<(String, Call)>, SendError> {
+    let calls = Mutex::default();
+    SignatureSender { producer, store, parent: None, kept: Some(&calls) }.send(workflow, &[]).await?;
+    Ok(std::mem::take(&mut *lock(&calls)))
 }
 
 /// Sends signatures on behalf of a task or a client.
@@ -36,6 +53,8 @@ pub(crate) struct SignatureSender<'a> {
     pub(crate) store: &'a dyn ResultStore,
     /// The task that has ended; `None` for a client.
     pub(crate) parent: Option<&'a TaskHeaders>,
+    /// Gets the calls in place of the broker.
+    pub(crate) kept: Option<&'a Mutex<Vec<(String, Call)>>>,
 }
 
 impl SignatureSender<'_> {
@@ -110,7 +129,10 @@ impl SignatureSender<'_> {
             call.options.parent_id = Some(parent.id.clone());
         }
         let id = call.options.task_id.take().unwrap_or_else(new_id);
-        self.deliver(|| self.producer.send(id.clone(), call.clone())).await?;
+        match self.kept {
+            Some(calls) => lock(calls).push((id.clone(), call)),
+            None => self.deliver(|| self.producer.send(id.clone(), call.clone())).await?,
+        }
         Ok(id)
     }
 

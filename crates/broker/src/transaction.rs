@@ -1,0 +1,38 @@
+//! The open transaction of a caller, in which a broker that is a database stores messages.
+
+use async_trait::async_trait;
+
+use crate::Error;
+
+/// The error of a caller's database driver.
+pub type DriverError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A transaction of any driver.
+#[async_trait]
+pub trait CallerTransaction: Send {
+    /// Runs a statement with a `text` and a `bytea` as its parameters, and returns its one value.
+    async fn query(&mut self, sql: &str, text: &str, bytes: &[u8]) -> Result<String, DriverError>;
+}
+
+/// Why messages have not joined a transaction. Only after `Statement` is that unusable.
+#[derive(Debug)]
+pub enum JoinError {
+    /// The broker's own connection has failed, or the broker refuses a message.
+    Broker(Error),
+    /// The transaction cannot hold messages, for this reason.
+    Unsuitable(String),
+    /// The transaction's snapshot is older than the declaration of this queue or exchange.
+    OldSnapshot(String),
+    Statement(DriverError),
+}
+
+impl From<Error> for JoinError {
+    fn from(error: Error) -> Self {
+        JoinError::Broker(error)
+    }
+}
+
+/// The error of every other broker.
+pub fn unsupported(transport: &'static str) -> Error {
+    Error::Unsupported { transport, what: "send in a transaction, which needs PostgreSQL as the broker" }
+}

@@ -1,0 +1,102 @@
+//! Sends tasks in a transaction of the program, where PostgreSQL is the broker.
+
+mod driver;
+mod error;
+
+use celeriac_broker::transaction::unsupported;
+use celeriac_worker::{Call, SendError, canvas};
+
+use self::driver::Joined;
+pub use self::driver::Transaction;
+pub use self::error::TransactionError;
+use crate::input::CanStart;
+use crate::workflow::start::result_of;
+use crate::workflow::{Ending, IntoWorkflow};
+use crate::{App, AsyncResult, TaskCall};
+
+impl App {
+    /// Like [`send`](Self::send), but the task exists only if the transaction commits. That has to be in the broker's
+    /// database. Wait for the result only after the commit.
+    ///
+    /// | driver | `transaction` |
+    /// |---|---|
+    /// | sqlx | [`celeriac::sqlx!(&mut tx)`](crate::sqlx!) |
+    /// | tokio-postgres | `&tx` |
+    /// | deadpool-postgres | `&*tx` |
+    /// | any other | your own [`Transaction`] |
+    ///
+    /// ```no_run
+    /// # #[celeriac::task]
+    /// # async fn send_receipt(order: i64) {}
+    /// # async fn example(app: celeriac::App, mut client: tokio_postgres::Client) -> anyhow::Result<()> {
+    /// let tx = client.transaction().await?;
+    /// tx.execute("UPDATE orders SET is_paid = true WHERE id = 7", &[]).await?;
+    /// app.send_in(&tx, send_receipt::new(7)).await?;
+    /// tx.commit().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// If the future is dropped, the transaction may or may not have the task. A [`TestApp`](crate::testing::TestApp) sends it
+    /// at once, so a rollback does not take it back there.
+    ///
+    /// # Errors
+    /// After [`TransactionError::Statement`], roll back. After any other, the transaction is as it was.
+    pub async fn send_in<T>(
+        &self,
+        transaction: impl Transaction,
+        call: TaskCall<T>,
+    ) -> Result<AsyncResult<T>, TransactionError> {
+        let mut transaction = Joined(transaction);
+        self.ensure_joins(&mut transaction).await?;
+        let (id, call, result) = self.prepare_call(call).await?;
+        self.store_in(&mut transaction, vec![(id, call)]).await?;
+        Ok(result)
+    }
+
+    /// Like [`start`](Self::start), in a transaction as for [`send_in`](Self::send_in). That gets all first tasks of the
+    /// workflow, or none.
+    ///
+    /// # Errors
+    /// Those of `send_in`.
+    pub async fn start_in<W: IntoWorkflow>(
+        &self,
+        transaction: impl Transaction,
+        workflow: W,
+    ) -> Result<<W::Ending as Ending>::Result<W::Item>, TransactionError>
+    where
+        W::Input: CanStart,
+    {
+        let mut transaction = Joined(transaction);
+        self.ensure_joins(&mut transaction).await?;
+        let (signature, results) = self.prepare_workflow(workflow).await?;
+        let calls = canvas::first_calls(self.producer(), &**self.result_store(), signature).await?;
+        self.store_in(&mut transaction, calls).await?;
+        Ok(result_of::<W>(results)?)
+    }
+
+    async fn ensure_joins(&self, transaction: &mut Joined<impl Transaction>) -> Result<(), TransactionError> {
+        if self.producer().is_for_tests() {
+            return Ok(celeriac_postgres::examine_transaction(transaction).await?);
+        }
+        match self.transport() {
+            broker if broker.quirks().joins_transactions => Ok(()),
+            broker => Err(SendError::Broker(unsupported(broker.name())).into()),
+        }
+    }
+
+    async fn store_in(
+        &self,
+        transaction: &mut Joined<impl Transaction>,
+        calls: Vec<(String, Call)>,
+    ) -> Result<(), TransactionError> {
+        if !self.producer().is_for_tests() {
+            return self.producer().send_in(transaction, calls).await;
+        }
+        // A test's app has no connection to the database, so it cannot learn how the transaction ends.
+        for (id, call) in calls {
+            self.producer().send(id, call).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,91 @@
+//! The transactions of database drivers.
+
+use std::error::Error;
+
+use async_trait::async_trait;
+use celeriac_broker::transaction::{CallerTransaction, DriverError};
+use tokio_postgres::types::Type;
+
+/// An open transaction of PostgreSQL, for [`App::send_in`](crate::App::send_in).
+///
+/// A reference to one of tokio-postgres is one, and [`sqlx!`](crate::sqlx!) adapts one of sqlx. Any other driver needs a
+/// few lines:
+///
+/// ```
+/// use std::error::Error;
+///
+/// /// A client that has run `BEGIN`.
+/// struct Begun<'a>(&'a tokio_postgres::Client);
+///
+/// impl celeriac::Transaction for Begun<'_> {
+///     async fn query(&mut self, sql: &str, text: &str, bytes: &[u8]) -> Result<String, Box<dyn Error + Send + Sync>> {
+///         Ok(self.0.query_one(sql, &[&text, &bytes]).await?.try_get("answer")?)
+///     }
+/// }
+/// ```
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a transaction that celeriac can send in",
+    note = "pass `celeriac::sqlx!(&mut tx)` for sqlx, `&tx` for tokio-postgres, or `&*tx` for deadpool-postgres"
+)]
+pub trait Transaction: Send {
+    /// Runs a statement whose `$1` is a `text` and whose `$2` is a `bytea`. It has one row with the `text` column `answer`,
+    /// which this returns. Behind PgBouncer, the statement should have no name.
+    ///
+    /// # Errors
+    /// That of the driver, which the caller gets as [`TransactionError::Statement`](crate::TransactionError::Statement).
+    fn query(
+        &mut self,
+        sql: &str,
+        text: &str,
+        bytes: &[u8],
+    ) -> impl Future<Output = Result<String, Box<dyn Error + Send + Sync>>> + Send;
+}
+
+impl Transaction for &tokio_postgres::Transaction<'_> {
+    async fn query(&mut self, sql: &str, text: &str, bytes: &[u8]) -> Result<String, DriverError> {
+        let row = self.client().query_typed_one(sql, &[(&text, Type::TEXT), (&bytes, Type::BYTEA)]).await?;
+        Ok(row.try_get(0)?)
+    }
+}
+
+/// Adapts a transaction of sqlx for [`App::send_in`](crate::App::send_in): `app.send_in(celeriac::sqlx!(&mut tx), call)`.
+///
+/// It takes a `&mut sqlx::Transaction`, or a `&mut PgConnection` that is in one. A pool does not compile, and a connection
+/// outside a transaction gets an error.
+///
+/// It expands to calls of whatever `sqlx` names in your module, so your program chooses the version, from 0.8 on.
+#[macro_export]
+macro_rules! sqlx {
+    ($transaction:expr $(,)?) => {{
+        struct SqlxTransaction<'a>(&'a mut sqlx::PgConnection);
+
+        impl $crate::Transaction for SqlxTransaction<'_> {
+            async fn query(
+                &mut self,
+                sql: &str,
+                text: &str,
+                bytes: &[u8],
+            ) -> ::std::result::Result<
+                ::std::string::String,
+                ::std::boxed::Box<dyn ::std::error::Error + ::std::marker::Send + ::std::marker::Sync>,
+            > {
+                // Only the builder takes SQL that is not static in the same way in all versions.
+                let mut builder = sqlx::QueryBuilder::<sqlx::Postgres>::new(sql);
+                let query = builder.build_query_scalar().bind(text).bind(bytes).persistent(false);
+                ::std::result::Result::Ok(query.fetch_one(&mut *self.0).await?)
+            }
+        }
+
+        SqlxTransaction($transaction)
+    }};
+}
+
+/// A transaction as the broker takes it.
+pub(super) struct Joined<T>(pub T);
+
+#[async_trait]
+impl<T: Transaction> CallerTransaction for Joined<T> {
+    async fn query(&mut self, sql: &str, text: &str, bytes: &[u8]) -> Result<String, DriverError> {
+        self.0.query(sql, text, bytes).await
+    }
+}
