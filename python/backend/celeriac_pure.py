@@ -18,6 +18,7 @@ MODULES = (
     "compat/imports.py",
     "compat/own_settings.py",
     "compat/patch.py",
+    "compat/signatures.py",
     "kept_revokes.py",
     "system/__init__.py",
     "system/job_signals.py",

@@ -12,6 +12,7 @@ from celery.backends.rpc import RPCBackend
 from celery.canvas import Signature
 from celery.result import AsyncResult, GroupResult
 
+from ..compat.signatures import app_of
 from .replies import Replies
 from .results import detach, unsubscribed
 from .threads import Threads, shared
@@ -27,9 +28,7 @@ async def send(signature: Signature, *, timeout: float | None = None, **options:
 
     Raises `TimeoutError` after `timeout` seconds. A send that has begun goes on after that, or after a cancellation.
     """
-    if not isinstance(signature, Signature):
-        raise TypeError(f"send() takes a signature, such as task.s(1, 2), and not {type(signature).__name__}")
-    app, current_app = _app_of(signature), _state._get_current_app()
+    app, current_app = app_of(signature, "send"), _state._get_current_app()
     parent = _state.get_current_worker_task()
     request, callers_queue = parent and parent.request, app.thread_oid
     depth = _eager_depth.get() + 1 if app.conf.task_always_eager else 0
@@ -48,18 +47,6 @@ async def send(signature: Signature, *, timeout: float | None = None, **options:
     # Eager tasks save and restore a global of Celery's, so they may nest but not overlap.
     threads = shared((send, app, depth), lambda: Threads(1 if depth else THREADS))
     return await threads.call(apply, timeout, "The send timed out. The task may still be sent.")
-
-
-def _app_of(signature: Signature) -> Any:
-    # The signature of a single task names the current app, but its task's app sends it.
-    while signature._type is None:
-        tasks = getattr(signature, "tasks", ())
-        first = tasks if isinstance(tasks, Signature) else next(iter(tasks), None)
-        if not isinstance(first, Signature):
-            break
-        signature = first
-    app = (signature._type or signature).app
-    return _state._get_current_app() if app is _state.current_app else app
 
 
 @contextmanager

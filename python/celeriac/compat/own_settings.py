@@ -37,6 +37,7 @@ ALL = {
     "celeriac_recovery": "mode",
     "celeriac_recovery_backoff": "seconds",
     "celeriac_renew_leases": "flag",
+    "celeriac_send_in_transaction": None,
     "celeriac_shield_tasks": "flag",
     "celeriac_skip_repeats": "flag",
     "celeriac_wait_for_unknown": "seconds",

@@ -79,7 +79,7 @@ SELECT_LOOPS = Feature("resumable loops over SQLAlchemy's selects", ("resumable/
     "sqlalchemy.sql.selectable": "_distinct _distinct_on _group_by_clauses _has_row_limiting_clause _having_criteria "
                                  "_order_by_clauses _where_criteria",
 })  # fmt: skip
-AIO = Feature("celeriac.aio", ("aio/",), {
+AIO = Feature("celeriac.aio", ("aio/", "compat/signatures.py"), {
     "celery.app.base": "_get_backend _local",
     "celery.backends.database.session": "_engines",
     "celery.backends.redis": "_create_client",
@@ -186,6 +186,7 @@ OPTIONAL = Feature("", ("",), {
     "celery.concurrency.prefork": "_pool",
     "celery.platforms": "_set_pdeathsig",
     "celery.worker.components": "_persistence",
+    "django.test.utils": "_TestState",
     "django_celery_beat.schedulers": "_finalize",
     "importlib._bootstrap": "_find_and_load",
     "importlib._bootstrap_external": "_fix_co_filename",

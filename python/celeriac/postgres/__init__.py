@@ -5,8 +5,10 @@ the contract with the Rust transport, `crates/postgres`.
 
 Each module uses only those that follow it:
 
+    transactions                    sends in the caller's transaction
     transport, channel, revoking    what kombu and `kept_revokes.py` call
     broker                          what the connections of a process share
+    commits                         wakes workers after a caller's commit
     poller, owner                   its thread and its lease
     deliveries, pace                what waits for callbacks, and when to poll
     topology, row, revocation       declarations, and the stored formats
@@ -20,8 +22,11 @@ from __future__ import annotations
 from typing import Any
 
 from ..compat import imports
+from .transactions import setting as _setting
+from .transactions.error import TransactionError
+from .transactions.sending import send_in
 
-__all__: list[str] = []
+__all__ = ["TransactionError", "send_in"]
 
 
 def _register(module: Any) -> None:
@@ -30,3 +35,4 @@ def _register(module: Any) -> None:
 
 
 imports.install({"kombu.transport": _register})
+_setting.install()

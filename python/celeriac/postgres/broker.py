@@ -6,6 +6,7 @@ import atexit
 import math
 import os
 from contextlib import suppress
+from contextvars import ContextVar
 from logging import getLogger
 from time import monotonic
 from typing import Any
@@ -13,6 +14,7 @@ from typing import Any
 from amqp.exceptions import NotFound
 
 from .address import HIGHEST_FIRST, Address
+from .commits import Commits
 from .deliveries import Delivery, End
 from .errors import Lost, Refused
 from .owner import Owner
@@ -31,6 +33,9 @@ NO_PRIORITIES = (
 #: How long an ending process tries to return its messages.
 EXIT_TIMEOUT = 5.0
 
+#: The `transactions.call.Call` that takes the tasks which this context sends.
+COLLECTOR: ContextVar[Any] = ContextVar("collector", default=None)
+
 brokers: dict[tuple[Any, ...], Broker] = {}
 
 
@@ -46,11 +51,16 @@ class Broker:
         self.topology = Topology(self.server)
         self.owner = Owner(self.server, self.topology)
         self.poller = Poller(self.owner)
+        self.commits = Commits(self.server)
+        #: The start of the server and the name of the database, once a caller's transaction has needed them.
+        self.identity: tuple[Any, ...] = ()
         #: The queues that have got a task with a priority.
         self.prioritized: set[str] = set()
 
     def send(self, message: Outgoing, timeout: float | None = None) -> int:
         """Returns the number of queues that have the message on disk."""
+        if (call := COLLECTOR.get()) and call.take(self, message):
+            return 0
         deadline = monotonic() + timeout if timeout else math.inf
         (copies,), reached = self.server.call(PUBLISH, *message, deadline=deadline)
         if copies < 0:
@@ -96,8 +106,10 @@ class Broker:
 
 @atexit.register
 def leave_all() -> None:
-    """Returns the messages of connections that nobody has closed."""
+    """Returns the messages of connections that nobody has closed, and announces those that have just committed."""
     for broker in list(brokers.values()):
+        if broker.pid == os.getpid() and broker.commits.is_running.locked():
+            broker.commits.look()
         if broker.pid == os.getpid() and (broker.owner.id is not None or broker.owner.predecessors):
             deadline = monotonic() + EXIT_TIMEOUT
             with suppress(Lost, Refused), broker.server.turn(deadline):

@@ -15,7 +15,9 @@ def statements(beginning: str) -> re.Pattern[str]:
     return re.compile(comments + beginning, re.IGNORECASE | re.DOTALL)
 
 
-WRITES_ROWS = statements(r"(insert|update|delete|merge|replace|call|with\b.*(\binto|\bset|\bdelete\s+from))\b")
+#: How the statement of `postgres/transactions/call.py` begins.
+SENDS = r"/\* celeriac sends tasks"
+WRITES_ROWS = statements(rf"(insert|update|delete|merge|replace|call|{SENDS}|with\b.*(\binto|\bset|\bdelete\s+from))\b")
 WRITES_TABLES = statements(r"(create(?!\s+temp)|alter|drop|truncate|refresh|do|copy\s+[^(\s].*\bfrom)\b")
 SAVEPOINT = statements(r"(savepoint|release|rollback\s+to)\s+(?:savepoint\s+)?(\S+)")
 END = statements(r"(commit|rollback)\b")

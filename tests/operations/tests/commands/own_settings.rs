@@ -54,6 +54,7 @@ fn settings(control_url: &str) -> Map<String, Value> {
         "celeriac_recovery": false,
         "celeriac_recovery_backoff": 2.5,
         "celeriac_renew_leases": false,
+        "celeriac_send_in_transaction": true,
         "celeriac_shield_tasks": false,
         "celeriac_skip_repeats": false,
         "celeriac_wait_for_unknown": 12.5,

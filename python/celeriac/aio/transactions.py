@@ -1,0 +1,50 @@
+"""The twin of `celeriac.postgres.send_in`. The caller's connection stays on its loop, and the broker's in threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from celery.canvas import Signature
+from celery.result import AsyncResult, GroupResult
+
+from ..compat.signatures import app_of
+from .results import detach, unsubscribed
+from .sending import THREADS, send
+from .threads import Threads, shared
+
+
+async def send_in(transaction: Any, signature: Signature, /, **options: Any) -> AsyncResult | GroupResult:
+    """Stores a task, chain, group or chord in an open transaction, so that it exists exactly if that commits.
+
+    `transaction` is an asynchronous session or connection of SQLAlchemy, or an `AsyncConnection` of psycopg. The
+    options and the result are those of `apply_async`. Wait for the result only after the commit.
+
+    Raises `celeriac.postgres.TransactionError` unless that transaction can write to the broker's database.
+    """
+    # These teach kombu of PostgreSQL, which other users of this package have not asked for.
+    from ..postgres.transactions.async_callers import async_caller_of
+    from ..postgres.transactions.call import Call
+    from ..postgres.transactions.in_tests import frozen, is_test
+
+    app, caller = app_of(signature, "send_in"), await async_caller_of(transaction)
+    caller.plain.require_transaction()
+    if is_test(app):
+        with unsubscribed(app.backend):
+            signature, result = frozen(signature, options)
+        await caller.after_commit(partial(send, signature, **options))
+        return detach(result)
+
+    async def in_thread(function: Callable[..., None], *args: Any) -> None:
+        await shared((send_in, app), lambda: Threads(THREADS)).call(partial(function, *args), None, "")
+
+    call = Call(app)
+    caller.plain.require_postgres()
+    await in_thread(call.destination.prepare)
+    await in_thread(call.destination.check, await caller.fetch(call.destination.question))
+    with call.collecting():
+        result = await send(signature, **options)
+    if call.rows:
+        await in_thread(call.conclude, await caller.fetch(*call.insert()))
+    return result

@@ -1,0 +1,109 @@
+"""Wakes the workers when a caller's transaction has committed its tasks. Not every caller has a hook for that.
+
+A notification within the transaction would keep commits from sharing a flush. Workers poll too, so a failure only logs.
+"""
+
+from __future__ import annotations
+
+import _thread
+import os
+import threading
+from collections import deque
+from functools import cached_property
+from logging import getLogger
+from time import monotonic, sleep
+
+from .server import Server
+from .waiting import Bell, wait
+
+logger = getLogger(__package__)
+
+#: The pause between two looks doubles from the first to the longest, until another task is sent.
+FIRST_PAUSE = 0.005
+LONGEST_PAUSE = 0.25
+#: For how long after its last task a transaction is watched, and how many are.
+PATIENCE = 30.0
+MOST = 10_000
+#: The longest wait for the server.
+TIMEOUT = 5.0
+#: With so many queues, `wakeup_names` wakes all.
+MANY_QUEUES = 9
+
+#: The state of an id that this server has not given out is an error.
+STATES = """SELECT ARRAY(
+    SELECT CASE WHEN id < pg_snapshot_xmax(pg_current_snapshot()) THEN pg_xact_status(id) ELSE 'in progress' END
+    FROM unnest($1::xid8[]) WITH ORDINALITY AS ids (id, place) ORDER BY place)"""
+WAKE = "CALL @schema@.commit_and_wake(@schema@.wakeup_names($1))"
+
+
+class Commits:
+    def __init__(self, server: Server) -> None:
+        self.server = server
+        self.pid = os.getpid()
+        self.arrivals: deque[tuple[str, set[str]]] = deque(maxlen=MOST)
+        #: The queues of each open transaction, and when it is given up. The latest is last.
+        self.open: dict[str, tuple[set[str], float]] = {}
+        #: The thread has it. Nobody waits for it, so a signal's handler may send.
+        self.is_running = threading.Lock()
+
+    @cached_property
+    def bell(self) -> Bell:
+        return Bell()
+
+    def watch(self, transaction_id: str, queues: set[str]) -> None:
+        """It neither blocks nor raises."""
+        self.arrivals.append((transaction_id, queues))
+        starts = self.is_running.acquire(blocking=False)
+        try:
+            self.bell.ring()
+            if starts:
+                # A `Thread` would wait for its start, and fail at its end as a greenlet that has survived a fork.
+                _thread.start_new_thread(self.run, ())
+        except (OSError, RuntimeError) as error:
+            logger.info("Workers find these tasks by polling: %r", error)
+            if starts:
+                self.is_running.release()
+
+    def run(self) -> None:
+        pause = FIRST_PAUSE
+        while True:
+            sleep(FIRST_PAUSE)
+            if os.getpid() != self.pid:  # a greenlet survives a fork
+                return
+            self.bell.clear()
+            pause = FIRST_PAUSE if self.arrivals else min(2 * pause, LONGEST_PAUSE)
+            self.look()
+            if self.open:
+                wait([self.bell.fd], pause - FIRST_PAUSE)
+                continue
+            self.is_running.release()
+            if not self.arrivals or not self.is_running.acquire(blocking=False):
+                return
+
+    def look(self) -> None:
+        """One query for all transactions. An ending process makes a last one."""
+        deadline = monotonic() + TIMEOUT
+        try:
+            with self.server.turn(deadline):
+                if os.getpid() != self.pid:
+                    return
+                self.update()
+                ids = list(self.open)
+                (states,) = self.server.call(STATES, ids, deadline=deadline) if ids else ([],)
+                ended = {one: state for one, state in zip(ids, states) if state != "in progress"}
+                queues = {queue for one, state in ended.items() if state == "committed" for queue in self.open[one][0]}
+                self.open = {one: entry for one, entry in self.open.items() if one not in ended}
+                if queues:
+                    self.server.call(WAKE, list(queues), deadline=deadline)
+        except Exception as error:
+            logger.info("Workers find these tasks by polling: %r", error)
+            self.arrivals.clear()
+            self.open = {}
+
+    def update(self) -> None:
+        now = monotonic()
+        for _ in range(len(self.arrivals)):
+            transaction_id, queues = self.arrivals.popleft()
+            known = self.open.pop(transaction_id, (set(), now))[0]
+            self.open[transaction_id] = (known | queues if len(known) < MANY_QUEUES else known, now + PATIENCE)
+        self.open = {one: entry for one, entry in list(self.open.items())[-MOST:] if entry[1] > now}

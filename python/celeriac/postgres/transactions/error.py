@@ -1,0 +1,7 @@
+"""The error of a send that cannot be part of its caller's transaction."""
+
+
+class TransactionError(Exception):
+    """The tasks cannot commit with this transaction. None is stored, and the transaction stays usable."""
+
+    __module__ = "celeriac.postgres"

@@ -1,0 +1,102 @@
+"""Tests often have no broker in their database. Their tasks are sent in the usual way, after the commit."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from typing import Any
+from weakref import WeakKeyDictionary
+
+Action = Callable[[], Any]
+
+#: Those of SQLAlchemy's sessions and connections.
+pendings: WeakKeyDictionary[Any, Pending] = WeakKeyDictionary()
+
+
+def is_test(app: Any) -> bool:
+    """Django's test runner and pytest-django set that state. They move the models to another database."""
+    is_of_django = hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+    return bool(is_of_django or app.conf.task_always_eager or app.pool.connection.transport.driver_type == "memory")
+
+
+def frozen(signature: Any, options: dict[str, Any]) -> tuple[Any, Any]:
+    """A copy that has its ids, and its result."""
+    signature = signature.clone()
+    if options.get("task_id"):
+        signature.set(task_id=options["task_id"])
+    return signature, signature.freeze(options.get("task_id"))
+
+
+class Pending:
+    """The actions that wait for a commit, with a list for each savepoint that has begun since the first."""
+
+    def __init__(self) -> None:
+        self.levels: list[list[Action]] = [[]]
+        self.has_committed = False
+
+    def add(self, action: Action) -> None:
+        self.levels[-1].append(action)
+
+    def begin_savepoint(self) -> None:
+        self.levels.append([])
+
+    def end_savepoint(self, is_kept: bool) -> None:
+        actions = self.levels.pop()
+        self.levels = self.levels or [[]]
+        self.levels[-1] += actions if is_kept else []
+
+    def end(self, is_kept: bool) -> None:
+        levels, self.levels = self.levels, [[]]
+        for action in [action for level in levels for action in level if is_kept]:
+            action()
+
+
+def of_session(session: Any) -> Pending:
+    from sqlalchemy.event import listen
+
+    if session in pendings:
+        return pendings[session]
+    pending = pendings[session] = Pending()
+
+    def on_begin(_: Any, transaction: Any) -> None:
+        if transaction.nested:
+            pending.begin_savepoint()
+
+    def on_commit(_: Any) -> None:
+        pending.has_committed = True
+
+    # Only now can an eager task use the session.
+    def on_end(_: Any, transaction: Any) -> None:
+        is_kept, pending.has_committed = pending.has_committed, False
+        if transaction.nested:
+            pending.end_savepoint(is_kept)
+        elif transaction.parent is None:
+            pending.end(is_kept)
+
+    listen(session, "after_transaction_create", on_begin)
+    listen(session, "after_commit", on_commit)
+    listen(session, "after_transaction_end", on_end)
+    return pending
+
+
+def of_connection(connection: Any) -> Pending:
+    from sqlalchemy.event import listen
+
+    if not connection.in_transaction():
+        connection.begin()
+    if connection in pendings:
+        return pendings[connection]
+    pending = pendings[connection] = Pending()
+
+    # The event comes before the commit, and the tasks need their rows.
+    def on_commit(connection: Any) -> None:
+        if any(pending.levels):
+            connection.connection.commit()
+        pending.end(is_kept=True)
+
+    listen(connection, "savepoint", lambda *_: pending.begin_savepoint())
+    listen(connection, "release_savepoint", lambda *_: pending.end_savepoint(is_kept=True))
+    listen(connection, "rollback_savepoint", lambda *_: pending.end_savepoint(is_kept=False))
+    listen(connection, "rollback", lambda *_: pending.end(is_kept=False))
+    listen(connection, "commit", on_commit)
+    return pending

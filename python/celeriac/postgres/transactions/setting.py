@@ -1,0 +1,105 @@
+"""Makes Django's `delay_on_commit` and `apply_async_on_commit` insert in the open transaction, if the app says so."""
+
+from __future__ import annotations
+
+import sys
+from functools import partial, wraps
+from typing import Any
+
+from ...compat import imports
+from ...compat.own_settings import own_flag
+from .error import TransactionError
+
+SETTING = "celeriac_send_in_transaction"
+DJANGO_TASK = "celery.contrib.django.task"
+
+
+def install() -> None:
+    imports.install({DJANGO_TASK: change_task, "celery.worker.worker": change_worker, "celery.beat": change_beat})
+
+
+def change_task(module: Any) -> None:
+    for name in ("delay", "apply_async"):
+        setattr(module.DjangoTask, f"{name}_on_commit", joining(name, getattr(module.DjangoTask, f"{name}_on_commit")))
+
+
+def joining(name: str, original: Any) -> Any:
+    @wraps(original)
+    def on_commit(task: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if applies(task.app) and join(task, partial(getattr(task, name), *args, **kwargs)):
+            return None
+        return original(task, *args, **kwargs)
+
+    return on_commit
+
+
+def applies(app: Any) -> bool:
+    """Raises `TransactionError` if the app has the setting and another broker."""
+    if not own_flag(app, SETTING, False):
+        return False
+    from .call import require_postgres
+    from .in_tests import is_test
+
+    if is_test(app):
+        return False
+    require_postgres(app.pool.connection, SETTING)
+    return True
+
+
+def join(task: Any, send: Any) -> bool:
+    """Returns false if the call is left to Celery's method."""
+    from django.db import transaction
+
+    from ..address import warn_once
+    from .call import Call, is_sending
+    from .callers import Django
+
+    connection = transaction.get_connection()
+    # Django refuses queries in a transaction that has to roll back, and drops its callbacks. A task whose own
+    # `apply_async` calls this method within a transaction would call it for ever.
+    if not connection.in_atomic_block or connection.needs_rollback or is_sending(task):
+        return False
+    call, callbacks = Call(task.app, task), len(connection.run_on_commit)
+    call.run(Django(connection), send)
+    if not call.rows and len(connection.run_on_commit) > callbacks:
+        warn_once(f"{SETTING} has no effect on {task.name}, whose own method waits for the commit before it sends")
+    return True
+
+
+def change_worker(module: Any) -> None:
+    original = module.WorkController.setup_instance
+
+    @wraps(original)
+    def setup_instance(worker: Any, *args: Any, **kwargs: Any) -> None:
+        original(worker, *args, **kwargs)
+        if check(worker.app) and not has_django_tasks(worker.app):
+            # Logging may not be set up yet.
+            sys.stderr.write(f"Warning: {SETTING} has no effect, because no task derives from Celery's DjangoTask\n")
+
+    module.WorkController.setup_instance = setup_instance
+
+
+def change_beat(module: Any) -> None:
+    original = module.Service.start
+
+    @wraps(original)
+    def start(service: Any, *args: Any, **kwargs: Any) -> Any:
+        check(service.app)
+        return original(service, *args, **kwargs)
+
+    module.Service.start = start
+
+
+def check(app: Any) -> bool:
+    """Like `applies`, for a process that starts."""
+    from celery.exceptions import ImproperlyConfigured
+
+    try:
+        return applies(app)
+    except (ImproperlyConfigured, TransactionError) as error:
+        sys.exit(f"Error: {error}")
+
+
+def has_django_tasks(app: Any) -> bool:
+    module = sys.modules.get(DJANGO_TASK)
+    return module is not None and any(isinstance(task, module.DjangoTask) for task in app.tasks.values())
