@@ -1,24 +1,36 @@
-//! Connects to PostgreSQL as libpq does, because Python's drivers use that. It serves celeriac's transport and result store,
-//! and is not part of the public API.
+//! Connects to PostgreSQL as libpq does, because Python's drivers use that. It serves celeriac's transport, result store
+//! and limit store, and is not part of the public API.
 //!
 //! | file | job |
 //! |---|---|
 //! | `parameters`, `address`, `hosts`, `encryption` | read the URL and libpq's environment |
 //! | `passwords`, `methods` | the password file, and `require_auth` |
 //! | `session`, `stream` | one connection |
+//! | `primary` | the server that allows writing |
+//! | `schema`, `installation` | celeriac's own tables: where they are, their version, and the permissions on them |
 //! | `fault` | why something has failed |
 
 mod address;
 mod encryption;
 mod fault;
 mod hosts;
+mod installation;
 mod methods;
 mod parameters;
 mod passwords;
+mod primary;
+mod schema;
 mod session;
 mod stream;
 
 #[doc(hidden)]
 pub use {
-    address::Address, fault::Fault, hosts::with_hosts_as_parameter, session::Session, stream::Progress,
+    address::Address,
+    fault::Fault,
+    hosts::with_hosts_as_parameter,
+    installation::{Installation, SchemaState},
+    primary::{Backend, DATABASE, connect_to_primary},
+    schema::Schema,
+    session::Session,
+    stream::Progress,
 };

@@ -2,19 +2,18 @@
 //! on request.
 
 mod facts;
-mod grants;
 
 use std::sync::Arc;
 
 use celeriac_broker::Error;
+pub use celeriac_postgres_client::SchemaState;
 use celeriac_postgres_client::{Fault, Session};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-pub use self::facts::{ConnectionLimit, Facts, Holder, SchemaState};
-pub use self::grants::script;
+pub use self::facts::{ConnectionLimit, Facts, Holder};
 use crate::link::{Parameter, Target, column};
-use crate::schema::VERSION;
+use crate::schema::{VERSION, installation};
 use crate::transport::PostgresTransport;
 
 /// Counting stops here, because it reads an entry of an index for each message.
@@ -34,6 +33,14 @@ pub enum Migration {
     Installed(i32),
     /// Nothing.
     Found(i32),
+}
+
+/// The statements that install the schema, and let a role use it. Without a role, it is the user of the URL.
+///
+/// # Errors
+/// Why the role is unknown or invalid.
+pub fn script(transport: &PostgresTransport, role: Option<&str>) -> Result<String, String> {
+    installation(transport.schema()).script(&transport.server.target.address, role)
 }
 
 impl Admin {

@@ -10,13 +10,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::Error;
-use celeriac_postgres_client::{Fault, Session};
+use celeriac_postgres_client::{Backend, Fault, Session};
 use tokio::sync::{broadcast, watch};
 use tokio_postgres::Row;
 use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::types::{FromSql, ToSql, Type};
 
-use self::target::Backend;
 pub(crate) use self::target::Target;
 use self::unanswered::Unanswered;
 use crate::lock::lock;

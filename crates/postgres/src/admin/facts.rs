@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use celeriac_broker::Error;
-use tokio_postgres::types::Type;
+use celeriac_postgres_client::SchemaState;
 
 use super::Admin;
-use super::grants::Objects;
-use crate::link::{Parameter, column};
+use crate::link::column;
+use crate::schema::installation;
 
 const SETTINGS: &str = "
     SELECT current_setting('server_version'), current_setting('server_encoding'),
@@ -44,23 +44,6 @@ const OLDEST_HOLDER: &str = "
         FROM pg_stat_activity
         WHERE pid <> pg_backend_pid() AND usesysid IS NOT NULL AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
     ) AS holders (name, transactions, since, place) WHERE transactions > 0 ORDER BY transactions DESC, place, since LIMIT 1";
-
-/// It reads only catalogs, since even the name of a table needs a permission on its schema. `$1` is the schema's name.
-const PERMISSIONS: &str = "
-    SELECT EXISTS (SELECT FROM pg_class WHERE relnamespace = own.oid AND relname = 'version'),
-        coalesce(has_schema_privilege(own.oid, 'CREATE') AND has_schema_privilege(own.oid, 'USAGE'),
-            has_database_privilege(current_database(), 'CREATE')),
-        ARRAY(SELECT 'USAGE on the schema' WHERE NOT has_schema_privilege(own.oid, 'USAGE'))
-        || ARRAY(
-            SELECT format('%s on %s', string_agg(privilege, ', '), relname)
-            FROM pg_class, unnest('{SELECT, INSERT, UPDATE, DELETE}'::text[]) AS privilege
-            WHERE relnamespace = own.oid AND (relname = ANY ($2) OR relname = 'version' AND privilege = 'SELECT')
-                AND NOT has_table_privilege(pg_class.oid, privilege)
-            GROUP BY relname ORDER BY relname)
-        || ARRAY(
-            SELECT format('EXECUTE on %s', proname) FROM pg_proc
-            WHERE pronamespace = own.oid AND proname = ANY ($3) AND NOT has_function_privilege(pg_proc.oid, 'EXECUTE') ORDER BY 1)
-    FROM (SELECT (SELECT oid FROM pg_namespace WHERE nspname = $1)) AS own (oid)";
 
 /// A server and a connection to it.
 #[derive(Debug)]
@@ -103,20 +86,6 @@ pub struct Holder {
     pub transactions: i32,
     /// An ordinary role sees it only for its own and for prepared transactions.
     pub age: Option<Duration>,
-}
-
-/// Whether the role can use the schema.
-#[derive(Debug)]
-pub enum SchemaState {
-    /// It is not installed.
-    Missing {
-        /// Whether the role could install it.
-        may_create: bool,
-    },
-    /// The role lacks these permissions.
-    Forbidden(Vec<String>),
-    /// It has this version, which suits.
-    Ready(i32),
 }
 
 impl Admin {
@@ -179,19 +148,6 @@ impl Admin {
     /// # Errors
     /// When it is too new.
     pub async fn schema(&self) -> Result<SchemaState, Error> {
-        let (name, Objects { tables, routines }) =
-            (self.target.schema.name(), Objects::of(&self.target.schema));
-        let parameters: [Parameter<'_>; 3] =
-            [(&name, Type::TEXT), (&tables, Type::TEXT_ARRAY), (&routines, Type::TEXT_ARRAY)];
-        let row = self.row(PERMISSIONS, &parameters).await?;
-        let (missing, lacking) =
-            (SchemaState::Missing { may_create: column(&row, 1)? }, column::<Vec<_>>(&row, 2)?);
-        Ok(match column(&row, 0)? {
-            false => missing,
-            true if lacking.is_empty() => {
-                self.target.version(&self.session).await?.map_or(missing, SchemaState::Ready)
-            }
-            true => SchemaState::Forbidden(lacking),
-        })
+        installation(&self.target.schema).state(&self.session).await.map_err(|fault| self.target.error(fault))
     }
 }
