@@ -70,7 +70,7 @@ pub use prefetch::{PREFETCH_REFUSED, Prefetch, QueueLoad, SharedPrefetch};
 pub use publisher_connection::PublisherConnection;
 pub use session::Session;
 #[doc(hidden)]
-pub use session::{AskUnsettled, Unsettled};
+pub use session::{AskUnsettled, HeldRow, Unsettled};
 pub use subscription::{Offset, Subscription};
 pub use topology::{Binding, Exchange, ExchangeKind, Queue, QueueKind, Topology};
 pub use transport::Transport;

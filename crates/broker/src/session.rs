@@ -22,6 +22,20 @@ pub struct Unsettled {
     pub held: Vec<u64>,
 }
 
+/// The row of a delivery in a broker that is a database.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeldRow {
+    /// What the server has said of itself and of the database.
+    pub database: String,
+    /// The broker's schema.
+    pub schema: String,
+    /// Who has claimed the row.
+    pub owner: i64,
+    /// Its id.
+    pub id: i64,
+}
+
 /// Says which they are now.
 #[doc(hidden)]
 pub type AskUnsettled = Arc<dyn Fn() -> Unsettled + Send + Sync>;
@@ -126,6 +140,12 @@ pub trait Session: Send + Sync {
     /// delivers a message again without marking it, and only this tells it from an equal one.
     #[doc(hidden)]
     fn publication(&self, _tag: u64) -> Option<String> {
+        None
+    }
+
+    /// The row of an unsettled delivery. Whoever deletes that while its owner still has it acknowledges the delivery.
+    #[doc(hidden)]
+    fn held_row(&self, _tag: u64) -> Option<HeldRow> {
         None
     }
 

@@ -1,4 +1,4 @@
-//! `celeriac postgres migrate`: installs the schema of the broker, or prints its SQL.
+//! `celeriac postgres migrate`: installs the schema of the broker or of the limit store, or prints its SQL.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -7,6 +7,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use celeriac::cli::parts;
 use celeriac_broker::Transport;
 use celeriac_broker::url::split;
+use celeriac_limits::PostgresTarget;
 use celeriac_postgres::PostgresTransport;
 use celeriac_postgres::admin::{self, Admin, Migration};
 use clap::error::ErrorKind;
@@ -15,7 +16,7 @@ use clap::{CommandFactory, Parser};
 use crate::python::{self, Globals, Stop};
 use crate::table::say;
 
-/// Manage the schema of a PostgreSQL database that is used as a broker.
+/// Manage the schema of a PostgreSQL database that is used as a broker or a limit store.
 #[derive(Debug, Parser)]
 #[command(name = "postgres", bin_name = "celeriac [-A APP] postgres")]
 pub enum Command {
@@ -30,34 +31,63 @@ pub enum Command {
         /// The broker's URL; that of the app, or CELERY_BROKER_URL, by default.
         #[arg(short, long, value_name = "URL")]
         broker: Option<String>,
+        /// Install the limit store instead of the broker, at celeriac_limits_url of the app or at CELERIAC_LIMITS_URL.
+        #[arg(long, conflicts_with = "broker")]
+        limits: bool,
     },
 }
 
 /// Runs a command line, whose command is at this position.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let globals = Globals::read(&words[..at]);
-    let Command::Migrate { sql, role, broker } = match Command::try_parse_from(&words[at..]) {
+    let Command::Migrate { sql, role, broker, limits } = match Command::try_parse_from(&words[at..]) {
         Ok(command) => command,
         Err(error) if globals.may_have_app() => return python::plugin::run_or_exit(words, at, &error),
         Err(error) => error.exit(),
     };
-    // The app's transport options may name the schema, so they apply to another URL too.
-    let own = broker.iter().flat_map(|url| ["-b".to_owned(), url.clone()]);
-    let of_app: Vec<_> = words[..at].iter().cloned().chain(own).chain([words[at].clone()]).collect();
-    let url = match broker.or(globals.broker).filter(|_| !globals.has_app) {
-        Some(url) => url,
-        None => python::broker(&of_app)
-            .ok_or_else(|| usage("There is no broker. Name it with -b, -A or CELERY_BROKER_URL."))??,
-    };
-    let transport = transport(&url)?;
-    if sql {
-        let script = admin::script(&transport, role.as_deref())
-            .map_err(|reason| usage(&format!("{reason}; name the role with --role")))?;
-        std::io::stdout().write_all(script.as_bytes()).context("cannot write to standard output")?;
+    let role = role.as_deref();
+    if limits {
+        let store = limit_store(&words[..=at], &globals)?;
+        match sql {
+            true => print(store.installation.script(&store.address, role))?,
+            false => parts::on_one_thread(|| migrate_limits(&store))??,
+        }
     } else {
-        parts::on_one_thread(|| migrate(&transport))??;
+        let transport = transport(&broker_url(&words[..=at], globals, broker)?)?;
+        match sql {
+            true => print(admin::script(&transport, role))?,
+            false => parts::on_one_thread(|| migrate(&transport))??,
+        }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The words end with the command.
+fn broker_url(words: &[String], globals: Globals, given: Option<String>) -> Result<String, Stop> {
+    // The app's transport options may name the schema, so they apply to another URL too.
+    let (before, command) = words.split_at(words.len() - 1);
+    let own = given.iter().flat_map(|url| ["-b".to_owned(), url.clone()]);
+    let of_app: Vec<_> = before.iter().cloned().chain(own).chain(command.iter().cloned()).collect();
+    match given.or(globals.broker).filter(|_| !globals.has_app) {
+        Some(url) => Ok(url),
+        None => python::broker(&of_app)
+            .ok_or_else(|| usage("There is no broker. Name it with -b, -A or CELERY_BROKER_URL."))?,
+    }
+}
+
+fn limit_store(words: &[String], globals: &Globals) -> Result<PostgresTarget, Stop> {
+    let url = match parts::variable("CELERIAC_LIMITS_URL").filter(|_| !globals.has_app) {
+        Some(url) => url,
+        None => python::limits_url(words).ok_or_else(|| {
+            usage("There is no limit store. Set celeriac_limits_url in the app, or CELERIAC_LIMITS_URL.")
+        })??,
+    };
+    Ok(PostgresTarget::new(&url).map_err(anyhow::Error::from)?)
+}
+
+fn print(script: Result<String, String>) -> Result<()> {
+    let script = script.map_err(|reason| usage(&format!("{reason}; name the role with --role")))?;
+    std::io::stdout().write_all(script.as_bytes()).context("cannot write to standard output")
 }
 
 fn transport(url: &str) -> Result<PostgresTransport> {
@@ -76,6 +106,16 @@ async fn migrate(transport: &PostgresTransport) -> Result<()> {
         Migration::Found(version) => {
             format!("Nothing to do: the schema {schema} in {url} has version {version}")
         }
+    });
+    Ok(())
+}
+
+async fn migrate_limits(store: &PostgresTarget) -> Result<()> {
+    let (installation, url) = (&store.installation, &store.display_url);
+    let place = format!("the limit store in the schema {} in {url}", installation.schema.name());
+    say(&match store.migrate().await? {
+        None => format!("Installed version {} of {place}", installation.version),
+        Some(version) => format!("Nothing to do: {place} has version {version}"),
     });
     Ok(())
 }

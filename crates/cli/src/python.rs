@@ -82,6 +82,15 @@ impl Globals {
 
 /// The URL of the app's broker, for a command with an app and without a broker. `None` without an app.
 pub fn broker(words: &[String]) -> Option<Result<String, Stop>> {
+    Some(urls(words)?.map(|urls| urls.broker))
+}
+
+/// The same for `celeriac_limits_url`, which the app may lack.
+pub fn limits_url(words: &[String]) -> Option<Result<String, Stop>> {
+    urls(words)?.map(|urls| urls.limits).transpose()
+}
+
+fn urls(words: &[String]) -> Option<Result<broker::Urls, Stop>> {
     let (at, _) = parse::command(words)?;
     Globals::read(&words[..at]).may_have_app().then(|| broker::of(&words[..at]))
 }

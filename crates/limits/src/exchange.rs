@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use celeriac_broker::HeldRow;
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::keys::Keys;
 
@@ -14,9 +15,9 @@ pub const MAX_STEP: f64 = 2.5;
 /// How long a unique task keeps its lock while its retry is in the broker, where it may get lost.
 pub const RETRY_GAP: f64 = 600.0;
 
-/// What both stores go by.
+/// What all stores go by.
 #[derive(Clone, Copy, Serialize)]
-#[cfg_attr(not(any(feature = "redis", feature = "sqlite")), expect(dead_code))]
+#[cfg_attr(not(any(feature = "postgres", feature = "redis", feature = "sqlite")), expect(dead_code))]
 pub(crate) struct Constants {
     /// The version of the stored format.
     pub version: u32,
@@ -43,7 +44,7 @@ pub(crate) struct Constants {
     pub brokers: u32,
 }
 
-#[cfg(any(feature = "redis", feature = "sqlite"))]
+#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
 pub(crate) const CONSTANTS: Constants = Constants {
     version: 1,
     lease: LEASE,
@@ -172,9 +173,19 @@ pub struct Offer {
     /// The id of a holder that had no result after this call came.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follows: Option<String>,
+    /// Where a broker in PostgreSQL has it. A store in the same database deletes that row as it stores the message.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_row")]
+    pub row: Option<HeldRow>,
     /// What the worker that takes it gets.
     #[serde(skip)]
     pub message: Bytes,
+}
+
+fn serialize_row<S: Serializer>(row: &Option<HeldRow>, serializer: S) -> Result<S::Ok, S::Error> {
+    let fields = row.as_ref().map(|HeldRow { database, schema, owner, id }| {
+        serde_json::json!({"database": database, "schema": schema, "owner": owner, "id": id})
+    });
+    fields.serialize(serializer)
 }
 
 /// A permit of a client. It has all that is needed to restore it.

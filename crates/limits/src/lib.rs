@@ -24,11 +24,12 @@
 //! | fault | why no task is lost and no limit is exceeded |
 //! |---|---|
 //! | A worker dies before it acknowledges what it has stored. | The store knows a message with a random id when it comes again. Others run twice. |
+//! | The same, with the broker in the store's database. | One transaction stores the message and deletes its row. |
 //! | A reply is lost. | The next exchange lists all permits of the worker. The store takes back the others. |
 //! | A request arrives late. | It has a lower number than the last one, and is ignored. |
 //! | The store is away, or its clock is set. | Leases age by at most [`MAX_STEP`] between two exchanges. |
 //! | The store loses its last changes, or a frozen worker wakes. | The worker's list restores its permits. After a reconnect, workers take nothing for a second. |
-//! | A replica takes over. | No reply counts before all replicas have its changes. |
+//! | A replica takes over. | No reply counts before all replicas have its changes. PostgreSQL waits for its synchronous ones. |
 //! | Redis is full. | It refuses offers only, so its tasks still run. |
 //!
 //! Workers of 0.3 use the same data at the same time. They keep what they do not know, but do not update it. So all that was
@@ -39,7 +40,7 @@
 //! | `broker` | tells which entries came from a client's own broker |
 //! | `keys` | reads the options of a task, and makes the keys of a call |
 //! | `exchange`, `listing` | what workers and operators ask a store |
-//! | `store` | Redis and SQLite, which pass the same tests |
+//! | `store` | Redis, PostgreSQL and SQLite, which pass the same tests |
 
 #![doc(hidden)]
 
@@ -56,6 +57,8 @@ pub use self::exchange::{
 };
 pub use self::keys::{Keys, Limits, OBJECT, Options, Parameter, Parameters};
 pub use self::listing::{Entry, Lane, Listing, Lock, Query};
+#[cfg(feature = "postgres")]
+pub use self::store::PostgresTarget;
 pub use self::store::{Client, Error, Store};
 
 /// The header of an expired message that an operator has cancelled. Its chain ends, and its errbacks are called.

@@ -1,5 +1,7 @@
 //! The store that `celeriac_limits_url` names.
 
+#[cfg(feature = "postgres")]
+mod postgres;
 #[cfg(feature = "redis")]
 mod redis;
 #[cfg(feature = "sqlite")]
@@ -14,6 +16,8 @@ use uuid::Uuid;
 
 pub use self::backend::Error;
 use self::backend::{Backend, Sender};
+#[cfg(feature = "postgres")]
+pub use self::postgres::Target as PostgresTarget;
 use crate::exchange::{Exchange, Reply};
 use crate::listing::{Listing, Query};
 
@@ -31,14 +35,18 @@ impl Store {
         if celeriac_redis_client::serves(url) {
             return Ok(Store(Arc::new(redis::Redis::new(url)?)));
         }
+        #[cfg(feature = "postgres")]
+        if PostgresTarget::serves(url) {
+            return Ok(Store(Arc::new(postgres::Postgres::new(url)?)));
+        }
         #[cfg(feature = "sqlite")]
         if url.starts_with("sqlite:") {
             return Ok(Store(Arc::new(sqlite::Sqlite::new(url)?)));
         }
-        let reason = if cfg!(all(feature = "redis", feature = "sqlite")) {
-            "expected redis://HOST/DB or sqlite:FILE"
-        } else {
-            "expected redis://HOST/DB or sqlite:FILE; a Rust program needs the feature of that name"
+        let expected = "expected redis://HOST/DB, postgresql://HOST/DB or sqlite:FILE";
+        let reason = match cfg!(all(feature = "postgres", feature = "redis", feature = "sqlite")) {
+            true => expected.to_owned(),
+            false => format!("{expected}; a Rust program needs the feature redis, postgres or sqlite"),
         };
         Err(Error::new(&sanitize(url, "**"), reason))
     }

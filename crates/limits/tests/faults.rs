@@ -169,7 +169,13 @@ async fn a_store_that_goes_back_in_time_or_is_deleted_says_so() {
 
 #[tokio::test]
 async fn invalid_urls_are_refused_without_their_passwords() {
-    for url in ["amqp://u:s3cret@h//", "redis://:s3cret@h/x", "sqlite:", "s3cret"] {
+    for url in [
+        "amqp://u:s3cret@h//",
+        "redis://:s3cret@h/x",
+        "sqlite:",
+        "postgresql://u:s3cret@h/d?schema=a.b",
+        "s3cret",
+    ] {
         let error = Store::new(url).err().unwrap().to_string();
         assert!(!error.contains(":s3cret"), "{error}");
     }

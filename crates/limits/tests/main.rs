@@ -1,4 +1,4 @@
-//! What both stores must do.
+//! What all stores must do.
 
 #![allow(clippy::unwrap_used)]
 
@@ -6,6 +6,7 @@ mod brokers;
 mod eviction;
 mod faults;
 mod passing;
+mod postgres;
 mod rules;
 mod support;
 mod unique;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use celeriac_limits::HoldState::{Acknowledged, Ended, Requeued, Returned, Skipped};
 use celeriac_limits::{Exchange, Keys, Offer, Query};
 
-use crate::support::{HOUR, Worker, both, lanes, offer, on_each, source, unique};
+use crate::support::{HOUR, Worker, all, lanes, offer, on_each, source, unique};
 
 fn rated(id: &str) -> Offer {
     let offer = offer(id);
@@ -114,8 +114,8 @@ mod long {
     use super::*;
 
     #[tokio::test]
-    async fn both_stores_answer_random_requests_alike_and_end_empty() {
-        let (stores, _dir) = both();
+    async fn all_stores_answer_random_requests_alike_and_end_empty() {
+        let (stores, _dir) = all();
         let mut transcripts = Vec::new();
         for store in &stores {
             let (mut seed, mut transcript) = (50_u64, Vec::new());
@@ -151,6 +151,8 @@ mod long {
             );
             transcripts.push(transcript);
         }
-        assert_eq!(transcripts[0].iter().zip(&transcripts[1]).find(|(one, other)| one != other), None);
+        for transcript in &transcripts[1..] {
+            assert_eq!(transcripts[0].iter().zip(transcript).find(|(one, other)| one != other), None);
+        }
     }
 }

@@ -5,21 +5,25 @@ use std::time::{Duration, Instant};
 use celeriac_limits::{
     Client, Exchange, Hold, HoldState, Keys, Offer, Query, Reply, Rule, Source, Store, Taken, Verdict, Want,
 };
-use celeriac_testkit::{TempDir, redis, unique_name};
+use celeriac_testkit::{TempDir, postgres, redis, unique_name};
 
 pub const HOUR: u64 = 3_600_000_000;
 
 /// Runs a test on an empty store of each kind at once.
 pub async fn on_each(test: impl AsyncFn(Store)) {
-    let (stores, _dir) = both();
-    let [first, second] = stores;
-    tokio::join!(test(first), test(second));
+    let ([first, second, third], _dir) = all();
+    tokio::join!(test(first), test(second), test(third));
 }
 
-pub fn both() -> ([Store; 2], TempDir) {
+pub fn all() -> ([Store; 3], TempDir) {
     let dir = TempDir::new();
-    let urls = [redis().fresh_url(), format!("sqlite:///{}", dir.path().join("limits.db").display())];
-    (urls.map(|url| Store::new(&url).unwrap()), dir)
+    let file = format!("sqlite:///{}", dir.path().join("limits.db").display());
+    ([redis().fresh_url(), file, postgres_url()].map(|url| Store::new(&url).unwrap()), dir)
+}
+
+/// A schema of its own on the shared server.
+pub fn postgres_url() -> String {
+    format!("{}?schema=limits_{}", postgres().url("postgres"), unique_name())
 }
 
 pub fn source(task: &str) -> Source {
@@ -41,6 +45,7 @@ pub fn offer(id: &str) -> Offer {
         parent: None,
         overrides: None,
         follows: None,
+        row: None,
         message: id.to_owned().into(),
     }
 }

@@ -23,10 +23,17 @@ fn on_redis() -> Project {
     Project::on_redis(APP).with(URL, "sqlite:limits.db")
 }
 
+/// The store is in the broker's database.
+fn on_postgres() -> Project {
+    let project = Project::on_postgres(APP);
+    let url = project.broker.clone();
+    project.with(URL, url)
+}
+
 /// Runs a test on each broker and each store at once.
 fn on_each(test: impl Fn(Project) + Sync) {
     std::thread::scope(|scope| {
-        for project in [on_rabbitmq(), on_redis()] {
+        for project in [on_rabbitmq(), on_redis(), on_postgres()] {
             scope.spawn(|| test(project));
         }
     });

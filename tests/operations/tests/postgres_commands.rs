@@ -93,6 +93,33 @@ mod ci {
     use super::*;
 
     #[test]
+    fn a_role_without_create_keeps_limits_after_the_printed_sql() {
+        let mut site = Site::new(postgres());
+        let setup = "app.conf.celeriac_limits_url = os.environ['ADDRESS']\nadd.concurrency_limit = 1";
+        site.set("SETUP", setup);
+        site.sql(&site.run("postgres migrate --sql", 0));
+        let hint = "celeriac postgres migrate --limits --sql";
+        assert_has(
+            &site.run("postgres migrate --limits", 1),
+            &["permission denied for schema celeriac", hint],
+        );
+        assert_has(
+            &site.run("check --timeout 60", 1),
+            &["its tables are missing, and the role may not", hint],
+        );
+
+        site.sql(&site.run("postgres migrate --limits --sql", 0));
+        assert_has(&site.run("postgres migrate --limits", 0), &["Nothing to do", "has version 1"]);
+        let running = site.project.worker(Program::Celeriac, &["-P", "solo"]);
+        assert_eq!(site.project.in_app("print(add.delay(2, 3).get(timeout=60))"), "5");
+        stop(&running);
+        assert_ne!(site.sql("SELECT count(*) FROM celeriac.limit_known"), "0", "it has passed the store");
+
+        site.sql(&format!("REVOKE UPDATE ON celeriac.limit_flush FROM \"{}\"", site.role));
+        assert_has(&site.run("check --timeout 60", 1), &["the role lacks UPDATE on limit_flush", hint]);
+    }
+
+    #[test]
     fn a_role_without_create_works_after_the_printed_sql() {
         let mut site = Site::new(postgres());
         site.set("SETUP", "app.conf.broker_transport_options = {'schema': 'Tasks-1'}");
@@ -131,6 +158,7 @@ fn migrate_needs_one_url_and_sql_needs_no_server() {
         (Project::without_servers(""), format!("postgresql://a:s3cret@127.0.0.1:{}/b", free_port()));
     for (line, code, text) in [
         ("postgres migrate".to_owned(), 2, "There is no broker"),
+        ("postgres migrate --limits".to_owned(), 2, "There is no limit store"),
         (format!("postgres migrate -b {away}"), 1, "cannot connect to"),
         (format!("postgres migrate -b {away};{away}"), 1, "several URLs"),
         (format!("postgres migrate -b {away}?schema=a.b"), 1, "schema must have"),
@@ -146,6 +174,18 @@ fn migrate_needs_one_url_and_sql_needs_no_server() {
             "{line}: {ended:?}"
         );
     }
+}
+
+#[test]
+fn check_names_only_the_settings_of_another_broker_that_have_no_effect() {
+    let mut site = Site::new(postgres());
+    site.sql(&format!("GRANT CREATE ON DATABASE {} TO \"{}\"", site.database, site.role));
+    let options = "{'priority_order': 'lowest_first', 'confirm_publish': True, 'max_retries': 1, 'sep': ':'}";
+    let setup = format!("app.conf.update(broker_use_ssl=True, broker_transport_options={options})");
+    site.set("SETUP", format!("{setup}\napp.conf.broker_url += '?sslmode=prefer'"));
+    let findings = site.run("check --json --timeout 60", 0);
+    assert_has(&findings, &["the lowest runs first", "broker_use_ssl has no", "sep has no"]);
+    assert!(!findings.contains("confirm_publish") && !findings.contains("max_retries"), "{findings}");
 }
 
 #[test]

@@ -26,7 +26,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         "celeriac-results",
         &["celeriac-broker", "celeriac-postgres-client", "celeriac-protocol", "celeriac-redis-client"],
     ),
-    ("celeriac-limits", REDIS),
+    (
+        "celeriac-limits",
+        &["celeriac-broker", "celeriac-postgres-client", "celeriac-protocol", "celeriac-redis-client"],
+    ),
     (
         "celeriac-worker",
         &["celeriac-broker", "celeriac-cluster", "celeriac-limits", "celeriac-protocol", "celeriac-results"],

@@ -107,8 +107,8 @@ impl AppBuilder {
         self.config(|config| config.result_backend = url.into())
     }
 
-    /// Sets the URL of the Redis or the SQLite file in which tasks wait for limits such as `concurrency_limit`
-    /// (`celeriac_limits_url`). Without it, these have no effect.
+    /// Sets the URL of the Redis, the PostgreSQL database or the SQLite file in which tasks wait for limits such as
+    /// `concurrency_limit` (`celeriac_limits_url`). Without it, these have no effect.
     pub fn limits_url(self, url: impl Into<String>) -> Self {
         self.extra_config(|extra| extra.celeriac_limits_url = Some(url.into()))
     }

@@ -32,7 +32,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
             findings
                 .about(Area::App, None)
                 .warning("limits", warning)
-                .advise("Set it to a Redis or an SQLite file.");
+                .advise("Set it to a Redis, a PostgreSQL database or an SQLite file.");
         }
         return;
     };

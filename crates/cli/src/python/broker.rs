@@ -1,4 +1,4 @@
-//! Finds the broker of an app, for celeriac's own commands that need nothing else of it.
+//! Finds the servers of an app, for celeriac's own commands that need nothing else of it.
 
 use std::env;
 use std::path::Path;
@@ -11,12 +11,18 @@ use super::error::Stop;
 use super::parse::parse;
 use super::start_message::start_message;
 
-/// The URL that a worker with these options would use, with the transport options as parameters. This imports
-/// the app and stops its process again.
+/// The URLs that a worker would use.
+pub struct Urls {
+    /// It has the transport options as parameters.
+    pub broker: String,
+    pub limits: Option<String>,
+}
+
+/// Those of a worker with these options. This imports the app and stops its process again.
 ///
 /// # Errors
 /// When the command line is invalid, or the app cannot be loaded.
-pub fn of(globals: &[String]) -> Result<String, Stop> {
+pub fn of(globals: &[String]) -> Result<Urls, Stop> {
     let given = parse(globals).map_err(Stop::Usage)?;
     let python = env::current_dir()
         .context("cannot read the current directory")?
@@ -30,6 +36,7 @@ pub fn of(globals: &[String]) -> Result<String, Stop> {
             MainProcess::start(&python, &start_message(&given, globals).into(), &[]).await?;
         main.stop().await;
         let report = Report::read(&report).map_err(anyhow::Error::from)?;
-        Ok(report.read.url)
+        let limits = report.extra_config().map_err(anyhow::Error::from)?.celeriac_limits_url;
+        Ok(Urls { broker: report.read.url, limits: limits.filter(|url| !url.is_empty()) })
     })
 }

@@ -7,7 +7,7 @@ use crate::exchange::{Exchange, Reply};
 use crate::listing::{Listing, Query};
 
 /// For how many seconds a store remembers the name that a machine has adopted.
-#[cfg(any(feature = "redis", feature = "sqlite"))]
+#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
 pub(super) const ADOPTION: f64 = 30.0 * 86_400.0;
 
 /// The URL of a store without its passwords, and why it cannot be used.

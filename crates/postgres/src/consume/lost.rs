@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Mutex;
 
 use celeriac_broker::{AskUnsettled, Error, Unsettled};
+use celeriac_postgres_client::DATABASE;
 use tokio_postgres::types::Type;
 
 use super::poll::End;
@@ -42,19 +43,22 @@ pub(super) struct Inheritance {
     pub kept: Vec<i64>,
 }
 
-/// What the schema's functions of these names answer.
+/// What the schema's functions of these names answer, and which database has them.
 #[derive(Clone, Default)]
 pub(super) struct Marks {
     mark: String,
     timeline: String,
     pub is_replicated: bool,
+    pub database: Option<String>,
 }
 
 impl Marks {
     pub async fn read(link: &Link) -> Result<Self, Error> {
-        let row =
-            link.row("SELECT @schema@.mark(), @schema@.timeline(), @schema@.is_replicated()", &[]).await?;
-        Ok(Marks { mark: column(&row, 0)?, timeline: column(&row, 1)?, is_replicated: column(&row, 2)? })
+        let sql =
+            format!("SELECT @schema@.mark(), @schema@.timeline(), @schema@.is_replicated(), {DATABASE}");
+        let row = link.row(&sql, &[]).await?;
+        let (mark, timeline) = (column(&row, 0)?, column(&row, 1)?);
+        Ok(Marks { mark, timeline, is_replicated: column(&row, 2)?, database: column(&row, 3)? })
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use celeriac_broker::presence::{self, Presence};
-use celeriac_broker::{AskUnsettled, Claim, Error, LeaseTerms};
+use celeriac_broker::{AskUnsettled, Claim, Error, HeldRow, LeaseTerms};
 use tokio::sync::{Notify, watch};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
@@ -18,6 +18,7 @@ use super::wakeups::Wakeups;
 use crate::life::{self, Life};
 use crate::link::{Link, Parameter};
 use crate::lock::lock;
+use crate::schema::Schema;
 use crate::server::Server;
 use crate::topology::lapsed;
 
@@ -43,6 +44,7 @@ pub(crate) struct Owner {
     pub(super) claim: Arc<Claim>,
     /// Subscriptions change one at a time, so that the server and the state agree.
     pub(super) subscribing: tokio::sync::Mutex<()>,
+    schema: Schema,
     terms: Option<LeaseTerms>,
     /// The server's, for a worker.
     marks: Mutex<Marks>,
@@ -74,6 +76,7 @@ impl Owner {
             life,
             claim: Arc::default(),
             subscribing: tokio::sync::Mutex::default(),
+            schema: server.target.schema.clone(),
             terms,
             marks: Mutex::new(marks),
             state: Mutex::new(State::new(terms.is_some(), listens, asked)),
@@ -124,6 +127,12 @@ impl Owner {
             }
         }
         self.confirmed().await
+    }
+
+    /// One of its rows, as others in the database name it.
+    pub(super) fn held_row(&self, id: i64) -> Option<HeldRow> {
+        let (schema, database) = (self.schema.name().to_owned(), lock(&self.marks).database.clone()?);
+        Some(HeldRow { database, schema, owner: self.id, id })
     }
 
     pub fn silence(&self) -> Duration {

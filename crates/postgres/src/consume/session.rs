@@ -2,7 +2,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
-use celeriac_broker::{AskUnsettled, Claim, Error, Inbox, Prefetch, Session, Settlement, Subscription};
+use celeriac_broker::{
+    AskUnsettled, Claim, Error, HeldRow, Inbox, Prefetch, Session, Settlement, Subscription,
+};
 use celeriac_protocol::Map;
 use tokio::sync::mpsc;
 use tokio_postgres::types::Type;
@@ -147,6 +149,14 @@ impl Session for PostgresSession {
             Place::Row { publication, .. } => Some(publication.clone()).filter(|id| !id.is_empty()),
             _ => None,
         }
+    }
+
+    fn held_row(&self, tag: u64) -> Option<HeldRow> {
+        let owner = &self.0.owner;
+        let Place::Row { id, .. } = *owner.state().session(self.0.id).ok()?.held.place(tag)? else {
+            return None;
+        };
+        owner.held_row(id)
     }
 
     fn claim(&self) -> Option<Arc<Claim>> {

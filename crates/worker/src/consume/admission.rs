@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use celeriac_broker::HeldRow;
 use celeriac_limits::{Source, Verdict};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -121,10 +122,11 @@ impl Admission {
         &mut self,
         request: Box<Request>,
         publication: Option<String>,
+        row: Option<HeldRow>,
         receiver: &mut Receiver,
     ) {
         self.wake_at = Some(Instant::now());
-        match offer(&self.consumer, &request.info, publication).await {
+        match offer(&self.consumer, &request.info, publication, row).await {
             Ok(offer) => {
                 self.offers.push(Pending { request, offer, since: Instant::now(), scheduled_holder: None })
             }

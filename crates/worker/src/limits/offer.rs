@@ -1,6 +1,6 @@
 //! Makes the keys of a request, and its form in the store.
 
-use celeriac_broker::{Envelope, QueueKind};
+use celeriac_broker::{Envelope, HeldRow, QueueKind};
 use celeriac_limits::{Keys, Offer, Rule, Source};
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::outline::{Outline, Part};
@@ -38,6 +38,7 @@ pub(crate) async fn offer(
     consumer: &Consumer,
     info: &RequestInfo,
     publication: Option<String>,
+    row: Option<HeldRow>,
 ) -> Result<Offer, NoOffer> {
     let (origin, task) = (&info.origin, &info.task.name);
     let keys = match &info.task.task.limits {
@@ -83,6 +84,7 @@ pub(crate) async fn offer(
         age: 0.0,
         overrides: None,
         follows: None,
+        row,
         message: message.into(),
     })
 }

@@ -67,8 +67,10 @@ impl DeliveryLoop {
                 }
                 Action::Offer(task) => {
                     if let Some(admission) = &mut self.admission {
-                        let publication = task.ack.tag().and_then(|tag| self.session.publication(tag));
-                        admission.offer(task, publication, &mut self.dispatcher.receiver).await;
+                        let tag = task.ack.tag();
+                        let publication = tag.and_then(|tag| self.session.publication(tag));
+                        let row = tag.and_then(|tag| self.session.held_row(tag));
+                        admission.offer(task, publication, row, &mut self.dispatcher.receiver).await;
                     }
                 }
                 Action::Ask { question, is_first } => {

@@ -1,0 +1,112 @@
+//! The one connection to the server. It is replaced after any failure.
+
+use std::time::Duration;
+
+use celeriac_postgres_client::{Fault, SchemaState, Session, connect_to_primary};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+use tokio_postgres::Row;
+use tokio_postgres::types::{ToSql, Type};
+
+use super::schema::{MIGRATE, Target};
+use crate::store::backend::Error;
+
+/// How long an answer may take at first. A worker has time for a second attempt within its lease.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// A request that is repeated goes to the end of the server's line. So each timeout doubles the time, up to this.
+const MAX_TIMEOUT: Duration = Duration::from_secs(96);
+
+/// What a statement needs.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Access {
+    /// Only the server.
+    Server,
+    /// The tables, if they exist. An operator must not create tables that the workers' role cannot use.
+    Read,
+    /// The tables, which are installed if necessary.
+    Change,
+}
+
+pub(super) struct Link {
+    pub target: Target,
+    state: Mutex<State>,
+}
+
+struct State {
+    open: Option<Open>,
+    timeout: Duration,
+}
+
+struct Open {
+    session: Session,
+    has_tables: bool,
+}
+
+impl Link {
+    pub(super) fn new(target: Target) -> Self {
+        for setting in &target.address.ignored {
+            tracing::warn!("The limit store {} ignores {setting}", target.display_url);
+        }
+        Link { target, state: Mutex::new(State { open: None, timeout: TIMEOUT }) }
+    }
+
+    /// The row with which a statement answers. `@schema@` stands for the schema. A read has none without the tables.
+    pub(super) async fn ask(
+        &self,
+        sql: &str,
+        parameters: &[(&(dyn ToSql + Sync), Type)],
+        access: Access,
+    ) -> Result<Option<Row>, Error> {
+        let state = &mut *self.state.lock().await;
+        let mut open = match state.open.take().filter(|open| !open.session.client.is_closed()) {
+            Some(open) => open,
+            None => {
+                let (session, _) =
+                    connect_to_primary(&self.target.address).await.map_err(|fault| self.error(fault))?;
+                Open { session, has_tables: false }
+            }
+        };
+        let asking = async {
+            if access != Access::Server && !open.has_tables {
+                open.has_tables = self.prepare(&open.session, access).await?;
+                if !open.has_tables {
+                    return Ok(None);
+                }
+            }
+            let sql = self.target.installation.schema.apply(sql);
+            Ok::<_, Fault>(open.session.client.query_typed_opt(&sql, parameters).await?)
+        };
+        let (time, asked) = (state.timeout, Instant::now());
+        let Ok(answer) = timeout(time, asking).await else {
+            state.timeout = MAX_TIMEOUT.min(2 * time);
+            return Err(self.error(format!("no answer in {time:.0?}")));
+        };
+        let row = answer.map_err(|fault| self.error(fault))?;
+        // It shrinks slowly, since quick requests lie between those with large messages.
+        let shortest = TIMEOUT.max(time - time / 8);
+        *state = State { open: Some(open), timeout: (2 * asked.elapsed()).clamp(shortest, MAX_TIMEOUT) };
+        Ok(row)
+    }
+
+    /// Returns whether the tables are there.
+    async fn prepare(&self, session: &Session, access: Access) -> Result<bool, Fault> {
+        let installation = &self.target.installation;
+        match installation.state(session).await? {
+            SchemaState::Ready(_) => Ok(true),
+            SchemaState::Missing { may_create: true } if access == Access::Read => Ok(false),
+            SchemaState::Missing { may_create: true } => installation.install(session).await.map(|_| true),
+            SchemaState::Missing { may_create: false } => Err(Fault::Refused(format!(
+                "its tables are missing, and the role may not create them; {MIGRATE}"
+            ))),
+            SchemaState::Forbidden(mut lacking) => {
+                let rest = if lacking.len() > 3 { " and more" } else { "" };
+                lacking.truncate(3);
+                Err(Fault::Refused(format!("the role lacks {}{rest}; {MIGRATE}", lacking.join("; "))))
+            }
+        }
+    }
+
+    fn error(&self, reason: impl ToString) -> Error {
+        Error::new(&self.target.display_url, reason)
+    }
+}

@@ -1,0 +1,82 @@
+-- The clock, the leases of clients, and what the store forgets.
+
+-- The clock after the time since its last exchange.
+CREATE FUNCTION @schema@.limit_advance(INOUT _clock @schema@.limit_clock) LANGUAGE plpgsql AS $$
+DECLARE
+    wall float8 := date_part('epoch', clock_timestamp());
+    step float8 := greatest(wall - _clock.wall, 0);
+BEGIN
+    _clock.tick := _clock.tick + 1;
+    _clock.wall := wall;
+    _clock.now := _clock.now + step;
+    _clock.lease := _clock.lease + least(step, @max_step@);
+END
+$$;
+
+-- Ends a client. The entries of its permits return to their lanes.
+CREATE FUNCTION @schema@.limit_dismiss(_client text, INOUT _clock @schema@.limit_clock) LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM @schema@.limit_release(permit, 'requeued', _clock.now)
+    FROM unnest(ARRAY(SELECT id FROM @schema@.limit_permit WHERE client = _client)) AS permit;
+    DELETE FROM @schema@.limit_client WHERE id = _client;
+    _clock.clients := _clock.clients - 1;
+END
+$$;
+
+-- Renews the lease of a client that was _known so, and dismisses those whose leases have ended. By the last reply that the
+-- client has got, its lease ends at _promised.
+CREATE FUNCTION @schema@.limit_renew(
+    _client @schema@.limit_client, _known @schema@.limit_client, _promised float8, INOUT _clock @schema@.limit_clock
+) LANGUAGE plpgsql AS $$
+DECLARE
+    -- Others may stand in line behind this request, so only their silence before it has arrived counts.
+    arrival float8 := _clock.lease - greatest(_clock.wall - date_part('epoch', statement_timestamp()), 0);
+    silent text;
+BEGIN
+    -- Without a lease, the clock has to be past its end. The reply may have rounded it.
+    IF coalesce(_known.lease, _clock.lease) < _promised - 1e-4 AND coalesce(abs(_clock.wall - _clock.lost_at) > @one_loss@, true) THEN
+        _clock.lost_at := _clock.wall;
+    END IF;
+    IF _known.id IS NULL THEN
+        INSERT INTO @schema@.limit_client VALUES (_client.*);
+        _clock.clients := _clock.clients + 1;
+    ELSE
+        UPDATE @schema@.limit_client SET number = _client.number, lease = _client.lease WHERE id = _client.id;
+    END IF;
+    -- With the lower bound, it passes each dead row only once.
+    FOREACH silent IN ARRAY ARRAY(SELECT id FROM @schema@.limit_client WHERE lease > _clock.dismissed AND lease <= arrival) LOOP
+        _clock := @schema@.limit_dismiss(silent, _clock);
+    END LOOP;
+    _clock.dismissed := greatest(_clock.dismissed, arrival);
+END
+$$;
+
+-- Deletes a bounded amount of what has no effect any more.
+CREATE FUNCTION @schema@.limit_forget(_now float8) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    most CONSTANT integer := 10000;
+BEGIN
+    DELETE FROM @schema@.limit_known WHERE ctid = ANY (ARRAY(SELECT ctid FROM @schema@.limit_known WHERE kept <= _now LIMIT most));
+    DELETE FROM @schema@.limit_start WHERE ctid = ANY (ARRAY(SELECT ctid FROM @schema@.limit_start WHERE kept <= _now LIMIT most));
+    DELETE FROM @schema@.limit_memo WHERE ctid = ANY (ARRAY(SELECT ctid FROM @schema@.limit_memo WHERE kept <= _now LIMIT most));
+    DELETE FROM @schema@.limit_retry WHERE ctid = ANY (ARRAY(SELECT ctid FROM @schema@.limit_retry WHERE kept <= _now LIMIT most));
+    DELETE FROM @schema@.limit_lock WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM @schema@.limit_lock WHERE entry IS NULL AND kept <= _now - @lock_lifetime@ LIMIT most));
+END
+$$;
+
+-- The name of a broker that a machine has adopted in place of its own.
+CREATE FUNCTION @schema@.limit_adopted(_own text) RETURNS text LANGUAGE sql STABLE AS $$
+    SELECT name FROM @schema@.limit_adoption WHERE own = _own
+$$;
+
+CREATE PROCEDURE @schema@.limit_adopt(_own text, _name text) LANGUAGE plpgsql AS $$
+BEGIN
+    COMMIT;
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    INSERT INTO @schema@.limit_adoption VALUES (_own, _name, now() + make_interval(secs => @adoption@))
+    ON CONFLICT (own) DO UPDATE SET name = excluded.name, ends_at = excluded.ends_at;
+    DELETE FROM @schema@.limit_adoption WHERE own IN (SELECT own FROM @schema@.limit_adoption WHERE ends_at < now() FOR UPDATE SKIP LOCKED);
+    COMMIT;
+END
+$$;

@@ -1,0 +1,151 @@
+-- Answers an Exchange with a Reply. `redis/exchange.lua` has the same steps.
+
+-- The texts of a list in JSON, as the names of this broker's sources.
+CREATE FUNCTION @schema@.limit_own_sources(_names jsonb, _own text[]) RETURNS text[] LANGUAGE plpgsql AS $$
+BEGIN
+    IF _names = '[]' THEN
+        RETURN '{}';
+    END IF;
+    RETURN ARRAY(SELECT @schema@.limit_own_source(name, _own) FROM jsonb_array_elements_text(_names) AS name);
+END
+$$;
+
+-- Acts on the permits that a client reports. Returns those whose entries another has got.
+CREATE FUNCTION @schema@.limit_report_all(_holds jsonb, _is_complete boolean, _client @schema@.limit_client, _now float8)
+RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE
+    hold record;
+    lost text[] := '{}';
+BEGIN
+    IF _is_complete THEN
+        PERFORM @schema@.limit_release(unlisted, 'returned', _now) FROM unnest(ARRAY(
+            SELECT id FROM @schema@.limit_permit
+            WHERE client = _client.id AND id NOT IN (SELECT listed ->> 'permit' FROM jsonb_array_elements(_holds) AS listed)
+        )) AS unlisted;
+    END IF;
+    FOR hold IN SELECT * FROM jsonb_to_recordset(_holds) AS (permit text, entry text, lane text, state text) LOOP
+        IF @schema@.limit_report((hold.permit, _client.id, hold.entry, hold.lane), hold.state, _client.hostname, _now) THEN
+            lost := lost || hold.permit;
+        END IF;
+    END LOOP;
+    RETURN lost;
+END
+$$;
+
+-- The caller has the store's lock. It returns NULL for a request that has arrived after a later one.
+CREATE FUNCTION @schema@.limit_answer(_sender jsonb, _request jsonb, _messages bytea[], _is_held boolean[]) RETURNS jsonb
+LANGUAGE plpgsql AS $$
+DECLARE
+    last @schema@.limit_clock := (SELECT one FROM @schema@.limit_clock AS one ORDER BY tick DESC LIMIT 1);
+    clock @schema@.limit_clock := @schema@.limit_advance(last);
+    client @schema@.limit_client := (_sender ->> 'id', _sender ->> 'hostname', (_sender -> 'number')::bigint, clock.lease + @lease@);
+    known @schema@.limit_client := (SELECT one FROM @schema@.limit_client AS one WHERE id = client.id);
+    own text[] := ARRAY(SELECT jsonb_array_elements_text(_request -> 'brokers'));
+    is_complete boolean := _request -> 'is_complete';
+    offered jsonb := jsonb_path_query_array(_request, '$.offers[*].source');
+    want jsonb;
+    wanted text[] := '{}';
+    counts numeric[] := '{}';
+    seized @schema@.limit_entry;
+    key text;
+    brokers text[] := '{}';
+    lost text[];
+    verdicts jsonb[] := '{}';
+    taken jsonb[];
+BEGIN
+    IF known.number >= client.number THEN
+        RETURN NULL;
+    END IF;
+    clock := @schema@.limit_renew(client, known, (_sender -> 'lease')::float8, clock);
+    IF is_complete THEN
+        brokers := @schema@.limit_brokers(own);
+    END IF;
+    lost := @schema@.limit_report_all(_request -> 'holds', is_complete, client, clock.now);
+    PERFORM @schema@.limit_note_retries(_request -> 'retries', client.id, (_request -> 'term')::bigint, clock.now);
+
+    FOR want IN SELECT jsonb_array_elements(_request -> 'wants') LOOP
+        key := @schema@.limit_own_source(want ->> 'source', own);
+        PERFORM @schema@.limit_declare(
+            key, (want #> '{rule, concurrency}')::bigint, (want #> '{rule, interval}')::bigint, offered @> (want -> 'source'),
+            client.id, clock);
+        IF (want -> 'count')::numeric > 0 THEN
+            wanted := wanted || key;
+            counts := counts || (want -> 'count')::numeric;
+        END IF;
+    END LOOP;
+    PERFORM @schema@.limit_note_service(
+        wanted || @schema@.limit_own_sources(_request -> 'serves', own), @schema@.limit_own_sources(_request -> 'rests', own), clock);
+    PERFORM @schema@.limit_review(clock.now, floor(clock.now * @reviews_a_second@) - floor(last.now * @reviews_a_second@));
+
+    IF offered <> '[]' THEN
+        verdicts := @schema@.limit_store_all(_request -> 'offers', _messages, _is_held, own, client.id, clock);
+    END IF;
+    taken := @schema@.limit_take_due(wanted, counts, (_request -> 'room')::numeric, client, clock.now);
+    FOR i IN 0 .. jsonb_array_length(_request -> 'seizes') - 1 LOOP
+        SELECT * INTO seized FROM @schema@.limit_entry WHERE id = _request -> 'seizes' ->> i;
+        IF FOUND AND seized.permit IS NULL THEN
+            taken := taken || @schema@.limit_take(seized, client, cardinality(taken), clock.now);
+        END IF;
+    END LOOP;
+    FOR i IN 0 .. jsonb_array_length(_request -> 'frees') - 1 LOOP
+        PERFORM @schema@.limit_free(_request -> 'frees' ->> i, clock.now);
+    END LOOP;
+    IF (_request -> 'leaves')::boolean THEN
+        clock := @schema@.limit_dismiss(client.id, clock);
+    END IF;
+
+    IF floor(clock.now) > floor(last.now) THEN
+        PERFORM @schema@.limit_forget(clock.now);
+    END IF;
+    UPDATE @schema@.limit_clock
+    SET (tick, wall, now, lease, dismissed, clients, lost_at) = ROW (clock.*) WHERE tick = last.tick;
+    RETURN jsonb_build_object(
+        'lost', lost, 'verdicts', verdicts, 'taken', taken, 'backlogs', @schema@.limit_backlogs(clock.now), 'clients', clock.clients,
+        'brokers', brokers, 'lost_at', clock.lost_at, 'lease', client.lease);
+END
+$$;
+
+-- Makes a change of the store in the current transaction, and answers with the Reply and the messages that it has taken.
+--
+-- The tables are empty at one moment and large at the next, so no plan may rely on statistics.
+CREATE FUNCTION @schema@.limit_change(_sender jsonb, _request jsonb, _messages bytea[], OUT reply jsonb, OUT contents bytea[])
+LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan
+SET lock_timeout = 0
+AS $$
+DECLARE
+    -- First, so that whoever has the store's lock waits for nobody.
+    is_held boolean[] := @schema@.limit_lock_rows(_request -> 'offers');
+BEGIN
+    PERFORM pg_advisory_xact_lock('@schema@.limit_clock'::regclass::oid::integer, 0);
+    reply := @schema@.limit_answer(_sender, _request, _messages, is_held);
+    IF is_held IS NOT NULL AND reply IS NOT NULL THEN
+        PERFORM @schema@.limit_delete_rows(_request -> 'offers', is_held, reply -> 'verdicts');
+    END IF;
+    contents := ARRAY(
+        SELECT (SELECT content FROM @schema@.limit_message WHERE entry = one #>> '{hold, entry}')
+        FROM jsonb_array_elements(reply -> 'taken') AS one);
+END
+$$;
+
+-- The server sends the answer of a procedure after its commit, so a client that stops reading keeps no lock.
+--
+-- The change commits without waiting for the disk, which frees the lock. The second transaction then waits for all that is in
+-- the log, also for what this exchange has read of others. So exchanges share their flushes, and no crash takes a reply back.
+CREATE PROCEDURE @schema@.limit_exchange(
+    _sender text, _request text, _messages bytea[], INOUT reply text DEFAULT NULL, INOUT contents bytea[] DEFAULT NULL
+) LANGUAGE plpgsql AS $$
+BEGIN
+    COMMIT;
+    -- At a stricter level, its snapshot would be older than its lock.
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    SET LOCAL synchronous_commit = off;
+    SELECT * INTO reply, contents FROM @schema@.limit_change(_sender::jsonb, _request::jsonb, _messages);
+    COMMIT;
+    IF current_setting('synchronous_commit') = 'off' THEN
+        SET LOCAL synchronous_commit = local;
+    END IF;
+    PERFORM setval('@schema@.limit_flush', 1);
+    COMMIT;
+END
+$$;

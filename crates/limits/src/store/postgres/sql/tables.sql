@@ -1,0 +1,212 @@
+-- Times are seconds on the store's own clock. Clients write all texts in ASCII, so any encoding of the database holds them.
+-- Each table has a replica identity, because a publication of all tables refuses changes of others. A partial index names
+-- one of its columns, so that a query for another column cannot choose it.
+
+-- A client works with any store whose oldest_client is not above its own version.
+CREATE TABLE @schema@.limit_version (
+    number integer PRIMARY KEY,
+    oldest_client integer NOT NULL
+);
+
+-- One row. Its key grows with each exchange, so the index finds it at once among the dead rows that an old snapshot keeps.
+CREATE TABLE @schema@.limit_clock (
+    tick bigint PRIMARY KEY,
+    -- The server's time at the last exchange, in seconds since 1970.
+    wall float8,
+    -- It never goes back.
+    now float8 NOT NULL,
+    -- The time by which leases end, and up to which their clients are dismissed.
+    lease float8 NOT NULL,
+    dismissed float8 NOT NULL,
+    clients integer NOT NULL,
+    -- The server's time when the store last turned out to have lost data.
+    lost_at float8
+) WITH (vacuum_index_cleanup = on);
+
+-- The places in a line.
+CREATE SEQUENCE @schema@.limit_serial;
+-- Setting it writes to the log without a lock, and leaves no dead row.
+CREATE SEQUENCE @schema@.limit_flush;
+
+CREATE TABLE @schema@.limit_client (
+    id text COLLATE "C" PRIMARY KEY,
+    hostname text NOT NULL,
+    -- That of its last exchange.
+    number bigint NOT NULL,
+    lease float8 NOT NULL
+) WITH (vacuum_index_cleanup = on);
+CREATE INDEX limit_client_lease ON @schema@.limit_client (lease);
+
+CREATE TABLE @schema@.limit_permit (
+    id text COLLATE "C" PRIMARY KEY,
+    client text COLLATE "C" NOT NULL,
+    entry text COLLATE "C" NOT NULL,
+    lane text COLLATE "C" NOT NULL
+) WITH (vacuum_index_cleanup = on);
+CREATE INDEX limit_permit_client ON @schema@.limit_permit (client);
+
+-- It exists while it has entries.
+CREATE TABLE @schema@.limit_source (
+    name text COLLATE "C" PRIMARY KEY,
+    -- Its rule, and the client that has set it.
+    concurrency bigint NOT NULL,
+    microseconds bigint NOT NULL,
+    owner text COLLATE "C" NOT NULL,
+    -- The time of leases when a worker last served it, and last wanted it.
+    served float8 NOT NULL,
+    wanted float8 NOT NULL,
+    is_unserved boolean NOT NULL DEFAULT false,
+    is_passed boolean NOT NULL DEFAULT false,
+    broker text COLLATE "C",
+    waiting bigint NOT NULL DEFAULT 0,
+    running bigint NOT NULL DEFAULT 0
+) WITH (fillfactor = 20, vacuum_index_cleanup = on);
+
+CREATE TABLE @schema@.limit_entry (
+    id text COLLATE "C" PRIMARY KEY,
+    task_id text COLLATE "C" NOT NULL,
+    source text COLLATE "C" NOT NULL,
+    lane text COLLATE "C" NOT NULL,
+    -- Its own lane, while it is in that of its unique key.
+    home text COLLATE "C",
+    place bigint NOT NULL,
+    rate text COLLATE "C" NOT NULL,
+    unique_key text COLLATE "C",
+    until_started boolean NOT NULL,
+    period float8,
+    -- Whether a call waits for its outcome.
+    is_followed boolean NOT NULL DEFAULT false,
+    expires float8,
+    -- When it was stored, and for how long a worker had it before that.
+    since float8 NOT NULL,
+    age float8 NOT NULL,
+    bytes integer NOT NULL,
+    is_redelivered boolean NOT NULL DEFAULT false,
+    permit text COLLATE "C",
+    -- It is empty for an operator.
+    worker text COLLATE "C",
+    started float8,
+    -- The start that its rate key has noted for it, and the one before.
+    charged float8,
+    charged_before float8
+) WITH (autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_scale_factor = 0.01, vacuum_index_cleanup = on);
+CREATE INDEX limit_entry_lane ON @schema@.limit_entry (lane, place) WHERE permit IS NULL AND lane IS NOT NULL;
+CREATE INDEX limit_entry_group ON @schema@.limit_entry (lane, source, rate, place) WHERE permit IS NULL AND lane IS NOT NULL;
+CREATE INDEX limit_entry_runner ON @schema@.limit_entry (unique_key) WHERE unique_key IS NOT NULL AND worker <> '';
+
+-- The message of an entry, until it is acknowledged. In the entry's row, each change would copy it.
+CREATE TABLE @schema@.limit_message (
+    entry text COLLATE "C" PRIMARY KEY,
+    content bytea NOT NULL
+) WITH (
+    autovacuum_vacuum_threshold = 1000,
+    autovacuum_vacuum_scale_factor = 0.01,
+    toast.autovacuum_vacuum_threshold = 1000,
+    toast.autovacuum_vacuum_scale_factor = 0.01
+);
+-- Compression would delay all other exchanges.
+ALTER TABLE @schema@.limit_message ALTER content SET STORAGE EXTERNAL;
+
+-- The recent deliveries, and the entries that have ended.
+CREATE TABLE @schema@.limit_known (
+    id text COLLATE "C" PRIMARY KEY,
+    kept float8 NOT NULL
+);
+CREATE INDEX limit_known_kept ON @schema@.limit_known (kept);
+
+-- It exists while it has entries that wait, or permits.
+CREATE TABLE @schema@.limit_lane (
+    name text COLLATE "C" PRIMARY KEY,
+    waiting bigint NOT NULL,
+    running bigint NOT NULL,
+    -- Since when entries wait in it, and none has started.
+    still float8 NOT NULL,
+    -- The entry that starts next.
+    front text COLLATE "C",
+    source text COLLATE "C",
+    rate text COLLATE "C",
+    -- It has one while it waits for nothing but the rate key of its front.
+    turn bigint,
+    -- The rest is for a lane with several groups, which are pairs of a source and a rate key. It is placed again at this time.
+    review float8,
+    -- The first entry if others have passed it, since when, and the turn that it had.
+    passed text COLLATE "C",
+    passed_since float8,
+    passed_turn bigint,
+    -- Where and when the last long search has found a front.
+    found_place bigint,
+    found_at float8
+) WITH (autovacuum_vacuum_scale_factor = 0.01, vacuum_index_cleanup = on);
+CREATE INDEX limit_lane_turn ON @schema@.limit_lane (source, rate, turn) WHERE turn IS NOT NULL;
+CREATE INDEX limit_lane_review ON @schema@.limit_lane (review) WHERE review IS NOT NULL;
+
+-- The groups whose lanes have turns, each with a time before which its rate key allows no start.
+CREATE TABLE @schema@.limit_ready (
+    source text COLLATE "C",
+    rate text COLLATE "C",
+    due float8,
+    PRIMARY KEY (source, rate)
+) WITH (autovacuum_vacuum_scale_factor = 0.01, vacuum_index_cleanup = on);
+CREATE INDEX limit_ready_due ON @schema@.limit_ready (source, due, rate) WHERE due IS NOT NULL;
+
+-- The last start of a rate key by the tasks that have this many seconds between two starts.
+CREATE TABLE @schema@.limit_start (
+    rate text COLLATE "C",
+    seconds float8,
+    last float8,
+    kept float8 NOT NULL,
+    PRIMARY KEY (rate, seconds)
+) WITH (vacuum_index_cleanup = on);
+CREATE INDEX limit_start_kept ON @schema@.limit_start (kept);
+
+-- Who has a unique key. Without an entry, the task waits for its retry, and keeps the key until that time.
+CREATE TABLE @schema@.limit_lock (
+    key text COLLATE "C" PRIMARY KEY,
+    task_id text COLLATE "C" NOT NULL,
+    entry text COLLATE "C",
+    expires float8,
+    kept float8
+);
+-- The id of a task may be too long for a tree.
+CREATE INDEX limit_lock_task ON @schema@.limit_lock USING hash (task_id);
+CREATE INDEX limit_lock_kept ON @schema@.limit_lock (kept) WHERE kept IS NOT NULL;
+
+-- The last success of a unique key, and the end of its period.
+CREATE TABLE @schema@.limit_memo (
+    key text COLLATE "C" PRIMARY KEY,
+    task_id text COLLATE "C" NOT NULL,
+    ends float8 NOT NULL,
+    kept float8 NOT NULL
+);
+CREATE INDEX limit_memo_kept ON @schema@.limit_memo (kept);
+
+-- The retry of a unique task, and the client that has it.
+CREATE TABLE @schema@.limit_retry (
+    task_id text COLLATE "C" NOT NULL,
+    client text COLLATE "C",
+    term bigint NOT NULL,
+    kept float8 NOT NULL
+);
+ALTER TABLE @schema@.limit_retry REPLICA IDENTITY FULL;
+CREATE INDEX limit_retry_task ON @schema@.limit_retry USING hash (task_id);
+CREATE INDEX limit_retry_client ON @schema@.limit_retry (client, term) WHERE client IS NOT NULL;
+CREATE INDEX limit_retry_kept ON @schema@.limit_retry (kept);
+
+CREATE TABLE @schema@.limit_broker (
+    name text COLLATE "C" PRIMARY KEY,
+    number bigint NOT NULL
+);
+
+-- The name of a broker that a machine uses in place of its own.
+CREATE TABLE @schema@.limit_adoption (
+    own text COLLATE "C" PRIMARY KEY,
+    name text COLLATE "C" NOT NULL,
+    ends_at timestamptz NOT NULL
+);
+
+-- The fields of an Offer.
+CREATE TYPE @schema@.limit_offer AS (
+    delivery text COLLATE "C", id text COLLATE "C", is_redelivered boolean, task_id text COLLATE "C", source text COLLATE "C",
+    lane text COLLATE "C", rate text COLLATE "C", "unique" text COLLATE "C", until_started boolean, period float8, rank integer,
+    expires_in float8, age float8, parent text COLLATE "C", overrides text COLLATE "C", follows text COLLATE "C"
+);
