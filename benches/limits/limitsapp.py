@@ -13,6 +13,9 @@ from typing import Any
 from celery import Celery
 from redis import Redis
 
+if os.environ["CELERY_BROKER_URL"].startswith("postgresql"):
+    import celeriac.postgres  # noqa: F401
+
 app = Celery("limitsapp")
 app.conf.update(broker_connection_retry_on_startup=True, task_ignore_result=True)
 redis: Any = Redis.from_url(os.environ["REDIS"])

@@ -1,10 +1,10 @@
-//! Limits for the whole cluster, on RabbitMQ with a store in Redis, beside Celery with a lock in Redis.
+//! Limits for the whole cluster, by default on RabbitMQ with a store in Redis, beside Celery with a lock in Redis.
 
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use celeriac_testkit::{Process, Python, RabbitMq, Redis};
+use celeriac_testkit::{Postgres, Process, Python, RabbitMq, Redis, workspace_root};
 
 use super::cpu;
 use super::driver::{Figures, Row, run};
@@ -20,13 +20,17 @@ enum Contender {
     Celery(&'static str),
     Celeriac(&'static str),
     WithoutStore,
+    /// celeriac with its store there, and durable commits.
+    InPostgres {
+        with_broker: bool,
+    },
 }
 
 /// The name of a row, its numbers of workers and of processes in each, and the option with its number of tasks.
 type Scenario = (&'static str, usize, &'static str, &'static str);
 
 pub fn limits(options: &Options) -> Result<()> {
-    use Contender::{Celeriac, Celery, WithoutStore};
+    use Contender::{Celeriac, Celery, InPostgres, WithoutStore};
     let celeriac = chosen(options, COMMAND)?;
     let (celeriac, server) = (&celeriac, &RabbitMq::start_plain());
     let row = |scenario: Scenario, contenders: Vec<(&str, Contender)>| {
@@ -39,6 +43,8 @@ pub fn limits(options: &Options) -> Result<()> {
         ("Celery, retry after 1 s", Celery("1")),
         ("Celery, retry after 0.1 s", Celery("0.1")),
         ("celeriac", Celeriac("global")),
+        ("its store in PostgreSQL", InPostgres { with_broker: false }),
+        ("its broker there too", InPostgres { with_broker: true }),
     ];
     let rows = vec![
         row(("bursts", 2, "4", "--count"), contending.into())?,
@@ -65,13 +71,22 @@ fn round(
     count: u32,
 ) -> Result<Figures> {
     let ((row, workers, processes, _), vhost, redis) = (scenario, server.vhost(), Redis::start());
+    let postgres =
+        matches!(contender, Contender::InPostgres { .. }).then(|| Postgres::start_with(&["--fsync=on"]));
+    let database = postgres.as_ref().map(|server| server.url("postgres")).unwrap_or_default();
+    let broker = match contender {
+        Contender::InPostgres { with_broker: true } => database.clone(),
+        _ => vhost.url(),
+    };
     let (program, variant, store) = match contender {
+        Contender::InPostgres { .. } => (Some(celeriac), "global", database),
         Contender::Celery(variant) => (None, variant, String::new()),
         Contender::Celeriac(variant) => (Some(celeriac), variant, redis.url(1)),
         Contender::WithoutStore => (Some(celeriac), "-", String::new()),
     };
     let launcher = Launcher::as_in_tests(&Python::find()).with_file("benches/limits/limitsapp.py").envs([
-        ("CELERY_BROKER_URL", vhost.url()),
+        ("CELERY_BROKER_URL", broker),
+        ("PYTHONPATH", workspace_root().join("python").display().to_string()),
         ("REDIS", redis.url(0)),
         ("CELERIAC_LIMITS_URL", store),
     ]);

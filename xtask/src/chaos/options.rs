@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::plan::{Deployment, SCENARIOS, Size, generate, generate_limited, scenarios};
+use super::plan::{Deployment, LimitStore, SCENARIOS, Size, generate, generate_limited, scenarios};
 use crate::cloud::Cloud;
 use crate::released::LATEST;
 
@@ -13,6 +13,7 @@ usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT] [--broker NAME]   dep
        cargo xtask chaos --scenario all|NAME[,NAME...] [--broker NAME] [--tasks N] [--times N] [--idle SECONDS]
 options: --at-once N                so many deployments run at once
          --limits                   the seeds draw deployments with limited tasks
+         --limit-store postgresql|broker   their store, and that of the scenario limits: a server of its own, or the broker's
          --delivery celery          runs the seeds with that preset, and allows none of the cures' trade-offs
          --replays N                how often both workers repeat a deployment in which they differ; by default 3
          --program PATH|COMMIT      the worker to judge, instead of a debug build; `celery` compares Celery with itself
@@ -67,6 +68,8 @@ impl<'a> Options<'a> {
                     let mut all = SCENARIOS.iter().flat_map(|(_, brokers, _)| *brokers);
                     size.broker = Some(all.find(|one| *one == value).context("there is no such broker")?);
                 }
+                "--limit-store" if *value == "postgresql" => size.limit_store = Some(LimitStore::Postgres),
+                "--limit-store" if *value == "broker" => size.limit_store = Some(LimitStore::Broker),
                 "--faults" if ["with", "without"].contains(value) => half = Some(*value),
                 "--delivery" if ["standard", "celery"].contains(value) => has_preset = *value == "celery",
                 "--tasks" => size.tasks = Some(value.parse()?),
@@ -81,6 +84,14 @@ impl<'a> Options<'a> {
             args = rest;
         }
         ensure!(!has_preset || names.is_none() && !has_limits, "only seeds without limits take --delivery");
+        ensure!(
+            size.limit_store.is_none() || has_limits || names == Some("limits"),
+            "--limit-store needs --limits, or the scenario limits"
+        );
+        ensure!(
+            size.limit_store != Some(LimitStore::Broker) || size.broker == Some("postgresql"),
+            "--limit-store broker needs --broker postgresql"
+        );
         if let Some(names) = names {
             for name in names.split(',') {
                 let mut chosen = SCENARIOS.iter().filter(|one| ["all", one.0].contains(&name)).peekable();
@@ -98,7 +109,7 @@ impl<'a> Options<'a> {
             for seed in seeds.iter().flat_map(|first| *first..first + count) {
                 // Limits change what becomes of calls, so only harms can be compared with Celery's.
                 if has_limits {
-                    options.deployments.push(generate_limited(seed, size.broker));
+                    options.deployments.push(generate_limited(seed, size.broker, size.limit_store));
                     continue;
                 }
                 let deployment = generate(seed, size.broker, None);

@@ -113,6 +113,10 @@ pub enum LimitStore {
     Redis,
     Sentinels,
     Sqlite,
+    /// A server of its own.
+    Postgres,
+    /// The broker's database, by the broker's URL.
+    Broker,
 }
 
 /// The options of a task, by the names in `app.py`.

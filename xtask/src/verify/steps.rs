@@ -109,6 +109,16 @@ pub const LONG: &[Step] = &[
     ),
     Step::new("chaos-limits", "50 new seeds with limits", &["chaos --limits --seeds 50"]),
     Step::new(
+        "chaos-limits-postgresql",
+        "20 new seeds and the scenario with limits in PostgreSQL, and the same with the broker there too",
+        &[
+            "chaos --limits --seeds 20 --limit-store postgresql",
+            "chaos --scenario limits --limit-store postgresql --broker rabbitmq",
+            "chaos --limits --seeds 20 --limit-store broker --broker postgresql",
+            "chaos --scenario limits --limit-store broker --broker postgresql",
+        ],
+    ),
+    Step::new(
         "chaos-scenarios",
         "every scenario at its full size, beside 0.2.0",
         &["chaos --scenario all --released 961b953"],

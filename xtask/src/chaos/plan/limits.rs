@@ -10,10 +10,11 @@ const EQUAL_CALLS: usize = 8;
 /// The seconds in which the permits of a dead worker are free.
 const FREED: f64 = 15.0;
 
-/// The same seed and broker give the same deployment.
-pub fn generate_limited(seed: u64, broker: Option<&'static str>) -> Deployment {
+/// The same seed, broker and store give the same deployment. Without a store, the seed draws one.
+pub fn generate_limited(seed: u64, broker: Option<&'static str>, store: Option<LimitStore>) -> Deployment {
     let mut dice = Dice(!seed);
-    let store = dice.pick(&[LimitStore::Sentinels, LimitStore::Sentinels, LimitStore::Sqlite]);
+    let store =
+        store.unwrap_or(dice.pick(&[LimitStore::Sentinels, LimitStore::Sentinels, LimitStore::Sqlite]));
     let mut deployment = generate(seed, broker, Some(store));
     deployment.name += " with limits";
     // A key also waits for a late task of a worker whose death nobody can see.
@@ -38,6 +39,10 @@ pub fn generate_limited(seed: u64, broker: Option<&'static str>) -> Deployment {
     if store == LimitStore::Sentinels {
         let kind = dice.pick(&[Kind::Failover, Kind::Kill]);
         deployment.steps[0].faults.push(Fault::new(kind, Target::Limits, 0.0));
+    } else if store == LimitStore::Postgres {
+        let (kind, seconds) =
+            (dice.pick(&[Kind::Kill, Kind::Restart, Kind::Freeze]), dice.pick(&[1.0, 4.0, 13.0]));
+        deployment.steps[0].faults.push(Fault::new(kind, Target::Limits, seconds));
     }
     deployment
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Call, Demands, Deployment, Fault, Kept, Kind, Program, Step, Store, Target, Worker};
+use super::{Call, Demands, Deployment, Fault, Kept, Kind, LimitStore, Program, Step, Store, Target, Worker};
 use crate::cloud::Cloud;
 use crate::dice::Dice;
 
@@ -62,6 +62,7 @@ pub const SCENARIOS: &[Scenario] = &[
 #[derive(Clone, Copy, Default)]
 pub struct Size {
     pub broker: Option<&'static str>,
+    pub limit_store: Option<LimitStore>,
     pub tasks: Option<usize>,
     /// How often its faults happen.
     pub times: Option<usize>,
@@ -215,7 +216,7 @@ fn limits(size: Size) -> Deployment {
     let mut deployment = Deployment {
         pool: "threads",
         settings,
-        limits: Some(super::LimitStore::Redis),
+        limits: size.limit_store.or(Some(LimitStore::Redis)),
         ..base(&[(Program::Tested, 40); 4], strict(15.0))
     };
     deployment.steps.push(Step { starts: 100, ..Step::default() });
@@ -234,6 +235,7 @@ fn limits(size: Size) -> Deployment {
             }],
         );
     }
+    let store = if size.limit_store == Some(LimitStore::Broker) { Target::Broker } else { Target::Limits };
     for turn in 0..times {
         let worker = |offset| Target::Worker((turn + offset) % 4);
         let faults = [
@@ -241,7 +243,7 @@ fn limits(size: Size) -> Deployment {
             (LONG + SHORT, Fault::new(Kind::Freeze, worker(1), LONG)),
             (0.0, Fault::new(Kind::Freeze, worker(2), SHORT)),
             (0.0, Fault::new(Kind::Restart, Target::Broker, 0.0)),
-            (SHORT, Fault::new(Kind::Kill, Target::Limits, [LONG, SHORT][turn % 2])),
+            (SHORT, Fault::new(Kind::Kill, store, [LONG, SHORT][turn % 2])),
         ];
         deployment.steps.extend(faults.map(|(pause, fault)| Step {
             pause,

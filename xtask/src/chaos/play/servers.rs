@@ -36,7 +36,7 @@ pub struct Servers {
     pub sentinels: Option<Sentinels>,
     /// The app's own user on the broker, if its logins get refused.
     user: Option<String>,
-    has_sql_limits: bool,
+    limit_store: Option<LimitStore>,
     has_sql_store: bool,
 }
 
@@ -89,7 +89,11 @@ impl Servers {
             vhost,
             broker: broker.into(),
             store: (deployment.store == Store::Redis).then(redis).into(),
-            limits: (deployment.limits == Some(LimitStore::Redis)).then(redis).into(),
+            limits: Mutex::new(match deployment.limits {
+                Some(LimitStore::Redis) => Some(redis()),
+                Some(LimitStore::Postgres) => Some(Broker::start("postgresql")),
+                _ => None,
+            }),
             sentinels: (deployment.limits == Some(LimitStore::Sentinels)).then(Sentinels::start).inspect(
                 |sentinels| {
                     sentinels.set_down_after(Duration::from_secs(5));
@@ -97,7 +101,7 @@ impl Servers {
                 },
             ),
             user: deployment.has_fault(Kind::RefuseLogins).then(|| format!("app_{}", unique_name())),
-            has_sql_limits: deployment.limits == Some(LimitStore::Sqlite),
+            limit_store: deployment.limits,
             has_sql_store: deployment.store == Store::Sql,
         };
         servers.accept_logins(true);
@@ -198,7 +202,11 @@ impl Servers {
         let limits = [
             self.server(Target::Limits).as_ref().map(|one| one.url(one.port())),
             self.sentinels.as_ref().map(|all| all.url(0, &format!("?master_name={}", Sentinels::MASTER))),
-            self.has_sql_limits.then(|| format!("sqlite:///{files}/limits.db")),
+            match self.limit_store {
+                Some(LimitStore::Sqlite) => Some(format!("sqlite:///{files}/limits.db")),
+                Some(LimitStore::Broker) => variables.first().map(|(_, broker)| broker.clone()),
+                _ => None,
+            },
         ];
         variables.extend(limits.into_iter().flatten().map(|url| ("CELERIAC_LIMITS_URL", url)));
         variables
