@@ -5,9 +5,13 @@ use std::time::Duration;
 use celeriac_testkit::{PgBouncer, Postgres, Process, Python, cargo_bin};
 
 fn passes(file: &str) {
-    let server = Postgres::start();
-    let pooler = PgBouncer::start(&server);
+    passes_on(&Postgres::start(), file, &[]);
+}
+
+fn passes_on(server: &Postgres, file: &str, variables: &[(&str, String)]) {
+    let pooler = PgBouncer::start(server);
     let mut command = Python::find().command();
+    command.envs(variables.iter().cloned());
     command.args(["-X", "faulthandler", "-m", "unittest", "discover", "-s", "tests/postgres", "-p", file]);
     command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../python"));
     command.envs([("POSTGRES_URL", server.url("postgres")), ("POOLER_URL", pooler.url("postgres"))]);
@@ -20,8 +24,30 @@ fn leases_silences_and_flower() {
     passes("test_patience.py");
 }
 
+#[test]
+fn killed_callers_leave_one_task_for_each_committed_row() {
+    passes("test_kills.py");
+}
+
+#[test]
+fn workers_and_tests_of_a_django_project_get_its_transactions() {
+    passes("test_projects.py");
+}
+
 mod ci {
-    use super::passes;
+    use super::{Postgres, passes, passes_on};
+
+    #[test]
+    fn tasks_commit_with_their_callers() {
+        let server = Postgres::start();
+        let standby = server.standby();
+        passes_on(&server, "test_transactions.py", &[("STANDBY_URL", standby.url("postgres"))]);
+    }
+
+    #[test]
+    fn django_and_the_guides_send_in_transactions() {
+        passes("test_django.py");
+    }
 
     #[test]
     fn clients_send_and_consume() {

@@ -16,8 +16,11 @@ use crate::test::LATER;
 const PYTEST_RUNNER: &str = "tests/operations/tests/own_tests.rs";
 
 /// Folders of Python tests that need servers or a worker, and the file that runs those that it names.
-const RUNNERS: [(&str, &str); 2] =
-    [("apps/suite", PYTEST_RUNNER), ("apps/caller", "tests/operations/tests/async_caller.rs")];
+const RUNNERS: [(&str, &str); 3] = [
+    ("apps/suite", PYTEST_RUNNER),
+    ("apps/caller", "tests/operations/tests/async_caller.rs"),
+    ("postgres/shop", "python/tests/postgres/test_projects.py"),
+];
 
 /// The folders whose `test_*.py` are run. `kombu_on_postgres.rs` runs the third, and `test_queries.py` the last one.
 const PYTHON: [&str; 4] =

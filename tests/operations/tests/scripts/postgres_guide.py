@@ -70,7 +70,8 @@ def main() -> None:
             output = "".join(map(run, snippet.splitlines()))
         else:
             assert output == snippet, output
-    wait("the monitor's tasks", lambda: succeeded() >= {f"shop.tasks.{name}" for name in ("add", "total", "tick")})
+    tasks = {f"shop.tasks.{name}" for name in ("add", "total", "tick", "welcome")}
+    wait("the monitor's tasks", lambda: succeeded() >= tasks)
 
 
 if __name__ == "__main__":

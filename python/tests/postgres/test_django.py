@@ -1,0 +1,96 @@
+"""`celeriac_send_in_transaction`, and the snippets of the guides."""
+
+import re
+import sys
+
+import psycopg
+from celeriac.postgres import TransactionError
+from celery.contrib.django.task import DjangoTask
+from django.db import connection, transaction
+from fixture import HERE
+from senders import KEPT, Project, Senders
+
+SETTING = {"celeriac_send_in_transaction": True}
+
+
+class Calls(Senders):
+    def setUp(self):
+        super().setUp()
+        self.django = self.caller("Django")
+
+    def test_both_methods_store_their_task_before_the_commit(self):
+        class Tagging(DjangoTask):
+            def delay(self, word):
+                return super().delay(word.lower())
+
+        def send(word):
+            self.note.delay_on_commit(word.upper())
+            self.note.apply_async_on_commit([word], countdown=60)
+            self.assertEqual((self.take(), connection.run_on_commit), ([], []))
+
+        self.app(base=Tagging, **SETTING)
+        self.nest(self.django, send)
+        self.assertEqual(self.take(), [word for word in KEPT for _ in range(2)])
+
+    def test_without_the_setting_or_a_transaction_they_are_celery_s(self):
+        self.app()
+        with transaction.atomic():
+            self.note.delay_on_commit("later")
+            self.assertEqual(len(connection.run_on_commit), 1)
+        self.app(**SETTING)
+        self.note.delay_on_commit("at once")
+        self.assertEqual(self.take(), ["later", "at once"])
+
+    def test_a_transaction_that_has_to_roll_back_drops_the_task(self):
+        self.app(**SETTING).send_task("note", ["plain"])
+        with transaction.atomic():
+            transaction.set_rollback(True)
+            self.note.delay_on_commit("dropped")
+        self.assertEqual(self.take(), ["plain"])
+
+    def test_a_task_that_waits_for_the_commit_by_itself_gets_a_warning(self):
+        class Waiting(DjangoTask):
+            def apply_async(self, *args, **options):
+                send = self.apply_async_on_commit if connection.in_atomic_block else super().apply_async
+                return send(*args, **options)
+
+        self.app(base=Waiting, **SETTING)
+        with self.assertLogs("celeriac.postgres") as logs, transaction.atomic():
+            self.note.delay_on_commit("a")
+        self.assertEqual(self.take(), ["a"])
+        self.assertIn("has no effect on note", logs.output[0])
+
+    def test_another_broker_fails_the_first_call(self):
+        self.app(self.redis(), **SETTING)
+        self.assertRaisesRegex(TransactionError, "needs PostgreSQL", self.note.delay_on_commit, "a")
+
+
+class Guides(Project):
+    def snippets(self, page):
+        text = (HERE.parents[2] / "docs/guides" / page).read_text()
+        return dict(re.findall(r"^```python\n# (.*?)\n(.*?)^```$", text, re.M | re.S))
+
+    def assert_one_transaction_wrote(self, table):
+        with psycopg.connect(self.database) as database:
+            both = f"SELECT FROM {table} AS data, celeriac.message AS task WHERE data.xmin = task.xmin"
+            self.assertEqual(database.execute(both).rowcount, 1)
+
+    def test_django(self):
+        snippet = self.snippets("django.md")["proj/shop/signup.py"]
+        self.exits(0, sys.executable, "-m", "django", "migrate")
+        self.exits(0, sys.executable, "-m", "django", "shell", "-c", snippet)
+        self.assert_one_transaction_wrote("auth_user")
+
+    def test_fastapi(self):
+        files = self.snippets("async.md")
+        files["tasks.py"] = f"import celeriac.postgres\n{files['tasks.py']}"
+        before, _, rest = files["web.py"].partition('@api.post("/orders")')
+        files["web.py"] = before + files["web.py, in place of place_order"] + rest[rest.index("@api") :]
+        for name in ("db.py", "tasks.py", "web.py"):
+            (self.folder / name).write_text(files[name])
+        variables = {"CELERY_BROKER_URL": self.database, "DJANGO_SETTINGS_MODULE": ""}
+        variables["DATABASE_URL"] = self.database.replace("postgresql:", "postgresql+asyncpg:")
+        request = "import fastapi.testclient as t, web; print(t.TestClient(web.api).post('/orders?cents=1').text)"
+        self.exits(0, sys.executable, "db.py", **variables)
+        self.assertIn('{"id":1}', self.exits(0, sys.executable, "-c", request, **variables))
+        self.assert_one_transaction_wrote("orders")

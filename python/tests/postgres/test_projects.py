@@ -1,0 +1,58 @@
+"""The Django project in `shop` with both workers, with its own tests, and on another broker."""
+
+import subprocess
+import sys
+from itertools import product
+
+from fixture import CELERIAC, CELERY, HERE, eventually
+from senders import Project
+
+
+class Starts(Project):
+    def test_another_broker_is_refused(self):
+        for program, command in [*product((CELERIAC, CELERY), ("worker", "beat")), (CELERIAC, "check")]:
+            with self.subTest(program=program, command=command):
+                output = self.exits(1, *program, "-A", "shop", command, broker=self.redis())
+                self.assertIn("celeriac_send_in_transaction needs PostgreSQL as the broker, and not redis", output)
+
+    def test_the_tests_of_a_project_see_their_tasks(self):
+        output = self.exits(0, sys.executable, "-m", "django", "test", "shop", "--pattern", "checks.py")
+        self.assertIn("Ran 3 tests", output)
+
+
+class Workers(Project):
+    def serves_the_shop(self, program, *options):
+        self.exits(0, sys.executable, "-m", "django", "migrate")
+        with open(self.folder / "log", "w") as log:
+            command = self.command(*program, "-A", "shop", "worker", "-c", "2", "-l", "info", *options)
+            worker = subprocess.Popen(**command, stdout=log, stderr=log)
+        self.addCleanup(worker.wait)
+        self.addCleanup(worker.terminate)
+        self.exits(0, sys.executable, "-m", "django", "shell", "-c", "from shop.client import main; main()")
+        wanted = ["chained", "in_a_task", "replaced", "retried", "sum_3", "view"]
+        eventually(lambda: len(self.notes()) >= len(wanted))
+        self.assertEqual(sorted(self.notes()), wanted, self.log())
+
+    def serves_a_coroutine(self):
+        self.app(self.database).send_task("shop.tasks.nest_awaited")
+        eventually(lambda: "in_a_coroutine" in self.notes())
+        self.assertNotIn("rolled_back", self.notes())
+
+    def test_ours(self):
+        self.serves_the_shop(CELERIAC)
+        self.serves_a_coroutine()
+
+    def test_ours_with_the_pool_asyncio(self):
+        self.serves_the_shop(CELERIAC, "-P", "asyncio")
+        self.serves_a_coroutine()
+
+    def test_ours_with_gevent(self):
+        self.serves_the_shop(CELERIAC, "-P", "gevent")
+
+    def test_celery_s(self):
+        self.serves_the_shop(CELERY)
+
+    def test_pytest_with_celeriac(self):
+        words = ["-m", "pytest", "-p", "celeriac.pytest_plugin", "--celeriac", "-p", "no:cacheprovider"]
+        output = self.exits(0, sys.executable, *words, HERE / "shop/with_pytest.py", broker="memory://")
+        self.assertIn("the tests started 1 worker", output)
