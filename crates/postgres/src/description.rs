@@ -29,20 +29,27 @@ const MET: [&str; 6] = [
 ];
 
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
+    let url = parameters.url();
+    let is_in_url = |name: &str| ["?", "&"].iter().any(|mark| url.contains(&format!("{mark}{name}=")));
     if app.tls().is_true() {
-        let reason = "it does not apply to PostgreSQL; put sslmode=verify-full into the URL".to_owned();
-        return Err(InvalidSetting::new("broker_use_ssl", reason));
+        if !is_in_url("sslmode") {
+            let reason = "it does not apply to PostgreSQL; put sslmode=verify-full into the URL".to_owned();
+            return Err(InvalidSetting::new("broker_use_ssl", reason));
+        }
+        // During a move, the app's other broker needs it.
+        parameters
+            .unsupported
+            .push("broker_use_ssl has no effect on PostgreSQL, which follows sslmode".to_owned());
     }
     parameters.keeps_own = true;
-    if let Some(timeout) = app.connect_timeout()?.filter(|_| !parameters.url().contains("connect_timeout=")) {
+    if let Some(timeout) = app.connect_timeout()?.filter(|_| !is_in_url("connect_timeout")) {
         // libpq takes whole seconds, and at least two.
         parameters.add("connect_timeout", timeout.as_secs_f64().ceil().clamp(2.0, u16::MAX.into()));
     }
-    let url = parameters.url();
     for (name, value) in Parameters::entries(app.options()) {
         if OPTIONS.contains(&name) {
             // As in Python, the URL comes first.
-            if !["?", "&"].iter().any(|mark| url.contains(&format!("{mark}{name}="))) {
+            if !is_in_url(name) {
                 parameters.add_value("", name, value)?;
             }
         } else if !MET.contains(&name) {

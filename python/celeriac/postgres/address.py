@@ -99,13 +99,16 @@ class Address:
         self.require_valid()
         for name in self.ignored:
             warn_once(f"PostgreSQL ignores {name} of broker_transport_options; it has {', '.join(DEFAULTS)}")
+        if self.has_ssl_setting:
+            warn_once("broker_use_ssl has no effect on PostgreSQL, which follows sslmode")
         if self.given.get("client_encoding", "utf8").lower().replace("-", "") != "utf8":
             warn_once(f"The broker {self} ignores client_encoding")
 
     def require_valid(self) -> None:
         if self.problem:
             raise Refused(f"The PostgreSQL broker is invalid: {self.problem}")
-        if self.has_ssl_setting:
+        # During a move, the app's other broker needs the setting.
+        if self.has_ssl_setting and "sslmode" not in self.given:
             raise Refused("broker_use_ssl: it does not apply to PostgreSQL; put sslmode=verify-full into the URL")
         if not re.fullmatch(r"(?!pg_)[A-Za-z0-9_-]{1,63}", self.schema):
             rule = "schema must have up to 63 letters, digits, _ and -, and not begin with pg_"

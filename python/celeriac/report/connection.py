@@ -107,6 +107,8 @@ def tls_facts(conn: Connection, scheme: str, notes: Notes) -> Parameters | bool:
             effect = "ssl overrides broker_use_ssl, so the connection is not encrypted"
             notes.append(weakness("broker_transport_options", effect, "only broker_use_ssl"))
         return amqp_parameters(given, conn.hostname, notes) if given else False
+    if driver == "postgresql":
+        return bool(conn.ssl)  # only for the warning that it has no effect
     if driver != "redis" or not conn.ssl:
         return False
     if isinstance(conn.ssl, Mapping):
