@@ -94,6 +94,26 @@ async fn only_a_worker_changes_the_arguments_of_a_queue() {
 }
 
 #[tokio::test]
+async fn the_lowest_priority_runs_first_if_the_app_says_so_and_keeps_its_number() {
+    let database = Database::new();
+    let transport = transport(&format!("{}?priority_order=lowest_first", database.url()));
+    assert!(celeriac_broker::Transport::quirks(&transport).has_priority_steps);
+    let worker = worker(&transport).await;
+    declare(&*worker, Queue::new("q")).await;
+    for priority in [Some(200), Some(9), Some(3), None, Some(1), Some(0)] {
+        let mut message = task("any", &[]);
+        message.properties.priority = priority;
+        worker.publish(&Address::queue("q"), message).await.unwrap();
+    }
+    let mut consumer = Consumer::new(&*worker, "q", 6).await;
+    for expected in [0, 0, 1, 3, 200, 9] {
+        assert_eq!(consumer.next().await.message.properties.priority.unwrap_or(0), expected);
+    }
+    // By this, Python knows the order.
+    assert_eq!(database.sql("SELECT max_priority FROM celeriac.queue"), "254");
+}
+
+#[tokio::test]
 async fn tasks_outlast_a_queue_that_ends_with_its_worker_unless_they_are_broadcasts() {
     let database = Database::new();
     let (client, worker) = (database.client().await, database.worker().await);

@@ -7,11 +7,10 @@ from datetime import datetime, timezone
 from unittest import mock
 
 from amqp.exceptions import NotFound, PreconditionFailed
+from celeriac.postgres.address import warn_once
 from fixture import DEADLINE, DIRECT, JOBS, POOLED, Case, eventually
 from kombu import Exchange, Queue
 from kombu.exceptions import ChannelError, OperationalError
-
-from celeriac.postgres.address import warn_once
 
 HELD = "SELECT count(*) FROM @.message WHERE owner IS NOT NULL"
 

@@ -28,6 +28,7 @@ mod loggers;
 mod main_process;
 mod metrics;
 mod monitor;
+mod move_to_postgres;
 mod moved_task;
 mod multi;
 mod outcomes;
