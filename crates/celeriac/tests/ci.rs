@@ -4,3 +4,5 @@ mod countdown;
 mod examples;
 mod outages;
 mod postgres;
+#[cfg(feature = "postgres")]
+mod transactions;
