@@ -2,10 +2,11 @@
 
 use std::fs;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use celeriac_testkit::{TempDir, workspace_root};
 
 use crate::cargo::{cargo, run};
+use crate::setup::need;
 
 /// The further dependencies of each program: versions that many programs have, and the newest ones.
 const PROGRAMS: [&str; 4] = [
@@ -20,10 +21,17 @@ const PROGRAMS: [&str; 4] = [
     r#"rusqlite = ">=0.44""#,
 ];
 
-/// Resolves each program, and with `--compile` has the compiler check it.
+/// The dependencies of the program in `xtask/sqlx`, beside those of this workspace.
+const DRIVERS: &str = r#"anyhow = "1"
+deadpool-postgres = ">=0.14"
+sqlx-oldest = { package = "sqlx", version = "0.8", default-features = false, features = ["postgres", "runtime-tokio"] }
+sqlx-newest = { package = "sqlx", version = ">=0.9", default-features = false, features = ["postgres", "runtime-tokio"] }
+tokio = { version = "1", features = ["macros", "rt-multi-thread"] }"#;
+
+/// Resolves each program. With `--compile`, it has the compiler check them, and sends in transactions of sqlx.
 ///
 /// # Errors
-/// When one does not resolve or compile, or has to compile OpenSSL.
+/// When one does not resolve or compile, has to compile OpenSSL, or fails.
 pub fn neighbours(args: &[&str]) -> Result<()> {
     let compiles = match args {
         [] | ["--compile"] => !args.is_empty(),
@@ -44,5 +52,27 @@ pub fn neighbours(args: &[&str]) -> Result<()> {
             run(check.arg(root.join("target/neighbours")).current_dir(folder.path()))?;
         }
     }
-    Ok(())
+    if compiles { send_in_transactions() } else { Ok(()) }
+}
+
+/// Runs `xtask/sqlx`. It is no member of the workspace, whose SQLite would otherwise have to be that of sqlx.
+fn send_in_transactions() -> Result<()> {
+    need(&[("postgresql", "pg_ctlcluster"), ("pgbouncer", "/usr/sbin/pgbouncer")])?;
+    let (folder, root) = (TempDir::new(), workspace_root());
+    let guide = fs::read_to_string(root.join("docs/guides/rust.md"))?;
+    let example = guide.split("```rust,ignore\n").nth(1).and_then(|rest| rest.split("```").next());
+    folder.write("guide.rs", example.context("the guide to Rust has no example of a transaction")?);
+    for file in ["main.rs", "checks.rs"] {
+        folder.write(file, fs::read(root.join("xtask/sqlx").join(file))?);
+    }
+    let (celeriac, testkit) = (root.join("crates/celeriac"), root.join("testkit"));
+    let manifest = format!(
+        "[package]\nname = \"drivers\"\nedition = \"2024\"\n[[bin]]\nname = \"drivers\"\npath = \"main.rs\"\n[dependencies]\n\
+         celeriac = {{ path = {celeriac:?}, default-features = false, features = [\"postgres\"] }}\n\
+         celeriac-testkit.path = {testkit:?}\n{DRIVERS}\n"
+    );
+    folder.write("Cargo.toml", manifest);
+    let mut program = cargo(["run", "--quiet", "--target-dir"]);
+    program.env("CARGO_PROFILE_DEV_DEBUG", "false");
+    run(program.arg(root.join("target/neighbours")).current_dir(folder.path()))
 }
