@@ -13,6 +13,12 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION @schema@.limit_find_client(_id text) RETURNS @schema@.limit_client LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (SELECT one FROM @schema@.limit_client AS one WHERE id = _id ORDER BY number DESC LIMIT 1);
+END
+$$;
+
 -- Ends a client. The entries of its permits return to their lanes.
 CREATE FUNCTION @schema@.limit_dismiss(_client text, INOUT _clock @schema@.limit_clock) LANGUAGE plpgsql AS $$
 BEGIN
@@ -41,7 +47,7 @@ BEGIN
         INSERT INTO @schema@.limit_client VALUES (_client.*);
         _clock.clients := _clock.clients + 1;
     ELSE
-        UPDATE @schema@.limit_client SET number = _client.number, lease = _client.lease WHERE id = _client.id;
+        UPDATE @schema@.limit_client SET number = _client.number, lease = _client.lease WHERE id = _known.id AND number = _known.number;
     END IF;
     -- With the lower bound, it passes each dead row only once.
     FOREACH silent IN ARRAY ARRAY(SELECT id FROM @schema@.limit_client WHERE lease > _clock.dismissed AND lease <= arrival) LOOP

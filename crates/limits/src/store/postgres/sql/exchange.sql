@@ -39,7 +39,7 @@ DECLARE
     last @schema@.limit_clock := (SELECT one FROM @schema@.limit_clock AS one ORDER BY tick DESC LIMIT 1);
     clock @schema@.limit_clock := @schema@.limit_advance(last);
     client @schema@.limit_client := (_sender ->> 'id', _sender ->> 'hostname', (_sender -> 'number')::bigint, clock.lease + @lease@);
-    known @schema@.limit_client := (SELECT one FROM @schema@.limit_client AS one WHERE id = client.id);
+    known @schema@.limit_client := @schema@.limit_find_client(client.id);
     own text[] := ARRAY(SELECT jsonb_array_elements_text(_request -> 'brokers'));
     is_complete boolean := _request -> 'is_complete';
     offered jsonb := jsonb_path_query_array(_request, '$.offers[*].source');

@@ -145,7 +145,8 @@ BEGIN
         PERFORM @schema@.limit_charge(one, best.next_due, _now);
         taken := taken || @schema@.limit_take(one, _client, cardinality(taken), _now);
         -- The rate keys of a source take turns too.
-        UPDATE @schema@.limit_ready SET due = _now WHERE source = one.source AND rate = one.rate;
+        UPDATE @schema@.limit_ready SET due = _now WHERE source = one.source AND rate = one.rate
+            AND EXISTS (SELECT FROM @schema@.limit_ready WHERE source = one.source AND rate <> one.rate);
     END LOOP;
     RETURN taken;
 END

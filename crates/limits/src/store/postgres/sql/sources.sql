@@ -80,7 +80,7 @@ BEGIN
     IF known.concurrency = _concurrency AND known.microseconds = _microseconds THEN
         RETURN;
     END IF;
-    IF known.owner <> _client AND EXISTS (SELECT FROM @schema@.limit_client WHERE id = known.owner) THEN
+    IF known.owner <> _client AND (@schema@.limit_find_client(known.owner)).id IS NOT NULL THEN
         RETURN;
     END IF;
     UPDATE @schema@.limit_source SET concurrency = _concurrency, microseconds = _microseconds, owner = _client WHERE name = _name;

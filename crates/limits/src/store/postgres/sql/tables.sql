@@ -29,11 +29,12 @@ CREATE SEQUENCE @schema@.limit_serial;
 CREATE SEQUENCE @schema@.limit_flush;
 
 CREATE TABLE @schema@.limit_client (
-    id text COLLATE "C" PRIMARY KEY,
+    id text COLLATE "C",
     hostname text NOT NULL,
-    -- That of its last exchange.
-    number bigint NOT NULL,
-    lease float8 NOT NULL
+    -- That of its last exchange. It is in the key for the same reason as the clock's tick.
+    number bigint,
+    lease float8 NOT NULL,
+    PRIMARY KEY (id, number)
 ) WITH (vacuum_index_cleanup = on);
 CREATE INDEX limit_client_lease ON @schema@.limit_client (lease);
 

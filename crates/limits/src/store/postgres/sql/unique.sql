@@ -27,7 +27,7 @@ $$;
 CREATE FUNCTION @schema@.limit_judge_by_life(_holder text, _age float8, _client text, _clock @schema@.limit_clock) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
-    silence float8 := _clock.lease + @lease@ - (SELECT lease FROM @schema@.limit_client WHERE id = _holder);
+    silence float8 := _clock.lease + @lease@ - (@schema@.limit_find_client(_holder)).lease;
 BEGIN
     RETURN CASE WHEN _holder = _client OR silence < least(_age, 0.9 * @max_step@) THEN 'duplicate' ELSE 'doubtful' END;
 END
@@ -46,7 +46,7 @@ BEGIN
     END IF;
     -- A retry counts only while a worker has it: in its queue, it may have been purged.
     IF _holder.id IS NULL THEN
-        SELECT (SELECT id FROM @schema@.limit_client WHERE id = client) INTO keeper
+        SELECT (@schema@.limit_find_client(client)).id INTO keeper
         FROM @schema@.limit_retry WHERE task_id = _holder.task_id AND kept - _clock.now > 0;
         IF keeper IS NOT NULL THEN
             RETURN @schema@.limit_judge_by_life(keeper, _offer.age, _client, _clock);
