@@ -51,7 +51,7 @@ class Broker:
         self.topology = Topology(self.server)
         self.owner = Owner(self.server, self.topology)
         self.poller = Poller(self.owner)
-        self.commits = Commits(self.server)
+        self.commits = Commits(self.server, self.send)
         #: The start of the server and the name of the database, once a caller's transaction has needed them.
         self.identity: tuple[Any, ...] = ()
         #: The queues that have got a task with a priority.

@@ -1,6 +1,7 @@
 """Wakes the workers when a caller's transaction has committed its tasks. Not every caller has a hook for that.
 
 A notification within the transaction would keep commits from sharing a flush. Workers poll too, so a failure only logs.
+The same thread sends the callers' events: behind a pooler, callers that waited for them could hold all its connections.
 """
 
 from __future__ import annotations
@@ -9,10 +10,12 @@ import _thread
 import os
 import threading
 from collections import deque
+from collections.abc import Callable
 from functools import cached_property
 from logging import getLogger
 from time import monotonic, sleep
 
+from .row import Outgoing
 from .server import Server
 from .waiting import Bell, wait
 
@@ -37,10 +40,11 @@ WAKE = "CALL @schema@.commit_and_wake(@schema@.wakeup_names($1))"
 
 
 class Commits:
-    def __init__(self, server: Server) -> None:
-        self.server = server
+    def __init__(self, server: Server, send: Callable[[Outgoing, float], int]) -> None:
+        self.server, self.send = server, send
         self.pid = os.getpid()
         self.arrivals: deque[tuple[str, set[str]]] = deque(maxlen=MOST)
+        self.events: deque[Outgoing] = deque(maxlen=MOST)
         #: The queues of each open transaction, and when it is given up. The latest is last.
         self.open: dict[str, tuple[set[str], float]] = {}
         #: The thread has it. Nobody waits for it, so a signal's handler may send.
@@ -50,8 +54,9 @@ class Commits:
     def bell(self) -> Bell:
         return Bell()
 
-    def watch(self, transaction_id: str, queues: set[str]) -> None:
-        """It neither blocks nor raises."""
+    def watch(self, transaction_id: str, queues: set[str], events: list[Outgoing]) -> None:
+        """It neither blocks nor raises. The events are sent whatever becomes of the transaction."""
+        self.events.extend(events)
         self.arrivals.append((transaction_id, queues))
         starts = self.is_running.acquire(blocking=False)
         try:
@@ -77,11 +82,12 @@ class Commits:
                 wait([self.bell.fd], pause - FIRST_PAUSE)
                 continue
             self.is_running.release()
-            if not self.arrivals or not self.is_running.acquire(blocking=False):
+            if not (self.arrivals or self.events) or not self.is_running.acquire(blocking=False):
                 return
 
     def look(self) -> None:
         """One query for all transactions. An ending process makes a last one."""
+        self.send_events()
         deadline = monotonic() + TIMEOUT
         try:
             with self.server.turn(deadline):
@@ -99,6 +105,14 @@ class Commits:
             logger.info("Workers find these tasks by polling: %r", error)
             self.arrivals.clear()
             self.open = {}
+
+    def send_events(self) -> None:
+        try:
+            while self.events and os.getpid() == self.pid:
+                self.send(self.events.popleft(), TIMEOUT)
+        except Exception as error:
+            logger.warning("Cannot send the event task-sent: %r", error)
+            self.events.clear()
 
     def update(self) -> None:
         now = monotonic()

@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 import threading
-from contextlib import closing
+from contextlib import ExitStack, closing
 from unittest.mock import patch
 
 import psycopg
@@ -106,6 +106,7 @@ class Commits(Senders):
                 caller.send(self.note.s("own"))
                 self.note.delay("plain")
             self.assertEqual(self.take(), ["of an eager task", "of a receiver", "plain"])
+            eventually(lambda: not self.broker().commits.is_running.locked())
             self.assertEqual(len(self.sql("DELETE FROM @.message RETURNING id")), 4)
 
         app = self.app(base=Busy, task_send_sent_event=True)
@@ -118,6 +119,21 @@ class Commits(Senders):
         signals.after_task_publish.connect(on_publish)
         self.addCleanup(signals.after_task_publish.disconnect, on_publish)
         self.for_each(check, BOTH)
+
+    def test_callers_that_hold_all_connections_of_a_pooler_do_not_wait_for_their_events(self):
+        self.app(self.url(POOLED), task_send_sent_event=True, task_ignore_result=True)
+        Queue("events", Exchange("celeryev", "topic"), "#").declare(channel=self.connect().default_channel)
+        callers = [self.caller(url=POOLED) for _ in range(3)]
+        with callers[0].transaction():
+            callers[0].send(self.note.s("declares"))
+        with ExitStack() as transactions:
+            for caller in callers:
+                transactions.enter_context(caller.transaction())
+                caller.execute("SELECT 1")
+            for caller in callers:
+                caller.send(self.note.s("a"))
+        self.assertEqual(self.take(), ["declares", "a", "a", "a"])
+        eventually(lambda: self.sql("SELECT count(*) FROM @.message") == [4])
 
     def test_a_cancelled_call_sends_nothing(self):
         has_begun, may_go_on, has_ended = (threading.Event() for _ in range(3))

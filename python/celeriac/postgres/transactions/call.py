@@ -51,6 +51,7 @@ class Call:
         #: The messages as JSON, and the sum of their sizes before that.
         self.rows: list[str] = []
         self.size = 0
+        self.events: list[Outgoing] = []
 
     def run(self, caller: Caller, send: Callable[[], Any]) -> Any:
         caller.require_postgres()
@@ -81,8 +82,12 @@ class Call:
         return self.depth <= 1 and not self.has_ended and running_task_id() == self.parent_id
 
     def take(self, broker: Broker, message: Outgoing) -> bool:
-        if message.task_id is None or not self.is_own():
+        if not self.is_own():
             return False
+        if message.task_id is None:
+            is_event = broker is self.broker and message.routing_key == "task.sent"
+            self.events += [message] if is_event else []
+            return is_event
         self.require_own(broker)
         for copy in self.routed(message) if message.exchange and self.destination.has_snapshot else [message]:
             self.size += len(copy.envelope) + len(copy.body)
@@ -116,7 +121,7 @@ class Call:
         if missing is not None:
             raise no_exchange(missing)
         priorities: dict[str, int] = json.loads(reached or "{}")
-        self.broker.commits.watch(transaction_id, set(priorities))
+        self.broker.commits.watch(transaction_id, set(priorities), self.events)
         for queue in filter(priorities.get, priorities):
             self.broker.check_priorities(queue, math.inf)
 

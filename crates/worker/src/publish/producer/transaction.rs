@@ -1,17 +1,23 @@
 //! Sends calls in the transaction of their caller.
 
+use std::time::Duration;
+
 use celeriac_broker::transaction::{CallerTransaction, JoinError};
 use celeriac_broker::{Address, Error};
-use celeriac_protocol::Message;
+use celeriac_protocol::{Map, Message};
 use futures_util::future::join_all;
+use tokio::time::timeout;
 
 use super::Producer;
 use crate::error::SendError;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::call::Call;
 use crate::publish::route::{Route, publish_backoff};
-use crate::publish::sends;
+use crate::publish::{sends, sent_event};
 use crate::task::Failure;
+
+/// How long a call waits for its events, which would be lost if the program ended.
+const EVENT_WAIT: Duration = Duration::from_millis(50);
 
 impl Producer {
     /// Whether it belongs to a program's test.
@@ -47,10 +53,20 @@ impl Producer {
             spans.iter().for_each(|span| span.record(|span| span.set_failure(&failure)));
             return Err(error);
         }
-        let mut announcements = Vec::new();
-        announcements.extend(events.into_iter().flatten().map(|event| self.announce(Some(event))));
-        join_all(announcements).await;
+        self.announce_soon(events.into_iter().flatten().collect()).await;
         Ok(())
+    }
+
+    /// Callers that waited for their events could hold all connections of a pooler, so that none is sent.
+    async fn announce_soon(&self, events: Vec<Map>) {
+        let Some(settings) = self.settings.sent_events.clone() else { return };
+        let (publisher, origin, clock) =
+            (self.control_publisher().clone(), self.settings.origin.clone(), self.clock.clone());
+        let sending = tokio::spawn(async move {
+            let publish = |fields| sent_event::publish(&publisher, &settings, &origin, &clock, fields);
+            join_all(Vec::from_iter(events.into_iter().map(publish))).await;
+        });
+        let _ = timeout(EVENT_WAIT, sending).await; // it goes on alone
     }
 
     /// The broker's own connection fails only before anything is stored, so another attempt leaves no second copy.
