@@ -130,7 +130,7 @@ fn with_cures(page: &str) -> String {
     let (before, rest) = page.split_once(HEAD).unwrap();
     let row = |Cure { name, switch, scope, cures, hurts, .. }: &Cure| {
         let place = match scope {
-            Scope::Leases => ", on Redis and SQS",
+            Scope::Leases => ", on Redis, PostgreSQL and SQS",
             Scope::RabbitMq => ", on RabbitMQ",
             _ => "",
         };
