@@ -58,7 +58,8 @@ cargo xtask wheel          installs the checkout by pip, and runs an app; --git:
                            --debug: with the build of the tests, and the pure Python wheel too
 cargo xtask dist           builds and tries the sdist and all wheels, in target/dist (--target NAME, --debug, --help)
 cargo xtask package        packages and verifies the crates, and builds the API documentation with all features
-cargo xtask neighbours     the crate resolves beside sqlx, diesel and others that link native libraries (--compile)
+cargo xtask neighbours     the crate resolves beside sqlx, diesel and others that link native libraries;
+                           --compile: it also compiles, and sends in transactions of sqlx
 cargo xtask advisories     looks for dependencies that are vulnerable or yanked; needs the network
 cargo xtask workflows      checks the GitHub workflows with actionlint, if it is installed
 

@@ -351,6 +351,22 @@ mod ci {
     }
 
     #[test]
+    fn the_store_deletes_the_row_of_a_broker_in_its_database() {
+        let project = crate::limits::on_postgres();
+        let worker = project.limited_worker("only", "1");
+        let sql = |statements| {
+            celeriac_testkit::postgres().sql(project.broker.rsplit('/').next().unwrap(), statements)
+        };
+        sql("CREATE TABLE deletion (query text);
+             CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
+                 'BEGIN INSERT INTO deletion VALUES (current_query()); RETURN OLD; END';
+             CREATE TRIGGER note AFTER DELETE ON celeriac.message FOR EACH ROW WHEN (OLD.task_id = 'moved') EXECUTE FUNCTION note()");
+        project.in_app("sync.apply_async(['a0'], task_id='moved').get(timeout=100)");
+        assert_eq!(sql("SELECT query ~ 'limit_exchange' FROM deletion"), "t");
+        stop(&worker);
+    }
+
+    #[test]
     fn a_rate_holds_across_workers_and_for_tasks_with_an_eta() {
         let project = on_rabbitmq();
         let workers = ["first", "second"].map(|name| project.limited_worker(name, "2"));
