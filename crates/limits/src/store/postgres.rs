@@ -66,8 +66,10 @@ impl Backend for Postgres {
     }
 
     async fn list(&self, query: Query) -> Result<Listing, Error> {
+        let searches = query.lanes > 0 || query.locks > 0 || query.task_id.is_some();
+        let access = if searches { Access::Search } else { Access::Read };
         let (sql, query) = ("SELECT @schema@.limit_list($1::jsonb)::text", text::to_json(&query));
-        let Some(answer) = self.0.ask(sql, &[(&query, Type::TEXT)], Access::Read).await? else {
+        let Some(answer) = self.0.ask(sql, &[(&query, Type::TEXT)], access).await? else {
             return Ok(Listing::default());
         };
         let json = answer.try_get(0).map_err(|error| self.error(error))?;

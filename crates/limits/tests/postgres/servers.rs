@@ -174,6 +174,18 @@ mod long {
         standby.thaw();
     }
 
+    /// `limits return` lists all lanes, and its process has no second attempt with more time.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_slow_listing_of_all_lanes_is_answered() {
+        let (server, database) = (postgres(), postgres().fresh_database());
+        let store = Store::new(&server.url(&database)).unwrap();
+        Worker::new(&store, 1, 0).send("a1").await;
+        let slow = "CREATE OR REPLACE FUNCTION celeriac.limit_show_lane(_name text, _held jsonb, _count bigint, _offset bigint, _now float8)
+                    RETURNS jsonb LANGUAGE sql AS $$ SELECT jsonb_build_object('name', _name) FROM pg_sleep(4) $$";
+        server.sql(&database, slow);
+        assert_eq!(lanes(&store).await.len(), 1);
+    }
+
     /// Six exchanges that take 2.4 s each have arrived while its lease was fresh.
     #[tokio::test(flavor = "multi_thread")]
     async fn no_lease_ends_while_its_worker_stands_in_line() {

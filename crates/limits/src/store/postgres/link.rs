@@ -23,6 +23,8 @@ pub(super) enum Access {
     Server,
     /// The tables, if they exist. An operator must not create tables that the workers' role cannot use.
     Read,
+    /// The same, and much time: it may read all tasks. No worker does that, because its exchanges would wait.
+    Search,
     /// The tables, which are installed if necessary.
     Change,
 }
@@ -76,14 +78,15 @@ impl Link {
             let sql = self.target.installation.schema.apply(sql);
             Ok::<_, Fault>(open.session.client.query_typed_opt(&sql, parameters).await?)
         };
-        let (time, asked) = (state.timeout, Instant::now());
+        let time = if access == Access::Search { MAX_TIMEOUT } else { state.timeout };
+        let asked = Instant::now();
         let Ok(answer) = timeout(time, asking).await else {
-            state.timeout = MAX_TIMEOUT.min(2 * time);
+            state.timeout = MAX_TIMEOUT.min(2 * state.timeout);
             return Err(self.error(format!("no answer in {time:.0?}")));
         };
         let row = answer.map_err(|fault| self.error(fault))?;
         // It shrinks slowly, since quick requests lie between those with large messages.
-        let shortest = TIMEOUT.max(time - time / 8);
+        let shortest = TIMEOUT.max(state.timeout - state.timeout / 8);
         *state = State { open: Some(open), timeout: (2 * asked.elapsed()).clamp(shortest, MAX_TIMEOUT) };
         Ok(row)
     }
@@ -93,7 +96,7 @@ impl Link {
         let installation = &self.target.installation;
         match installation.state(session).await? {
             SchemaState::Ready(_) => Ok(true),
-            SchemaState::Missing { may_create: true } if access == Access::Read => Ok(false),
+            SchemaState::Missing { may_create: true } if access != Access::Change => Ok(false),
             SchemaState::Missing { may_create: true } => installation.install(session).await.map(|_| true),
             SchemaState::Missing { may_create: false } => Err(Fault::Refused(format!(
                 "its tables are missing, and the role may not create them; {MIGRATE}"
