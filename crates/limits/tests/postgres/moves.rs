@@ -106,3 +106,26 @@ async fn a_store_in_another_database_takes_the_message_although_that_has_a_broke
     worker.offer([Offer { row: claim.rows[0].clone(), ..offer("a1") }]).await;
     assert_eq!([broker.rows(), neighbour.rows(), worker.take(9).await], ["1", "1", "a1"]);
 }
+
+#[tokio::test]
+async fn a_row_that_was_claimed_before_a_restart_moves_in_one_step_too() {
+    let broker = Broker::with_tasks(1).await;
+    let (claim, mut worker) = (broker.claim(1).await, Worker::new(&broker.store(), 0, 0));
+    let row = claim.rows[0].clone().map(|row| HeldRow { database: "an earlier start".to_owned(), ..row });
+    let moved = Offer { row, ..offer("a1") };
+    // The first reply is lost.
+    for _ in 0..2 {
+        assert_eq!(worker.offer([moved.clone()]).await, [Verdict::Stored]);
+    }
+    assert_eq!([broker.rows(), worker.take(9).await], ["0", "a1"]);
+}
+
+#[tokio::test]
+async fn a_table_of_the_app_is_not_taken_for_the_broker() {
+    let (broker, database) = (Broker::with_tasks(1).await, postgres().fresh_database());
+    postgres().sql(&database, r#"CREATE SCHEMA "Tasks-1"; CREATE TABLE "Tasks-1".message (text text)"#);
+    let store = Store::new(&postgres().url(&database)).unwrap();
+    let (claim, mut worker) = (broker.claim(1).await, Worker::new(&store, 0, 0));
+    worker.offer([Offer { row: claim.rows[0].clone(), ..offer("a1") }]).await;
+    assert_eq!([broker.rows(), worker.take(9).await], ["1", "a1"]);
+}

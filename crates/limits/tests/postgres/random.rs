@@ -9,7 +9,7 @@ use celeriac_testkit::postgres;
 use crate::support::{HOUR, Worker, lanes, offer, source, unique};
 
 /// Names what is wrong.
-const FAULTS: &str = "
+pub const FAULTS: &str = "
     SET search_path = celeriac;
     SELECT 'the counts of the lane ' || name FROM limit_lane
     FULL JOIN (SELECT lane AS name, count(*) AS entries FROM limit_entry WHERE permit IS NULL GROUP BY 1) AS waiting USING (name)
@@ -91,8 +91,9 @@ async fn play(seed: u64, steps: usize) {
             }
             _ => {}
         }
-        let taken = worker.ask(request).await.taken;
-        worker.held.extend(taken);
+        let reply = worker.ask(request).await;
+        assert_eq!(reply.lost_at, None, "seed {seed}, step {step} has needed a repair");
+        worker.held.extend(reply.taken);
         if step % 20 == 0 {
             assert_eq!(postgres().sql(&database, FAULTS), "", "seed {seed}, step {step}");
         }

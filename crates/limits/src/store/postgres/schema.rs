@@ -30,8 +30,8 @@ macro_rules! parts {
 
 const INSTALL: &str = include_str!("sql/install.sql");
 const PARTS: &[(&str, &str)] = parts! {
-    "clients.sql" "exchange.sql" "lanes.sql" "list.sql" "offers.sql" "passing.sql" "permits.sql" "rates.sql" "rows.sql"
-    "sources.sql" "tables.sql" "unique.sql"
+    "clients.sql" "exchange.sql" "lanes.sql" "list.sql" "offers.sql" "passing.sql" "permits.sql" "rates.sql" "repair.sql"
+    "rows.sql" "sources.sql" "tables.sql" "unique.sql"
 };
 
 /// What the URL of a store in PostgreSQL says.

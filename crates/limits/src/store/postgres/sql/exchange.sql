@@ -118,7 +118,12 @@ DECLARE
     is_held boolean[] := @schema@.limit_lock_rows(_request -> 'offers');
 BEGIN
     PERFORM pg_advisory_xact_lock('@schema@.limit_clock'::regclass::oid::integer, 0);
-    reply := @schema@.limit_answer(_sender, _request, _messages, is_held);
+    BEGIN
+        reply := @schema@.limit_answer(_sender, _request, _messages, is_held);
+    EXCEPTION WHEN no_data_found OR integrity_constraint_violation THEN
+        PERFORM @schema@.limit_repair();
+        reply := @schema@.limit_answer(_sender, _request, _messages, is_held);
+    END;
     IF is_held IS NOT NULL AND reply IS NOT NULL THEN
         PERFORM @schema@.limit_delete_rows(_request -> 'offers', is_held, reply -> 'verdicts');
     END IF;

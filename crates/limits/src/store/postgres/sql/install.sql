@@ -23,6 +23,7 @@ END IF;
 @include offers.sql
 @include clients.sql
 @include rows.sql
+@include repair.sql
 @include exchange.sql
 @include list.sql
 INSERT INTO @schema@.limit_clock VALUES (0, NULL, 0, 0, 0, 0, NULL);

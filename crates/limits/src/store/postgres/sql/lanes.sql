@@ -5,8 +5,9 @@ CREATE FUNCTION @schema@.limit_line_up(INOUT _lane @schema@.limit_lane, _now flo
 DECLARE
     head @schema@.limit_entry;
     is_mixed boolean;
+    is_free boolean;
 BEGIN
-    SELECT * INTO head FROM @schema@.limit_entry WHERE lane = _lane.name AND permit IS NULL ORDER BY place LIMIT 1;
+    SELECT * INTO STRICT head FROM @schema@.limit_entry WHERE lane = _lane.name AND permit IS NULL ORDER BY place LIMIT 1;
     is_mixed := _lane.waiting > 1 AND (
         (head.source, head.rate) <> (
             SELECT source, rate FROM @schema@.limit_entry WHERE lane = _lane.name AND permit IS NULL ORDER BY source, rate, place LIMIT 1)
@@ -23,7 +24,8 @@ BEGIN
         _lane.review := NULL;
         _lane.passed := NULL;
     END IF;
-    IF (SELECT concurrency = 0 OR concurrency > _lane.running FROM @schema@.limit_source WHERE name = _lane.source) THEN
+    SELECT concurrency = 0 OR concurrency > _lane.running INTO STRICT is_free FROM @schema@.limit_source WHERE name = _lane.source;
+    IF is_free THEN
         _lane.turn := head.place - head.place % @rank@ + coalesce(_lane.turn % @rank@, nextval('@schema@.limit_serial'));
         INSERT INTO @schema@.limit_ready VALUES (_lane.source, _lane.rate, _now) ON CONFLICT DO NOTHING;
     ELSE
@@ -46,6 +48,9 @@ BEGIN
     this.still := CASE WHEN _waiting >= 0 AND this.waiting > 0 THEN this.still ELSE _now END;
     this.waiting := coalesce(this.waiting, 0) + _waiting;
     this.running := coalesce(this.running, 0) + _running;
+    IF this.waiting < 0 OR this.running < 0 THEN
+        RAISE no_data_found USING MESSAGE = 'the row of a lane is missing';
+    END IF;
     this.turn := CASE WHEN _keeps_turn THEN this.turn END;
     IF this.waiting > 0 AND starts_with(_name, 'unique:') THEN
         IF (@schema@.limit_runner(_name)).id IS NULL THEN

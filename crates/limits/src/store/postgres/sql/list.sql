@@ -74,7 +74,7 @@ BEGIN
     ) || named;
     RETURN jsonb_build_object(
         'workers', ARRAY(SELECT hostname FROM @schema@.limit_client WHERE hostname <> '' AND lease > clock.dismissed),
-        'client_count', clock.clients,
+        'client_count', (SELECT count(*) FROM @schema@.limit_client),
         'backlogs', ARRAY(SELECT @schema@.limit_backlog(one, NULL) FROM @schema@.limit_source AS one),
         'lane_count', (SELECT count(*) FROM @schema@.limit_lane),
         'lanes', array_remove(ARRAY(

@@ -2,20 +2,25 @@
 -- place, whatever its worker does. The field "row" of an offer has the database, the schema, the owner and the id. The offers of
 -- an exchange share the first three.
 
--- Locks the rows that their worker still holds, and says for each offer whether its row is one of them. It returns NULL if the
--- rows are elsewhere, or the role may not delete them. It keeps the broker's order of locks: the owner, then its messages.
+-- Locks the rows that their worker still holds, and says for each offer whether its row is one of them. It keeps the broker's order
+-- of locks: the owner, then its messages. It returns NULL if this database has no such broker, or the role may not delete its rows.
+--
+-- The name of a database changes with a restart or a failover. An owner's id is random, so a row that it holds here is the right
+-- one under any name. But under another name a missing row may be in another database, so the answer for that offer is NULL.
 CREATE FUNCTION @schema@.limit_lock_rows(_offers jsonb) RETURNS boolean[] LANGUAGE plpgsql AS $$
 DECLARE
     origin jsonb := jsonb_path_query_first(_offers, '$[*].row');
     ids bigint[];
     held bigint[];
+    is_here boolean;
 BEGIN
     IF origin IS NULL THEN
         RETURN NULL;
     END IF;
-    IF origin ->> 'database' <> @database@ OR NOT EXISTS (
+    IF NOT EXISTS (
         SELECT FROM pg_class
         WHERE relname = 'message' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = (origin ->> 'schema')::name)
+            AND EXISTS (SELECT FROM pg_proc WHERE proname = 'lock_owner' AND pronamespace = relnamespace)
             AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT')
             AND has_table_privilege(oid, 'UPDATE') AND has_table_privilege(oid, 'DELETE')
     ) THEN
@@ -27,7 +32,8 @@ BEGIN
     EXECUTE format(
         'SELECT ARRAY(SELECT id FROM %I.message WHERE id = ANY ($1) AND owner IS NOT DISTINCT FROM $2 FOR UPDATE)', origin ->> 'schema'
     ) INTO held USING ids, (origin -> 'owner')::bigint;
-    RETURN ARRAY(SELECT CASE WHEN id IS NOT NULL THEN id = ANY (held) END FROM unnest(ids) AS id);
+    is_here := origin ->> 'database' = @database@;
+    RETURN ARRAY(SELECT CASE WHEN id = ANY (held) THEN true WHEN is_here AND id IS NOT NULL THEN false END FROM unnest(ids) AS id);
 END
 $$;
 
