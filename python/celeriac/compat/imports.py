@@ -7,15 +7,15 @@ from collections.abc import Callable
 from types import ModuleType
 from typing import Any
 
-_installed: dict[str, Callable[[Any], None]] = {}
+_installed: dict[str, tuple[Callable[[Any], None], ...]] = {}
 
 
 def install(changes: dict[str, Callable[[Any], None]]) -> None:
-    """Each module is changed once."""
+    """Each change is made once. A module may have several."""
     if not any(isinstance(finder, Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, Finder())
-    added = {name: change for name, change in changes.items() if name not in _installed}
-    _installed.update(added)
+    added = {name: change for name, change in changes.items() if change not in _installed.get(name, ())}
+    _installed.update({name: (*_installed.get(name, ()), change) for name, change in added.items()})
     for name in [name for name in added if name in sys.modules]:
         added[name](sys.modules[name])
 
@@ -43,13 +43,14 @@ class Finder:
 
 
 class Loader:
-    def __init__(self, loader: Any, change: Callable[[Any], None]) -> None:
+    def __init__(self, loader: Any, changes: tuple[Callable[[Any], None], ...]) -> None:
         self.loader = loader
-        self.change = change
+        self.changes = changes
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.loader, name)
 
     def exec_module(self, module: ModuleType) -> None:
         self.loader.exec_module(module)
-        self.change(module)
+        for change in self.changes:
+            change(module)

@@ -15,6 +15,14 @@ class Starts(Project):
                 output = self.exits(1, *program, "-A", "shop", command, broker=self.redis())
                 self.assertIn("celeriac_send_in_transaction needs PostgreSQL as the broker, and not redis", output)
 
+    def test_the_check_of_a_scheduler_and_its_takeover_both_apply(self):
+        start = "import shop, celery.beat; celery.beat.Service(shop.app).start()"
+        output = self.exits(1, CELERIAC[0], "run", sys.executable, "-c", start, broker=self.redis())
+        self.assertIn("needs PostgreSQL as the broker", output)
+        # The takeover comes second here, so its message is first.
+        script = f"import celeriac.postgres; celeriac.install(); {start}"
+        self.assertIn("own beat service", self.exits(1, sys.executable, "-c", script, broker=self.redis()))
+
     def test_the_tests_of_a_project_see_their_tasks(self):
         output = self.exits(0, sys.executable, "-m", "django", "test", "shop", "--pattern", "checks.py")
         self.assertIn("Ran 3 tests", output)
