@@ -21,7 +21,7 @@ pub enum JoinError {
     Broker(Error),
     /// The transaction cannot hold messages, for this reason.
     Unsuitable(String),
-    /// The transaction's snapshot is older than the declaration of this queue or exchange.
+    /// The transaction's snapshot is older than the declaration of this queue.
     OldSnapshot(String),
     Statement(DriverError),
 }

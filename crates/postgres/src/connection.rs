@@ -130,7 +130,7 @@ impl Connection for PostgresConnection {
         for (address, message) in messages {
             rows.push(Outgoing::new(address, message.clone(), link.target.order)?);
         }
-        self.0.transactions.publish(&link, transaction, &rows).await
+        self.0.transactions.publish(&link, transaction, rows).await
     }
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {

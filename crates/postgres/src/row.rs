@@ -13,7 +13,7 @@ use crate::priorities::Order;
 const MAX_SIZE: usize = 512 << 20;
 
 /// The arguments of the function `send`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Outgoing {
     pub exchange: String,
     pub routing_key: String,

@@ -11,6 +11,7 @@ mod statement;
 
 use std::sync::{Arc, Mutex};
 
+use celeriac_broker::Error;
 use celeriac_broker::transaction::{CallerTransaction, JoinError};
 
 use self::commits::Commits;
@@ -38,9 +39,13 @@ impl Transactions {
         &self,
         link: &Link,
         transaction: &mut dyn CallerTransaction,
-        messages: &[Outgoing],
+        mut messages: Vec<Outgoing>,
     ) -> Result<(), JoinError> {
-        let (schema, parameters) = (&link.target.schema, insert::Parameters::new(messages)?);
+        if messages.iter().any(|one| one.exchange.contains('\0') || one.routing_key.contains('\0')) {
+            let reason = "its exchange or routing key has a null character".to_owned();
+            return Err(Error::NotAccepted(reason).into());
+        }
+        let schema = &link.target.schema;
         let destination = Destination::of(transaction, schema).await?;
         // The server may have restarted since the last question.
         if lock(&self.database).as_ref() != Some(&destination.database) {
@@ -49,8 +54,13 @@ impl Transactions {
             destination.ensure_is(&own)?;
         }
         let id = destination.transaction_id(schema)?;
-        routes::ensure_visible(link, transaction, messages, destination.keeps_snapshot).await?;
-        let queues = insert::run(transaction, schema, &parameters).await?;
+        if destination.keeps_snapshot {
+            messages = routes::routed(link, messages).await?;
+            routes::ensure_priorities(link, transaction, &messages).await?;
+        } else {
+            routes::ensure_exchanges(schema, transaction, &messages).await?;
+        }
+        let queues = insert::run(transaction, schema, &messages).await?;
         self.commits.watch(id, queues);
         Ok(())
     }

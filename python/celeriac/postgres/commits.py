@@ -101,6 +101,8 @@ class Commits:
                 self.open = {one: entry for one, entry in self.open.items() if one not in ended}
                 if queues:
                     self.server.call(WAKE, list(queues), deadline=deadline)
+                    # While no worker runs, only senders clean up.
+                    self.server.call("CALL @schema@.sweep_if_due()", deadline=deadline)
         except Exception as error:
             logger.info("Workers find these tasks by polling: %r", error)
             self.arrivals.clear()

@@ -66,6 +66,25 @@ class Commits(Senders):
                 caller.send(self.note.s(level), queue=Queue(level, Exchange(level, "topic"), "key"))
             self.assertEqual((self.sql("SELECT queue FROM @.message"), self.take()), ([level], [level]))
 
+    def test_a_snapshot_that_is_older_than_a_queue_loses_no_priority(self):
+        def check(caller):
+            queue = next(names)
+            with caller.transaction():
+                caller.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+                with self.assertRaisesRegex(TransactionError, f"too old to show the queue {queue}"):
+                    caller.send(self.note.s("refused"), queue=queue)
+                caller.send(self.note.s("last"), queue=queue, priority=9)
+                caller.send(self.note.s("undeclared"), queue="none", declare=[])
+            with caller.transaction():
+                caller.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+                caller.send(self.note.s("first"), queue=queue)
+            self.assertEqual(self.sql("SELECT priority FROM @.message ORDER BY id"), [0, 0, 9])
+            self.assertEqual(self.take(), ["last", "undeclared", "first"])
+
+        names = iter("ab")
+        self.app(self.url(more="&priority_order=lowest_first"))
+        self.for_each(check, BOTH)
+
     def test_a_group_is_stored_together_or_not_at_all(self):
         def check(caller):
             unrouted = self.note.s("b").set(exchange="none", exchange_type="topic", routing_key="key")
@@ -266,6 +285,14 @@ class Wakeups(Senders):
             self.assertEqual(next_queues(), ["quick"])
         self.assertEqual(next_queues(), ["slow"])
         eventually(lambda: not self.broker().commits.is_running.locked())
+
+    def test_a_process_that_only_sends_in_transactions_sweeps(self):
+        self.app()
+        with (caller := self.caller()).transaction():
+            caller.send(self.note.s("a"))
+            self.sql("INSERT INTO @.wakeup VALUES ('old', now() - interval '1 hour')")
+        eventually(lambda: not self.broker().commits.is_running.locked())
+        self.assertEqual(self.sql("SELECT queue FROM @.wakeup WHERE queue = 'old'"), [])
 
     def test_a_transaction_that_stays_open_is_given_up(self):
         self.app()

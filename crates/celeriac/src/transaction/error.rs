@@ -13,9 +13,11 @@ pub enum TransactionError {
     /// The transaction is not open, is in another database or on a replica, is read-only, or its role lacks a permission.
     #[error("cannot send in this transaction: {0}")]
     Unsuitable(String),
-    /// Under `REPEATABLE READ` or `SERIALIZABLE`, the transaction does not see a recent declaration, so the task would miss a
-    /// queue or its priority. A new transaction sees it.
-    #[error("cannot send in this transaction: its snapshot is too old to show {0}; repeat the transaction")]
+    /// Under `REPEATABLE READ` or `SERIALIZABLE`, the transaction is older than this queue, so the task would lose its
+    /// priority there. A new transaction sees the queue.
+    #[error(
+        "cannot send in this transaction: its snapshot is too old to show the queue {0}; repeat the transaction"
+    )]
     OldSnapshot(String),
     /// A statement in the transaction has failed, usually with an error of the driver. Roll back.
     #[error("a statement in the transaction has failed: {0}")]
@@ -28,7 +30,7 @@ impl From<JoinError> for TransactionError {
         match error {
             JoinError::Broker(error) => TransactionError::Send(SendError::Broker(error)),
             JoinError::Unsuitable(reason) => TransactionError::Unsuitable(reason),
-            JoinError::OldSnapshot(missing) => TransactionError::OldSnapshot(missing),
+            JoinError::OldSnapshot(queue) => TransactionError::OldSnapshot(queue),
             JoinError::Statement(error) => TransactionError::Statement(error),
         }
     }

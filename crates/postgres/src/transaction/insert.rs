@@ -36,24 +36,19 @@ struct Columns<'a> {
 }
 
 /// A JSON list of [`Columns`], and all envelopes and bodies one after the other.
-pub(super) struct Parameters {
+struct Parameters {
     columns: String,
     bytes: Vec<u8>,
 }
 
 impl Parameters {
-    pub fn new(messages: &[Outgoing]) -> Result<Self, Error> {
+    fn new(messages: &[Outgoing]) -> Result<Self, Error> {
         let size = messages.iter().map(Outgoing::size).sum();
         if size > MAX_SIZE {
             return Err(Error::TooLarge { size, limit: MAX_SIZE });
         }
         let (mut columns, mut bytes) = (Vec::new(), Vec::with_capacity(size));
         for Outgoing { exchange, routing_key, envelope, body, priority, task_id, stamps, due } in messages {
-            if exchange.contains('\0') || routing_key.contains('\0') {
-                return Err(Error::NotAccepted(
-                    "its exchange or routing key has a null character".to_owned(),
-                ));
-            }
             columns.push(Columns {
                 exchange,
                 routing_key,
@@ -76,11 +71,11 @@ impl Parameters {
 pub(super) async fn run(
     transaction: &mut dyn CallerTransaction,
     schema: &Schema,
-    parameters: &Parameters,
+    messages: &[Outgoing],
 ) -> Result<Vec<String>, JoinError> {
-    let Parameters { columns, bytes } = parameters;
+    let Parameters { columns, bytes } = Parameters::new(messages)?;
     let targets: Option<Vec<Option<Vec<String>>>> =
-        ask(transaction, &schema.apply(INSERT), columns, bytes).await?;
+        ask(transaction, &schema.apply(INSERT), &columns, &bytes).await?;
     let targets: Option<Vec<_>> = targets.ok_or_else(no_transaction)?.into_iter().collect();
     // Other messages of the call may be stored, so the caller has to roll back.
     let deleted = || JoinError::Statement("an exchange was deleted while it ran".into());

@@ -1,83 +1,100 @@
-//! Makes sure that a transaction sees the exchanges, bindings and queues of its messages.
+//! Makes sure that the function `send` drops neither a message nor its priority.
 //!
-//! They are declared on the broker's connection, so an older snapshot lacks them. The function `send` would then drop a
-//! message, or its priority.
+//! Exchanges, bindings and queues are declared on the broker's connection. Under `REPEATABLE READ` or `SERIALIZABLE`, the
+//! caller's snapshot may be older than they are. `python/celeriac/postgres/transactions/snapshot.py` does the same.
 
 use std::collections::BTreeSet;
+use std::collections::hash_map::{Entry, HashMap};
 
 use celeriac_broker::Error;
 use celeriac_broker::transaction::{CallerTransaction, JoinError};
-use serde::Serialize;
 use tokio_postgres::types::Type;
 
-use super::statement::{ask, from_json, to_json};
-use crate::link::Link;
+use super::statement::{ask, to_json};
+use crate::link::{Link, column};
 use crate::row::Outgoing;
+use crate::schema::Schema;
 
-/// The [`Targets`] of each route in `$1`.
-const TARGETS: &str = "SELECT json_agg((
-        SELECT coalesce(json_agg(json_build_array(
-            target, (SELECT least(max_priority, priority) FROM @schema@.queue WHERE name = target)) ORDER BY target), '[]')
-        FROM unnest(CASE exchange WHEN '' THEN ARRAY[routing_key] ELSE @schema@.route(exchange, routing_key) END) AS target
-        HAVING exchange = '' OR EXISTS (SELECT FROM @schema@.exchange AS known WHERE known.name = route.exchange)
-    ) ORDER BY place)
-    FROM ROWS FROM (json_to_recordset($1::text::json) AS (exchange text, routing_key text, priority integer))
-        WITH ORDINALITY AS route (exchange, routing_key, priority, place)";
+const ROUTE: &str = "SELECT @schema@.route($1, $2), \
+                     EXISTS (SELECT FROM @schema@.exchange WHERE name = $1 AND kind = 'fanout')";
+const WITH_PRIORITIES: &str =
+    "SELECT min(name) FROM @schema@.queue WHERE name = ANY ($1) AND max_priority > 0";
 
-#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
-struct Route<'a> {
-    exchange: &'a str,
-    routing_key: &'a str,
-    priority: i32,
+/// A copy of each message for each of its queues, by the bindings that the broker's own connection sees.
+pub(super) async fn routed(link: &Link, messages: Vec<Outgoing>) -> Result<Vec<Outgoing>, Error> {
+    let (mut routes, mut copies) = (HashMap::new(), Vec::new());
+    for message in messages {
+        if message.exchange.is_empty() {
+            copies.push(message);
+            continue;
+        }
+        let (queues, is_broadcast) =
+            match routes.entry((message.exchange.clone(), message.routing_key.clone())) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(route(link, &message).await?),
+            };
+        let due = message.due.filter(|_| !*is_broadcast);
+        copies.extend(queues.iter().map(|queue| Outgoing {
+            exchange: String::new(),
+            routing_key: queue.clone(),
+            due,
+            ..message.clone()
+        }));
+    }
+    Ok(copies)
 }
 
-/// The queues of a route, unless its exchange is missing. Each has the message's priority there, unless it is missing itself.
-type Targets = Option<Vec<(String, Option<i32>)>>;
-
-pub(super) async fn ensure_visible(
+/// Fails if the transaction does not see a queue in which one of these [`routed`] messages has a priority.
+pub(super) async fn ensure_priorities(
     link: &Link,
     transaction: &mut dyn CallerTransaction,
     messages: &[Outgoing],
-    keeps_snapshot: bool,
 ) -> Result<(), JoinError> {
-    let routes = routes(messages, keeps_snapshot);
-    if routes.is_empty() {
+    let queues = messages.iter().filter(|one| one.priority > 0).map(|one| &*one.routing_key).collect();
+    let unseen = unseen(transaction, &link.target.schema, "queue", queues).await?;
+    if unseen.is_empty() {
         return Ok(());
     }
-    let json = to_json(&routes)?;
-    let seen: Vec<Targets> = ask(transaction, &link.target.schema.apply(TARGETS), &json, &[]).await?;
-    if keeps_snapshot && routes.iter().zip(&seen).any(may_be_outdated) {
-        let current: String =
-            link.value(&format!("SELECT ({TARGETS})::text"), &[(&json, Type::TEXT)]).await?;
-        let current: Vec<Targets> =
-            from_json(&current).ok_or_else(|| Error::Lost("the schema's answer is invalid".to_owned()))?;
-        let mut all = routes.iter().zip(seen.iter().zip(&current));
-        if let Some((route, _)) = all.find(|(_, (seen, current))| effect(seen) != effect(current)) {
-            return Err(JoinError::OldSnapshot(match route.exchange {
-                "" => format!("the queue {}", route.routing_key),
-                exchange => format!("the exchange {exchange} with its queues"),
-            }));
-        }
+    // A task also waits for a queue that nobody has declared.
+    let queue: Option<String> = link.value(WITH_PRIORITIES, &[(&unseen, Type::TEXT_ARRAY)]).await?;
+    queue.map_or(Ok(()), |queue| Err(JoinError::OldSnapshot(queue)))
+}
+
+/// Fails if a message has an exchange that does not exist.
+pub(super) async fn ensure_exchanges(
+    schema: &Schema,
+    transaction: &mut dyn CallerTransaction,
+    messages: &[Outgoing],
+) -> Result<(), JoinError> {
+    let exchanges = messages.iter().map(|one| &*one.exchange).filter(|name| !name.is_empty()).collect();
+    let unseen = unseen(transaction, schema, "exchange", exchanges).await?;
+    unseen.first().map_or(Ok(()), |name| Err(no_exchange(name).into()))
+}
+
+/// The queues of a message, and whether it is a broadcast.
+async fn route(link: &Link, message: &Outgoing) -> Result<(Vec<String>, bool), Error> {
+    let row = link.row(ROUTE, &[(&message.exchange, Type::TEXT), (&message.routing_key, Type::TEXT)]).await?;
+    let queues: Option<Vec<String>> = column(&row, 0)?;
+    Ok((queues.ok_or_else(|| no_exchange(&message.exchange))?, column(&row, 1)?))
+}
+
+/// Those of these names that the transaction does not see in a table.
+async fn unseen(
+    transaction: &mut dyn CallerTransaction,
+    schema: &Schema,
+    table: &str,
+    names: BTreeSet<&str>,
+) -> Result<Vec<String>, JoinError> {
+    if names.is_empty() {
+        return Ok(Vec::new());
     }
-    match routes.iter().zip(&seen).find(|(_, targets)| targets.is_none()) {
-        Some((route, _)) => Err(Error::NotFound(format!("exchange {}", route.exchange)).into()),
-        None => Ok(()),
-    }
+    let sql = format!(
+        "SELECT coalesce(json_agg(wanted), '[]') FROM json_array_elements_text($1::text::json) AS wanted \
+         WHERE NOT EXISTS (SELECT FROM @schema@.{table} WHERE name = wanted)"
+    );
+    ask(transaction, &schema.apply(&sql), &to_json(&names)?, &[]).await
 }
 
-/// Those that depend on a declaration. A task without an exchange waits even for a queue that does not exist.
-fn routes(messages: &[Outgoing], keeps_snapshot: bool) -> BTreeSet<Route<'_>> {
-    (messages.iter())
-        .filter(|one| !one.exchange.is_empty() || (keeps_snapshot && one.priority > 0))
-        .map(|one| Route { exchange: &one.exchange, routing_key: &one.routing_key, priority: one.priority })
-        .collect()
-}
-
-fn may_be_outdated((route, seen): (&Route<'_>, &Targets)) -> bool {
-    !route.exchange.is_empty() || seen.iter().flatten().any(|(_, priority)| priority.is_none())
-}
-
-/// The rows that `send` makes.
-fn effect(targets: &Targets) -> Option<Vec<(&str, i32)>> {
-    Some(targets.as_ref()?.iter().map(|(queue, priority)| (&**queue, priority.unwrap_or(0))).collect())
+fn no_exchange(name: &str) -> Error {
+    Error::NotFound(format!("exchange {name}"))
 }

@@ -20,11 +20,8 @@ pub(super) async fn ask<T: DeserializeOwned>(
 ) -> Result<T, JoinError> {
     let sql = format!("SELECT ({expression}){FORM}");
     let answer = transaction.query(&sql, text, bytes).await.map_err(JoinError::Statement)?;
-    from_json(&answer).ok_or_else(|| JoinError::Statement("its answer is invalid".into()))
-}
-
-pub(super) fn from_json<T: DeserializeOwned>(json: &str) -> Option<T> {
-    from_value(codec::carry_json(json.as_bytes()).ok()?).ok()
+    let value = codec::carry_json(answer.as_bytes()).ok().and_then(|value| from_value(value).ok());
+    value.ok_or_else(|| JoinError::Statement("its answer is invalid".into()))
 }
 
 pub(super) fn to_json(value: &impl Serialize) -> Result<String, Error> {

@@ -78,7 +78,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "postgres/commits.py" "postgres/transactions/__init__.py" "postgres/transactions/async_callers.py"
     "postgres/transactions/call.py" "postgres/transactions/callers.py" "postgres/transactions/destination.py"
     "postgres/transactions/error.py" "postgres/transactions/in_tests.py" "postgres/transactions/sending.py"
-    "postgres/transactions/setting.py"
+    "postgres/transactions/setting.py" "postgres/transactions/snapshot.py"
     "postgres/sql/install.sql" "postgres/sql/ledgers.sql" "postgres/sql/owners.sql" "postgres/sql/polling.sql"
     "postgres/sql/queues.sql" "postgres/sql/revokes.sql" "postgres/sql/sending.sql" "postgres/sql/sweeping.sql"
     "postgres/sql/tables.sql" "postgres/sql/topology.sql" "postgres/sql/transactions.sql" "postgres/sql/waking.sql"

@@ -15,9 +15,10 @@ from kombu.exceptions import ChannelError
 
 from ..broker import COLLECTOR, Broker, broker_at
 from ..row import MAX_SIZE, Outgoing
+from . import snapshot
 from .callers import Caller
-from .destination import Destination, reaching_broker
-from .error import TransactionError
+from .destination import Destination
+from .error import TransactionError, no_exchange
 
 #: Its one parameter is a text, which all drivers pass alike. `resumable/orm_hooks.py` knows the comment.
 INSERT = """/* celeriac sends tasks */
@@ -35,7 +36,6 @@ WITH outgoing AS MATERIALIZED (
 )
 SELECT CAST(pg_current_xact_id() AS text), name, (SELECT CAST(json_object_agg(queue, priority) AS text) FROM reached)
 FROM missing"""
-ROUTE = "SELECT @schema@.route($1, $2), EXISTS (SELECT FROM @schema@.exchange WHERE name = $1 AND kind = 'fanout')"
 
 
 class Call:
@@ -52,6 +52,8 @@ class Call:
         self.rows: list[str] = []
         self.size = 0
         self.events: list[Outgoing] = []
+        #: The queues that the caller's snapshot has to show, because a task has a priority there.
+        self.needed_queues: set[str] = set()
 
     def run(self, caller: Caller, send: Callable[[], Any]) -> Any:
         caller.require_postgres()
@@ -63,6 +65,8 @@ class Call:
                 result = send()
         finally:
             self.has_ended = True
+        if self.needed_queues:
+            snapshot.check_unseen(self.broker.server, caller.fetch(*self.unseen_queues()))
         if self.rows:
             self.conclude(caller.fetch(*self.insert()))
         return result
@@ -89,12 +93,15 @@ class Call:
             self.events += [message] if is_event else []
             return is_event
         self.require_own(broker)
-        for copy in self.routed(message) if message.exchange and self.destination.has_snapshot else [message]:
+        if "\0" in message.exchange + message.routing_key:
+            raise ChannelError("PostgreSQL takes no name with a null character")
+        has_snapshot = self.destination.has_snapshot
+        for copy in snapshot.routed(broker.server, message) if has_snapshot else [message]:
             self.size += len(copy.envelope) + len(copy.body)
             if self.size > MAX_SIZE:
                 raise TransactionError(f"The messages of one call can have {MAX_SIZE} bytes in all")
-            if "\0" in copy.exchange + copy.routing_key:
-                raise ChannelError("PostgreSQL takes no name with a null character")
+            if has_snapshot and copy.priority:
+                self.needed_queues.add(copy.routing_key)
             binary = {"envelope": b64encode(copy.envelope).decode(), "body": b64encode(copy.body).decode()}
             self.rows.append(json.dumps({**copy._asdict(), **binary}, ensure_ascii=False))
         return True
@@ -103,14 +110,9 @@ class Call:
         if broker is not self.broker:
             raise TransactionError(f"All tasks of one call need the same broker, which is {self.broker.server.address}")
 
-    def routed(self, message: Outgoing) -> list[Outgoing]:
-        """A copy for each queue. The caller's snapshot may be older than the exchange or its bindings."""
-        with reaching_broker():
-            queues, is_broadcast = self.broker.server.call(ROUTE, message.exchange, message.routing_key)
-        if queues is None:
-            raise no_exchange(message.exchange)
-        due = None if is_broadcast else message.due
-        return [message._replace(exchange="", routing_key=queue, due=due) for queue in queues]
+    def unseen_queues(self) -> tuple[str, str]:
+        """The statement and its parameter."""
+        return self.destination.in_schema(snapshot.UNSEEN), json.dumps(list(self.needed_queues), ensure_ascii=False)
 
     def insert(self) -> tuple[str, str]:
         """The statement and its parameter."""
@@ -124,10 +126,6 @@ class Call:
         self.broker.commits.watch(transaction_id, set(priorities), self.events)
         for queue in filter(priorities.get, priorities):
             self.broker.check_priorities(queue, math.inf)
-
-
-def no_exchange(name: str) -> TransactionError:
-    return TransactionError(f"The broker has no exchange {name}")
 
 
 def require_postgres(connection: Any, what: str) -> None:

@@ -32,12 +32,15 @@ async fn options_and_routes_make_the_rows_of_any_send() {
             call("späť \"\\").queue("mäil \"\\").priority(9),
             call("later").countdown(Duration::from_secs(3600)).priority(2).compression("zlib"),
             call("topic").exchange("news").routing_key("eu.sport"),
+            call("broadcast").exchange("all").countdown(Duration::from_secs(3600)),
         ]
     };
     app.transport().connect().await.unwrap();
     bind(&database, "europe", "eu.*");
     bind(&database, "sport", "#.sport");
     bind(&database, "asia", "asia.*");
+    database.sql("CALL celeriac.declare_exchange('all', 'fanout', false)");
+    database.sql("CALL celeriac.bind('asia', 'all', '')");
     let take = || {
         let all = format!("SELECT task_id, {COLUMNS}, body FROM celeriac.message ORDER BY task_id, queue");
         (database.sql(&all), database.sql("DELETE FROM celeriac.message")).0
@@ -46,7 +49,7 @@ async fn options_and_routes_make_the_rows_of_any_send() {
         app.send(call).await.unwrap();
     }
     let usual = take();
-    for row in ["|sums:0|", "|mäil \"\\:5|", "|sums:2:true|", "|europe:0|", "|sport:0|"] {
+    for row in ["|sums:0|", "|mäil \"\\:5|", "|sums:2:true|", "|europe:0|", "|sport:0|", "|asia:0|"] {
         assert!(usual.contains(row), "{usual}");
     }
 
@@ -87,21 +90,24 @@ async fn an_old_snapshot_loses_no_task_and_no_priority() {
     let mut client = database.client().await;
     let (urgent, topic) =
         (call("urgent").priority(3), call("topic").exchange("news").routing_key("eu.sport"));
-    let assert_too_old = |sent| assert!(matches!(sent, Err(TransactionError::OldSnapshot(_))), "{sent:?}");
 
     // Even the schema is newer than this snapshot.
     let tx = begin(&mut client, IsolationLevel::RepeatableRead).await;
     app.send_in(&tx, call("plain")).await.unwrap();
-    assert_too_old(app.send_in(&tx, urgent.clone()).await);
+    let sent = app.send_in(&tx, urgent.clone()).await;
+    assert!(matches!(&sent, Err(TransactionError::OldSnapshot(queue)) if queue == "celery"), "{sent:?}");
+    let missing = app.send_in(&tx, topic.clone()).await.unwrap_err().to_string();
+    assert!(missing.contains("exchange news"), "{missing}");
     bind(&database, "europe", "eu.*");
-    assert_too_old(app.send_in(&tx, topic.clone()).await);
+    // Priorities have no effect in that queue.
+    app.send_in(&tx, topic.clone().priority(3)).await.unwrap();
     tx.commit().await.unwrap();
 
     let tx = begin(&mut client, IsolationLevel::Serializable).await;
     app.send_in(&tx, urgent).await.unwrap();
-    app.send_in(&tx, topic.clone()).await.unwrap();
+    database.sql("CALL celeriac.unbind('europe', 'news', 'eu.*')");
     bind(&database, "sport", "#.sport");
-    assert_too_old(app.send_in(&tx, topic).await);
+    app.send_in(&tx, topic).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(database.messages(COLUMNS), "celery:0 celery:3 europe:0");
+    assert_eq!(database.messages(COLUMNS), "celery:0 europe:0 celery:3 sport:0");
 }
