@@ -63,6 +63,9 @@ def any_connection(app: Any) -> dict[str, Any]:
     if kind not in ("amqp", "redis", "sentinel", "postgres", "postgresql"):
         return connection_facts(app.connection_for_write, [])
     url = f"{kind}://{ANY_HOST}"
+    if driver == "postgresql" and app.conf.broker_use_ssl:
+        # The setting is refused without this parameter, and asks for TLS at every address.
+        url += f"?sslmode={app.connection_for_write().transport.address.given.get('sslmode', 'verify-full')}"
     return connection_facts(partial(app.connection_for_write, url), [])
 
 

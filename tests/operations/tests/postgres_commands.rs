@@ -286,10 +286,13 @@ fn check_names_what_harms_the_broker_to_an_ordinary_role() {
 #[test]
 fn a_rust_program_loads_the_exported_settings() {
     let mut site = Site::new(postgres());
-    let options = "app.conf.broker_transport_options = {'schema': 'shop'}";
-    site.set("SETUP", format!("{options}; app.conf.task_routes = {{'tasks.add': 'rust'}}"));
+    // An app that has just moved here still has the setting of its old broker.
+    let options =
+        "broker_transport_options={'schema': 'shop', 'priority_order': 'lowest_first'}, broker_use_ssl=True";
+    site.set("SETUP", format!("app.conf.update({options}, task_routes={{'tasks.add': 'rust'}})"));
+    let url = format!("{}?sslmode=prefer", site.project.variables["ADDRESS"]);
+    site.set("ADDRESS", &url);
     site.sql(&site.run("postgres migrate --sql", 0));
-    let url = site.project.variables["ADDRESS"].clone();
     site.set("ADDRESS", url.replace('@', &format!("@127.0.0.1:{},", free_port())));
     site.run("export-config", 0);
     let file = std::fs::read_to_string(site.project.folder.join("celeriac.json")).unwrap();
@@ -297,13 +300,15 @@ fn a_rust_program_loads_the_exported_settings() {
     // Another address gets the app's options, but not its hosts.
     let json: Value = serde_json::from_str(&file).unwrap();
     let options = json["url_options"]["broker_url"].as_str().unwrap();
-    assert!(options.contains("schema=shop") && !options.contains("host"), "{options}");
+    assert_has(options, &["schema=shop", "priority_order=lowest_first", "sslmode=prefer"]);
+    assert!(!options.contains("host"), "{options}");
 
     let mut hello = site.project.any_command(example_bin("hello"));
     hello.args(["--config", "celeriac.json", "worker", "-l", "info"]);
     assert_has(&Ended::from(hello.output().unwrap()).stderr, &["CELERIAC_BROKER_PASSWORD is not set"]);
     let worker = start(hello.env("CELERIAC_BROKER_PASSWORD", "s3cret"), " ready.");
     assert_eq!(site.project.in_app("print(app.send_task('tasks.add', [2, 3]).get(timeout=60))"), "5");
+    assert_eq!(site.sql("SELECT max_priority FROM shop.queue WHERE name = 'rust'"), "254");
     stop(&worker);
 }
 
