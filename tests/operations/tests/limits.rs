@@ -2,6 +2,7 @@
 
 mod brokers;
 mod faults;
+mod moves;
 mod operation;
 mod tasks;
 mod unique;

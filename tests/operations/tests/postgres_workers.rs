@@ -59,6 +59,22 @@ fn a_new_worker_gets_the_revokes_by_mingle_and_the_survivors_report_a_killed_lea
     }
 }
 
+#[test]
+fn a_worker_warns_of_a_queue_with_the_other_order_and_changes_it() {
+    let mut project = Project::on_postgres(APP);
+    let warnings = ["lowest_first", "lowest_first", "highest_first"].map(|order| {
+        project.variables.insert(
+            "SETTINGS",
+            r#"{"broker_transport_options": {"priority_order": "@"}}"#.replace('@', order),
+        );
+        let worker = worker(&project, "one@h");
+        stop(&worker);
+        worker.log().matches("lacks priority_order=lowest_first, but the queue").count()
+    });
+    assert_eq!(warnings, [0, 0, 1]);
+    assert_eq!(sql(&project, "SELECT max_priority FROM celeriac.queue WHERE name = 'ranked'"), "9");
+}
+
 mod ci {
     use super::*;
 
