@@ -1,6 +1,8 @@
 -- Installs version 1 of celeriac's limit store, unless it is there. It is one statement, so it is atomic wherever it runs.
 DO $install$
 BEGIN
+-- Workers that start together wait for the first.
+SET LOCAL lock_timeout = 0;
 -- The broker's installation has the same key, because it may create the same schema.
 PERFORM pg_advisory_xact_lock(7162249965369647459);
 -- Opening a catalog shows this session what others have created while it waited.
