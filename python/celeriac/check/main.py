@@ -28,7 +28,7 @@ from ..pools.runner import needs_celery_pool
 from ..report import report
 from ..report.credentials import ask_provider
 from ..report.settings import fetch_policy
-from .postgres import postgres_login
+from .postgres import postgres_login, shares_database
 from .prerequisites import liveness_obstacle, problems
 from .redis_rights import broker_rights
 from .store import examine_store
@@ -120,6 +120,7 @@ def serve(worker: Any) -> NoReturn:
     questions: dict[str, Callable[..., Any]] = {
         "redis_rights": partial(broker_rights, worker.app),
         "postgres_login": partial(postgres_login, worker.app),
+        "shares_database": partial(shares_database, worker.app),
         "liveness_file": liveness_obstacle,
         "fast_paths": partial(fast_paths, worker),
         "result_store": partial(examine_store, worker.app),

@@ -2,9 +2,12 @@
 
 import re
 import sys
+from types import SimpleNamespace
+from unittest.mock import patch
 
 import psycopg
 from celeriac.postgres import TransactionError
+from celeriac.postgres.transactions import callbacks
 from celery.contrib.django.task import DjangoTask
 from django.db import connection, transaction
 from fixture import HERE
@@ -59,6 +62,46 @@ class Calls(Senders):
             self.note.delay_on_commit("a")
         self.assertEqual(self.take(), ["a"])
         self.assertIn("has no effect on note", logs.output[0])
+
+    def test_a_task_stays_behind_the_callbacks_that_came_before_it(self):
+        def note_ready():
+            ready.append(self.sql("SELECT task_id FROM @.message WHERE due_at IS NULL ORDER BY id"))
+
+        self.app(**SETTING)
+        ready = []
+        with patch.object(callbacks, "LONGEST", 3600), transaction.atomic():
+            self.note.apply_async_on_commit(["a"], task_id="first")
+            transaction.on_commit(note_ready)
+            self.note.apply_async_on_commit(["a"], task_id="second")
+            self.note.apply_async_on_commit(["a"], task_id="second", countdown=60)
+            transaction.on_commit(note_ready)
+        self.assertEqual(ready, [["first"], ["first", "second"]])
+
+    def test_a_callback_that_fails_only_delays_the_task(self):
+        self.app(**SETTING)
+        with self.assertRaises(ZeroDivisionError), transaction.atomic():
+            transaction.on_commit(lambda: 1 / 0)
+            self.note.delay_on_commit("a")
+        self.assertEqual(self.sql("SELECT due_at <= now() + interval '5 s' FROM @.message"), [True])
+
+    def test_a_task_that_takes_a_lock_when_it_sends_waits_for_the_commit(self):
+        class Once(DjangoTask):
+            pass
+
+        class Own(DjangoTask):
+            send_in_transaction = False
+
+        self.app(base=Own, **SETTING)
+        with transaction.atomic():
+            self.note.delay_on_commit("own")
+            self.assertEqual(len(connection.run_on_commit), 1)
+        self.app(base=Once, **SETTING)
+        library = patch.dict(sys.modules, celery_once=SimpleNamespace(QueueOnce=Once))
+        with library, self.assertLogs("celeriac.postgres") as logs, transaction.atomic():
+            self.note.delay_on_commit("once")
+            self.assertEqual(len(connection.run_on_commit), 1)
+        self.assertEqual(self.take(), ["own", "once"])
+        self.assertIn("would leave the lock", logs.output[0])
 
     def test_another_broker_fails_the_first_call(self):
         self.app(self.redis(), **SETTING)

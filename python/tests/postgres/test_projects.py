@@ -15,6 +15,12 @@ class Starts(Project):
                 output = self.exits(1, *program, "-A", "shop", command, broker=self.redis())
                 self.assertIn("celeriac_send_in_transaction needs PostgreSQL as the broker, and not redis", output)
 
+    def test_check_compares_the_databases(self):
+        line = (*CELERIAC, "-A", "shop", "check", "--timeout", "60")
+        self.exits(0, sys.executable, "-m", "django", "migrate")
+        self.assertIn("Django's database is the broker's", self.exits(0, *line))
+        self.assertIn("default is not the broker's", self.exits(1, *line, broker=self.url()))
+
     def test_the_check_of_a_scheduler_and_its_takeover_both_apply(self):
         start = "import shop, celery.beat; celery.beat.Service(shop.app).start()"
         output = self.exits(1, CELERIAC[0], "run", sys.executable, "-c", start, broker=self.redis())

@@ -100,6 +100,14 @@ pub async fn examine_sending(process: &AppProcess, about: &mut About<'_>) {
             .error(uses::SENDING, reason)
             .advise("Retries, workflows and the app's own calls connect through psycopg."),
     }
+    match process.ask::<Option<bool>>("shares_database", Map::new()).await {
+        Ok(None) => {}
+        Ok(Some(true)) => about.ok("transactions", "Django's database is the broker's"),
+        Ok(Some(false)) => about
+            .error("transactions", "Django's database default is not the broker's, so delay_on_commit fails")
+            .advise("Give both the same database, or turn celeriac_send_in_transaction off."),
+        Err(reason) => about.not_checked("transactions", reason),
+    }
 }
 
 fn schema(name: &str, state: Result<SchemaState, Error>, about: &mut About<'_>) -> bool {

@@ -16,6 +16,7 @@ from kombu.exceptions import ChannelError
 from ..broker import COLLECTOR, Broker, broker_at
 from ..row import MAX_SIZE, Outgoing
 from . import snapshot
+from .callbacks import Delay
 from .callers import Caller
 from .destination import Destination
 from .error import TransactionError, no_exchange
@@ -54,6 +55,8 @@ class Call:
         self.events: list[Outgoing] = []
         #: The queues that the caller's snapshot has to show, because a task has a priority there.
         self.needed_queues: set[str] = set()
+        #: It is set if the tasks have to wait for callbacks of the commit.
+        self.delay: Delay | None = None
 
     def run(self, caller: Caller, send: Callable[[], Any]) -> Any:
         caller.require_postgres()
@@ -95,6 +98,8 @@ class Call:
         self.require_own(broker)
         if "\0" in message.exchange + message.routing_key:
             raise ChannelError("PostgreSQL takes no name with a null character")
+        if self.delay:
+            message = self.delay.apply(message, self.destination.now)
         has_snapshot = self.destination.has_snapshot
         for copy in snapshot.routed(broker.server, message) if has_snapshot else [message]:
             self.size += len(copy.envelope) + len(copy.body)

@@ -17,6 +17,7 @@ IDENTITY = "CAST(extract(epoch FROM pg_postmaster_start_time()) * 1000000 AS big
 #: Even the search for a name fails in a schema that the role may not use.
 QUESTION = f"""SELECT {IDENTITY}, pg_is_in_recovery(), current_setting('transaction_read_only') = 'on',
     current_setting('transaction_isolation') IN ('repeatable read', 'serializable'), CAST(current_user AS text),
+    date_part('epoch', clock_timestamp()),
     CASE WHEN has_schema_privilege(CAST(to_regnamespace('@schema@') AS oid), 'USAGE') THEN
         has_table_privilege(to_regclass('@schema@.message'), 'INSERT')
         AND (SELECT bool_and(has_table_privilege(to_regclass('@schema@.' || name), 'SELECT'))
@@ -32,6 +33,8 @@ class Destination:
         self.question = self.in_schema(QUESTION)
         #: Whether the transaction cannot see what others have committed since its start.
         self.has_snapshot = False
+        #: The server's time at its answer, in seconds since 1970.
+        self.now = 0.0
 
     def in_schema(self, sql: str) -> str:
         return sql.replace("@schema@", f'"{self.address.schema}"')
@@ -46,7 +49,7 @@ class Destination:
             self.broker.identity = self.broker.server.call(f"SELECT {IDENTITY}")
 
     def check(self, answer: Any) -> None:
-        started, database, is_replica, is_read_only, self.has_snapshot, role, has_rights = answer
+        started, database, is_replica, is_read_only, self.has_snapshot, role, self.now, has_rights = answer
         if is_replica:
             raise self.refusal("its connection leads to a replica")
         if (started, database) != self.broker.identity:

@@ -12,6 +12,8 @@ from .error import TransactionError
 
 SETTING = "celeriac_send_in_transaction"
 DJANGO_TASK = "celery.contrib.django.task"
+#: They take a lock when they send, and drop further calls until the task has run.
+LOCKING_CLASSES = ("celery_once.QueueOnce", "celery_singleton.Singleton")
 
 
 def install() -> None:
@@ -52,17 +54,36 @@ def join(task: Any, send: Any) -> bool:
 
     from ..address import warn_once
     from .call import Call, is_sending
+    from .callbacks import Delay
     from .callers import Django
 
     connection = transaction.get_connection()
     # Django refuses queries in a transaction that has to roll back, and drops its callbacks. A task whose own
     # `apply_async` calls this method within a transaction would call it for ever.
-    if not connection.in_atomic_block or connection.needs_rollback or is_sending(task):
+    if not connection.in_atomic_block or connection.needs_rollback or is_sending(task) or not may_join(task):
         return False
     call, callbacks = Call(task.app, task), len(connection.run_on_commit)
+    call.delay = Delay(call.broker.server) if callbacks else None
     call.run(Django(connection), send)
+    if call.rows and call.delay:
+        connection.on_commit(call.delay.end)
     if not call.rows and len(connection.run_on_commit) > callbacks:
         warn_once(f"{SETTING} has no effect on {task.name}, whose own method waits for the commit before it sends")
+    return True
+
+
+def may_join(task: Any) -> bool:
+    from ..address import warn_once
+    from .callers import is_a
+
+    if not getattr(task, "send_in_transaction", True):
+        return False
+    if is_a(task, *LOCKING_CLASSES):
+        warn_once(
+            f"{SETTING} has no effect on {task.name}, because a rollback would leave the lock of its base class. "
+            "Use unique=True instead, or set send_in_transaction=False on the task."
+        )
+        return False
     return True
 
 
