@@ -6,9 +6,13 @@ from contextlib import closing
 
 from callers import KINDS
 from celeriac.postgres.broker import broker_at
-from celery.contrib.django.task import DjangoTask
 from fixture import CELERIAC, DEADLINE, DIRECT, HERE, Case
 from kombu.utils.json import loads
+
+try:
+    from celery.contrib.django.task import DjangoTask
+except ImportError:  # Celery 5.3
+    DjangoTask = None
 
 KEPT = ["a", "b", "ü\0%s:value"]
 

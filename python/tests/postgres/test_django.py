@@ -2,20 +2,23 @@
 
 import re
 import sys
+from importlib.util import find_spec
 from types import SimpleNamespace
+from unittest import skipUnless
 from unittest.mock import patch
 
 import psycopg
 from celeriac.postgres import TransactionError
 from celeriac.postgres.transactions import callbacks
-from celery.contrib.django.task import DjangoTask
 from django.db import connection, transaction
 from fixture import HERE
-from senders import KEPT, Project, Senders
+from senders import KEPT, DjangoTask, Project, Senders
 
 SETTING = {"celeriac_send_in_transaction": True}
+needs_django_task = skipUnless(DjangoTask, "delay_on_commit needs Celery 5.4")
 
 
+@needs_django_task
 class Calls(Senders):
     def setUp(self):
         super().setUp()
@@ -118,12 +121,14 @@ class Guides(Project):
             both = f"SELECT FROM {table} AS data, celeriac.message AS task WHERE data.xmin = task.xmin"
             self.assertEqual(database.execute(both).rowcount, 1)
 
+    @needs_django_task
     def test_django(self):
         snippet = self.snippets("django.md")["proj/shop/signup.py"]
         self.exits(0, sys.executable, "-m", "django", "migrate")
         self.exits(0, sys.executable, "-m", "django", "shell", "-c", snippet)
         self.assert_one_transaction_wrote("auth_user")
 
+    @skipUnless(find_spec("fastapi") and find_spec("asyncpg"), "FastAPI or asyncpg is not installed")
     def test_fastapi(self):
         files = self.snippets("async.md")
         files["tasks.py"] = f"import celeriac.postgres\n{files['tasks.py']}"

@@ -6,6 +6,8 @@ import subprocess
 import sys
 import threading
 from contextlib import ExitStack, closing
+from importlib.util import find_spec
+from unittest import skipUnless
 from unittest.mock import patch
 
 import psycopg
@@ -301,6 +303,7 @@ class Wakeups(Senders):
             eventually(lambda: not self.broker().commits.is_running.locked())
         self.assertEqual(self.take(), ["a"])
 
+    @skipUnless(find_spec("gevent"), "gevent is not installed")
     def test_greenlets_a_forked_child_and_an_ending_process(self):
         next_queues = self.listen()
         command = [sys.executable, HERE / "green_sender.py", self.url(), DIRECT]
