@@ -87,7 +87,7 @@ pub fn broker(words: &[String]) -> Option<Result<String, Stop>> {
 
 /// The same for `celeriac_limits_url`, which the app may lack.
 pub fn limits_url(words: &[String]) -> Option<Result<String, Stop>> {
-    urls(words)?.map(|urls| urls.limits).transpose()
+    urls(words)?.and_then(|urls| Ok(urls.limits?)).transpose()
 }
 
 fn urls(words: &[String]) -> Option<Result<broker::Urls, Stop>> {

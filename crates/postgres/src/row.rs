@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::priorities::Order;
 
 /// The server takes a gigabyte at most for all parameters of a call, and for its answer.
-const MAX_SIZE: usize = 512 << 20;
+pub(crate) const MAX_SIZE: usize = 512 << 20;
 
 /// The arguments of the function `send`.
 #[derive(Clone, Default)]

@@ -15,7 +15,8 @@ use super::start_message::start_message;
 pub struct Urls {
     /// It has the transport options as parameters.
     pub broker: String,
-    pub limits: Option<String>,
+    /// An invalid setting fails only the command that needs this one.
+    pub limits: anyhow::Result<Option<String>>,
 }
 
 /// Those of a worker with these options. This imports the app and stops its process again.
@@ -36,7 +37,8 @@ pub fn of(globals: &[String]) -> Result<Urls, Stop> {
             MainProcess::start(&python, &start_message(&given, globals).into(), &[]).await?;
         main.stop().await;
         let report = Report::read(&report).map_err(anyhow::Error::from)?;
-        let limits = report.extra_config().map_err(anyhow::Error::from)?.celeriac_limits_url;
-        Ok(Urls { broker: report.read.url, limits: limits.filter(|url| !url.is_empty()) })
+        let limits =
+            report.extra_config().map(|extra| extra.celeriac_limits_url.filter(|url| !url.is_empty()));
+        Ok(Urls { broker: report.read.url, limits: limits.map_err(anyhow::Error::from) })
     })
 }

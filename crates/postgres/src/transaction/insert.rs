@@ -5,11 +5,8 @@ use celeriac_broker::transaction::{CallerTransaction, JoinError};
 use serde::Serialize;
 
 use super::statement::{ask, no_transaction, to_json};
-use crate::row::Outgoing;
+use crate::row::{MAX_SIZE, Outgoing};
 use crate::schema::Schema;
-
-/// The server takes a gigabyte at most for the parameters of a statement.
-const MAX_SIZE: usize = 512 << 20;
 
 /// Answers with the queues of each message. Outside a transaction, it stores nothing and answers with `null`.
 const INSERT: &str = "CASE WHEN pg_current_xact_id_if_assigned() IS NULL THEN 'null' ELSE (
