@@ -177,14 +177,14 @@ mod tests {
     fn the_manual_has_the_changes_of_kombu() {
         let row = |Change { since, transport, what, before }: &Change| {
             let before = match before {
-                Before::Same => "acts as with a newer one".to_owned(),
+                Before::Same => return None,
                 Before::Sets(name, value) => format!("sets `{name}={value}`"),
                 Before::IgnoresZero(_) => "takes the default for 0".to_owned(),
                 Before::KeepsRejected => "leaves it in the queue".to_owned(),
             };
-            format!("| {since} | `{transport}` | {what} | {before} |\n")
+            Some(format!("| {since} | `{transport}` | {what} | {before} |\n"))
         };
-        let table = format!("---|\n{}\n", CHANGES.iter().map(row).collect::<String>());
+        let table = format!("---|\n{}\n", CHANGES.iter().filter_map(row).collect::<String>());
         let page = celeriac_testkit::workspace_root().join("docs/brokers/kombu.md");
         assert!(
             std::fs::read_to_string(page).unwrap().contains(&table),
