@@ -86,7 +86,7 @@ fn implementation(function: &Function, options: &Options, ty: &TokenStream) -> T
 
 /// The function itself, under the name `run`.
 fn code(function: &Function) -> TokenStream {
-    let ItemFn { attrs, vis, sig, block } = &function.item;
+    let ItemFn { attrs, vis, sig, block, .. } = &function.item;
     let attrs = attrs.iter().filter(|attribute| !attribute.path().is_ident("doc"));
     let (asyncness, inputs, output) = (&sig.asyncness, &sig.inputs, &sig.output);
     quote! {

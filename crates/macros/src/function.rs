@@ -138,7 +138,7 @@ fn check_signature(item: &ItemFn) -> syn::Result<()> {
     if let Some(token) = &signature.constness {
         return fail(token, "a task must be a plain `fn` or an `async fn`");
     }
-    if let Some(token) = &signature.unsafety {
+    if let syn::Safety::Unsafe(token) = &signature.safety {
         return fail(token, "a task must be a plain `fn` or an `async fn`");
     }
     if let Some(abi) = &signature.abi {

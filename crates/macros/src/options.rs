@@ -233,20 +233,20 @@ impl Setting {
         Ok(match (self.name.to_string().as_str(), self.literal()) {
             ("concurrency_limit", _) => {
                 let limit: NonZeroU32 = self.integer("a number from 1")?;
-                LitInt::new(&format!("{limit}u32"), span).into()
+                Lit::Int(LitInt::new(&format!("{limit}u32"), span))
             }
-            ("global_rate_limit", _) => LitStr::new(&self.rate()?, span).into(),
+            ("global_rate_limit", _) => Lit::Str(LitStr::new(&self.rate()?, span)),
             ("unique", Some(Lit::Str(mode)))
                 if ["until_started", "until_finished"].contains(&&*mode.value()) =>
             {
-                mode.clone().into()
+                Lit::Str(mode.clone())
             }
-            ("unique_period", _) => LitStr::new(&self.seconds()?.as_secs_f64().to_string(), span).into(),
+            ("unique_period", _) => Lit::Str(LitStr::new(&self.seconds()?.as_secs_f64().to_string(), span)),
             ("unique", _) => {
                 let expected = "no value, \"until_started\" or \"until_finished\"";
-                LitBool::new(self.flag().map_err(|_| self.wrong(expected))?, span).into()
+                Lit::Bool(LitBool::new(self.flag().map_err(|_| self.wrong(expected))?, span))
             }
-            _ => self.text()?.into(),
+            _ => Lit::Str(self.text()?),
         })
     }
 
