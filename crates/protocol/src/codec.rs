@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `json`, `msgpack`, `yaml` | the serializers, compatible with Python's down to big integers, NaN and dates |
 //! | `compression` | zlib, bzip2, xz, zstd and brotli |
+//! | `lean` | what a build with `--cfg celeriac_lean` leaves out |
 //! | `text` | text encodings other than UTF-8 |
 
 mod accept;
@@ -14,10 +15,12 @@ mod compression;
 mod error;
 mod integer;
 pub(crate) mod json;
+mod lean;
 pub(crate) mod msgpack;
 mod node;
 mod serializer;
 mod text;
+#[cfg(not(celeriac_lean))]
 pub(crate) mod yaml;
 
 use std::borrow::Cow;
@@ -27,6 +30,10 @@ pub use compression::Compression;
 pub use error::{DecodeError, EncodeError, UnknownSerializer};
 #[doc(hidden)]
 pub use json::{JsonToken, scan_plain_json};
+#[doc(hidden)]
+pub use lean::check_included;
+#[cfg(celeriac_lean)]
+pub(crate) use lean::yaml;
 pub(crate) use node::Node;
 pub use serializer::{PICKLE, Serializer};
 pub use text::to_utf8;

@@ -10,6 +10,9 @@
 //! - `beat` connects the app's periodic tasks with the scheduler.
 //! - [`control`] handles remote control in the app's own serializers.
 
+#[cfg(celeriac_lean)]
+compile_error!("Python apps may use every format: build the command celeriac without `--cfg celeriac_lean`");
+
 #[doc(hidden)]
 pub mod beat;
 pub mod bootsteps;

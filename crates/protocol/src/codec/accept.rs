@@ -1,4 +1,4 @@
-use super::{DecodeError, PICKLE, Serializer, UnknownSerializer};
+use super::{DecodeError, PICKLE, Serializer, UnknownSerializer, check_included};
 
 pub(super) const DEFAULT_SIZE: usize = 64 << 20;
 
@@ -92,10 +92,12 @@ impl Accept {
         if self.allows(content_type) {
             return Ok(());
         }
-        Err(DecodeError::NotAccepted {
-            content_type: content_type.to_owned(),
-            accepted: self.content_types.join(", "),
-        })
+        let mut accepted = self.content_types.join(", ");
+        // Otherwise the error would suggest that another setting is enough.
+        if let Err(reason) = check_included(content_type) {
+            accepted += &format!(", and {reason}");
+        }
+        Err(DecodeError::NotAccepted { content_type: content_type.to_owned(), accepted })
     }
 }
 

@@ -18,8 +18,10 @@ pub enum Compression {
 }
 
 /// The memory limit for decompressing xz, in KiB. Its highest preset needs 65 MiB.
+#[cfg(not(celeriac_lean))]
 const LZMA_MEMORY: u32 = 128 << 10;
 /// What tells the xz format from the older one.
+#[cfg(not(celeriac_lean))]
 const XZ_MAGIC: &[u8] = b"\xfd7zXZ\0";
 
 impl Compression {
@@ -49,7 +51,7 @@ impl Compression {
     /// Compresses data.
     ///
     /// # Errors
-    /// When the compressor runs out of memory.
+    /// When the compressor runs out of memory, or the build leaves it out.
     pub fn compress(self, data: &[u8]) -> Result<Vec<u8>, EncodeError> {
         self.deflate(data).map_err(|error| EncodeError::Compression {
             compression: self.content_type(),
@@ -60,7 +62,7 @@ impl Compression {
     /// Decompresses data. At most `limit` bytes are kept in memory.
     ///
     /// # Errors
-    /// When the result is larger than `limit`, or the data is corrupt or truncated.
+    /// When the result is larger than `limit`, the data is corrupt or truncated, or the build leaves the compression out.
     pub fn decompress(self, data: &[u8], limit: usize) -> Result<Vec<u8>, DecodeError> {
         let out = self.inflate(data, limit as u64 + 1).map_err(|error| DecodeError::Compression {
             compression: self.content_type(),
@@ -77,36 +79,47 @@ impl Compression {
                 out.write_all(data)?;
                 out.finish()
             }
+            #[cfg(not(celeriac_lean))]
             Compression::Bzip2 => {
                 let mut out = bzip2::write::BzEncoder::new(Vec::new(), bzip2::Compression::best());
                 out.write_all(data)?;
                 out.finish()
             }
+            #[cfg(not(celeriac_lean))]
             Compression::Lzma => {
                 let mut out = lzma_rust2::XzWriter::new(Vec::new(), lzma_rust2::XzOptions::with_preset(6))?;
                 out.write_all(data)?;
                 out.finish()
             }
             // In one call, so that the frame contains its size: some Python readers need it.
+            #[cfg(not(celeriac_lean))]
             Compression::Zstd => zstd::bulk::compress(data, 3),
+            #[cfg(not(celeriac_lean))]
             Compression::Brotli => {
                 let mut out = Vec::new();
                 let parameters = brotli::enc::BrotliEncoderParams { quality: 5, ..Default::default() };
                 brotli::BrotliCompress(&mut &data[..], &mut out, &parameters)?;
                 Ok(out)
             }
+            #[cfg(celeriac_lean)]
+            _ => Err(io::Error::other(super::lean::LEFT_OUT)),
         }
     }
 
     fn inflate(self, data: &[u8], limit: u64) -> io::Result<Vec<u8>> {
         match self {
             Compression::Zlib => read(flate2::bufread::ZlibDecoder::new(data), limit),
+            #[cfg(not(celeriac_lean))]
             Compression::Bzip2 => read(bzip2::bufread::MultiBzDecoder::new(data), limit),
+            #[cfg(not(celeriac_lean))]
             Compression::Lzma if data.starts_with(XZ_MAGIC) => {
                 read(lzma_rust2::XzReader::new_mem_limit(data, true, LZMA_MEMORY), limit)
             }
+            #[cfg(not(celeriac_lean))]
             Compression::Lzma => read(lzma_rust2::LzmaReader::new_mem_limit(data, LZMA_MEMORY, None)?, limit),
+            #[cfg(not(celeriac_lean))]
             Compression::Zstd => read(zstd::stream::read::Decoder::with_buffer(data)?, limit),
+            #[cfg(not(celeriac_lean))]
             Compression::Brotli => {
                 // Streams with large windows need up to 1 GiB of memory. Python refuses them, too.
                 if data.first().is_some_and(|byte| byte & 0x7f == 0x11) {
@@ -114,6 +127,8 @@ impl Compression {
                 }
                 read(brotli::Decompressor::new(data, 4096), limit)
             }
+            #[cfg(celeriac_lean)]
+            _ => Err(io::Error::other(super::lean::LEFT_OUT)),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use celeriac_protocol::codec::{Compression, Serializer};
+use celeriac_protocol::codec::{Compression, Serializer, check_included};
 use celeriac_protocol::control::pattern::Pattern;
 
 use super::call::{CallOptions, Expires};
@@ -21,7 +21,7 @@ impl Router {
     /// A router for these routes and the program's own tasks.
     ///
     /// # Errors
-    /// When a route has an invalid pattern or option.
+    /// When a route has an invalid pattern or option, or a task names a format that the build leaves out.
     pub fn new(routes: &[Route], registry: &Registry) -> Result<Self, ConfigError> {
         let mut router = Router::default();
         for route in routes {
@@ -33,6 +33,10 @@ impl Router {
         for (name, task) in registry.names().into_iter().filter_map(|name| Some((name, registry.task(name)?)))
         {
             let mut options = own(&task.options);
+            included([&options.serializer, &options.compression]).map_err(|reason| ConfigError::Setting {
+                setting: "tasks",
+                reason: format!("{name}: {reason}"),
+            })?;
             router.apply(name, &mut options);
             if options != CallOptions::default() {
                 router.names.insert(name.to_owned(), options);
@@ -94,6 +98,10 @@ fn own(task: &TaskOptions) -> CallOptions {
     CallOptions { queue, priority, expires, serializer, compression, ..CallOptions::default() }
 }
 
+fn included(formats: [&Option<String>; 2]) -> Result<(), &'static str> {
+    formats.into_iter().flatten().try_for_each(|name| check_included(name))
+}
+
 fn options(route: Route) -> Result<CallOptions, String> {
     let Route { queue, exchange, routing_key, priority, serializer, compression, expires, .. } = route;
     if let Some(name) = serializer.as_deref().filter(|name| Serializer::from_name(name).is_none()) {
@@ -102,6 +110,7 @@ fn options(route: Route) -> Result<CallOptions, String> {
     if let Some(name) = compression.as_deref().filter(|name| Compression::from_name(name).is_none()) {
         return Err(format!("unknown compression {name:?}"));
     }
+    included([&serializer, &compression])?;
     let expires = expires.map(Duration::try_from_secs_f64).transpose();
     let expires = expires.map_err(|_| "expires must be a number of seconds, 0 or more")?.map(Expires::After);
     Ok(CallOptions {

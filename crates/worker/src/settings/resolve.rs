@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use celeriac_broker::{ExchangeKind, Queue};
 use celeriac_cluster::membership::limits::MAX_WATCHERS;
-use celeriac_protocol::codec::{Accept, Compression, Serializer};
+use celeriac_protocol::codec::{Accept, Compression, Serializer, check_included};
 use celeriac_results::Retry;
 
 use super::config::Config;
@@ -206,11 +206,18 @@ fn never_both(setting: &'static str, durable: bool, exclusive: bool) -> Result<(
     Ok(())
 }
 
+fn included(setting: &'static str, name: &str) -> Result<(), ConfigError> {
+    check_included(name)
+        .map_err(|reason| ConfigError::Setting { setting, reason: format!("{name}: {reason}") })
+}
+
 fn accept(setting: &'static str, names: &[String]) -> Result<Accept, ConfigError> {
+    names.iter().try_for_each(|name| included(setting, name))?;
     Accept::new(names).map_err(|error| ConfigError::Setting { setting, reason: error.to_string() })
 }
 
 fn compression(setting: &'static str, name: Option<&str>) -> Result<Option<Compression>, ConfigError> {
+    name.map_or(Ok(()), |name| included(setting, name))?;
     let unknown = |name: &str| {
         let reason = format!("unknown compression {name:?}; use zlib (gzip), bzip2, lzma, zstd or brotli");
         ConfigError::Setting { setting, reason }
@@ -219,6 +226,7 @@ fn compression(setting: &'static str, name: Option<&str>) -> Result<Option<Compr
 }
 
 fn serializer(setting: &'static str, name: &str) -> Result<Serializer, ConfigError> {
+    included(setting, name)?;
     let reason = || match name {
         "pickle" => "pickle works only in Python apps; use json, msgpack or yaml".to_owned(),
         name => format!("unknown serializer {name:?}; use json, msgpack or yaml"),
