@@ -1,4 +1,4 @@
-"""The scheduler: Celery's beat service, with a messenger that shares the schedule (`docs/internals/scheduler.md`).
+"""The scheduler: Celery's beat service, with a messenger that shares the schedule (`crates/beat/README.md`).
 
 | module | purpose |
 |---|---|
