@@ -22,7 +22,8 @@ In {same} of them, both have the same outcome, result and events. This generated
 `parity/observed.md` lists all.
 
 An outcome says how often the task ran, its stored state if it has one, and what the broker did with the message.
-Without a dead-letter exchange, a *dead-lettered* message is dropped. What differs is in bold.
+Without a dead-letter exchange, a *dead-lettered* message is dropped. The tables leave out what both outcomes share, and
+what differs is in bold.
 """
 #: It has the equal outcomes too, so that a run notices when both workers change alike.
 RECORD = ROOT / "parity/observed.md"
@@ -33,7 +34,6 @@ What Celery {celery} and celeriac do in each situation, observed from outside on
 `cargo xtask parity --write` generates this file, and `cargo xtask parity` fails when it is no longer true.
 [The manual](../docs/reference/semantics.md) explains the terms and lists the differences.
 """
-
 
 @dataclass(frozen=True)
 class Row:
@@ -50,10 +50,8 @@ class Row:
         """A difference must be declared, and what is declared must differ."""
         return self.is_unprepared or (self.celery != self.celeriac) != bool(self.situation.intended)
 
-
 def rows(situations: Sequence[Situation], seen: Mapping[Kind, Mapping[str, Observation]]) -> list[Row]:
     return [row(each, seen["Celery"][each.name], seen["celeriac"][each.name]) for each in situations]
-
 
 def row(situation: Situation, celery: Observation, celeriac: Observation) -> Row:
     differing = [name for name in celery.details if celery.details[name] != celeriac.details[name]]
@@ -65,7 +63,6 @@ def row(situation: Situation, celery: Observation, celeriac: Observation) -> Row
 
     return Row(situation, cell(celery), cell(celeriac), celery.is_unprepared or celeriac.is_unprepared)
 
-
 def write(table: Sequence[Row], rabbitmq: str) -> None:
     """Writes the record and the page, with the broker's version."""
     same = sum(row.celery == row.celeriac for row in table)
@@ -75,7 +72,6 @@ def write(table: Sequence[Row], rabbitmq: str) -> None:
     ):
         text = introduction.format(celery=celery.__version__, rabbitmq=rabbitmq, total=len(table), same=same)
         file.write_text("\n".join([text, *sections(table, content)]))
-
 
 def changes(table: Sequence[Row]) -> str:
     """What is no longer as the record or the page says, in the areas of these situations."""
@@ -89,14 +85,12 @@ def changes(table: Sequence[Row]) -> str:
             lines += difflib.unified_diff(old, new, str(file.relative_to(ROOT)), "this run", lineterm="", n=0)
     return "\n".join(lines)
 
-
 def sections(table: Sequence[Row], content: Callable[[Sequence[Row]], list[str]]) -> list[str]:
     """One section for each area. `content` makes its lines from the area's rows."""
     areas: dict[str, list[Row]] = {}
     for row in table:
         areas.setdefault(row.situation.area, []).append(row)
     return ["\n".join([f"## {heading(area)}", "", *content(own), ""]) for area, own in areas.items()]
-
 
 def all_outcomes(area: Sequence[Row]) -> list[str]:
     lines = ["| situation | Celery | celeriac | setting |", "|---|---|---|---|"]
@@ -106,7 +100,6 @@ def all_outcomes(area: Sequence[Row]) -> list[str]:
         setting = ", ".join(f"`{name}`" for name in row.situation.setting.split(", "))
         lines.append(table_line(row.situation.title, row.celery, ours, setting))
     return lines
-
 
 def differences(area: Sequence[Row]) -> list[str]:
     """The number of equal outcomes, and a table of the others. Situations that differ alike share a line."""
@@ -128,21 +121,18 @@ def differences(area: Sequence[Row]) -> list[str]:
         ),
     ]
 
-
 def contrast(outcome: str, other: str) -> str:
-    """The outcome, with the parts that the other lacks in bold."""
-    parts, others = (re.split(r"([;,:] )", text) for text in (outcome, other))
+    """The clauses of the outcome that the other lacks, with their differing parts in bold."""
+    own = "; ".join(clause for clause in outcome.split("; ") if clause not in other.split("; "))
+    parts, others = (re.split(r"([;,:] )", text) for text in (own or outcome, other))
     shared = {*others, "; ", ", ", ": "}
     return "".join(part if part in shared else f"**{part}**" for part in parts)
-
 
 def table_line(*cells: str) -> str:
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
-
 def heading(area: str) -> str:
     return "ETA" if area == "eta" else area.replace("_", " ").capitalize()
-
 
 def report(table: Sequence[Row], is_full: bool = False) -> str:
     """How many situations there are by area, then the differences; in full, what is the same, too."""
@@ -161,7 +151,6 @@ def report(table: Sequence[Row], is_full: bool = False) -> str:
                 lines.append(f"    Celery:   {row.celery}\n    celeriac: {row.celeriac}")
             lines.append(f"    {remark(row)}")
     return "\n".join(lines)
-
 
 def remark(row: Row) -> str:
     """Why a row is as it is, or what is wrong with it."""
