@@ -14,13 +14,13 @@ CHECKS = (
     checks.check_links,
     checks.check_summary,
     checks.check_readme,
+    checks.check_budget,
     checks.check_paths,
     checks.check_words,
     checks.check_log_lines,
     check_commands,
     tutorial.check_example,
 )
-
 
 def main() -> int:
     parser = argparse.ArgumentParser(
@@ -37,7 +37,6 @@ def main() -> int:
     for problem in wrong:
         print(problem, file=sys.stderr)
     return 1 if wrong else 0
-
 
 if __name__ == "__main__":
     sys.exit(main())
