@@ -35,6 +35,7 @@ What Celery {celery} and celeriac do in each situation, observed from outside on
 [The manual](../docs/reference/semantics.md) explains the terms and lists the differences.
 """
 
+
 @dataclass(frozen=True)
 class Row:
     """One situation, with what each worker did in short words."""
@@ -50,8 +51,10 @@ class Row:
         """A difference must be declared, and what is declared must differ."""
         return self.is_unprepared or (self.celery != self.celeriac) != bool(self.situation.intended)
 
+
 def rows(situations: Sequence[Situation], seen: Mapping[Kind, Mapping[str, Observation]]) -> list[Row]:
     return [row(each, seen["Celery"][each.name], seen["celeriac"][each.name]) for each in situations]
+
 
 def row(situation: Situation, celery: Observation, celeriac: Observation) -> Row:
     differing = [name for name in celery.details if celery.details[name] != celeriac.details[name]]
@@ -63,6 +66,7 @@ def row(situation: Situation, celery: Observation, celeriac: Observation) -> Row
 
     return Row(situation, cell(celery), cell(celeriac), celery.is_unprepared or celeriac.is_unprepared)
 
+
 def write(table: Sequence[Row], rabbitmq: str) -> None:
     """Writes the record and the page, with the broker's version."""
     same = sum(row.celery == row.celeriac for row in table)
@@ -72,6 +76,7 @@ def write(table: Sequence[Row], rabbitmq: str) -> None:
     ):
         text = introduction.format(celery=celery.__version__, rabbitmq=rabbitmq, total=len(table), same=same)
         file.write_text("\n".join([text, *sections(table, content)]))
+
 
 def changes(table: Sequence[Row]) -> str:
     """What is no longer as the record or the page says, in the areas of these situations."""
@@ -85,12 +90,14 @@ def changes(table: Sequence[Row]) -> str:
             lines += difflib.unified_diff(old, new, str(file.relative_to(ROOT)), "this run", lineterm="", n=0)
     return "\n".join(lines)
 
+
 def sections(table: Sequence[Row], content: Callable[[Sequence[Row]], list[str]]) -> list[str]:
     """One section for each area. `content` makes its lines from the area's rows."""
     areas: dict[str, list[Row]] = {}
     for row in table:
         areas.setdefault(row.situation.area, []).append(row)
     return ["\n".join([f"## {heading(area)}", "", *content(own), ""]) for area, own in areas.items()]
+
 
 def all_outcomes(area: Sequence[Row]) -> list[str]:
     lines = ["| situation | Celery | celeriac | setting |", "|---|---|---|---|"]
@@ -100,6 +107,7 @@ def all_outcomes(area: Sequence[Row]) -> list[str]:
         setting = ", ".join(f"`{name}`" for name in row.situation.setting.split(", "))
         lines.append(table_line(row.situation.title, row.celery, ours, setting))
     return lines
+
 
 def differences(area: Sequence[Row]) -> list[str]:
     """The number of equal outcomes, and a table of the others. Situations that differ alike share a line."""
@@ -121,6 +129,7 @@ def differences(area: Sequence[Row]) -> list[str]:
         ),
     ]
 
+
 def contrast(outcome: str, other: str) -> str:
     """The clauses of the outcome that the other lacks, with their differing parts in bold."""
     own = "; ".join(clause for clause in outcome.split("; ") if clause not in other.split("; "))
@@ -128,11 +137,14 @@ def contrast(outcome: str, other: str) -> str:
     shared = {*others, "; ", ", ", ": "}
     return "".join(part if part in shared else f"**{part}**" for part in parts)
 
+
 def table_line(*cells: str) -> str:
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
+
 def heading(area: str) -> str:
     return "ETA" if area == "eta" else area.replace("_", " ").capitalize()
+
 
 def report(table: Sequence[Row], is_full: bool = False) -> str:
     """How many situations there are by area, then the differences; in full, what is the same, too."""
@@ -151,6 +163,7 @@ def report(table: Sequence[Row], is_full: bool = False) -> str:
                 lines.append(f"    Celery:   {row.celery}\n    celeriac: {row.celeriac}")
             lines.append(f"    {remark(row)}")
     return "\n".join(lines)
+
 
 def remark(row: Row) -> str:
     """Why a row is as it is, or what is wrong with it."""

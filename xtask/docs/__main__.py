@@ -22,6 +22,7 @@ CHECKS = (
     tutorial.check_example,
 )
 
+
 def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python3 -m xtask.docs", description="Checks README.md and the pages in docs/."
@@ -37,6 +38,7 @@ def main() -> int:
     for problem in wrong:
         print(problem, file=sys.stderr)
     return 1 if wrong else 0
+
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -24,6 +24,7 @@ PRIVATE_WORDS = {
     "95 % wait at most": "p95",
 }
 
+
 def check_words() -> Iterator[str]:
     for page in pages():
         text = re.sub(r"`[^`\n]*`", "", prose(page))
@@ -31,6 +32,7 @@ def check_words() -> Iterator[str]:
             for found in re.finditer(rf"\b({private})\b".replace(" ", r"\s+"), text, re.I):
                 line = text.count("\n", 0, found.start()) + 1
                 yield f"{page.relative_to(ROOT)}:{line}: write {usual!r} for {found[0]!r}"
+
 
 def check_links() -> Iterator[str]:
     for page in pages():
@@ -48,6 +50,7 @@ def check_links() -> Iterator[str]:
             elif anchor and anchor not in anchors(file):
                 yield f"{place}: {target or page.name} has no heading #{anchor}"
 
+
 def check_summary() -> Iterator[str]:
     summary = DOCS / "SUMMARY.md"
     listed = {(DOCS / target).resolve() for target in re.findall(r"\]\(([^)]+)\)", summary.read_text())}
@@ -55,10 +58,12 @@ def check_summary() -> Iterator[str]:
         if page not in (README, summary) and page not in listed:
             yield f"docs/SUMMARY.md does not list {page.relative_to(DOCS)}"
 
+
 def check_readme() -> Iterator[str]:
     lines = README.read_text().count("\n")
     if lines > README_LINES:
         yield f"README.md has {lines} lines, more than {README_LINES}"
+
 
 def check_budget() -> Iterator[str]:
     readmes = [file for pattern in CODE_READMES for file in ROOT.glob(pattern)]
@@ -66,17 +71,20 @@ def check_budget() -> Iterator[str]:
     if words >= WORDS:
         yield f"docs/ and the READMEs beside the code have {words:,} words, and must stay below {WORDS:,}"
 
+
 def check_paths() -> Iterator[str]:
     for page in pages():
         for path in PATH.finditer(prose(page)):
             if not (ROOT / path[1]).exists():
                 yield f"{page.relative_to(ROOT)}: there is no {path[1]}"
 
+
 def source() -> str:
     """All code that logs, with each text in one line."""
     files = [*(ROOT / "crates").rglob("*.rs"), *(ROOT / "python").rglob("*.py")]
     text = "\n".join(file.read_text() for file in files if "tests" not in file.parts)
     return re.sub(r"\\\n\s*", "", text).replace("\\n", " ")
+
 
 def check_log_lines() -> Iterator[str]:
     """The log lines that troubleshooting explains; `...` stands for what differs."""
