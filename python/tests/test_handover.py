@@ -104,5 +104,5 @@ class HandOver(unittest.TestCase):
         page = (ROOT / "docs/reference/command-line.md").read_text()
         commands = set(re.findall(r"^## ([a-z-]+)", page, re.M)) - set(celery.commands) - {"run"}
         self.assertLessEqual(commands, set(own["OWN_COMMANDS"]))
-        options = re.findall(r"^\| `(--[a-z-]+)( \S+)?` \|.*\| `CELERIAC_\w+` \|", page, re.M)
+        options = re.findall(r"^\| `(--[a-z-]+)( \S+)?` \|.* Variable: `CELERIAC_\w+`\. \|", page, re.M)
         self.assertEqual({name: bool(value) for name, value in options}, own["OWN_OPTIONS"])

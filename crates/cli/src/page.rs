@@ -1,6 +1,8 @@
 //! Generates `docs/reference/command-line.md` from the table of options, clap's commands and the remote control
 //! commands.
 
+use std::collections::HashMap;
+
 use celeriac::cli::options::{GROUPS, InRust, Opt};
 use celeriac::cli::parts;
 use celeriac_protocol::control::commands::{self, Kind};
@@ -35,8 +37,7 @@ Exit codes: 0: success; 1: failure; 2: invalid command line; 3: `check --strict`
 
 ## Global options
 
-They go before the command. For a Python app, they can also come from the environment: from the variables in the table, and
-from Celery's `CELERY_APP`, `CELERY_BROKER`, `CELERY_RESULT_BACKEND`, `CELERY_LOADER`, `CELERY_CONFIG` and `CELERY_SKIP_CHECKS`.
+They go before the command. For a Python app, they can also come from Celery's variables, such as `CELERY_APP` and `CELERY_WORKDIR`.
 
 ";
 
@@ -46,8 +47,7 @@ const WORKER: &str = "
 `celeriac [-A APP] worker [OPTIONS] [SETTING=VALUE]...`
 
 Arguments `SETTING=VALUE` change [settings](settings.md). Options that the app itself adds are passed to it. For a Python app,
-each option can also come from the environment; the command line takes precedence. A Rust program refuses `-D`, `--uid`
-and `--gid`.
+each of Celery's options can also come from its variable, as `--time-limit` from `CELERY_WORKER_TIME_LIMIT`. The command line takes precedence.
 
 ";
 
@@ -69,6 +69,9 @@ accepts pickle as root, and `VIRTUAL_ENV` for [the Python](../guides/migration.m
 /// The options that a Rust program refuses.
 const REFUSED: [&str; 3] = ["detach", "uid", "gid"];
 
+/// The rows of arguments so far, each with the first command that has it.
+type Shown = HashMap<String, String>;
+
 /// The whole page.
 fn page() -> String {
     let mut page = ABOUT.to_owned();
@@ -80,20 +83,21 @@ fn page() -> String {
     page += WORKER;
     page += &options(false);
     let program = parts::command();
-    page += &section(&crate::check::options::command(), "check");
+    let shown = &mut Shown::new();
+    page += &section(&crate::check::options::command(), "check", shown);
     page += CHECK;
-    page += &sections(&program, "");
-    page += &sections(&Command::new("").subcommands(crate::monitor::commands()), "");
-    page += &section(&crate::export::Options::command(), "export-config");
-    page += &sections(&crate::postgres::Command::command(), "postgres ");
-    page += &sections(&crate::Cli::command(), "");
+    page += &sections(&program, "", shown);
+    page += &sections(&Command::new("").subcommands(crate::monitor::commands()), "", shown);
+    page += &section(&crate::export::Options::command(), "export-config", shown);
+    page += &sections(&crate::postgres::Command::command(), "postgres ", shown);
+    page += &sections(&crate::Cli::command(), "", shown);
     let environment = program.get_after_help().map(ToString::to_string).unwrap_or_default();
     page + ENVIRONMENT + &format!("```text\n{environment}\n```\n")
 }
 
 /// The options before the command, or those of `worker`.
 fn options(global: bool) -> String {
-    let head = "| option | meaning | setting | variable | in a Rust program |\n|---|---|---|---|---|\n";
+    let head = "| option | meaning | in a Rust program |\n|---|---|---|\n";
     let groups = GROUPS.iter().filter(|group| group.global == global);
     let rows =
         groups.flat_map(|group| group.options.iter().map(move |option| row(option, group.environment)));
@@ -102,8 +106,9 @@ fn options(global: bool) -> String {
 
 fn row(option: &Opt, environment: Option<&str>) -> String {
     let default = option.default.map(|value| format!(" Default: `{value}`.")).unwrap_or_default();
-    let setting = option.setting.map(|name| format!("`{name}`")).unwrap_or_default();
-    let variable = environment.map(|prefix| format!("`{prefix}{}`", option.key().to_uppercase()));
+    let setting = option.setting.map(|name| format!(" Setting: `{name}`.")).unwrap_or_default();
+    let own_prefix = environment.filter(|prefix| *prefix == "CELERIAC_");
+    let variable = own_prefix.map(|prefix| format!(" Variable: `{prefix}{}`.", option.key().to_uppercase()));
     let in_rust = match option.rust {
         InRust::Works if option.rust_help() == option.python_help() => "yes".to_owned(),
         InRust::Works => option.rust_help(),
@@ -113,47 +118,61 @@ fn row(option: &Opt, environment: Option<&str>) -> String {
         InRust::Unknown => "no".to_owned(),
     };
     let (usage, help, variable) = (usage(option), option.python_help(), variable.unwrap_or_default());
-    format!("| `{usage}` | {help}{default} | {setting} | {variable} | {in_rust} |\n")
+    format!("| `{usage}` | {help}{default}{setting}{variable} | {in_rust} |\n")
 }
 
 /// A section for each command, except `worker`. `outer` is the command that they belong to.
-fn sections(command: &Command, outer: &str) -> String {
-    let shown =
+fn sections(command: &Command, outer: &str, shown: &mut Shown) -> String {
+    let visible =
         command.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "worker");
     let documented = |command: &Command| {
         let name = format!("{outer}{}", command.get_name());
         if command.has_subcommands() {
-            sections(command, &format!("{name} "))
+            sections(command, &format!("{name} "), shown)
         } else {
-            section(command, &name)
+            section(command, &name, shown)
         }
     };
-    shown.map(documented).collect()
+    visible.map(documented).collect()
 }
 
-fn section(command: &Command, name: &str) -> String {
+fn section(command: &Command, name: &str, shown: &mut Shown) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let mut section = format!("\n## {name}\n\n{about}.\n");
     let arguments: Vec<_> = command.get_arguments().filter(|argument| !argument.is_hide_set()).collect();
     if !arguments.is_empty() {
         section += "\n| argument | meaning |\n|---|---|\n";
-        section.extend(arguments.into_iter().map(argument));
+        section += &rows(&arguments, name, shown);
     }
     let kind = match name {
         "inspect" => Kind::Inspect,
         "control" => Kind::Control,
         _ => return section,
     };
-    section += "\n| command | effect |\n|---|---|\n";
-    for command in commands::COMMANDS.iter().filter(|command| command.kind == kind && command.visible) {
-        let usage = format!("{} {}", command.name, command.signature);
-        section += &format!("| `{}` | {} |\n", usage.trim().replace('|', "\\|"), command.help);
-    }
-    section
+    let offered = commands::COMMANDS.iter().filter(|command| command.kind == kind && command.visible);
+    let names = Vec::from_iter(offered.map(|command| format!("`{}`", command.name))).join(", ");
+    section + &format!("\n`--list` describes its commands and their arguments: {names}.\n")
 }
 
-/// The row of an argument or option.
-fn argument(argument: &Arg) -> String {
+/// The rows of a command's arguments. Several that an earlier command has too share one row, which links to it.
+fn rows(arguments: &[&Arg], name: &str, shown: &mut Shown) -> String {
+    let mut first = |text: &String| shown.entry(text.clone()).or_insert_with(|| name.to_owned()).clone();
+    let described = arguments.iter().copied().map(argument).map(|(usage, meaning)| {
+        let row = format!("| `{usage}` | {meaning} |\n");
+        (first(&row), format!("`{usage}`"), row)
+    });
+    let text = |rows: &[(String, String, String)]| match rows {
+        [(earlier, ..), _, ..] if earlier != name => {
+            let usages = Vec::from_iter(rows.iter().map(|(_, usage, _)| usage.as_str())).join(", ");
+            format!("| {usages} | See [`{earlier}`](#{}). |\n", earlier.replace(' ', "-"))
+        }
+        _ => rows.iter().map(|(.., row)| row.as_str()).collect(),
+    };
+    Vec::from_iter(described).chunk_by(|one, other| one.0 == other.0).map(text).collect()
+}
+
+/// The usage and the meaning of an argument or option.
+fn argument(argument: &Arg) -> (String, String) {
     let short = argument.get_short().map(|letter| format!("-{letter}"));
     let long = argument.get_long().map(|name| format!("--{name}"));
     let mut usage = short.into_iter().chain(long).collect::<Vec<_>>().join(", ");
@@ -167,7 +186,7 @@ fn argument(argument: &Arg) -> String {
     let defaults: String =
         defaults.map(|value| format!(" Default: `{}`.", value.to_string_lossy())).collect();
     let variable = argument.get_env().map(|name| format!(" Variable: `{}`.", name.to_string_lossy()));
-    format!("| `{}` | {help}.{defaults}{} |\n", usage.trim(), variable.unwrap_or_default())
+    (usage.trim().to_owned(), format!("{help}.{defaults}{}", variable.unwrap_or_default()))
 }
 
 /// With `UPDATE_DOCS=1`, this test writes the page.
