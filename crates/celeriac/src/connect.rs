@@ -22,6 +22,7 @@ use std::sync::Arc;
 use celeriac_broker::description::Description;
 use celeriac_broker::url::{UrlError, split};
 use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, StandardFeature, Transport, memory};
+use celeriac_protocol::codec::Foreign;
 use celeriac_results::ResultStore;
 
 #[doc(hidden)]
@@ -158,7 +159,8 @@ pub fn result_store(
     config: &Config,
     publisher: &Arc<PublisherConnection>,
 ) -> Result<Arc<dyn ResultStore>, ConfigError> {
-    let settings = config.result_settings()?;
+    let mut settings = config.result_settings()?;
+    settings.accept = settings.accept.with_foreign(Foreign::Dict);
     Ok(celeriac_results::open(&config.result_backend, settings, Some(publisher.clone()))?)
 }
 

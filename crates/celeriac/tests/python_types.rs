@@ -1,5 +1,7 @@
 //! Values that Python receives as a `datetime`, `date`, `time`, `UUID`, `Decimal` or `bytes`.
 
+mod lookalikes;
+
 use celeriac::testing::TestApp;
 use celeriac::types::{Bytes, Date, DateTime, Decimal, Time, Uuid};
 use celeriac::{App, Serializer, Value};

@@ -9,6 +9,7 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
+use crate::codec::json::envelope;
 use crate::codec::{DecodeError, Foreign, json};
 use crate::types::marker;
 use crate::{Value, ValueError};
@@ -64,7 +65,7 @@ impl<'de> de::Deserializer<'de> for Value {
             }
             Value::Map(map) => {
                 if let Some(json) = map.as_verbatim() {
-                    return read_foreign(json)?.deserialize_any(visitor);
+                    return read_foreign(json, Foreign::Dict)?.deserialize_any(visitor);
                 }
                 let mut entries = MapDeserializer::new(map.into_iter().map(|(key, value)| (Key(key), value)));
                 let value = visitor.visit_map(&mut entries)?;
@@ -140,6 +141,23 @@ impl<'de> de::Deserializer<'de> for Value {
         }
     }
 
+    /// The fields say whether the program expects kombu's envelope. A struct of optional fields would take one for empty.
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, ValueError> {
+        let expects_envelope =
+            || fields.iter().any(|field| [envelope::TYPE, envelope::CONTENT].contains(field));
+        let value = match (&self, self.as_verbatim()) {
+            (_, Some(json)) if !expects_envelope() => read_foreign(json, Foreign::Refuse)?,
+            (Value::Map(_), _) => self,
+            _ => envelope::of(&self).filter(|_| expects_envelope()).unwrap_or(self),
+        };
+        value.deserialize_any(visitor)
+    }
+
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _name: &'static str,
@@ -161,20 +179,20 @@ impl<'de> de::Deserializer<'de> for Value {
 
     forward_to_deserialize_any! {
         bool i8 i16 u8 u16 char str string bytes byte_buf unit unit_struct tuple tuple_struct
-        map struct identifier
+        map identifier
     }
 }
 
 /// Reads a value that only Python has, for another type than [`Value`].
-fn read_foreign(json: &str) -> Result<Value, ValueError> {
-    let value = json::read(json.as_bytes(), FOREIGN_DEPTH, Foreign::Refuse).map_err(|error| match error {
+fn read_foreign(json: &str, foreign: Foreign) -> Result<Value, ValueError> {
+    let value = json::read(json.as_bytes(), FOREIGN_DEPTH, foreign).map_err(|error| match error {
         DecodeError::TooDeep { .. } => {
             ValueError::custom(format_args!("{error} beyond the limit, which is 128 by default"))
         }
         error => ValueError::custom(error),
     })?;
-    // What is read without an error has been kept for its surrogate, or for its depth.
-    if json.contains("\\ud") {
+    // Python also writes an emoji as two such escapes.
+    if json.contains("\\ud") && format!("{value:?}").contains(char::REPLACEMENT_CHARACTER) {
         tracing::warn!("A lone surrogate becomes U+FFFD in a String; a celeriac::Value keeps such text");
     }
     Ok(value)

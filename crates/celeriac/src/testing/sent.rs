@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use celeriac_broker::Address;
-use celeriac_protocol::codec::{Accept, Serializer};
+use celeriac_protocol::codec::{Accept, Foreign, Serializer};
 use celeriac_protocol::{Body, EncodedBody, Map, TaskMessage, Value};
 use celeriac_worker::Call;
 use chrono::{DateTime, Utc};
@@ -60,5 +60,5 @@ impl Sent {
 }
 
 fn decode(body: &EncodedBody) -> Option<Body> {
-    body.decode(&Accept::new([&body.content_type]).ok()?).ok()
+    body.decode(&Accept::new([&body.content_type]).ok()?.with_foreign(Foreign::Dict)).ok()
 }

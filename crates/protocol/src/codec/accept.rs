@@ -26,6 +26,9 @@ pub enum Foreign {
     Keep,
     /// A registered type becomes its dict, a lone surrogate U+FFFD, and the rest text, for values that Rust shows.
     Approximate,
+    /// Like `Refuse`, but a registered type becomes its dict. A program's own data may have that form too.
+    #[doc(hidden)]
+    Dict,
 }
 
 impl Accept {

@@ -1,6 +1,6 @@
 //! JSON as Python's `json` and kombu's hooks read and write it (`kombu/utils/json.py`).
 
-mod envelope;
+pub(crate) mod envelope;
 mod read;
 mod write;
 

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::{Map, Value};
 
-pub(super) const TYPE: &str = "__type__";
-pub(super) const CONTENT: &str = "__value__";
+pub(crate) const TYPE: &str = "__type__";
+pub(crate) const CONTENT: &str = "__value__";
 
 /// Whether kombu takes this dict for an envelope.
 pub(super) fn is_envelope(map: &Map) -> bool {
@@ -51,6 +51,16 @@ pub(super) fn seal(value: &Value) -> Option<(&'static str, String)> {
         }),
         _ => None,
     }
+}
+
+/// The dict that a value was read from. `None` if JSON has the type, and for bytes, which have two envelopes.
+pub(crate) fn of(value: &Value) -> Option<Value> {
+    let (kind, content) = match value {
+        Value::Bytes(_) => return None,
+        Value::Uuid(hex) => ("uuid", Map::from_iter([("hex", Value::from(&**hex))]).into()),
+        _ => seal(value).map(|(kind, text)| (kind, Value::String(text)))?,
+    };
+    Some(Map::from_iter([(TYPE, kind.into()), (CONTENT, content)]).into())
 }
 
 fn is_uuid(text: &str) -> bool {

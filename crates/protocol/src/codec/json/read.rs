@@ -79,7 +79,7 @@ impl<'a> Reader<'a> {
                 Ok(if self.has_lost_surrogate { self.unread(start) } else { text.into_owned().into() })
             }
             Some(b'[' | b'{') if depth == self.max_depth => match self.foreign {
-                Foreign::Refuse => Err(DecodeError::TooDeep { limit: depth }),
+                Foreign::Refuse | Foreign::Dict => Err(DecodeError::TooDeep { limit: depth }),
                 _ => self.skip(usize::MAX).map(|_| self.unread(start)),
             },
             Some(b'[') => self.list(depth + 1),
@@ -187,7 +187,7 @@ impl<'a> Reader<'a> {
             _ if !envelope::is_envelope(&map) => Ok(map.into()),
             Foreign::Refuse => envelope::open(map).map_err(|reason| self.malformed(reason)),
             Foreign::Keep => Ok(envelope::open(map).unwrap_or_else(|_| self.unread(start))),
-            Foreign::Approximate => Ok(envelope::open(map.clone()).unwrap_or(map.into())),
+            Foreign::Approximate | Foreign::Dict => Ok(envelope::open(map.clone()).unwrap_or(map.into())),
         }
     }
 
@@ -236,7 +236,7 @@ impl<'a> Reader<'a> {
         } else {
             number.parse().map(Value::Float).or(Err("invalid float"))
         };
-        if let (Err(reason), Foreign::Refuse) = (&value, self.foreign) {
+        if let (Err(reason), Foreign::Refuse | Foreign::Dict) = (&value, self.foreign) {
             return Err(self.malformed(reason));
         }
         self.at = end;
