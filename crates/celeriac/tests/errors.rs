@@ -1,5 +1,7 @@
 //! The kinds of errors that tasks return, and which of them are retried.
 
+mod requests;
+
 use std::error::Error;
 use std::io;
 use std::time::Duration;

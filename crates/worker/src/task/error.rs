@@ -1,8 +1,9 @@
 //! How a task ends when it does not return a value.
 
+mod convert;
+
 use std::any::Any;
 use std::error::Error;
-use std::fmt;
 use std::time::Duration;
 
 use celeriac_protocol::{Value, ValueError};
@@ -64,34 +65,6 @@ impl TaskError {
         TaskError::Failure(Failure::new(kind, message))
     }
 
-    /// Converts an error that `?` does not: an `anyhow::Error`, a `Box<dyn Error>` or a text. Write
-    /// `.map_err(TaskError::other)?`, or let the task return that type itself.
-    pub fn other(error: impl Into<Box<dyn Error>>) -> Self {
-        TaskError::from_dyn(&*error.into())
-    }
-
-    /// Converts it to a standard error, which has a text. Inside an `anyhow::Error` or a `Box<dyn Error>` it keeps its
-    /// meaning, so a task that returns one can ask for a retry: `bail!(task.retry().into_error())`.
-    pub fn into_error(self) -> impl Error + Send + Sync + 'static {
-        Wrapped(self)
-    }
-
-    /// Converts an error whose type is not known. If it was made from a `TaskError`, it is that again.
-    #[doc(hidden)]
-    pub fn from_dyn(error: &(dyn Error + 'static)) -> Self {
-        let mut chain = std::iter::successors(Some(error), |error| (*error).source()).take(MAX_CAUSES);
-        let (message, causes) = (error.to_string(), causes(error));
-        match chain.find_map(|error| error.downcast_ref()) {
-            None => TaskError::Failure(Failure { kind: "Error".to_owned(), module: None, message, causes }),
-            // The error has got more context on its way.
-            Some(Wrapped(TaskError::Failure(failure))) => {
-                let causes = causes.into_iter().chain(failure.causes.iter().cloned()).collect();
-                TaskError::Failure(Failure { message, causes, ..failure.clone() })
-            }
-            Some(Wrapped(request)) => request.clone(),
-        }
-    }
-
     /// The outcome of code that has panicked.
     pub(crate) fn of_panic(panic: Box<dyn Any + Send>) -> Result<Value, Self> {
         let text = panic
@@ -105,26 +78,6 @@ impl TaskError {
     }
 }
 
-/// A `TaskError` inside another error. It cannot implement [`Error`] itself, because all errors convert to it.
-#[derive(Debug)]
-struct Wrapped(TaskError);
-
-impl Error for Wrapped {}
-
-impl fmt::Display for Wrapped {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            TaskError::Failure(failure) => f.write_str(&failure.message),
-            TaskError::Retry(options) => match &options.cause {
-                Some(cause) => write!(f, "the task asks for a retry: {}", cause.message),
-                None => f.write_str("the task asks for a retry"),
-            },
-            TaskError::Reject { reason, .. } => write!(f, "the task rejects its message: {reason}"),
-            TaskError::Ignore => f.write_str("the task stores no state"),
-        }
-    }
-}
-
 /// The error with which [`Task::replace`](crate::Task::replace) ends a task. An error type of the program's own needs to
 /// convert from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -132,24 +85,15 @@ impl fmt::Display for Wrapped {
 #[non_exhaustive]
 pub struct Replaced;
 
-impl From<TaskError> for Box<dyn Error + Send + Sync> {
-    fn from(error: TaskError) -> Self {
-        Box::new(Wrapped(error))
-    }
-}
-
-impl From<TaskError> for Box<dyn Error> {
-    fn from(error: TaskError) -> Self {
-        Box::new(Wrapped(error))
-    }
-}
-
 /// The most causes that are read. An error may be its own source.
 const MAX_CAUSES: usize = 100;
 
+fn sources(error: &dyn Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    std::iter::successors(error.source(), |cause| (*cause).source()).take(MAX_CAUSES)
+}
+
 fn causes(error: &dyn Error) -> Vec<String> {
-    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
-    causes.take(MAX_CAUSES).map(ToString::to_string).collect()
+    sources(error).map(ToString::to_string).collect()
 }
 
 impl Failure {
@@ -190,13 +134,6 @@ impl Failure {
     pub fn repr(&self) -> String {
         let message = celeriac_protocol::repr::value(&Value::String(self.message.clone()));
         format!("{}({message})", self.kind)
-    }
-}
-
-/// Any Rust error is a failure.
-impl<E: Error> From<E> for TaskError {
-    fn from(error: E) -> Self {
-        TaskError::Failure(Failure::from_error(&error))
     }
 }
 
