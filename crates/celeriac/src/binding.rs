@@ -5,7 +5,8 @@ use std::any::Any;
 
 use celeriac_protocol::{Map, Value, from_value};
 use celeriac_worker::ArgumentError;
-use serde::de::DeserializeOwned;
+
+use crate::extract::Argument;
 
 /// The parameters of a task.
 #[derive(Debug)]
@@ -91,11 +92,7 @@ impl<const N: usize> Signature<N> {
     ///
     /// # Errors
     /// When it has another type.
-    pub fn argument<T: DeserializeOwned + 'static>(
-        &self,
-        parameter: &str,
-        value: Option<Value>,
-    ) -> Result<T, ArgumentError> {
+    pub fn argument<T: Argument>(&self, parameter: &str, value: Option<Value>) -> Result<T, ArgumentError> {
         let mut value = value;
         // A `Value` needs no conversion.
         if let Some(value) = (&mut value as &mut dyn Any).downcast_mut::<Option<T>>().and_then(Option::take) {

@@ -89,7 +89,8 @@ impl<T> NoExtractor for Probe<T> {}
 #[doc(hidden)]
 #[diagnostic::on_unimplemented(
     message = "the worker cannot provide a parameter of type `{Self}`",
-    note = "it provides `celeriac::Task`, `celeriac::extract::State<T>` and `celeriac::extract::Extension<T>`, not axum's",
+    label = "for state, import `celeriac::extract::State`, not `celeriac::State` or axum's",
+    note = "it provides `celeriac::Task`, `celeriac::extract::State<T>` and `celeriac::extract::Extension<T>`",
     note = "for an argument of your own type `Task`, write its path instead of `task: Task`"
 )]
 pub trait Extractor: Sized {
@@ -136,7 +137,7 @@ fn missing<T>(task: &Task, what: &str) -> TaskError {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is neither an argument nor provided by the worker",
     note = "an argument implements `Serialize` and `Deserialize`",
-    note = "the worker provides `celeriac::extract::State<T>` and `celeriac::extract::Extension<T>`, not axum's"
+    note = "for a pool or a client, take `celeriac::extract::State<T>`, not axum's, and give it to `AppBuilder::state`"
 )]
 pub trait Argument: Serialize + DeserializeOwned + 'static {}
 

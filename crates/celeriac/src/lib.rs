@@ -86,6 +86,7 @@ pub mod cli;
 mod client_context;
 pub mod cluster;
 pub mod connect;
+mod constant;
 pub mod control;
 mod environment;
 mod error;
@@ -259,6 +260,7 @@ pub mod __private {
     pub use celeriac_worker::{Period, StateType};
 
     pub use crate::binding::{Parameter, Signature, task_name};
+    pub use crate::constant::{is_rate, time};
     pub use crate::extract::{Argument, Extractor, NoExtractor, is_task, states};
     pub use crate::outcome::{
         Fallible, IsConvertible, IsDynamic, IsText, NoResult, holds, is_caused_by, retry, value,

@@ -1,5 +1,7 @@
 //! The code that the attribute `task` generates.
 
+mod constants;
+
 use std::time::Duration;
 
 use celeriac::{Map, NativeTask, Signature, TaskOptions, Value, to_value};

@@ -179,6 +179,9 @@ fn native(function: &Function, options: &Options) -> TokenStream {
     let run = run::run(function, options);
     let limits = limits::method(function, options);
     let period = options.period.iter().map(|(_, period)| period);
+    let is_task = |input: &Input| matches!(input, Input::Extractor(ty) if is_named(ty, "Task"));
+    let (takes_task, is_blocking) =
+        (function.inputs.iter().any(is_task), function.item.sig.asyncness.is_none());
     let states = function.inputs.iter().filter_map(|input| match input {
         Input::Extractor(ty) => {
             Some(quote_spanned!(ty.span()=> <#ty as ::celeriac::__private::Extractor>::state()))
@@ -208,6 +211,14 @@ fn native(function: &Function, options: &Options) -> TokenStream {
 
         fn is_resumable(&self) -> ::core::primitive::bool {
             #is_resumable
+        }
+
+        fn takes_task(&self) -> ::core::primitive::bool {
+            #takes_task
+        }
+
+        fn is_blocking(&self) -> ::core::primitive::bool {
+            #is_blocking
         }
 
         fn states(&self) -> ::std::vec::Vec<::celeriac::__private::StateType> {

@@ -1,18 +1,19 @@
 //! Parses the options in the attribute's brackets.
 
-use std::num::NonZeroU32;
-use std::time::Duration;
+mod setting;
 
 use proc_macro2::TokenStream;
 use quote::quote;
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
-use syn::{Error, Expr, ExprLit, ExprPath, Ident, Lit, LitBool, LitInt, LitStr, Token};
+use syn::{Error, Expr, ExprPath, Ident, Token};
+
+use self::setting::{Kind, Setting};
 
 /// The options of a task.
 #[derive(Default)]
 pub(crate) struct Options {
-    pub(crate) name: Option<LitStr>,
+    pub(crate) name: Option<TokenStream>,
     /// The names of all that are given.
     pub(crate) named: Vec<String>,
     pub(crate) bind: Option<Ident>,
@@ -24,7 +25,7 @@ pub(crate) struct Options {
     /// The types of errors in the option `autoretry_for`.
     pub(crate) autoretry_for: Vec<ExprPath>,
     /// The limits for the whole cluster, with their values.
-    pub(crate) limits: Vec<(Ident, Lit)>,
+    pub(crate) limits: Vec<(Ident, TokenStream)>,
     /// The fields of `TaskOptions` that are set, with their values.
     pub(crate) fields: Vec<(Ident, TokenStream)>,
 }
@@ -34,20 +35,6 @@ impl Options {
     pub(crate) fn chooses_retries(&self) -> bool {
         self.retry_if.is_some() || !self.autoretry_for.is_empty()
     }
-}
-
-/// The values that an option takes.
-#[derive(Clone, Copy)]
-enum Kind {
-    Flag,
-    Seconds,
-    /// Seconds. Alone it is one second (Celery's `True`), `false` is no back-off.
-    Backoff,
-    Retries,
-    Priority,
-    /// A number of starts per second, or text such as `10/m`. 0 is no limit.
-    Rate,
-    Text,
 }
 
 /// The options that are fields of `TaskOptions`.
@@ -82,20 +69,6 @@ const LIMITS: [[&str; 2]; 4] = [
     ["unique", "unique_period"],
 ];
 
-/// `name` or `name = value`.
-struct Setting {
-    name: Ident,
-    value: Option<Expr>,
-}
-
-impl Parse for Setting {
-    fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        let name = input.parse()?;
-        let value = if input.parse::<Option<Token![=]>>()?.is_some() { Some(input.parse()?) } else { None };
-        Ok(Setting { name, value })
-    }
-}
-
 impl Parse for Options {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         let settings = Punctuated::<Setting, Token![,]>::parse_terminated(input)?;
@@ -124,9 +97,11 @@ impl Parse for Options {
                 }
                 _ => {
                     let kind = FIELDS.iter().find(|(field, _)| *field == name).map(|(_, kind)| *kind);
-                    let value = setting.value_of(kind.ok_or_else(|| setting.unknown())?)?;
+                    let value = setting.value_of(kind.ok_or_else(|| unknown(&setting.name))?)?;
                     match name.as_str() {
-                        "acks_late" if !setting.flag()? => acks_early = Some(setting.name.span()),
+                        "acks_late" if setting.flag().is_ok_and(|is_late| !is_late) => {
+                            acks_early = Some(setting.name.span())
+                        }
                         "time_limit" => limits.0 = setting.seconds().ok(),
                         "soft_time_limit" => {
                             limits.1 = setting.seconds().ok().map(|soft| (soft, setting.name.span()))
@@ -165,7 +140,7 @@ impl Parse for Options {
 }
 
 /// The text of an option, and its name.
-type Text = Option<(LitStr, Ident)>;
+type Text = Option<(TokenStream, Ident)>;
 
 /// `AppBuilder::build` checks the texts.
 fn period(every: Text, cron: Text, timezone: Text) -> syn::Result<Option<(Ident, TokenStream)>> {
@@ -186,167 +161,13 @@ fn period(every: Text, cron: Text, timezone: Text) -> syn::Result<Option<(Ident,
     }
 }
 
-impl Setting {
-    fn value_of(&self, kind: Kind) -> syn::Result<TokenStream> {
-        Ok(match kind {
-            Kind::Flag => {
-                let flag = self.flag()?;
-                quote!(#flag)
-            }
-            Kind::Seconds => duration(self.seconds()?),
-            Kind::Backoff => match &self.value {
-                None => duration(Duration::from_secs(1)),
-                Some(Expr::Lit(ExprLit { lit: Lit::Bool(flag), .. })) => {
-                    let some = duration(Duration::from_secs(1));
-                    if flag.value { some } else { return Ok(quote!(::core::option::Option::None)) }
-                }
-                Some(_) => duration(self.seconds()?),
-            },
-            Kind::Retries => match &self.value {
-                Some(Expr::Path(path)) if path.path.is_ident("None") => {
-                    return Ok(quote!(::core::option::Option::None));
-                }
-                _ => {
-                    let count: u32 = self.integer("a number from 0 to 4294967295, or `None` for no limit")?;
-                    quote!(#count)
-                }
-            },
-            Kind::Priority => {
-                let priority: u8 = self.integer("a number from 0 to 255")?;
-                quote!(#priority)
-            }
-            Kind::Rate => {
-                let rate = self.rate()?;
-                return Ok(quote!(::celeriac::Rate::parse(#rate).unwrap_or_default()));
-            }
-            Kind::Text => {
-                let text = self.text()?;
-                quote!(::std::borrow::ToOwned::to_owned(#text))
-            }
-        })
-        .map(|value| quote!(::core::convert::Into::into(#value)))
-    }
-
-    /// `AppBuilder::build` checks the templates.
-    fn limit(&self) -> syn::Result<Lit> {
-        let span = self.name.span();
-        Ok(match (self.name.to_string().as_str(), self.literal()) {
-            ("concurrency_limit", _) => {
-                let limit: NonZeroU32 = self.integer("a number from 1")?;
-                Lit::Int(LitInt::new(&format!("{limit}u32"), span))
-            }
-            ("global_rate_limit", _) => Lit::Str(LitStr::new(&self.rate()?, span)),
-            ("unique", Some(Lit::Str(mode)))
-                if ["until_started", "until_finished"].contains(&&*mode.value()) =>
-            {
-                Lit::Str(mode.clone())
-            }
-            ("unique_period", _) => Lit::Str(LitStr::new(&self.seconds()?.as_secs_f64().to_string(), span)),
-            ("unique", _) => {
-                let expected = "no value, \"until_started\" or \"until_finished\"";
-                Lit::Bool(LitBool::new(self.flag().map_err(|_| self.wrong(expected))?, span))
-            }
-            _ => Lit::Str(self.text()?),
-        })
-    }
-
-    fn literal(&self) -> Option<&Lit> {
-        match &self.value {
-            Some(Expr::Lit(ExprLit { lit, .. })) => Some(lit),
-            _ => None,
-        }
-    }
-
-    fn flag(&self) -> syn::Result<bool> {
-        match (&self.value, self.literal()) {
-            (None, _) => Ok(true),
-            (_, Some(Lit::Bool(flag))) => Ok(flag.value),
-            _ => Err(self.wrong("`true`, `false` or no value")),
-        }
-    }
-
-    fn seconds(&self) -> syn::Result<Duration> {
-        let seconds = match self.literal() {
-            Some(Lit::Int(number)) if number.suffix().is_empty() => number.base10_parse().ok(),
-            Some(Lit::Float(number)) if number.suffix().is_empty() => number.base10_parse().ok(),
-            _ => None,
-        };
-        seconds
-            .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-            .ok_or_else(|| self.wrong("seconds, such as 30 or 2.5"))
-    }
-
-    /// Checks a rate by the rules of `celeriac::Rate::parse`.
-    fn rate(&self) -> syn::Result<String> {
-        let text = match self.literal() {
-            Some(Lit::Str(text)) => text.value(),
-            Some(Lit::Int(number)) if number.suffix().is_empty() => number.base10_digits().to_owned(),
-            Some(Lit::Float(number)) if number.suffix().is_empty() => number.base10_digits().to_owned(),
-            _ => String::new(),
-        };
-        let (count, unit) = text.split_once('/').unwrap_or((&text, "s"));
-        let is_rate = count.trim().parse().is_ok_and(|count: f64| count.is_finite() && count >= 0.0);
-        if is_rate && ["", "s", "m", "h"].contains(&unit) {
-            Ok(text)
-        } else {
-            Err(self.wrong("a rate, such as \"10/s\", \"10/m\" or \"10/h\""))
-        }
-    }
-
-    fn integer<N: std::str::FromStr<Err: std::fmt::Display>>(&self, expected: &str) -> syn::Result<N> {
-        match self.literal() {
-            Some(Lit::Int(number)) => number.base10_parse().map_err(|_| self.wrong(expected)),
-            _ => Err(self.wrong(expected)),
-        }
-    }
-
-    fn text(&self) -> syn::Result<LitStr> {
-        match self.literal() {
-            Some(Lit::Str(text)) if !text.value().is_empty() => Ok(text.clone()),
-            _ => Err(self.wrong("a string literal")),
-        }
-    }
-
-    fn function(&self) -> syn::Result<Expr> {
-        match &self.value {
-            Some(function @ (Expr::Path(_) | Expr::Closure(_))) => Ok(function.clone()),
-            _ => Err(self.wrong("a function or closure from a reference to the error to `bool`")),
-        }
-    }
-
-    fn types(&self) -> syn::Result<Vec<ExprPath>> {
-        let listed: Vec<&Expr> = match &self.value {
-            Some(Expr::Tuple(tuple)) => tuple.elems.iter().collect(),
-            Some(Expr::Paren(one)) => vec![&one.expr],
-            one => one.iter().collect(),
-        };
-        let paths =
-            listed.into_iter().map(|ty| if let Expr::Path(path) = ty { Some(path.clone()) } else { None });
-        let paths = paths.collect::<Option<Vec<_>>>().filter(|paths| !paths.is_empty());
-        paths.ok_or_else(|| self.wrong("error types, such as `(std::io::Error, reqwest::Error)`"))
-    }
-
-    fn wrong(&self, expected: &str) -> Error {
-        let message = format!("`{}` takes {expected}", self.name);
-        match &self.value {
-            Some(value) => Error::new_spanned(value, message),
-            None => Error::new(self.name.span(), message),
-        }
-    }
-
-    fn unknown(&self) -> Error {
-        let known: Vec<_> = ["name", "bind", "every", "cron", "timezone", "autoretry_for", "retry_if"]
-            .into_iter()
-            .chain(FIELDS.iter().map(|(name, _)| *name))
-            .chain(LIMITS[..3].as_flattened().iter().copied())
-            .chain(["unique_period", "resumable"])
-            .collect();
-        let message = format!("unknown option `{}`; the options are {}", self.name, known.join(", "));
-        Error::new(self.name.span(), message)
-    }
-}
-
-fn duration(time: Duration) -> TokenStream {
-    let (seconds, nanoseconds) = (time.as_secs(), time.subsec_nanos());
-    quote!(::core::time::Duration::new(#seconds, #nanoseconds))
+fn unknown(option: &Ident) -> Error {
+    let known: Vec<_> = ["name", "bind", "every", "cron", "timezone", "autoretry_for", "retry_if"]
+        .into_iter()
+        .chain(FIELDS.iter().map(|(name, _)| *name))
+        .chain(LIMITS[..3].as_flattened().iter().copied())
+        .chain(["unique_period", "resumable"])
+        .collect();
+    let message = format!("unknown option `{option}`; the options are {}", known.join(", "));
+    Error::new(option.span(), message)
 }

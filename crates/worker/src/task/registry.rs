@@ -13,6 +13,10 @@ use super::{ArgumentError, Environment, Next, Rate, Run, StateType, Task, TaskEr
 /// A task written in Rust. The attribute `#[celeriac::task]` implements this.
 ///
 /// Later versions may add methods with defaults, for options that [`TaskOptions`] has no field for.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a task",
+    note = "put `#[celeriac::task]` before the function, and pass its name: `.task(add)`"
+)]
 pub trait NativeTask: Send + Sync + 'static {
     /// The name that messages call it by.
     fn name(&self) -> &str;
@@ -41,6 +45,18 @@ pub trait NativeTask: Send + Sync + 'static {
     /// Whether it has checkpoints, from the option `resumable`.
     #[doc(hidden)]
     fn is_resumable(&self) -> bool {
+        false
+    }
+
+    /// Whether its code gets the [`Task`], by which it retries, sees its soft time limit and has checkpoints.
+    #[doc(hidden)]
+    fn takes_task(&self) -> bool {
+        true
+    }
+
+    /// Whether it is known to be no `async fn`.
+    #[doc(hidden)]
+    fn is_blocking(&self) -> bool {
         false
     }
 
@@ -262,6 +278,12 @@ impl Registry {
         F: Future<Output = Result<Value, TaskError>> + Send + 'static,
     {
         self.environment.middleware.push(Arc::new(move |task, next| Box::pin(middleware(task, next))));
+    }
+
+    /// Whether there is any middleware.
+    #[doc(hidden)]
+    pub fn has_middleware(&self) -> bool {
+        !self.environment.middleware.is_empty()
     }
 
     /// The task with this name.
