@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use celeriac_protocol::Value;
 
-use super::celery::{NEW_IN_5_7, OTHERS, Row};
+use super::celery::{OTHERS, Row};
 use super::config::{Config, PythonConfig};
 use super::cure_mode::CureMode;
 use super::cures::{CURES, Cure, Scope};
@@ -70,13 +70,13 @@ fn page() -> String {
     let of_python =
         Vec::from_iter(of_python.map(|setting| Declared { by: HonouredBy::Celeriac, ..*setting }));
     page += &rows(&of_python, &PythonOnlyConfig::default().table());
-    page +=
-        "\n## Celery's other settings\n\nThey belong to Python apps; a Rust program does not have them.\n\n";
+    page += "\n## Celery's other settings\n\nThey belong to Python apps; a Rust program does not have them. ";
+    page += "The app honours those that the table lacks, such as the settings of result backends.\n\n";
     page += "| settings | honoured by |\n|---|---|\n";
-    for Row { names, by, note } in OTHERS {
+    for Row { names, by, note } in OTHERS.iter().filter(|row| row.by != HonouredBy::App) {
         page += &format!("| {} | {} |\n", quoted(names), honoured(*by, note));
     }
-    page + &format!("\nNew in Celery 5.7: {}.\n", quoted(NEW_IN_5_7))
+    page
 }
 
 fn rows<'a>(declared: impl IntoIterator<Item = &'a Declared>, defaults: &[(&str, Value)]) -> String {
