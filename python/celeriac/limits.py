@@ -17,7 +17,7 @@ from celery.exceptions import Ignore
 
 from .system import job_signals
 
-#: The fields of the page that messenger and child share (`crates/python/README.md`).
+#: The fields of the page that messenger and child share (`crates/python/src/host/page.rs`).
 RUNNING, SINCE, BEGUN, SIGNALLED, RECALLED, HELD, SIGNAL, MAY_DEFER, MEASURES, UNACKNOWLEDGED = range(10)
 
 #: Signals that end a child, with the handler that billiard installs or without one.

@@ -1,4 +1,4 @@
-//! What has happened, in an SQLite file. `crates/monitor/README.md` explains the tables.
+//! What has happened, in an SQLite file. `history/schema.rs` has the tables.
 //!
 //! | file | purpose |
 //! |---|---|

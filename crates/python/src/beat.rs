@@ -1,5 +1,5 @@
 //! The scheduler of a Python app. Python has the entries and makes their messages (`python/celeriac/beat`). Its child,
-//! the beat messenger, talks to the broker. `crates/beat/README.md` lists the messages between them.
+//! the beat messenger, talks to the broker. `crates/beat/README.md` has the design.
 //!
 //! | file | purpose |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The app as Python reports it after its start (`ready` in `crates/python/README.md`), and the worker's settings made from that.
+//! The app as Python reports it after its start (`python/celeriac/report`), and the worker's settings made from that.
 
 mod app;
 mod broker;

@@ -1,4 +1,7 @@
-//! The page: a few numbers that parent and child share, so that no messages are needed for them (`crates/python/README.md`).
+//! The page: a few numbers that parent and child share, so that no messages are needed for them.
+//!
+//! Each has 8 bytes, little-endian. The child writes the first three: the token of the running job or 0, when that began or
+//! 2⁶³ while it waits for the result store, and the number of jobs that it has begun.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

@@ -1,4 +1,4 @@
-//! The requests to the main process and its answers: `crates/python/README.md`.
+//! The requests to the main process and its answers. `python/celeriac/main/requests.py` handles them.
 
 use celeriac_protocol::{EncodedBody, Map, Value};
 

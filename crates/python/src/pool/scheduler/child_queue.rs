@@ -1,6 +1,6 @@
 //! The jobs that one child has, and how far it is with them.
 //!
-//! A child runs its jobs in order and counts on its page how many it has begun (`crates/python/README.md`). Jobs behind a long one are
+//! A child runs its jobs in order and counts on its page how many it has begun (`host/page.rs`). Jobs behind a long one are
 //! taken back in two steps:
 //!
 //! 1. The page tells the child from which job on it should give its jobs back.
