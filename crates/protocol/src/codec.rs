@@ -14,6 +14,7 @@ mod accept;
 mod compression;
 mod error;
 mod integer;
+#[cfg_attr(celeriac_lean, allow(unused_imports, reason = "only YAML uses one of its functions"))]
 pub(crate) mod json;
 mod lean;
 pub(crate) mod msgpack;

@@ -102,7 +102,7 @@ impl Compression {
                 Ok(out)
             }
             #[cfg(celeriac_lean)]
-            _ => Err(io::Error::other(super::lean::LEFT_OUT)),
+            _ => Err(io::Error::other(super::error::LEFT_OUT)),
         }
     }
 
@@ -128,7 +128,7 @@ impl Compression {
                 read(brotli::Decompressor::new(data, 4096), limit)
             }
             #[cfg(celeriac_lean)]
-            _ => Err(io::Error::other(super::lean::LEFT_OUT)),
+            _ => Err(io::Error::other(super::error::LEFT_OUT)),
         }
     }
 }

@@ -2,10 +2,8 @@
 //!
 //! zlib stays because workers compress their recovery log and large messages to each other with it.
 
+use super::error::LEFT_OUT;
 use super::{Compression, Serializer};
-
-pub(super) const LEFT_OUT: &str = "this program is built with `--cfg celeriac_lean`, which leaves out yaml, bzip2, \
-                                   lzma, zstd and brotli";
 
 /// Checks that the build has the serializer or compression with this name or content type. Unknown names pass.
 ///
