@@ -19,7 +19,8 @@ impl OpenedMessage {
             Err(error) => {
                 let start = payload.get(..LOGGED_BYTES).unwrap_or(&payload);
                 let start = String::from_utf8_lossy(start).into_owned();
-                tracing::error!(queue, %error, start, "no kombu envelope; delivering the message as it is");
+                tracing::error!(queue, %error, "no kombu envelope; delivering the message as it is");
+                tracing::debug!(target: "celeriac::arguments", "The message begins with {start:?}");
                 let mut envelope = Envelope { routing_key: queue.to_owned(), ..Envelope::default() };
                 envelope.message.body = payload;
                 OpenedMessage { envelope, is_opaque: true }

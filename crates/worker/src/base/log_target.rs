@@ -3,6 +3,7 @@
 //! Programs filter their logs by target, and `crates/cli/src/python/messenger/log.rs` chooses Celery's logger by it.
 //! So a module keeps its target when it moves.
 
+pub(crate) const ARGUMENTS: &str = "celeriac::arguments";
 pub(crate) const BROKER_CHECK: &str = "celeriac_worker::monitor::broker_check";
 pub(crate) const CALLBACKS: &str = "celeriac_worker::canvas::callbacks";
 pub(crate) const CHORD: &str = "celeriac_worker::canvas::chord";

@@ -8,6 +8,7 @@ use celeriac_protocol::{Map, Value, time};
 use chrono::{DateTime, Utc};
 
 use crate::acks::MessageKey;
+use crate::base::arguments::{log_values, logs_values};
 use crate::base::lock::lock;
 use crate::metrics::counters::TaskState;
 use crate::metrics::send_time;
@@ -56,7 +57,7 @@ impl Announcer {
         let (level @ Announced::Nothing, _) = &mut *lock(&info.announced) else { return false };
         *level = Announced::Logged;
         info.count(TaskState::Received, &self.consumer.counters);
-        log_received(info);
+        log_received(info, self.consumer.pool.is_native);
         true
     }
 
@@ -74,18 +75,23 @@ impl Announcer {
     }
 }
 
-/// Logs a received task, with the data of Celery's log record.
-fn log_received(info: &RequestInfo) {
+/// Logs a received task, with the data of Celery's log record. Only a Python app has its arguments there.
+fn log_received(info: &RequestInfo, is_native: bool) {
     let headers = &info.headers;
+    let (args, kwargs) = (headers.argsrepr.as_deref(), headers.kwargsrepr.as_deref());
     tracing::info!(
         data.id = headers.id,
         data.name = headers.name(),
-        data.args = headers.argsrepr,
-        data.kwargs = headers.kwargsrepr,
+        data.args = args.filter(|_| !is_native),
+        data.kwargs = kwargs.filter(|_| !is_native),
         data.eta = headers.eta.map(time::iso),
         "Task {} received",
         info.label()
     );
+    if is_native && logs_values() {
+        let (args, kwargs) = (args.unwrap_or("()"), kwargs.unwrap_or("{}"));
+        log_values(format_args!("Task {} has args:{args} kwargs:{kwargs}", info.label()));
+    }
 }
 
 /// Adds the fields of `task-received` (`celery/worker/strategy.py`). `keeps` says whether the message is kept if the task

@@ -104,7 +104,7 @@ impl Receiver {
             Ok(message) => message,
             Err(error) => {
                 self.consumer.counters.invalid.count();
-                log_invalid(&error, &origin, &body);
+                log_invalid(&error, &origin, &body, self.consumer.pool.is_native);
                 ack.refuse(false);
                 if let Some((observer, message)) = kept {
                     notify_rejected(&*observer, message, &origin, &error).await;

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::repeats;
 use super::time_limits::seconds;
 use super::tracer::{Tracer, ended};
+use crate::base::arguments::{log_values, logs_values, without_values};
 use crate::error::SendError;
 use crate::metrics::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
@@ -101,8 +102,7 @@ impl Running {
 
     /// Stores the result, counts the task in its chord and settles its message, in this order.
     pub(super) async fn finish(&mut self, tracer: &Tracer, Success { value, children, runtime }: Success) {
-        let shown = (tracing::enabled!(tracing::Level::INFO) || tracer.events.wants_tasks())
-            .then(|| repr::value(&value));
+        let shown = (logs_values() || tracer.events.wants_tasks()).then(|| repr::value(&value));
         let part = self.embed.chord.is_some().then(|| TaskMeta::success(self.task.id(), value.clone()));
         if !self.policy().ignore_result {
             let mut meta = TaskMeta::success(self.task.id(), value);
@@ -122,9 +122,10 @@ impl Running {
         {
             return self.request.end(Outcome::Unstored, &tracer.events);
         }
+        let runtime = runtime.as_secs_f64();
+        tracing::info!("Task {} succeeded in {runtime:.6}s", self.label());
         if let Some(shown) = shown {
-            let runtime = runtime.as_secs_f64();
-            tracing::info!("Task {} succeeded in {runtime:.6}s: {shown}", self.label());
+            log_values(format_args!("Task {} returned {shown}", self.label()));
             self.request.report(Outcome::Succeeded, &tracer.events, |fields| {
                 fields.insert("result", shown);
                 fields.insert("runtime", runtime);
@@ -163,7 +164,7 @@ impl Running {
             Box::pin(checkpoints.save(true)).await;
         }
         let (shown, traceback) = (failure.repr(), traceback(&self.label(), &tracer.hostname, &failure));
-        tracing::error!("Task {} raised unexpected: {shown}\n{traceback}", self.label());
+        log_failure(&self.label(), &tracer.hostname, failure.clone());
         let meta = TaskMeta::failure(self.task.id(), exception(&failure), Some(traceback.clone()));
         if self.policy().store_errors {
             self.store(tracer, meta.clone()).await;
@@ -231,6 +232,18 @@ impl Running {
         let failure = Failure { module, ..Failure::new("EncodeError", error.to_string()) };
         self.fail(tracer, failure, Outcome::Failed).await;
     }
+}
+
+fn log_failure(label: &str, hostname: &str, mut failure: Failure) {
+    // The text of the program's own error stays as it is.
+    if matches!(&*failure.kind, "TypeError" | "MaxRetriesExceededError") {
+        failure.message = without_values(&failure.message).to_owned();
+    }
+    tracing::error!(
+        "Task {label} raised unexpected: {}\n{}",
+        failure.repr(),
+        traceback(label, hostname, &failure)
+    );
 }
 
 /// The failure as clients see it.

@@ -15,6 +15,8 @@ pub(crate) struct Pool {
     pub(crate) backend: Arc<dyn Backend>,
     /// Whether the prefetch count may follow the durations of the tasks.
     pub(crate) prefetches_by_time: bool,
+    /// Whether its tasks are written in Rust.
+    pub(crate) is_native: bool,
 }
 
 impl Pool {

@@ -6,6 +6,7 @@ use celeriac_protocol::result::Exception;
 use celeriac_results::Report;
 
 use super::tracer::Tracer;
+use crate::base::arguments::without_values;
 use crate::publish::{Resend, resend};
 use crate::request::{Outcome, Request, RequestInfo};
 
@@ -13,13 +14,13 @@ use crate::request::{Outcome, Request, RequestInfo};
 const PASSED_ON: &str = "celeriac_passed_on";
 
 pub(super) async fn settle(tracer: &Tracer, mut request: Box<Request>, reason: &str) {
-    let info = request.info.clone();
+    let (info, logged) = (request.info.clone(), without_values(reason));
     if let Some(queue) = Box::pin(pass_on(tracer, &info)).await {
-        tracing::warn!("Task {} goes to the Python workers of the queue {queue}: {reason}", info.label());
+        tracing::warn!("Task {} goes to the Python workers of the queue {queue}: {logged}", info.label());
         return request.end(Outcome::Superseded, &tracer.events);
     }
     tracer.counters.invalid.count();
-    tracing::error!("Received invalid task message: {}: {reason}", info.label());
+    tracing::error!("Received invalid task message: {}: {logged}", info.label());
     if info.policy.store_errors {
         let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
         let meta = TaskMeta::failure(&info.headers.id, exception, None);

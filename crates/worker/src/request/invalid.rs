@@ -3,38 +3,47 @@
 use celeriac_protocol::{TaskError, TaskMessage};
 
 use super::info::Origin;
+use crate::base::arguments::{log_values, without_values};
 
 /// The most bytes of a body that are logged.
 const LOGGED_BODY: usize = 1024;
 
-/// Logs a message that is not a task, or an invalid one.
-pub(crate) fn log_invalid(error: &TaskError, origin: &Origin, body: &[u8]) {
-    let body = shown(body);
-    let queue = &origin.queue;
+/// Logs a message that is not a task, or an invalid one. Only a Python app has the body in that line, as in Celery.
+pub(crate) fn log_invalid(error: &TaskError, origin: &Origin, body: &[u8], is_native: bool) {
+    let (queue, text) = (&origin.queue, error.to_string());
+    let contents = format!("\nThe contents of the message body was: {}", shown(body));
+    let (text, body) = if is_native { (without_values(&text), "") } else { (&*text, &*contents) };
     match error {
-        TaskError::Unknown(reason) => tracing::warn!(
-            "Received and deleted unknown message from {queue}. Wrong destination?!? {reason}\n\
-             The contents of the message body was: {body}"
-        ),
-        error => tracing::error!(
-            "Received invalid task message from {queue}: {error}\n\
+        TaskError::Unknown(reason) => {
+            tracing::warn!(
+                "Received and deleted unknown message from {queue}. Wrong destination?!? {reason}{body}"
+            );
+        }
+        _ => tracing::error!(
+            "Received invalid task message from {queue}: {text}\n\
              The message has been ignored and discarded. Please ensure your message conforms to the task \
-             message protocol.\nThe contents of the message body was: {body}"
+             message protocol.{body}"
         ),
+    }
+    if is_native {
+        log_values(contents.trim_start());
     }
 }
 
-/// Logs a message whose task is not registered.
+/// Logs a message whose task a Rust program has not registered.
 pub(crate) fn log_unregistered(message: &TaskMessage) {
     tracing::error!(
         "Received unregistered task of type '{}'.\n\
-         The message has been ignored and discarded. Did you remember to register the task with the app?\n\
-         With celeriac_wait_for_unknown, such a task first waits for a worker that has it.\n\
-         The contents of the message headers: {}\nThe contents of the message body was: {}",
+         The message {} has been ignored and discarded. Did you remember to register the task with the app?\n\
+         With celeriac_wait_for_unknown, such a task first waits for a worker that has it.",
         message.headers.task,
+        shown(message.headers.id.as_bytes()),
+    );
+    log_values(format_args!(
+        "The contents of the message headers: {}\nThe contents of the message body was: {}",
         shown(format!("{:?}", message.headers).as_bytes()),
         shown(&message.body.data),
-    );
+    ));
 }
 
 fn shown(body: &[u8]) -> String {

@@ -191,14 +191,15 @@ impl Assembly {
 
     /// Starts the program's executor or the one for native tasks.
     fn pool(&mut self, context: ExecutorContext, handovers: &Arc<Handovers>) -> Pool {
-        let by_time = self.prefetches_by_time && self.executor.is_none();
+        let is_native = self.executor.is_none();
+        let by_time = self.prefetches_by_time && is_native;
         let HostedExecutor { executor, backend } = match self.executor.take() {
             Some(create) => create(context),
             None => self.native_executor(context, handovers.clone()),
         };
         let prefetches_by_time = by_time || executor.prefetches_by_time();
         let autoscaler = self.settings.autoscale.map(|bounds| Autoscaler::new(executor.clone(), bounds));
-        Pool { executor, autoscaler, backend, prefetches_by_time }
+        Pool { executor, autoscaler, backend, prefetches_by_time, is_native }
     }
 
     fn native_executor(&mut self, context: ExecutorContext, handovers: Arc<Handovers>) -> HostedExecutor {

@@ -22,6 +22,7 @@ use super::failure::describe;
 use super::open::Unreached;
 use super::send::SignatureSender;
 use super::signatures::{is, new_id, signatures, tasks, text};
+use crate::base::arguments::log_values;
 use crate::base::log_target;
 use crate::publish::Producer;
 
@@ -242,7 +243,10 @@ impl Chords {
     /// Sends the errbacks of a body that is never called, and returns its tasks (`celery/backends/base.py`,
     /// `chord_error_from_stack`; the members of a group fail with the part's own error).
     async fn fail(&self, group: &str, body: &Signature, reason: Reason) -> Abandoned {
-        tracing::error!(target: log_target::CHORD, "Chord {group} raised: {}", reason.text);
+        // The exception of a part may quote its arguments.
+        let summary = reason.text.split('(').next().unwrap_or_default();
+        tracing::error!(target: log_target::CHORD, "Chord {group} raised: {summary}");
+        log_values(&reason.text);
         let is_group = is(body, "group");
         let failed = if is_group { tasks(body) } else { vec![body.clone()] };
         let exception = reason.cause.filter(|_| is_group);
