@@ -19,6 +19,16 @@
 //! }
 //! ```
 //!
+//! # In an async `main`
+//! A program that needs `await` to create its state may call [`main`] inside `#[tokio::main]`. That blocks the calling
+//! thread. If the runtime has no other, its connections and timers stand still, so call it like this:
+//!
+//! ```no_run
+//! # async fn example(app: celeriac::App) -> Result<std::process::ExitCode, tokio::task::JoinError> {
+//! tokio::task::spawn_blocking(|| celeriac::cli::main(app)).await
+//! # }
+//! ```
+//!
 //! # Broker and result backend
 //! `-b` takes precedence over `CELERY_BROKER_URL`, and that over the app's setting. The same holds for `--result-backend` and
 //! `CELERY_RESULT_BACKEND`.
@@ -130,7 +140,10 @@ where
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    execute(app, parsed).unwrap_or_else(|error| {
+    // These have a thread of their own, and the calling one may have to reap processes.
+    let is_service = matches!(parsed.command, Command::Worker(_) | Command::Beat(_));
+    let done = if is_service { execute(app, parsed) } else { runtime::outside(|| execute(app, parsed)) };
+    done.unwrap_or_else(|error| {
         let advice = error.advice().map(|advice| format!("\n{advice}")).unwrap_or_default();
         output::Output::Stderr.print_last(&format!("Error: {error}{advice}"));
         ExitCode::from(error.exit_code())

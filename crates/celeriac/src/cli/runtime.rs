@@ -2,12 +2,16 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use std::{panic, thread};
 
 use celeriac_worker::spool::OUTPUT;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::{Error, orphans};
+
+/// After so long without a sign of life, the caller's runtime counts as blocked.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Runs a worker and its connections on one thread, so that messages are passed on without waking another. Its tasks run
 /// elsewhere. In process 1 of a container, the calling thread reaps orphaned processes meanwhile.
@@ -16,6 +20,7 @@ use super::{Error, orphans};
 /// When the runtime cannot be started.
 pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + Send) -> Result<T, Error> {
     let (main, reaps, is_done) = (thread::current(), orphans::are_ours(), AtomicBool::new(false));
+    let outer = Handle::try_current().ok();
     let run = || {
         let _done = Done(&is_done, &main);
         let runtime = Builder::new_current_thread().enable_all().build().map_err(started)?;
@@ -28,6 +33,9 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
             celeriac_postgres::serve_here();
             if reaps {
                 tokio::spawn(orphans::report_to(main.clone()));
+            }
+            if let Some(outer) = outer {
+                tokio::spawn(warn_if_blocked(outer));
             }
             work().await
         });
@@ -45,6 +53,29 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
         let ended = running.join();
         OUTPUT.flush();
         ended.unwrap_or_else(|panicked| panic::resume_unwind(panicked))
+    })
+}
+
+/// Nothing else can drive a runtime whose only thread has called the command line.
+async fn warn_if_blocked(outer: Handle) {
+    if tokio::time::timeout(PATIENCE, outer.spawn(async {})).await.is_err() {
+        tracing::warn!(
+            "celeriac::cli::main blocks the program's tokio runtime, so tasks hang if they use a connection that was \
+             opened there. Call it as tokio::task::spawn_blocking(|| celeriac::cli::main(app)).await."
+        );
+    }
+}
+
+/// Runs a command on a thread that has no runtime, because tokio refuses to start one inside another.
+pub(super) fn outside<T: Send>(command: impl FnOnce() -> Result<T, Error> + Send) -> Result<T, Error> {
+    if Handle::try_current().is_err() {
+        return command();
+    }
+    thread::scope(|scope| {
+        // That of a main thread.
+        let running =
+            thread::Builder::new().stack_size(8 << 20).spawn_scoped(scope, command).map_err(started)?;
+        running.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked))
     })
 }
 
