@@ -17,7 +17,6 @@ pub const RETRY_GAP: f64 = 600.0;
 
 /// What all stores go by.
 #[derive(Clone, Copy, Serialize)]
-#[cfg_attr(not(any(feature = "postgres", feature = "redis", feature = "sqlite")), expect(dead_code))]
 pub(crate) struct Constants {
     /// The version of the stored format.
     pub version: u32,
@@ -44,7 +43,6 @@ pub(crate) struct Constants {
     pub brokers: u32,
 }
 
-#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
 pub(crate) const CONSTANTS: Constants = Constants {
     version: 1,
     lease: LEASE,

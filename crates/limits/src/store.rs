@@ -8,6 +8,7 @@ mod redis;
 mod sqlite;
 
 mod backend;
+mod memory;
 
 use std::sync::Arc;
 
@@ -49,6 +50,11 @@ impl Store {
             false => format!("{expected}; a Rust program needs the feature redis, postgres or sqlite"),
         };
         Err(Error::new(&sanitize(url, "**"), reason))
+    }
+
+    /// A store for a test, which shares nothing with others and follows tokio's clock.
+    pub fn in_memory() -> Self {
+        Store(Arc::new(memory::Memory::new()))
     }
 
     /// Its URL without passwords.

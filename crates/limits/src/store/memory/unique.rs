@@ -1,0 +1,132 @@
+//! Whether another task does the work of a call. `sqlite/unique.rs` has the same rules, and those for faults.
+
+use std::collections::HashMap;
+
+use super::{Entry, Position, State};
+use crate::exchange::{CONSTANTS, HoldState, Offer, Verdict};
+
+#[derive(Default)]
+pub(super) struct Locks {
+    by_key: HashMap<String, Lock>,
+    /// The last task of a key that has succeeded, and the end of its period.
+    successes: HashMap<String, (String, f64)>,
+}
+
+struct Lock {
+    task_id: String,
+    /// `None` while the task waits for its retry.
+    entry: Option<Position>,
+    /// Until when the retry keeps the key.
+    kept: Option<f64>,
+    /// Whether a worker has the retry. In its queue, it may have been purged.
+    is_held: bool,
+}
+
+impl Locks {
+    pub(super) fn lock(&mut self, offer: &Offer, entry: Position) {
+        self.unlock_retries(&offer.task_id);
+        let lock = Lock { task_id: offer.task_id.clone(), entry: Some(entry), kept: None, is_held: false };
+        self.by_key.insert(offer.keys.unique.clone(), lock);
+    }
+
+    pub(super) fn unlock(&mut self, entry: Position) {
+        self.by_key.retain(|_, lock| lock.entry != Some(entry));
+    }
+
+    /// A retry with other arguments leaves its first key behind.
+    fn unlock_retries(&mut self, task_id: &str) {
+        self.by_key.retain(|_, lock| lock.task_id != task_id || lock.entry.is_some());
+    }
+
+    pub(super) fn note_retries(&mut self, retries: Vec<(String, f64)>, now: f64) {
+        for (task_id, seconds) in retries {
+            for lock in self.by_key.values_mut().filter(|lock| lock.task_id == task_id) {
+                (lock.kept, lock.is_held) = (Some(now + seconds), true);
+            }
+        }
+    }
+
+    /// An entry is deleted.
+    pub(super) fn end(
+        &mut self,
+        position: Position,
+        entry: &Entry,
+        started: f64,
+        state: HoldState,
+        now: f64,
+    ) {
+        let Offer { task_id, keys, .. } = &entry.offer;
+        if state == HoldState::Retried {
+            // The worker that has received the retry may have been faster.
+            for lock in self.by_key.values_mut().filter(|lock| lock.entry == Some(position)) {
+                (lock.entry, lock.kept) = (None, lock.kept.or(Some(now + CONSTANTS.retry_gap)));
+            }
+            return;
+        }
+        if state == HoldState::Succeeded && (keys.period > 0.0 || entry.is_followed) {
+            let ends = if keys.period > 0.0 { started + keys.period } else { f64::MIN };
+            self.successes.insert(keys.unique.clone(), (task_id.clone(), ends));
+        }
+        self.unlock_retries(task_id);
+        self.unlock(position);
+    }
+}
+
+impl State {
+    /// The verdict on an offer that is not to be stored now.
+    pub(super) fn judge(&mut self, offer: &Offer) -> Option<Verdict> {
+        let is_other = |id: &String| *id != offer.task_id && Some(id) != offer.parent.as_ref();
+        let (holder, came) = (self.holder(offer), self.now - offer.age);
+        if holder.as_ref().is_some_and(|(task_id, _)| !is_other(task_id)) {
+            return None;
+        }
+        if let Some((last, ends)) = self.locks.successes.get(&offer.keys.unique)
+            && (offer.follows.as_ref() == Some(last) || offer.keys.period > 0.0 && *ends > came)
+            && is_other(last)
+        {
+            return Some(Verdict::Duplicate(last.clone()));
+        }
+        let (task_id, position) = holder?;
+        let entry = position.and_then(|position| self.entries.get_mut(&position));
+        if offer.overrides.as_ref() == Some(&task_id) {
+            // Its period counts if it has succeeded, which its worker is about to say.
+            let is_open = offer.age < CONSTANTS.lease && entry.is_some_and(|entry| entry.is_in_period(came));
+            return is_open.then_some(Verdict::Doubtful(task_id));
+        }
+        let Some(entry) = entry else {
+            if self.locks.by_key.get(&offer.keys.unique)?.is_held {
+                return Some(Verdict::Duplicate(task_id));
+            }
+            return (offer.age < CONSTANTS.retry_gap).then_some(Verdict::Doubtful(task_id));
+        };
+        let soon = self.now + offer.expires_in.unwrap_or(f64::MAX).min(CONSTANTS.retry_gap - offer.age);
+        let will_run = entry.permit.is_none() && entry.expires.is_none_or(|expires| expires >= soon);
+        if will_run || offer.follows.as_ref() == Some(&task_id) {
+            return Some(Verdict::Duplicate(task_id));
+        }
+        entry.is_followed = true;
+        Some(Verdict::Running(task_id))
+    }
+
+    /// The id of the task that has the key of an offer, and its entry unless it waits for its retry.
+    fn holder(&self, offer: &Offer) -> Option<(String, Option<Position>)> {
+        let (unique, now) = (&offer.keys.unique, self.now);
+        let is_valid = |lock: &&Lock| match lock.entry.and_then(|position| self.entries.get(&position)) {
+            Some(entry) => entry.permit.is_some() || entry.expires.is_none_or(|expires| expires > now),
+            None => lock.kept > Some(now),
+        };
+        if let Some(lock) = self.locks.by_key.get(unique).filter(is_valid) {
+            return Some((lock.task_id.clone(), lock.entry));
+        }
+        let (position, runner, _) =
+            self.running().find(|(_, entry, _)| entry.offer.keys.unique == *unique)?;
+        runner.is_in_period(now - offer.age).then(|| (runner.offer.task_id.clone(), Some(position)))
+    }
+}
+
+impl Entry {
+    fn is_in_period(&self, time: f64) -> bool {
+        let period = self.offer.keys.period;
+        period > 0.0 && self.permit.as_ref().is_some_and(|permit| permit.started + period > time)
+    }
+}
