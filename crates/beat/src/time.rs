@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use tokio::time::Instant;
 
 /// Microseconds since the epoch.
 pub type Time = i64;
@@ -10,9 +11,21 @@ pub type Time = i64;
 /// A second in microseconds.
 pub const SECOND: i64 = 1_000_000;
 
-/// The time of the system's clock.
+tokio::task_local! {
+    /// In a program's test, the same moment by the test's calendar and by tokio's clock.
+    static EPOCH: (Time, Instant);
+}
+
+/// The time of the system's clock, or that of a program's test.
 pub fn now() -> Time {
-    Timestamp::now().as_microsecond()
+    let of_test = EPOCH.try_with(|(time, instant)| time.saturating_add(micros(instant.elapsed())));
+    of_test.unwrap_or_else(|_| Timestamp::now().as_microsecond())
+}
+
+/// Runs a scheduler whose time begins at `start` and follows tokio's clock, which a test can pause.
+#[doc(hidden)]
+pub async fn on_tokio_clock(start: Time, scheduler: impl Future<Output = ()>) {
+    EPOCH.scope((start, Instant::now()), scheduler).await;
 }
 
 /// A duration in microseconds.

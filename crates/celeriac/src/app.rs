@@ -1,4 +1,5 @@
 pub(crate) mod builder;
+pub(crate) mod unused;
 
 use std::fmt;
 use std::sync::Arc;
@@ -232,6 +233,7 @@ impl App {
         }
         crate::environment::warnings().for_each(|line| tracing::warn!("{line}"));
         producer.policy().exceptions_to_preset().iter().for_each(|line| tracing::warn!("{line}"));
+        unused::warn(self, &settings);
         let mut registry = registry.clone();
         registry.add_state(self.clone());
         if let Some(exported) = &self.0.exported {
@@ -240,6 +242,7 @@ impl App {
         }
         let by_time = settings.prefetch_multiplier == Settings::default().prefetch_multiplier;
         let worker = Worker::new(transport.clone(), store.clone(), producer.clone(), registry, settings);
+        let worker = unused::check_scheduler(self, worker);
         fitting(worker.prefetch_by_time(by_time).limits(self.limit_store()))
     }
 
@@ -259,6 +262,12 @@ impl App {
         let of_twin =
             self.0.exported.as_ref().and_then(|exported| exported.twins.get(task)?.ignores_result());
         of_twin.unwrap_or(self.0.config.task_ignore_result)
+    }
+
+    /// Whether the workers of an exported Python app have this task.
+    pub(crate) fn python_runs(&self, task: &str) -> bool {
+        let has = |exported: &Arc<Exported>| exported.tasks.contains_key(task) || task.starts_with("celery.");
+        self.0.exported.as_ref().is_some_and(has)
     }
 
     /// The ids of the root and the parent of what this handle sends.

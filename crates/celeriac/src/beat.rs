@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use celeriac_beat::time::on_tokio_clock;
 use celeriac_beat::{Instance, Outgoing, Policy, Prepared, Run, Scheduler, Sender, Status, app_id};
 use celeriac_broker::{MemoryTransport, Transport};
 use celeriac_worker::{Call, SendError};
@@ -10,6 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::{FusedFuture, join_all};
 
 use crate::App;
+use crate::app::unused::note_scheduler;
 
 /// Sends the periodic tasks of an app. [`App::beat`] creates it.
 ///
@@ -32,7 +34,18 @@ pub struct Beat {
 
 impl Beat {
     /// Runs until `stop`, through any outage of the broker, and then hands over to another process.
+    /// The scheduler of a [`TestApp`](crate::testing::TestApp) follows tokio's clock.
     pub async fn run_until(self, stop: impl Future<Output = ()>) {
+        let producer = self.app.producer();
+        let running = Box::pin(self.run(stop));
+        if producer.is_for_tests() {
+            on_tokio_clock(producer.now().timestamp_micros(), running).await;
+        } else {
+            running.await;
+        }
+    }
+
+    async fn run(&self, stop: impl Future<Output = ()>) {
         let mut stop = std::pin::pin!(stop.fuse());
         tracing::info!("beat: Starting...");
         if self.app.periodic().is_empty() {
@@ -63,7 +76,9 @@ impl Beat {
         let entries = self.app.periodic().iter().map(|periodic| periodic.entry.clone()).collect();
         let mut policy = Policy::default();
         policy.catches_up = self.app.extra_config().celeriac_beat_catch_up;
-        let sender = Arc::new(AppSender { app: self.app.clone(), publishes: is_second });
+        // A test records only what its producer sends.
+        let publishes = is_second || self.app.producer().is_for_tests();
+        let sender = Arc::new(AppSender { app: self.app.clone(), publishes });
         Scheduler::new(&instance, entries, policy, sender).run(&instance, stop).await
     }
 }
@@ -90,6 +105,7 @@ pub fn ledger_broker(
 impl App {
     /// Creates a scheduler for the periodic tasks of the app.
     pub fn beat(&self) -> Beat {
+        note_scheduler(self);
         Beat { app: self.clone(), status: Arc::default() }
     }
 
@@ -106,7 +122,7 @@ impl App {
 
 struct AppSender {
     app: App,
-    /// Whether the tasks go to another broker than that of the ledger.
+    /// Whether the producer sends the tasks, instead of the ledger together with its change.
     publishes: bool,
 }
 

@@ -100,7 +100,7 @@ pub(crate) fn resolve(
 }
 
 /// `None` if an exchange decides.
-fn queue<'a>(call: &'a Call, default_queue: &'a str) -> Option<&'a str> {
+pub(crate) fn queue<'a>(call: &'a Call, default_queue: &'a str) -> Option<&'a str> {
     let options = &call.options;
     let queue = options.queue.as_deref().or(options.routing_key.as_deref()).unwrap_or(default_queue);
     options.exchange.as_deref().is_none_or(str::is_empty).then_some(queue)

@@ -165,7 +165,8 @@ impl Producer {
     }
 
     /// The time by which ETAs and expiry times are set and checked.
-    pub(crate) fn now(&self) -> DateTime<Utc> {
+    #[doc(hidden)]
+    pub fn now(&self) -> DateTime<Utc> {
         self.testing.as_ref().map_or_else(Utc::now, Testing::now)
     }
 

@@ -1,0 +1,54 @@
+//! The warnings at a worker's start about options that would silently do nothing.
+
+mod scheduler;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use celeriac_worker::{Call, Router, Settings};
+
+pub(super) use self::scheduler::check_scheduler;
+pub(crate) use self::scheduler::note_scheduler;
+use super::App;
+use crate::schedule::queue;
+
+/// Logs what a worker with these settings lacks.
+pub(super) fn warn(app: &App, settings: &Settings) {
+    let mut lines = Vec::new();
+    lines.extend(unconsumed_queues(app, settings));
+    lines.iter().for_each(|line| tracing::warn!("{line}"));
+}
+
+/// A line for each queue that gets tasks of this program, and that the worker does not consume.
+fn unconsumed_queues(app: &App, settings: &Settings) -> Vec<String> {
+    let consumed = settings.consumed();
+    let is_chosen = !settings.consume_from.is_empty()
+        || !settings.exclude_queues.is_empty()
+        || consumed != app.settings().consumed();
+    // An exported app chooses its queues, and has warnings of its own.
+    if is_chosen || app.0.exported.is_some() {
+        return Vec::new();
+    }
+    let Ok(router) = Router::new(&app.extra_config().task_routes, app.registry()) else { return Vec::new() };
+    let routed = app.registry().names().into_iter().map(|task| {
+        let mut call = Call { task: task.to_owned(), ..Call::default() };
+        router.apply(task, &mut call.options);
+        call
+    });
+    let periodic = app.periodic().iter().map(|periodic| periodic.call.clone());
+    let mut missed = BTreeMap::<String, BTreeSet<String>>::new();
+    for call in routed.chain(periodic).filter(|call| app.registry().task(&call.task).is_some()) {
+        if let Some(queue) = queue(&call, &settings.queues.default)
+            && consumed.iter().all(|name| name != queue)
+        {
+            missed.entry(queue.to_owned()).or_default().insert(call.task.clone());
+        }
+    }
+    let line = |(queue, tasks): (String, BTreeSet<String>)| {
+        format!(
+            "This worker does not consume the queue {queue}, so it does not run {}. \
+             List all its queues in task_queues, or choose them with -Q.",
+            Vec::from_iter(tasks).join(", ")
+        )
+    };
+    missed.into_iter().map(line).collect()
+}
