@@ -1,8 +1,11 @@
 //! Tests of a program's tasks, without a broker.
 //!
-//! A [`TestApp`] is the program's app on a broker and a result store of its own, in memory. It records what is sent, and
-//! runs it with a real worker when the test asks for that. Countdowns, retries, expiry and time limits follow tokio's
-//! clock: with `start_paused`, which needs tokio's feature `test-util`, they take no time. That clock stands still
+//! A [`TestApp`] is the program's app on a broker, a result store and a limit store of its own, in memory. It records what
+//! is sent, and runs it with a real worker when the test asks for that. A test fails if the app's real workers would not
+//! run a call, because they do not consume its queue or lack its task.
+//!
+//! Countdowns, retries, expiry, time limits, rates, periods and the schedule of [`App::beat`](crate::App::beat) follow
+//! tokio's clock: with `start_paused`, which needs tokio's feature `test-util`, they take no time. That clock stands still
 //! while a blocking task runs: `tokio::time::advance` makes such a task reach its time limit.
 //!
 //! ```
@@ -31,6 +34,7 @@
 //! # }
 //! ```
 
+mod destination;
 mod sent;
 mod test_app;
 

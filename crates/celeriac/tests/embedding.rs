@@ -66,3 +66,34 @@ async fn a_worker_that_fails_ends_those_who_wait_for_its_shutdown() {
         tokio::join!(worker.run_until(std::future::pending::<()>()), shutdown.reached(Shutdown::Warm));
     assert!(ended.is_err());
 }
+
+#[test]
+fn with_tasks_apart_a_blocking_task_does_not_outlast_a_cold_shutdown() {
+    #[celeriac::task(acks_late)]
+    fn render(State(started): State<Arc<Notify>>, State(end): State<Arc<std::sync::Barrier>>) {
+        started.notify_one();
+        end.wait();
+    }
+    let (started, end) = (Arc::new(Notify::new()), Arc::new(std::sync::Barrier::new(2)));
+    let builder = App::builder("test").broker("memory://embedding-blocking").task(render);
+    let builder = builder.config(|config| config.worker_soft_shutdown_timeout = Duration::from_millis(10));
+    let builder = builder.state(started.clone()).state(end.clone());
+    let (ended, has_ended) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        // As in `#[tokio::main]`, the runtime is dropped at the end, and waits for its own blocking threads.
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let app = builder.build().unwrap();
+            app.send(render::new()).await.unwrap();
+            let worker = app.worker().tasks_apart();
+            let shutdown = worker.shutdown_handle();
+            tokio::spawn(async move {
+                started.notified().await;
+                shutdown.request(Shutdown::Cold);
+            });
+            worker.run().await.unwrap();
+        });
+        ended.send(()).unwrap();
+    });
+    has_ended.recv_timeout(Duration::from_secs(60)).unwrap();
+    end.wait();
+}

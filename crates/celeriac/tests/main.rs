@@ -2,15 +2,18 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
+mod arguments;
 mod beat;
 mod callbacks;
 mod ci;
+mod cli;
 mod client;
 mod embedding;
 mod errors;
 mod extending;
 mod extractors;
 mod large_groups;
+mod log;
 mod long_chains;
 mod middleware;
 mod python_types;
@@ -20,5 +23,6 @@ mod routes;
 mod tasks;
 mod testing;
 mod type_names;
+mod unused;
 mod workflows;
 mod wrapped_broker;

@@ -1,10 +1,13 @@
 //! `TestApp`, as the tests of a program use it.
 
+mod limits;
+mod queues;
+
 use std::time::Duration;
 
 use celeriac::extract::State;
 use celeriac::testing::TestApp;
-use celeriac::{App, SendError, TaskError};
+use celeriac::{App, Schedule, SendError, TaskError};
 use tokio::time::Instant;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -23,7 +26,7 @@ fn remind(name: String) -> Result<(), TaskError> {
 fn app() -> TestApp {
     // Nothing listens there.
     let builder = App::builder("test").broker("amqp://127.0.0.1:1//").result_backend("redis://127.0.0.1:1/0");
-    TestApp::new(builder.task(sign_up).task(remind)).unwrap()
+    TestApp::new(builder.task(sign_up).task(remind)).unwrap().with_worker_for(["mail"])
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,6 +64,62 @@ async fn a_revoke_counts_also_before_the_worker_starts() {
     result.revoke(&app).await.unwrap();
     app.run_until_idle().await;
     assert_eq!(result.state().await, Ok(celeriac::State::Revoked));
+}
+
+#[celeriac::task(name = "tick", every = "10m")]
+async fn tick() {}
+
+#[tokio::test(start_paused = true)]
+async fn periodic_tasks_follow_the_paused_clock() {
+    let builder = App::builder("test").task(tick).schedule(
+        "hourly",
+        Schedule::cron("0 * * * *"),
+        tick::new().priority(1),
+    );
+    let app = TestApp::new(builder).unwrap();
+    tokio::time::sleep(DAY).await;
+    app.beat().run_until(tokio::time::sleep(Duration::from_secs(3601))).await;
+    let count = |priority| app.sent().iter().filter(|sent| sent.priority == priority).count();
+    assert!(count(None) == 6 && (1..=2).contains(&count(Some(1))), "{:?}", app.sent());
+}
+
+#[tokio::test(start_paused = true)]
+async fn time_limits_and_results_follow_the_paused_clock() {
+    #[celeriac::task(time_limit = 600)]
+    async fn hang() {
+        std::future::pending::<()>().await;
+    }
+    let app = TestApp::new(App::builder("test").task(hang)).unwrap();
+    let result = app.send(hang::new()).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!(result.state().await, Ok(celeriac::State::Failure));
+    tokio::time::advance(DAY).await;
+    assert_eq!(result.state().await, Ok(celeriac::State::Pending));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_setting_leads_to_a_server() {
+    #[celeriac::task(unique, acks_late, resumable)]
+    async fn work(task: celeriac::Task) -> Result<(), TaskError> {
+        task.step("first", async { Ok::<_, std::convert::Infallible>(1) }).await??;
+        Err(TaskError::new("OSError", "it fails"))
+    }
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    server.set_nonblocking(true).unwrap();
+    let url = format!("redis://{}/0", server.local_addr().unwrap());
+    let builder =
+        App::builder("test").broker(&url).result_backend(&url).control_broker(&url).limits_url(&url);
+    let builder = builder.task(work).task(tick).config(|config| {
+        (config.task_send_sent_event, config.worker_send_task_events) = (true, true);
+    });
+    let real = builder
+        .extra_config(|extra| (extra.celeriac_keep_failed, extra.celeriac_keep_revokes) = (true, true));
+    let app = TestApp::new(&real.build().unwrap()).unwrap();
+    let result = app.send(work::new()).await.unwrap();
+    app.beat().run_until(app.run_until_idle()).await;
+    app.control().revoke(["other"]).await.unwrap();
+    assert_eq!(result.state().await, Ok(celeriac::State::Failure));
+    assert_eq!(server.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
 mod long {

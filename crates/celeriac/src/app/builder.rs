@@ -14,6 +14,9 @@ use crate::exported::Exported;
 use crate::schedule::{Declared, Schedule, resolve};
 use crate::{Config, ConfigError, ExtraConfig, Route, TaskCall, Value, connect, environment};
 
+/// The limit store of a test. Each app with this URL has its own.
+pub(crate) const TEST_LIMITS: &str = "memory://test";
+
 /// Configures an [`App`]. Created by [`App::builder`].
 ///
 /// ```
@@ -292,7 +295,10 @@ impl AppBuilder {
         let AppBuilder { name, config, extra, exported, registry, schedule, fitting, .. } = self;
         check_state(&registry)?;
         registry.check_limits().map_err(|reason| ConfigError::Setting { setting: "limits", reason })?;
-        let limits = connect::limit_store(extra.celeriac_limits_url.as_deref())?;
+        let limits = match extra.celeriac_limits_url.as_deref() {
+            Some(TEST_LIMITS) => Some(celeriac_limits::Store::in_memory()),
+            url => connect::limit_store(url)?,
+        };
         let routes =
             [&extra.task_routes[..], exported.as_deref().map_or(&[][..], |exported| &exported.routes)]
                 .concat();

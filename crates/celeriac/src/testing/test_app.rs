@@ -5,14 +5,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::{Error, MemoryTransport};
+use celeriac_broker::{Address, Error, MemoryTransport};
+use celeriac_limits::{Query, Store};
 use celeriac_protocol::repr;
 use celeriac_worker::{Consumer, Settings, Step, WorkerError};
+use futures_util::FutureExt;
 use tokio::sync::{Notify, OnceCell};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+use super::destination::Destination;
 use super::sent::Sent;
+use crate::app::builder::TEST_LIMITS;
 use crate::{App, AppBuilder, ConfigError, TaskCall};
 
 /// The first pause between two checks for the end of all tasks.
@@ -20,10 +24,16 @@ const FIRST_PAUSE: Duration = Duration::from_millis(1);
 
 /// An [`App`] for a test. It dereferences to the app: give `app.clone()` to the code under test. Its worker ends when it
 /// is dropped. The [module](crate::testing) has an example.
+///
+/// # Panics
+/// When it is dropped after its worker has started, and a task of the app was sent to a queue that the app's real workers
+/// do not consume. See [`with_worker_for`](Self::with_worker_for).
 pub struct TestApp {
     app: App,
     broker: MemoryTransport,
     record: Arc<Record>,
+    /// The queues of real workers with other settings.
+    other_queues: BTreeSet<String>,
     worker: OnceCell<JoinSet<Result<(), WorkerError>>>,
 }
 
@@ -40,6 +50,7 @@ struct Calls {
     sent: Vec<Sent>,
     /// The queues that they were sent to.
     queues: BTreeSet<String>,
+    destinations: BTreeSet<Destination>,
     consumer: Weak<Consumer>,
 }
 
@@ -47,13 +58,19 @@ impl TestApp {
     /// Builds an app from an [`AppBuilder`] or an `&App`, with its tasks, state, middleware and settings. It uses none of
     /// the servers that the settings name, and shares nothing with other tests. Call it in the test's runtime.
     ///
+    /// Limits and unique tasks work if the app has a [`limits_url`](AppBuilder::limits_url), whatever that names.
+    ///
     /// # Errors
     /// Those of [`AppBuilder::build`].
     pub fn new(app: impl Into<AppBuilder>) -> Result<Self, ConfigError> {
         let (broker, record) = (MemoryTransport::new(), Arc::<Record>::default());
         let (of_tasks, of_producer) = (record.clone(), record.clone());
         let builder = app.into().broker("memory://").result_backend(format!("memory://{}", Uuid::new_v4()));
-        let builder = builder.control_broker("").extra_config(|extra| extra.celeriac_keep_failed = false);
+        let builder = builder.control_broker("").extra_config(|extra| {
+            extra.celeriac_keep_failed = false;
+            let has_limits = extra.celeriac_limits_url.as_ref().is_some_and(|url| !url.is_empty());
+            extra.celeriac_limits_url = has_limits.then(|| TEST_LIMITS.to_owned());
+        });
         let builder = builder.middleware(move |_, next| {
             let record = of_tasks.clone();
             async move {
@@ -63,9 +80,11 @@ impl TestApp {
             }
         });
         let app = builder.build_on(Arc::new(broker.clone()), |producer| {
-            producer.for_tests(move |message, address, now| of_producer.add(Sent::new(message, address, now)))
+            producer.for_tests(move |message, address, now| {
+                of_producer.add(Sent::new(message, address, now), address)
+            })
         })?;
-        Ok(TestApp { app, broker, record, worker: OnceCell::new() })
+        Ok(TestApp { app, broker, record, other_queues: BTreeSet::new(), worker: OnceCell::new() })
     }
 
     /// Like [`new`](Self::new), and its worker hands resumable tasks over after each step and item.
@@ -75,6 +94,14 @@ impl TestApp {
     pub fn interrupting(app: impl Into<AppBuilder>) -> Result<Self, ConfigError> {
         // Runs are measured in whole milliseconds, so this is over even if the clock is paused.
         Self::new(app.into().extra_config(|extra| extra.celeriac_handover_after = Duration::from_nanos(1)))
+    }
+
+    /// Says that a real worker consumes these queues, although the app's settings do not: one with `-Q`, or that of
+    /// another program. The test's worker stands in for it.
+    #[must_use]
+    pub fn with_worker_for(mut self, queues: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.other_queues.extend(queues.into_iter().map(Into::into));
+        self
     }
 
     /// All calls that were sent so far, in their order.
@@ -101,13 +128,15 @@ impl TestApp {
         panic!("{} was not sent. Sent: [{}]", show(&call.task, &call.args, &call.kwargs), others.join(", "));
     }
 
-    /// Starts a worker for all queues, unless it runs already. Then tasks run whenever the test waits, for example in
+    /// Starts a worker, unless it runs already. Then tasks run whenever the test waits, for example in
     /// `result.get()` or `tokio::time::sleep`.
     ///
     /// # Panics
-    /// When the worker cannot start.
+    /// When the worker cannot start, or a task of the app was sent to a queue that its real workers do not consume.
     pub async fn start_worker(&self) {
+        self.check(Destination::unconsumed);
         let start = || async {
+            // The worker consumes every queue, so that a test fails instead of hanging.
             let alone = Settings {
                 mingle: false,
                 gossip: false,
@@ -132,11 +161,18 @@ impl TestApp {
     /// With a task that retries forever this never returns; use `tokio::time::timeout`.
     ///
     /// # Panics
-    /// When the worker cannot start, or has ended.
+    /// When the worker cannot start, or has ended. Also when the app's real workers would not run a call: they do not
+    /// consume the queue of their own task, or get a task that is not registered.
     pub async fn run_until_idle(&self) {
         self.start_worker().await;
         let mut pause = FIRST_PAUSE;
-        while !self.is_idle() {
+        loop {
+            let is_idle = self.is_idle();
+            self.check(Destination::unconsumed);
+            self.check(Destination::unregistered);
+            if is_idle {
+                return;
+            }
             // The pause grows, so that a countdown of weeks takes few checks.
             pause = match tokio::time::timeout(pause, self.record.task_ended.notified()).await {
                 Ok(()) => FIRST_PAUSE,
@@ -145,7 +181,15 @@ impl TestApp {
         }
     }
 
-    /// A task is in the broker until the worker holds it, and held until it has sent what follows.
+    fn check(&self, fault: fn(&Destination, &App, &BTreeSet<String>) -> Option<String>) {
+        let found =
+            self.record.calls().destinations.iter().find_map(|to| fault(to, self, &self.other_queues));
+        if let Some(fault) = found {
+            panic!("{fault}");
+        }
+    }
+
+    /// A task is in the broker until the worker holds it, and held until it has sent what follows or the limit store has it.
     fn is_idle(&self) -> bool {
         // While this is locked, nothing is sent.
         let calls = self.record.calls();
@@ -153,6 +197,20 @@ impl TestApp {
         let configured = self.app.settings().consumed();
         !configured.iter().chain(&calls.queues).any(|queue| self.broker.has_messages(queue))
             && !consumer.holds_tasks()
+            && self.app.limit_store().is_none_or(|store| is_empty(&store))
+    }
+}
+
+/// The store in memory answers at once.
+fn is_empty(store: &Store) -> bool {
+    matches!(store.list(Query::default()).now_or_never(), Some(Ok(listing)) if listing.backlogs.is_empty())
+}
+
+impl Drop for TestApp {
+    fn drop(&mut self) {
+        if self.worker.initialized() && !std::thread::panicking() {
+            self.check(Destination::unconsumed);
+        }
     }
 }
 
@@ -175,8 +233,9 @@ impl Record {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add(&self, sent: Sent) {
+    fn add(&self, sent: Sent, address: &Address) {
         let mut calls = self.calls();
+        calls.destinations.insert(Destination::new(&sent.task, address));
         if let Some(queue) = &sent.queue
             && calls.queues.insert(queue.clone())
             && let Some(consumer) = calls.consumer.upgrade()

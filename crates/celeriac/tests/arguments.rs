@@ -1,0 +1,115 @@
+//! The log of a Rust program has arguments and results only at DEBUG.
+
+use std::time::Duration;
+
+use celeriac::testing::TestApp;
+use celeriac::workflow::chord;
+use celeriac::{App, Task, TaskCall, TaskError, Value};
+use celeriac_broker::Address;
+use celeriac_protocol::{Message, Properties};
+use tracing::Level;
+
+use crate::log::Log;
+
+const SECRET: &str = "s3cret";
+
+#[derive(serde::Serialize, serde::Deserialize)]
+enum Colour {
+    Red,
+}
+
+#[celeriac::task(name = "echo")]
+async fn echo(value: Value) -> Value {
+    value
+}
+
+#[celeriac::task(name = "paint")]
+async fn paint(_times: u8, _colour: Colour) {}
+
+#[celeriac::task(name = "stubborn", max_retries = 1)]
+async fn stubborn(task: Task, _token: String) -> Result<(), TaskError> {
+    Err(task.retry_in(Duration::from_secs(1)))
+}
+
+#[celeriac::task(name = "limited", unique, concurrency_limit = 1, concurrency_key = "{user[id]}")]
+async fn limited(user: Value) {
+    drop(user);
+}
+
+/// Returns the log of a worker that has met the secret in each of its lines about a task.
+async fn log_at(level: Level) -> String {
+    let log = Log::at(level);
+    let builder = App::builder("test").limits_url("sqlite:unused.db").task(echo).task(paint).task(stubborn);
+    let app = TestApp::new(builder.task(limited)).unwrap().with_worker_for(["celery"]);
+    let call = |task: &str| TaskCall::<Value>::new(task);
+    let user = serde_json::json!({"id": SECRET});
+    for call in [
+        call("echo").arg(SECRET),
+        call("echo").kwarg("value", SECRET),
+        call("paint").arg(SECRET).arg("Red"),
+        call("paint").arg(&1).arg(SECRET),
+        call("stubborn").arg(SECRET),
+        call("unknown").arg(SECRET),
+        call("limited").arg(&user),
+        call("limited").arg(&user),
+        call("limited").arg(SECRET),
+        call("echo").arg(SECRET).expires_at(chrono::DateTime::UNIX_EPOCH),
+    ] {
+        app.send(call).await.unwrap();
+    }
+    app.start(chord([call("paint").arg(SECRET).arg("Red")], echo::new(Value::Null))).await.unwrap();
+    let connection = app.transport().connect().await.unwrap();
+    let malformed = format!(r#"[[{{"__type__": "{SECRET}", "__value__": 1}}, "#);
+    for (headers, body) in [
+        (vec![], format!("[{SECRET:?}]")),
+        (vec![("task", "echo")], format!("[[{SECRET:?}], {{}}, {{}}]")),
+        (vec![("task", "echo"), ("id", "malformed")], malformed),
+    ] {
+        let properties =
+            Properties { content_type: Some("application/json".to_owned()), ..Properties::default() };
+        let headers = headers.into_iter().map(|(name, value)| (name, Value::from(value))).collect();
+        connection
+            .publish(&Address::queue("celery"), Message { headers, properties, body: body.into() })
+            .await
+            .unwrap();
+    }
+    app.run_until_idle().await;
+    log.text()
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_line_from_info_on_has_an_argument() {
+    let text = log_at(Level::INFO).await;
+    for line in [
+        "] received",
+        "] succeeded in ",
+        "argument '_times': expected int",
+        "argument '_colour'",
+        "] retry: ",
+        "MaxRetriesExceededError",
+        "unregistered task",
+        "duplicate of",
+        "does not fit its limits",
+        "Discarding revoked task",
+        "raised TypeError",
+        "deleted unknown message",
+        "invalid task message from celery",
+        "echo[malformed]: malformed json",
+    ] {
+        assert!(text.contains(line), "{line}\n{text}");
+    }
+    assert!(!text.contains(SECRET), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn debug_has_them_in_lines_of_their_own() {
+    let text = log_at(Level::DEBUG).await;
+    for line in ["has args:('s3cret',)", "returned 's3cret'", "got str 's3cret'", "body was: [[\\\"s3cret"] {
+        assert!(text.contains(line), "{line}\n{text}");
+    }
+    assert!(
+        text.lines()
+            .all(|line| !line.contains(SECRET) || line.contains("DEBUG") || line.starts_with("The contents")),
+        "{text}"
+    );
+}
