@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use celeriac_limits::HoldState::{Acknowledged, Ended, Requeued, Returned, Skipped};
 use celeriac_limits::{Exchange, Keys, Offer, Query};
 
-use crate::support::{HOUR, Worker, all, lanes, offer, on_each, source, unique};
+use crate::support::{HOUR, Worker, all, also_in_memory, lanes, offer, on_each, source, unique};
 
 fn rated(id: &str) -> Offer {
     let offer = offer(id);
@@ -36,7 +36,7 @@ async fn keys_keep_their_order_and_their_limit_and_take_turns() {
 
 #[tokio::test]
 async fn tasks_share_a_key_and_a_priority_comes_first() {
-    on_each(async |store| {
+    also_in_memory(async |store| {
         let mut worker = Worker::new(&store, 1, 0);
         let other = Offer { source: source("other"), rank: 5, ..offer("a2") };
         worker.offer([Offer { rank: 5, ..offer("a1") }, other, Offer { rank: 1, ..offer("a3") }]).await;
@@ -51,7 +51,7 @@ async fn tasks_share_a_key_and_a_priority_comes_first() {
 
 #[tokio::test]
 async fn a_rate_is_charged_once_for_each_start_of_any_lane() {
-    on_each(async |store| {
+    also_in_memory(async |store| {
         let mut worker = Worker::new(&store, 0, HOUR);
         worker.offer(["a1", "a2", "b1"].map(rated)).await;
         assert_eq!(worker.take(9).await, "a1");
@@ -69,7 +69,7 @@ async fn a_rate_is_charged_once_for_each_start_of_any_lane() {
 
 #[tokio::test]
 async fn tasks_that_share_a_rate_take_turns_and_never_exceed_it() {
-    on_each(async |store| {
+    also_in_memory(async |store| {
         let (mut worker, begun) = (Worker::new(&store, 0, 100_000), Instant::now());
         let other = |id| Offer { source: source("other"), ..rated(id) };
         worker.offer([rated("a1"), rated("a2"), other("b1"), other("b2")]).await;
@@ -101,7 +101,7 @@ async fn new_limits_reach_waiting_tasks_when_the_old_worker_has_left() {
 
 #[tokio::test]
 async fn waiting_tasks_get_a_rate_that_is_new() {
-    on_each(async |store| {
+    also_in_memory(async |store| {
         let mut worker = Worker::new(&store, 0, 0);
         worker.send("a1 a2 b1").await;
         worker.wants[0].rule.interval = HOUR;

@@ -15,6 +15,11 @@ pub async fn on_each(test: impl AsyncFn(Store)) {
     tokio::join!(test(first), test(second), test(third));
 }
 
+/// The same with the store of `TestApp` too, which has no operators and no faults.
+pub async fn also_in_memory(test: impl AsyncFn(Store)) {
+    tokio::join!(on_each(&test), test(Store::in_memory()));
+}
+
 pub fn all() -> ([Store; 3], TempDir) {
     let dir = TempDir::new();
     let file = format!("sqlite:///{}", dir.path().join("limits.db").display());

@@ -3,7 +3,7 @@
 use celeriac_limits::HoldState::{Acknowledged, Ended, Retried, Skipped, Succeeded};
 use celeriac_limits::{Exchange, Keys, LEASE, Offer, Query, RETRY_GAP, Verdict};
 
-use crate::support::{Worker, duplicate, lanes, offer, on_each, unique};
+use crate::support::{Worker, also_in_memory, duplicate, lanes, offer, on_each, unique};
 
 /// The result store has no result of the holder.
 fn following(holder: &str, id: &str) -> Offer {
@@ -20,7 +20,7 @@ fn holding_retry(id: &str) -> Exchange {
 
 #[tokio::test]
 async fn a_unique_key_lasts_until_the_end_or_the_start() {
-    on_each(async |store| {
+    also_in_memory(async |store| {
         let mut worker = Worker::new(&store, 0, 0);
         let early = |id| Offer { keys: Keys { until_started: true, ..unique(id).keys }, ..offer(id) };
         let verdicts = worker.offer([unique("a1"), unique("a2"), early("b1"), early("b2")]).await;
@@ -57,7 +57,7 @@ async fn a_task_that_will_not_run_holds_no_key() {
 
 #[tokio::test]
 async fn a_retry_keeps_the_key_unless_it_is_discarded() {
-    on_each(async |store| {
+    also_in_memory(async |store| {
         let mut worker = Worker::new(&store, 0, 0);
         worker.offer([unique("a1")]).await;
         worker.take(1).await;
@@ -76,7 +76,7 @@ async fn a_retry_keeps_the_key_unless_it_is_discarded() {
 
 #[tokio::test]
 async fn a_retry_with_other_arguments_leaves_no_key_behind() {
-    on_each(async |store| {
+    also_in_memory(async |store| {
         let mut worker = Worker::new(&store, 0, 0);
         worker.offer([unique("a1")]).await;
         worker.take(1).await;
