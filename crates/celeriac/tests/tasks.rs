@@ -1,6 +1,7 @@
 //! The code that the attribute `task` generates.
 
 mod constants;
+mod ineffective;
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 //! The warnings at a worker's start about options that would silently do nothing.
 
+mod options;
 mod scheduler;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use crate::schedule::queue;
 pub(super) fn warn(app: &App, settings: &Settings) {
     let mut lines = Vec::new();
     lines.extend(unconsumed_queues(app, settings));
+    lines.extend(options::ineffective_options(app, settings));
     lines.iter().for_each(|line| tracing::warn!("{line}"));
 }
 
