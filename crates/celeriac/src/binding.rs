@@ -68,6 +68,14 @@ impl<const N: usize> Signature<N> {
 
     /// Assigns keyword arguments to parameters, and returns the others.
     fn bind_keywords(&self, slots: &mut [Option<Value>; N], kwargs: Map) -> Result<Map, ArgumentError> {
+        // With the keys `__type__` and `__value__` alone, the decoder has kept all keywords as one text.
+        let kwargs = match Value::Map(kwargs) {
+            kept if kept.as_verbatim().is_some() => {
+                from_value(kept).map_err(|error| self.error(&format!("cannot read its keywords: {error}")))?
+            }
+            Value::Map(kwargs) => kwargs,
+            _ => Map::new(),
+        };
         if kwargs.is_empty() || (N == 0 && self.kwargs) {
             return Ok(kwargs);
         }

@@ -2,7 +2,7 @@
 
 use celeriac::testing::TestApp;
 use celeriac::workflow::{chord, signature};
-use celeriac::{App, Task, TaskCall, TaskError};
+use celeriac::{App, Map, Task, TaskCall, TaskError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -73,6 +73,20 @@ async fn a_struct_gets_it_only_by_fields_of_these_names() {
     app.run_until_idle().await;
     assert_eq!(result.get().await, Ok(sent));
     assert!(refused.get().await.unwrap_err().to_string().contains("unsupported __type__"));
+}
+
+#[celeriac::task]
+async fn keywords(#[kwargs] all: Map) -> Vec<String> {
+    all.into_iter().map(|(name, _)| name.into_owned()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn keywords_may_have_these_names() {
+    let app = TestApp::new(App::builder("test").task(keywords)).unwrap();
+    let call = keywords::new(Map::new()).kwarg("__type__", "order").kwarg("__value__", &1);
+    let result = app.send(call).await.unwrap();
+    app.run_until_idle().await;
+    assert_eq!(result.get().await.unwrap(), ["__type__", "__value__"]);
 }
 
 #[tokio::test(start_paused = true)]
