@@ -1,8 +1,9 @@
 //! Settles a message whose body Rust cannot decode, such as a pickle. Its errbacks and its next steps are in that body, so
 //! only Python can go on with its workflow.
 
-use celeriac_protocol::TaskMeta;
+use celeriac_protocol::codec::check_included;
 use celeriac_protocol::result::Exception;
+use celeriac_protocol::{EncodedBody, TaskMeta};
 use celeriac_results::Report;
 
 use super::tracer::Tracer;
@@ -21,12 +22,22 @@ pub(super) async fn settle(tracer: &Tracer, mut request: Box<Request>, reason: &
     }
     tracer.counters.invalid.count();
     tracing::error!("Received invalid task message: {}: {logged}", info.label());
+    let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
+    let shown = exception.repr();
     if info.policy.store_errors {
-        let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
         let meta = TaskMeta::failure(&info.headers.id, exception, None);
         tracer.store(meta, Report::new(&info.headers, &info.reply_to(), true)).await;
     }
+    // Like a task that is not registered, it may run in another program.
+    if is_left_out(&info.body) {
+        tracer.keep(&info, &shown, "").await;
+    }
     request.end(Outcome::Unreadable, &tracer.events);
+}
+
+/// Whether its format is one that a lean build lacks.
+fn is_left_out(body: &EncodedBody) -> bool {
+    body.compression.iter().chain([&body.content_type]).any(|name| check_included(name).is_err())
 }
 
 /// Sends the call of a moved task to its Python version. Returns the queue.
