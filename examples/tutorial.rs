@@ -82,7 +82,12 @@ async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
 
     let library = Library("texts".into());
-    let app = tasks(library).broker("sqlite:queue.db").result_backend("sqlite:results.db").build()?;
+    let app = tasks(library)
+        .broker("sqlite:queue.db")
+        .result_backend("sqlite:results.db")
+        .config(|config| config.worker_send_task_events = true)
+        .extra_config(|extra| extra.celeriac_keep_failed = true)
+        .build()?;
     let worker = app.worker();
 
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use celeriac::App;
 use celeriac::cli::parts;
+use celeriac_broker::{BrokerUrl, Transport};
 use celeriac_monitor::Client;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -33,6 +34,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
         App::builder("celeriac").without_environment().build().map_err(parts::Error::from)?,
         &words[..at],
     )?;
+    warn_of_missing_file(&**app.transport());
     let limits = celeriac::connect::limit_store(parts::variable("CELERIAC_LIMITS_URL").as_deref())
         .map_err(parts::Error::from)?;
     let code = parts::on_one_thread(async || {
@@ -40,6 +42,17 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
         Ok::<_, Stop>(command.run(Client::from(app).with_limits(limits), interrupted).await)
     })??;
     Ok(ExitCode::from(code))
+}
+
+/// A relative path in the wrong folder would look like a broker on which nothing has happened.
+fn warn_of_missing_file(broker: &dyn Transport) {
+    if broker.quirks().is_file
+        && let Ok(url) = BrokerUrl::parse(&broker.display_url())
+        && let Ok(path) = std::path::absolute(&url.path)
+        && !path.exists()
+    {
+        eprintln!("celeriac: {} does not exist, so the broker is new and empty", path.display());
+    }
 }
 
 /// Waits for SIGTERM or SIGINT.

@@ -1,6 +1,7 @@
 //! `monitor` and `failed`. The scripts in `apps/monitor` have the scenarios.
 
 mod scaling;
+mod without_python;
 
 use std::time::Duration;
 

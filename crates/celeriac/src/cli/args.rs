@@ -5,6 +5,7 @@ use std::ffi::OsString;
 
 use celeriac_protocol::Map;
 use chrono::{DateTime, Utc};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::health::probe::Probe;
@@ -55,10 +56,28 @@ where
     Arguments: IntoIterator,
     Arguments::Item: Into<OsString> + Clone,
 {
-    let global = command().try_get_matches_from(args)?;
+    let global = command().try_get_matches_from(args).map_err(point_to_celeriac)?;
     let Cli { command } = Cli::from_arg_matches(&global)?;
     let options = global.subcommand().map(|(_, options)| options.clone()).unwrap_or_default();
     Ok(Parsed { global: Given(global), options: Given(options), command })
+}
+
+/// Says where to find the commands that only the program `celeriac` has.
+fn point_to_celeriac(error: clap::Error) -> clap::Error {
+    match error.get(ContextKind::InvalidSubcommand) {
+        Some(ContextValue::String(name))
+            if error.kind() == ErrorKind::InvalidSubcommand
+                && matches!(&**name, "failed" | "limits" | "monitor" | "show") =>
+        {
+            let text = format!(
+                "'{name}' is a command of the program celeriac, which runs it without Python:\n\n  \
+                 cargo install --locked --git GIT_URL_OF_CELERIAC celeriac-cli\n  \
+                 celeriac -b URL {name} --help\n"
+            );
+            clap::Error::raw(ErrorKind::InvalidSubcommand, text)
+        }
+        _ => error,
+    }
 }
 
 /// The whole command line: the table of [`options`] and the commands below.
