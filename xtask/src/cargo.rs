@@ -1,5 +1,6 @@
 //! Running cargo and other programs.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::process::{Command, Stdio};
 use std::{panic, thread};
@@ -11,6 +12,18 @@ pub fn cargo<S: AsRef<OsStr>>(args: impl IntoIterator<Item = S>) -> Command {
     let mut cargo = celeriac_testkit::cargo();
     cargo.args(args).stdin(Stdio::null());
     cargo
+}
+
+/// Has cargo leave out the rare formats, whatever flags the developer has set.
+pub fn lean(cargo: &mut Command) -> &mut Command {
+    cargo.env("CARGO_ENCODED_RUSTFLAGS", "--cfg=celeriac_lean")
+}
+
+/// The name and version of each crate that a build compiles, by this `cargo tree`.
+pub fn crates(tree: &mut Command) -> Result<Vec<String>> {
+    let lines = output(tree.args(["--edges", "normal,build", "--prefix", "none"]))?;
+    let crates = lines.lines().map(|line| line.split(' ').take(2).collect::<Vec<_>>().join(" "));
+    Ok(crates.collect::<BTreeSet<_>>().into_iter().collect())
 }
 
 /// Says what it runs, runs it, and fails when it fails.

@@ -59,7 +59,7 @@ cargo xtask wheel          installs the checkout by pip, and runs an app; --git:
 cargo xtask dist           builds and tries the sdist and all wheels, in target/dist (--target NAME, --debug, --help)
 cargo xtask package        packages and verifies the crates, and builds the API documentation with all features
 cargo xtask neighbours     the crate resolves beside sqlx, diesel and others that link native libraries;
-                           --compile: it also compiles, and sends in transactions of sqlx
+                           --compile: it also compiles, sends in transactions of sqlx, and runs a lean build
 cargo xtask advisories     looks for dependencies that are vulnerable or yanked; needs the network
 cargo xtask workflows      checks the GitHub workflows with actionlint, if it is installed
 

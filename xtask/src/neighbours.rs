@@ -7,6 +7,7 @@ use celeriac_testkit::{TempDir, workspace_root};
 
 use crate::cargo::{cargo, run};
 use crate::setup::need;
+use crate::tutorial::blocks;
 
 /// The further dependencies of each program: versions that many programs have, and the newest ones.
 const PROGRAMS: [&str; 4] = [
@@ -28,7 +29,8 @@ sqlx-oldest = { package = "sqlx", version = "0.8", default-features = false, fea
 sqlx-newest = { package = "sqlx", version = ">=0.9", default-features = false, features = ["postgres", "runtime-tokio"] }
 tokio = { version = "1", features = ["macros", "rt-multi-thread"] }"#;
 
-/// Resolves each program. With `--compile`, it has the compiler check them, and sends in transactions of sqlx.
+/// Resolves each program. With `--compile`, it has the compiler check them, sends in transactions of sqlx, and runs a
+/// lean build.
 ///
 /// # Errors
 /// When one does not resolve or compile, has to compile OpenSSL, or fails.
@@ -52,7 +54,7 @@ pub fn neighbours(args: &[&str]) -> Result<()> {
             run(check.arg(root.join("target/neighbours")).current_dir(folder.path()))?;
         }
     }
-    if compiles { send_in_transactions() } else { Ok(()) }
+    if compiles { send_in_transactions().and_then(|()| run_lean_build()) } else { Ok(()) }
 }
 
 /// Runs `xtask/sqlx`. It is no member of the workspace, whose SQLite would otherwise have to be that of sqlx.
@@ -75,4 +77,28 @@ fn send_in_transactions() -> Result<()> {
     let mut program = cargo(["run", "--quiet", "--target-dir"]);
     program.env("CARGO_PROFILE_DEV_DEBUG", "false");
     run(program.arg(root.join("target/neighbours")).current_dir(folder.path()))
+}
+
+/// Runs `xtask/lean`, with the flag as the installation guide sets it.
+fn run_lean_build() -> Result<()> {
+    let (folder, root) = (TempDir::new(), workspace_root());
+    let guide = fs::read_to_string(root.join("docs/guides/installation.md"))?;
+    let config = blocks(&guide).find(|(language, _)| *language == "toml");
+    fs::create_dir(folder.path().join(".cargo"))?;
+    folder.write(".cargo/config.toml", config.context("the installation guide sets no flag")?.1);
+    folder.write("main.rs", fs::read(root.join("xtask/lean/main.rs"))?);
+    let (celeriac, protocol) = (root.join("crates/celeriac"), root.join("crates/protocol"));
+    let manifest = format!(
+        "[package]\nname = \"lean\"\nedition = \"2024\"\n[[bin]]\nname = \"lean\"\npath = \"main.rs\"\n[dependencies]\n\
+         celeriac = {{ path = {celeriac:?}, default-features = false }}\nceleriac-protocol.path = {protocol:?}\n\
+         anyhow = \"1\"\ntokio = {{ version = \"1\", features = [\"macros\", \"rt-multi-thread\"] }}\n"
+    );
+    folder.write("Cargo.toml", manifest);
+    let mut program = cargo(["run", "--quiet", "--target-dir"]);
+    // Either variable would replace the flags of the file.
+    program
+        .env("CARGO_PROFILE_DEV_DEBUG", "false")
+        .env_remove("RUSTFLAGS")
+        .env_remove("CARGO_ENCODED_RUSTFLAGS");
+    run(program.arg(root.join("target/neighbours/lean")).current_dir(folder.path()))
 }

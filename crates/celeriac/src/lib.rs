@@ -72,6 +72,8 @@
 //!
 //! The brokers `sqs` and `gcpubsub`, `postgres` for PostgreSQL as broker and result store, and `otel` for OpenTelemetry, are
 //! off. The broker in memory and results by `rpc://` need no feature.
+//!
+//! The compiler flag `--cfg celeriac_lean` leaves out YAML, and every compression but zlib.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

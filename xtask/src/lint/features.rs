@@ -1,16 +1,34 @@
-//! A build without the feature of a cloud broker has none of its dependencies.
+//! A build has none of the dependencies of what it leaves out.
 
 use anyhow::Result;
 
-use crate::cargo::{cargo, output};
+use crate::cargo::{cargo, crates, lean};
 
-/// How the names of these dependencies start.
-const OPTIONAL: [&str; 6] =
+/// How the names of the cloud brokers' dependencies start.
+const OF_CLOUDS: [&str; 6] =
     ["aws-", "celeriac-gcpubsub", "celeriac-sqs", "google-cloud-", "hyper-rustls", "tonic"];
+/// The same for the formats that a lean build leaves out.
+const OF_FORMATS: [&str; 5] = ["brotli", "bzip2", "lzma", "saphyr", "zstd"];
+/// The most crates of a lean build with each broker.
+const MOST_CRATES: [(&str, usize); 4] = [("amqp", 73), ("postgres", 136), ("redis", 98), ("sqlite", 86)];
 
-/// A line for each of them that the default build of the command has.
+/// A line for each dependency too many, in the default build of the command and in lean builds of the library.
 pub fn check() -> Result<Vec<String>> {
-    let tree = output(&mut cargo(["tree", "-p", "celeriac-cli", "--edges", "no-dev", "--prefix", "none"]))?;
-    let optional = tree.lines().filter(|line| OPTIONAL.iter().any(|start| line.starts_with(start)));
-    Ok(optional.map(|line| format!("the default build must not depend on {line}")).collect())
+    let command = crates(&mut cargo(["tree", "-p", "celeriac-cli"]))?;
+    let mut wrong = unwanted("the default build", &command, &OF_CLOUDS);
+    for (broker, most) in MOST_CRATES {
+        let build = format!("a lean build with {broker}");
+        let mut tree = cargo(["tree", "-p", "celeriac", "--no-default-features", "--features", broker]);
+        let library = crates(lean(&mut tree))?;
+        wrong.extend(unwanted(&build, &library, &OF_FORMATS));
+        if library.len() > most {
+            wrong.push(format!("{build} has {} crates, but may have {most}", library.len()));
+        }
+    }
+    Ok(wrong)
+}
+
+fn unwanted(build: &str, crates: &[String], starts: &[&str]) -> Vec<String> {
+    let found = crates.iter().filter(|name| starts.iter().any(|start| name.starts_with(start)));
+    found.map(|name| format!("{build} must not depend on {name}")).collect()
 }

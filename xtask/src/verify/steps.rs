@@ -36,7 +36,7 @@ pub const COMMON: &[Step] = &[
     )
     .with(&[("CELERIAC_TEST_CELERY", "5.3.6")]),
     Step::new("fuzz", "each fuzz target for 10 s", &["fuzz"]),
-    Step::new("neighbours", "the crate beside others that link native libraries, and in transactions of sqlx", &["neighbours --compile"]),
+    Step::new("neighbours", "the crate beside others that link native libraries, in transactions of sqlx, and lean", &["neighbours --compile"]),
 ];
 
 /// The plain form runs these in place of the long steps.
