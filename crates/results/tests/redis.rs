@@ -117,11 +117,33 @@ async fn concurrent_results_share_one_command() {
     // Redis also counts the commands that the script calls. Only `evalsha` is a round trip.
     assert_eq!((calls("evalsha"), calls("eval"), calls("multi")), (Some(1), None, None), "{stats}");
     assert_eq!(
-        (calls("get"), calls("strlen"), calls("setex"), calls("publish")),
-        (None, Some(100), Some(100), Some(100)),
+        (calls("exists"), calls("get"), calls("strlen"), calls("setex"), calls("publish")),
+        (Some(1), None, None, Some(100), Some(100)),
         "{stats}"
     );
     store.close().await;
+}
+
+#[tokio::test]
+async fn a_batch_replaces_no_success_with_or_without_the_right_to_exists() {
+    for right in ["+exists", "-exists"] {
+        let server = celeriac_testkit::Redis::start();
+        let store = open(&server.url(0), Settings::default());
+        let (earlier, twice) = (id(), id());
+        store.store(&TaskMeta::success(&earlier, 1), None).await.unwrap();
+        server.cli(&["ACL", "SETUSER", "default", right]);
+        for batch in [[(&twice, 1), (&twice, 2)], [(&id(), 1), (&earlier, 2)]] {
+            let metas = batch.map(|(id, value)| TaskMeta::success(id, value));
+            futures_util::future::try_join_all(metas.iter().map(|meta| store.store(meta, None)))
+                .await
+                .unwrap();
+            for (id, _) in batch {
+                assert_eq!(store.fetch(id).await.unwrap(), TaskMeta::success(id, 1), "{right}");
+            }
+        }
+        assert_eq!(server.cli(&["ACL", "LOG"]).trim(), "", "{right}");
+        store.close().await;
+    }
 }
 
 /// The store unsubscribes from tasks that have no waiters any more.

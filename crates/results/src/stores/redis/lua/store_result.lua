@@ -23,10 +23,16 @@ local function status(stored)
     local ok, meta = pcall(serializer == 'msgpack' and cmsgpack.unpack or cjson.decode, stored)
     return ok and type(meta) == 'table' and meta.status
 end
--- The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
-local may_measure = limit and (not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', KEYS[1]))
+-- The rights to `STRLEN` and `EXISTS` are optional. Asking first keeps a denial out of the server's log.
+local function may(command)
+    return not redis.acl_check_cmd or redis.acl_check_cmd(command, KEYS[1])
+end
+local may_measure = limit and may('STRLEN')
+-- Most tasks have no earlier state, which one call shows for the whole batch. A key can be in it twice.
+local were_absent, written = #KEYS > 1 and may('EXISTS') and redis.pcall('EXISTS', unpack(KEYS)) == 0, {}
 local function store(key, data, may_be_outdated)
-    local length = may_measure and tonumber(redis.pcall('STRLEN', key))
+    local length = were_absent and not written[key] and 0 or may_measure and tonumber(redis.pcall('STRLEN', key))
+    written[key] = true
     if length and length > limit then
         return -1
     end
