@@ -16,7 +16,7 @@ use crate::chord::{CHORD_CLAIM, Claim};
 use crate::waiters::{Notice, Waiters};
 
 /// The maximum number of requests in one batch.
-const BATCH_SIZE: usize = 512;
+const BATCH_SIZE: usize = 2048;
 /// The maximum number of expired results that one transaction deletes.
 const SWEEP_SIZE: usize = 1_000;
 /// The interval between two deletions of expired results. They only happen when results are written.
@@ -43,6 +43,27 @@ pub(super) enum Write {
 
 pub(super) struct Read {
     pub(super) id: String,
+}
+
+/// The requests of one round.
+#[derive(Default)]
+struct Batch {
+    writes: Vec<(Write, Reply<Answer>)>,
+    reads: Vec<(Read, Reply<Option<Vec<u8>>>)>,
+    closing: Option<Reply<()>>,
+}
+
+impl Batch {
+    /// Takes as many requests as fit.
+    fn add(&mut self, requests: impl Iterator<Item = Request>) {
+        for request in requests.take(BATCH_SIZE - self.writes.len() - self.reads.len()) {
+            match request {
+                Request::Write(write, reply) => self.writes.push((write, reply)),
+                Request::Read(read, reply) => self.reads.push((read, reply)),
+                Request::Close(reply) => self.closing = Some(reply),
+            }
+        }
+    }
 }
 
 pub(super) struct Database {
@@ -74,35 +95,25 @@ impl Database {
             } else {
                 requests.recv_timeout(next_poll.saturating_duration_since(Instant::now()))
             };
-            let mut writes = Vec::new();
-            let mut reads = Vec::new();
-            let mut closing = None;
+            let mut batch = Batch::default();
             match first {
-                Ok(first) => {
-                    for request in std::iter::once(first).chain(requests.try_iter()).take(BATCH_SIZE) {
-                        match request {
-                            Request::Write(write, reply) => writes.push((write, reply)),
-                            Request::Read(read, reply) => reads.push((read, reply)),
-                            Request::Close(reply) => closing = Some(reply),
-                        }
-                    }
-                }
+                Ok(first) => batch.add(std::iter::once(first).chain(requests.try_iter())),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            let has_written = !writes.is_empty();
+            let has_written = !batch.writes.is_empty();
             if has_written {
-                self.write(writes);
+                self.write(&mut batch, requests);
             }
             // Before the reads, so that the next poll finds everything that is stored after them.
             if has_written || self.last_seen.is_none() || Instant::now() >= next_poll {
                 self.poll();
                 next_poll = Instant::now() + self.poll_interval;
             }
-            for (read, reply) in reads {
+            for (read, reply) in batch.reads {
                 let _ = reply.send(self.read(&read).map_err(|error| error.to_string()));
             }
-            if let Some(reply) = closing {
+            if let Some(reply) = batch.closing {
                 let _ = reply.send(Ok(()));
                 return;
             }
@@ -110,22 +121,27 @@ impl Database {
     }
 
     /// Executes all writes in one transaction. The replies are sent after it was committed or has failed.
-    fn write(&mut self, writes: Vec<(Write, Reply<Answer>)>) {
-        let (writes, replies): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
-        match self.try_write(&writes) {
-            Ok(answers) => {
-                replies.into_iter().zip(answers).for_each(|(reply, answer)| drop(reply.send(Ok(answer))))
-            }
-            Err(error) => replies.into_iter().for_each(|reply| drop(reply.send(Err(error.to_string())))),
+    fn write(&mut self, batch: &mut Batch, requests: &Receiver<Request>) {
+        let answers = self.try_write(batch, requests);
+        let replies = batch.writes.drain(..).map(|(_, reply)| reply);
+        match answers {
+            Ok(answers) => replies.zip(answers).for_each(|(reply, answer)| drop(reply.send(Ok(answer)))),
+            Err(error) => replies.for_each(|reply| drop(reply.send(Err(error.to_string())))),
         }
     }
 
-    fn try_write(&mut self, writes: &[Write]) -> rusqlite::Result<Vec<Answer>> {
+    fn try_write(
+        &mut self,
+        batch: &mut Batch,
+        requests: &Receiver<Request>,
+    ) -> rusqlite::Result<Vec<Answer>> {
         let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        // Most requests arrive during the wait for the lock, which the broker in the same file often has.
+        batch.add(requests.try_iter());
         let now = now();
         let after = |time: Duration| now.saturating_add(millis(time));
-        let mut answers = Vec::with_capacity(writes.len());
-        for write in writes {
+        let mut answers = Vec::with_capacity(batch.writes.len());
+        for (write, _) in &batch.writes {
             answers.push(match write {
                 Write::Store { id, state, meta, expires } => {
                     transaction

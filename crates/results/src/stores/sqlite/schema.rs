@@ -50,6 +50,8 @@ pub(super) fn open(path: &Path, synchronous: &str) -> rusqlite::Result<Connectio
     connection.busy_handler(Some(wait_for_lock))?;
     set_wal(&connection)?;
     connection.pragma_update(None, "synchronous", synchronous)?;
+    // In KiB. The pages of a large batch fit in, so each is written once.
+    connection.pragma_update(None, "cache_size", -8192)?;
     connection.execute_batch(&format!("BEGIN IMMEDIATE; {SCHEMA} COMMIT;"))?;
     Ok(connection)
 }
