@@ -1,5 +1,8 @@
 //! What the programs of both libraries share: their command line, and the count of tasks.
 
+#[cfg(feature = "mimalloc")]
+mod allocations;
+
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -7,19 +10,14 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 use tokio::sync::Notify;
 
-const USAGE: &str = "fill|drain URL COUNT CONCURRENCY AHEAD|defaults results|no-results";
-
-/// The allocator that the manual recommends, for both libraries.
-#[cfg(feature = "mimalloc")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+const USAGE: &str = "fill|drain|count URL COUNT CONCURRENCY AHEAD|defaults results|no-results";
 
 static EXPECTED: AtomicU64 = AtomicU64::new(0);
 static RUN: AtomicU64 = AtomicU64::new(0);
 static FIRST: OnceLock<Instant> = OnceLock::new();
 static LAST: Notify = Notify::const_new();
 
-/// The command line: `fill|drain URL COUNT CONCURRENCY AHEAD|defaults results|no-results`.
+/// The command line: `fill|drain|count URL COUNT CONCURRENCY AHEAD|defaults results|no-results`.
 pub struct Args {
     /// Send the tasks, rather than run them.
     pub fill: bool,
@@ -37,7 +35,11 @@ impl Args {
     pub fn parse() -> Result<Self> {
         let args: Vec<String> = std::env::args().skip(1).collect();
         let [what, url, count, concurrency, ahead, results] = args.as_slice() else { bail!(USAGE) };
-        ensure!(what == "fill" || what == "drain", USAGE);
+        ensure!(["fill", "drain", "count"].contains(&what.as_str()), USAGE);
+        #[cfg(feature = "mimalloc")]
+        if what == "count" {
+            allocations::start_counting();
+        }
         let count = count.parse().context("COUNT")?;
         EXPECTED.store(count, Ordering::Relaxed);
         Ok(Self {
@@ -64,10 +66,17 @@ pub async fn all_run() {
     LAST.notified().await;
 }
 
-/// Prints the seconds since the first task. Call it when the worker has stopped, and so has acknowledged all.
+/// Prints the seconds since the first task, the calls that have read or written a file, the bytes written, and the allocations with their
+/// bytes, which only `count` counts. Call it when the worker has stopped, and so has acknowledged all.
 pub fn report() -> Result<()> {
     let (run, expected) = (RUN.load(Ordering::Relaxed), EXPECTED.load(Ordering::Relaxed));
     ensure!(run == expected, "{run} tasks ran instead of {expected}");
-    println!("{}", FIRST.get().context("no task ran")?.elapsed().as_secs_f64());
+    let seconds = FIRST.get().context("no task ran")?.elapsed().as_secs_f64();
+    let io = std::fs::read_to_string("/proc/self/io")?;
+    let field =
+        |name| io.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok()).context(name);
+    println!("{seconds} {} {}", field("syscr:")? + field("syscw:")?, field("wchar:")?);
+    #[cfg(feature = "mimalloc")]
+    println!("{}", allocations::counted().map(|count| count.to_string()).join(" "));
     Ok(())
 }

@@ -65,10 +65,14 @@ async fn sqlite(args: &Args, path: &str) -> Result<()> {
     let (mut config, mut pool) = (Config::default().queue(QUEUE), SqlitePoolOptions::new());
     if let Some(ahead) = args.ahead {
         config = config.batch_size(ahead).lock_tasks(false);
-        // `setup` turns on WAL for the file, but `synchronous = OFF` and a large cache for one connection only.
+        // `setup` turns on WAL for the file, but a large cache for one connection only.
         pool = pool.max_connections(1);
     }
     let pool = pool.connect_with(SqliteConnectOptions::new().filename(path).create_if_missing(true)).await?;
     SqliteStorage::setup(&pool).await?;
+    if args.ahead.is_some() {
+        // As in celeriac: with `OFF`, a power failure can corrupt the file.
+        sqlx::query("PRAGMA synchronous = NORMAL").execute(&pool).await?;
+    }
     fill_or_drain!(args, SqliteStorage::<u64>::new(&pool).with_config(config))
 }
