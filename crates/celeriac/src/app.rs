@@ -152,7 +152,11 @@ impl App {
     ///
     /// # Errors
     /// [`SendError`]. After [`SendError::Broker`] the call may or may not have been sent.
-    pub async fn send<T>(&self, call: TaskCall<T>) -> Result<AsyncResult<T>, SendError> {
+    #[rustfmt::skip] // The compiler quotes the next line, with its comment, for a wrong argument.
+    pub async fn send<T>( // Pass `my_task::new(..)`. For a chain, group or chord, call `app.start(..)` instead.
+        &self,
+        call: TaskCall<T>,
+    ) -> Result<AsyncResult<T>, SendError> {
         let (id, call, result) = self.prepare_call(call).await?;
         self.0.producer.send(id, call).await?;
         Ok(result)

@@ -42,7 +42,8 @@ impl App {
     ///
     /// # Errors
     /// After [`TransactionError::Statement`], roll back. After any other, the transaction is as it was.
-    pub async fn send_in<T>(
+    #[rustfmt::skip] // The compiler quotes the next line, with its comment, for a wrong argument.
+    pub async fn send_in<T>( // Pass `my_task::new(..)`. For a chain, group or chord, call `app.start_in(..)` instead.
         &self,
         transaction: impl Transaction,
         call: TaskCall<T>,

@@ -9,7 +9,8 @@ pub use meta::{Extended, MetaError, TaskMeta};
 
 /// A task's state (`celery/states.py`).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-pub enum State {
+#[rustfmt::skip] // The compiler quotes the next line, with its comment, for `State<T>`.
+pub enum State { // For the parameter of a task, import `celeriac::extract::State` instead.
     /// The store does not know the task.
     #[default]
     Pending,

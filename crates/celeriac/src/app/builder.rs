@@ -118,7 +118,11 @@ impl AppBuilder {
 
     /// Adds a task by the name of its function, which has the attribute [`task`](crate::task):
     /// `.task(add)`. It replaces a task with the same name.
-    pub fn task<T: NativeTask>(mut self, task: impl FnOnce() -> T) -> Self {
+    // The compiler quotes the line of the parameter, with its comment, for a wrong argument.
+    pub fn task<T: NativeTask>(
+        mut self,
+        task: impl FnOnce() -> T, // Pass the name of a function that has `#[celeriac::task]`.
+    ) -> Self {
         self.registry.add(task());
         self
     }
