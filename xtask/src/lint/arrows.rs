@@ -140,9 +140,10 @@ const IMPURE: [&str; 12] = [
     "ureq",
 ];
 
-/// Binaries and what never leaves the workspace; libraries have error types.
-const ANYHOW: [&str; 5] =
-    ["celeriac-chatter", "celeriac-cli", "celeriac-released", "celeriac-testkit", "xtask"];
+/// Binaries and what never leaves the workspace; libraries have error types. The worker only converts its own to anyhow's,
+/// and its `clippy.toml` forbids any other use.
+const ANYHOW: [&str; 6] =
+    ["celeriac-chatter", "celeriac-cli", "celeriac-released", "celeriac-testkit", "celeriac-worker", "xtask"];
 
 /// A line for each arrow that points up.
 pub fn check(graph: &Graph) -> Vec<String> {

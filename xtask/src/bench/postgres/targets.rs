@@ -1,4 +1,4 @@
-//! The table of the manual, with a target for each line.
+//! The table of the manual, and a target for each of its lines.
 
 use super::idle::{QUERIES, WAIT};
 use super::trial::{RATE, SERVER_CPU};

@@ -43,6 +43,10 @@ impl<E: StandardError> From<E> for TaskError {
     }
 }
 
+#[allow(
+    clippy::disallowed_types,
+    reason = "only this crate can offer the conversion to a task that uses anyhow"
+)]
 impl From<TaskError> for anyhow::Error {
     fn from(error: TaskError) -> Self {
         anyhow::Error::new(error.into_error())
