@@ -102,6 +102,12 @@ pub trait Session: Send + Sync {
     /// consumer.
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error>;
 
+    /// A number that grows while the broker works through many settlements.
+    #[doc(hidden)]
+    fn progress(&self) -> u64 {
+        0
+    }
+
     /// Whether a task that waits for its acknowledgement to leave should wait until [`settle`](Self::settle) returns.
     #[doc(hidden)]
     fn settles_without_round_trip(&self) -> bool {

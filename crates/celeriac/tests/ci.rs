@@ -1,5 +1,6 @@
 //! Tests that need servers or the built examples, or are too slow for the quick tier.
 
+mod backlog;
 mod countdown;
 mod examples;
 mod outages;

@@ -31,7 +31,7 @@
 //! the socket's health check finds out when it is dead, and an app may limit each answer by `socket_timeout`.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -67,6 +67,8 @@ pub(crate) struct ConnectionState {
     pub sessions: SessionRegistry,
     /// The leases that are about to be requeued without counting as delivered, each with the header that it gets.
     pub fresh: Mutex<HashMap<String, Option<(&'static str, u32)>>>,
+    /// How many batches of leases it has requeued.
+    pub requeued: AtomicU64,
     /// Wakes a standby when the holder of a ledger has changed.
     pub holder_changed: Notify,
     /// What the tasks of this connection run on.
@@ -129,6 +131,7 @@ impl ConnectionState {
     ) -> Self {
         ConnectionState {
             fresh: Mutex::default(),
+            requeued: AtomicU64::new(0),
             owner: owner_name::create(client.keys.namespace.owner_prefix, endpoint.terms),
             place: owner_name::place(),
             pulse: Arc::new(Pulse::new(endpoint.doze())),

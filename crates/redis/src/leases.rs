@@ -6,6 +6,7 @@ pub(crate) mod format;
 pub(crate) mod large;
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 
 use celeriac_broker::Error;
 use futures_util::future::try_join_all;
@@ -67,6 +68,7 @@ pub(crate) async fn requeue(
             }
         };
         tags.truncate(tags.len() - done);
+        connection.requeued.fetch_add(1, Ordering::Relaxed);
     }
     if count > 0 {
         // Redis does not notify a connection of its own changes.

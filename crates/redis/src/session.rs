@@ -5,6 +5,8 @@
 //!
 //! A session learns of messages from Redis's notifications. Where these are missing, or other consumers are faster, it
 //! waits in [`line`](mod@line). [`polling`] is the last resort.
+//!
+//! It reaches the tasks behind a backlog of countdowns by [passing](passed) these.
 
 mod claim;
 mod command;
@@ -13,6 +15,7 @@ mod held;
 mod large;
 mod line;
 mod opened;
+mod passed;
 mod polling;
 mod queues;
 mod renewal;
@@ -99,6 +102,10 @@ impl Session for RedisSession {
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
         self.send(|reply| Command::Settle(settlements.to_vec(), reply)).await
+    }
+
+    fn progress(&self) -> u64 {
+        self.connection.requeued.load(Ordering::Relaxed)
     }
 
     async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {

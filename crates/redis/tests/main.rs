@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
 mod conformance;
+mod countdowns;
 mod expiry;
 mod faults;
 mod fetching;

@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows, polled};
@@ -23,6 +24,7 @@ pub(crate) struct SqliteConnection {
 struct SqliteSession {
     engine: Arc<DatabaseHandle>,
     id: u64,
+    progress: Arc<AtomicU64>,
 }
 
 impl SqliteConnection {
@@ -49,7 +51,7 @@ impl Connection for SqliteConnection {
         countable(prefetch)?;
         let (sender, inbox) = mpsc::unbounded_channel();
         let id = self.engine.open_session(prefetch, sender)?;
-        Ok((Arc::new(SqliteSession { engine: self.engine.clone(), id }), inbox))
+        Ok((Arc::new(SqliteSession { engine: self.engine.clone(), id, progress: Arc::default() }), inbox))
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
@@ -159,8 +161,16 @@ impl Session for SqliteSession {
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
-        let (id, settlements) = (self.id, settlements.to_vec());
-        self.engine.run(move |tx| tx.settle(id, &settlements)).await
+        let (id, settlements, progress) = (self.id, settlements.to_vec(), self.progress.clone());
+        self.engine.run(move |tx| tx.settle(id, &settlements, &progress)).await
+    }
+
+    fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
+    }
+
+    async fn exempt_from_prefetch(&self, changes: &[(Arc<str>, isize)]) -> Result<bool, Error> {
+        self.engine.exempt(self.id, changes.to_vec()).map(|()| true)
     }
 
     fn settles_without_round_trip(&self) -> bool {
@@ -178,9 +188,9 @@ impl Session for SqliteSession {
     }
 
     async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
-        let (id, settlements, prefetch) = (self.id, settlements.to_vec(), limit);
+        let (id, settlements, progress) = (self.id, settlements.to_vec(), self.progress.clone());
         self.engine
-            .run(move |tx| tx.set_prefetch(id, prefetch).and_then(|()| tx.settle(id, &settlements)))
+            .run(move |tx| tx.set_prefetch(id, limit).and_then(|()| tx.settle(id, &settlements, &progress)))
             .await
     }
 

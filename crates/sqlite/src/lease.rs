@@ -1,5 +1,6 @@
 //! Data that the sessions and the transactions of a connection share.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 /// A queue that a session consumes.
@@ -10,6 +11,8 @@ pub(crate) struct Source {
     pub no_ack: bool,
     /// Whether the queue orders messages by priority.
     pub priorities: bool,
+    /// In a backlog of countdowns, whether these come first in the next fetch.
+    pub is_countdowns_turn: Cell<bool>,
 }
 
 /// A message that this connection holds.
@@ -25,4 +28,6 @@ pub(crate) struct FetchedMessage {
     pub lease: Option<Lease>,
     pub payload: Vec<u8>,
     pub redelivered: bool,
+    /// Its mark, if it is a countdown.
+    pub due: Option<i64>,
 }

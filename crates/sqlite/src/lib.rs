@@ -2,7 +2,7 @@
 //!
 //! Queues and messages are in kombu's SQLAlchemy tables, so that a Python program can use them with
 //! `sqla+sqlite:///file`. Exchanges, bindings, priorities, expiry and leases are in tables of celeriac
-//! (`schema`).
+//! (`schema`). One added column has the ETA of countdowns.
 //!
 //! ```text
 //!  callers ── closures ──▶ engine: one thread for each connection ── transactions ──▶ file

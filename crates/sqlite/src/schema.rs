@@ -1,5 +1,5 @@
-//! The tables of the file: those of kombu, exactly as SQLAlchemy creates them
-//! (`kombu/transport/sqlalchemy/models.py`), and those of celeriac, whose names begin with `celeriac_`.
+//! The tables of the file: those of kombu, as SQLAlchemy creates them (`kombu/transport/sqlalchemy/models.py`),
+//! and the additions of celeriac, whose names begin with `celeriac_`.
 
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -99,6 +99,15 @@ CREATE TABLE IF NOT EXISTS celeriac_ledger_row (
 ) WITHOUT ROWID;
 "#;
 
+/// The marks of countdowns (`store/countdowns.rs`). Each index needs the column in its own table. kombu and earlier
+/// releases name their columns, so they do not notice it.
+const MARKED_TABLES: [&str; 2] = ["kombu_message", "celeriac_message"];
+const MARKS: &str = "
+CREATE INDEX IF NOT EXISTS celeriac_by_due ON kombu_message (queue_id, celeriac_due) WHERE visible = 1;
+CREATE INDEX IF NOT EXISTS celeriac_due_by_priority ON celeriac_message (queue_id, priority DESC, id)
+    WHERE priority > 0 AND owner IS NULL AND celeriac_due IS NULL;
+";
+
 /// Opens the file, and creates missing tables.
 pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Connection> {
     let deadline = Instant::now() + BUSY;
@@ -124,6 +133,13 @@ fn try_open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Connectio
     db.pragma_update(None, "journal_size_limit", 64 << 20)?;
     let transaction = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
     transaction.execute_batch(TABLES)?;
+    for table in MARKED_TABLES {
+        let column = "SELECT 1 FROM pragma_table_info(?1) WHERE name = 'celeriac_due'";
+        if !transaction.prepare(column)?.exists([table])? {
+            transaction.execute_batch(&format!("ALTER TABLE {table} ADD COLUMN celeriac_due INTEGER"))?;
+        }
+    }
+    transaction.execute_batch(MARKS)?;
     transaction.commit()?;
     Ok(db)
 }

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use celeriac_broker::{Delivery, Envelope, Error, Event, Prefetch};
@@ -6,6 +6,9 @@ use tokio::sync::mpsc;
 
 use crate::lease::{FetchedMessage, Lease, Source};
 use crate::raw_message;
+
+/// How many countdowns a worker gets in advance. Each one that it holds has to be requeued when it ends.
+const MAX_COUNTDOWNS: usize = u16::MAX as usize;
 
 /// The sessions of a connection, by their numbers.
 #[derive(Default)]
@@ -18,6 +21,11 @@ pub(crate) struct Session {
     /// The unsettled deliveries, by their tags.
     pub held: BTreeMap<u64, Lease>,
     held_by_queue: HashMap<i64, usize>,
+    /// How many deliveries of each queue do not count towards the prefetch limit.
+    exempt: HashMap<Arc<str>, usize>,
+    /// The marks of the held countdowns by their tags, and up to [`MAX_COUNTDOWNS`] of the earliest with their tags.
+    marks: HashMap<u64, i64>,
+    earliest: BTreeSet<(i64, u64)>,
     inbox: mpsc::UnboundedSender<Event>,
     last_tag: u64,
     /// The source that is served first.
@@ -69,6 +77,9 @@ impl Session {
             sources: Vec::new(),
             held: BTreeMap::new(),
             held_by_queue: HashMap::new(),
+            exempt: HashMap::new(),
+            marks: HashMap::new(),
+            earliest: BTreeSet::new(),
             inbox,
             last_tag: 0,
             turn: 0,
@@ -89,7 +100,23 @@ impl Session {
             return usize::MAX;
         }
         let of_queue = self.held_by_queue.get(&source.queue_id).copied().unwrap_or(0);
-        self.prefetch.room(self.held.len(), of_queue)
+        let of_queue = of_queue.saturating_sub(self.exempt.get(&source.queue).copied().unwrap_or(0));
+        self.prefetch.room(self.held.len().saturating_sub(self.exempt.values().sum()), of_queue)
+    }
+
+    /// Changes how many deliveries of these queues do not count towards the prefetch limit.
+    pub fn exempt(&mut self, changes: Vec<(Arc<str>, isize)>) {
+        for (queue, change) in changes {
+            let count = self.exempt.remove(&queue).unwrap_or(0).saturating_add_signed(change);
+            self.exempt.extend((count > 0).then_some((queue, count)));
+        }
+    }
+
+    /// If it holds enough countdowns, the time before which a further one has to be due. A consumer that exempts nothing
+    /// does not wait for ETAs, and gets every message.
+    pub fn horizon(&self) -> Option<i64> {
+        let is_full = self.earliest.len() >= MAX_COUNTDOWNS && !self.exempt.is_empty();
+        self.earliest.last().filter(|_| is_full).map(|(due, _)| *due)
     }
 
     /// The sources. Each round begins with another one.
@@ -107,6 +134,13 @@ impl Session {
             if let Some(lease) = message.lease {
                 self.held.insert(self.last_tag, lease);
                 *self.held_by_queue.entry(lease.queue_id).or_default() += 1;
+                if let Some(due) = message.due {
+                    self.marks.insert(self.last_tag, due);
+                    self.earliest.insert((due, self.last_tag));
+                    if self.earliest.len() > MAX_COUNTDOWNS {
+                        self.earliest.pop_last();
+                    }
+                }
             }
             let payload = bytes::Bytes::from(message.payload);
             let envelope = Envelope::decode(payload.clone()).unwrap_or_else(|error| {
@@ -127,6 +161,9 @@ impl Session {
     pub fn settled(&mut self, tags: &[u64]) {
         for tag in tags {
             let Some(lease) = self.held.remove(tag) else { continue };
+            if let Some(due) = self.marks.remove(tag) {
+                self.earliest.remove(&(due, *tag));
+            }
             if let Some(count) = self.held_by_queue.get_mut(&lease.queue_id) {
                 *count -= 1;
                 if *count == 0 {

@@ -9,12 +9,14 @@
 //! | `publish` | routes a message, and stores it in queues |
 //! | `consume` | subscriptions, the length of queues, deleting them |
 //! | `fetch` | leases messages to sessions with free slots |
+//! | `countdowns` | lets tasks pass a backlog of countdowns |
 //! | `settle` | acknowledges, requeues and dead-letters leased messages |
 //! | `expire` | messages and queues that expire |
 //! | `ledger` | the leases and rows of ledgers |
 //! | `owners` | registers this connection, and takes back what dead processes held |
 
 mod consume;
+mod countdowns;
 mod declare;
 mod effect;
 mod expire;

@@ -1,4 +1,5 @@
 //! Load tests, and measurements in real time.
 
+mod countdowns;
 mod idle;
 mod load;

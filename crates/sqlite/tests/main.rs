@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails panics")]
 
 mod conformance;
+mod countdowns;
 mod files;
 mod long;
 mod processes;

@@ -39,13 +39,12 @@ pub(crate) fn read(tag: &str, lease: &[u8], keys: &Keys, mark: Mark) -> Option<R
     let rest = rest.trim_ascii_start().strip_prefix(b",")?;
     let Value::List(address) = codec::carry_json(&[b"[", rest].concat()).ok()? else { return None };
     let [exchange, routing_key] = address.as_slice() else { return None };
-    let priority = Envelope::decode(Bytes::copy_from_slice(payload)).ok();
-    let priority = priority.and_then(|envelope| envelope.message.properties.priority);
+    let properties = member(payload, 0, "properties");
     Some(RequeuedMessage {
         exchange: name(exchange)?,
         routing_key: name(routing_key)?,
-        step: keys.step(priority),
-        payload: marked(payload, mark),
+        step: keys.step(priority(payload, properties)),
+        payload: marked(payload, properties, mark),
     })
 }
 
@@ -66,10 +65,20 @@ fn name(value: &Value) -> Option<String> {
     if value.is_null() { Some(String::new()) } else { value.as_str().map(str::to_owned) }
 }
 
-fn marked(payload: &[u8], mark: Mark) -> Vec<u8> {
+/// A worker may requeue a million messages at once, so only an unusual value is worth decoding the message.
+fn priority(payload: &[u8], properties: Option<usize>) -> Option<u8> {
+    let start = member(payload, properties?, "priority")?;
+    match payload.get(start..skip_value(payload, start)?)? {
+        b"null" => None,
+        [digit @ b'0'..=b'9'] => Some(digit - b'0'),
+        _ => Envelope::decode(Bytes::copy_from_slice(payload)).ok()?.message.properties.priority,
+    }
+}
+
+fn marked(payload: &[u8], properties: Option<usize>, mark: Mark) -> Vec<u8> {
     let at = |start, name| member(payload, start, name);
     let headers = at(0, "headers");
-    let info = at(0, "properties").and_then(|properties| at(properties, "delivery_info"));
+    let info = properties.and_then(|properties| at(properties, "delivery_info"));
     let (name, value, info) = match mark {
         Mark::Redelivered => ("redelivered", "true".to_owned(), info),
         Mark::Fresh(Some((name, value))) => (name, value.to_string(), None),
@@ -130,10 +139,15 @@ fn skip_value(json: &[u8], at: usize) -> Option<usize> {
     loop {
         match *json.get(at)? {
             b'"' => {
-                at += 1;
-                while *json.get(at)? != b'"' {
-                    at += if json.get(at) == Some(&b'\\') { 2 } else { 1 };
+                let mut rest = json.get(at + 1..)?;
+                loop {
+                    rest = match rest {
+                        [b'"', ..] => break,
+                        [b'\\', _, rest @ ..] | [_, rest @ ..] => rest,
+                        [] => return None,
+                    };
                 }
+                at = json.len() - rest.len();
             }
             b'{' | b'[' => depth += 1,
             b'}' | b']' => depth = depth.checked_sub(1)?,
@@ -199,6 +213,14 @@ mod tests {
             assert_eq!((returned.exchange.as_str(), returned.routing_key.as_str()), ("", "q\"ü]"));
             let payload = payload.replace(r#""headers": {"#, r#""headers": {"redelivered": true"#);
             assert_eq!(String::from_utf8(returned.payload).unwrap(), payload);
+        }
+    }
+
+    #[test]
+    fn a_priority_counts_as_it_does_in_a_delivery() {
+        for (priority, step) in [("null", 0), ("7", 6), ("10", 9), ("300", 9), (r#""6""#, 6)] {
+            let payload = PAYLOAD.replace(r#""priority": 4"#, &format!(r#""priority": {priority}"#));
+            assert_eq!(read("t", &format!(r#"[{payload}, "", "q"]"#)).unwrap().step, step, "{priority}");
         }
     }
 

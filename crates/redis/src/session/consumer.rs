@@ -15,6 +15,7 @@ use super::held::{ConsumedQueue, Held, HeldDeliveries, HeldMessage, MAX_FETCH, P
 use super::large::{Attempt, Fetched, LargeMessages};
 use super::line::Line;
 use super::opened::OpenedMessage;
+use super::passed::PassedCountdowns;
 use super::polling::Polling;
 use super::queues::ConsumedQueues;
 use super::renewal::LeaseRenewal;
@@ -38,12 +39,13 @@ pub(super) struct Consumer {
     pub signals: Arc<Signals>,
     inbox: mpsc::UnboundedSender<Event>,
     pub queues: ConsumedQueues,
-    held: HeldDeliveries,
+    pub held: HeldDeliveries,
     leases: SessionLeases,
     pub renewal: LeaseRenewal,
     pub polling: Polling,
     pub line: Line,
     pub large: LargeMessages,
+    pub passed: PassedCountdowns,
     /// What the next script settles, and who waits for it.
     pending: PendingSettlements,
     replies: Vec<Reply>,
@@ -72,6 +74,7 @@ impl Consumer {
             polling: Polling::new(connection.pulse.clone()),
             line: Line::new(connection.clone(), id),
             large: LargeMessages::new(connection.clone()),
+            passed: PassedCountdowns::new(connection.clone(), id),
             pending: PendingSettlements::default(),
             replies: Vec::new(),
             invalid_queues: HashSet::new(),
@@ -80,7 +83,7 @@ impl Consumer {
     }
 
     pub fn renews_leases(&self) -> bool {
-        self.connection.renews && self.held.has_leases()
+        self.connection.renews && (self.held.has_leases() || !self.passed.is_empty())
     }
 
     /// Whether the lists may have messages, and there is room for some.
@@ -99,6 +102,7 @@ impl Consumer {
 
     /// Leaves more or fewer deliveries of these queues out of the prefetch count.
     pub fn exempt(&mut self, changes: Vec<(Arc<str>, isize)>) {
+        self.passed.note(&changes);
         changes.into_iter().for_each(|(queue, change)| self.held.exempt(queue, change));
         self.polling.is_due = true;
     }
@@ -117,7 +121,7 @@ impl Consumer {
     }
 
     pub async fn renew_leases(&mut self) -> Result<(), Error> {
-        self.renewal.renew(&self.leases, || self.held.leases()).await
+        self.renewal.renew(&self.leases, || self.passed.with(self.held.leases())).await
     }
 
     pub async fn subscribe(&mut self, subscription: &Subscription) -> Result<(), Error> {
@@ -375,7 +379,8 @@ impl Consumer {
     async fn requeue_all(&mut self) -> Result<(), Error> {
         self.polling.is_due = false;
         self.held.requeue_all(&mut self.pending);
-        let requeued = self.work().await;
+        let returned = self.passed.return_all().await;
+        let requeued = self.work().await.and(returned);
         self.line.remove(|_| true);
         self.release_claims().await?;
         self.queues.leave_all().await?;

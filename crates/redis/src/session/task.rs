@@ -56,6 +56,7 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
             consumer.finish_fetch(attempt).await.map_err(End::Lost)?;
         }
         () = std::future::ready(()), if can_fetch => {}
+        () = consumer.passed.due(), if !consumer.passed.is_empty() => {}
         () = consumer.polling.interval_elapsed(is_in_line), if polls => consumer.poll().await.map_err(End::Lost)?,
     }
     // Commands that came meanwhile go with the same script.
@@ -72,6 +73,8 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
         None => {}
     }
     consumer.work().await.map_err(End::Lost)?;
+    let Consumer { passed, queues, held, polling, .. } = consumer;
+    passed.advance(queues, held, polling).await.map_err(End::Lost)?;
     consumer.deliver_buffered();
     consumer.join_line().await.map_err(End::Lost)
 }

@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use super::job::Job;
 use crate::session_state::Session;
 
@@ -5,5 +7,6 @@ use crate::session_state::Session;
 pub(super) enum Command {
     Job(Box<dyn Job>),
     Open { id: u64, session: Session },
+    Exempt { id: u64, changes: Vec<(Arc<str>, isize)> },
     Stop,
 }

@@ -111,6 +111,7 @@ impl DatabaseThread {
                     self.sessions.insert(id, session);
                     self.sweep_within(SWEEP);
                 }
+                Ok(Command::Exempt { id, changes }) => self.with_session(id, |state| state.exempt(changes)),
                 Ok(Command::Stop) | Err(TryRecvError::Disconnected) => return (jobs, false),
                 Err(TryRecvError::Empty) => {
                     if !jobs.is_empty() || self.may_have_messages || self.sweep_is_due() {
@@ -275,6 +276,8 @@ impl DatabaseThread {
             self.sweep_within(SWEEP);
         }
         self.notice_changes();
+        // A countdown that has stayed in its queue may be due now.
+        self.may_have_messages |= self.sessions.iter().any(|(_, session)| session.horizon().is_some());
         let tx = Transaction::new(&self.db, &self.path, self.owner.id, &self.sessions);
         let state = tx.check_registered().and_then(|()| Ok((tx.dead_owners()?, tx.next_expiry()?)));
         let (dead, expiry) = match state {

@@ -79,6 +79,11 @@ impl DatabaseHandle {
         Ok(id)
     }
 
+    /// Needs no transaction, so a locked file cannot delay it.
+    pub fn exempt(&self, id: u64, changes: Vec<(Arc<str>, isize)>) -> Result<(), Error> {
+        self.send(Command::Exempt { id, changes })
+    }
+
     /// Closes the connection without waiting.
     pub fn stop(&self) {
         let _ = self.send(Command::Stop);

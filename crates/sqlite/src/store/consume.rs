@@ -112,7 +112,8 @@ impl Transaction<'_> {
         )?;
         let sql = "SELECT max_priority IS NOT NULL FROM celeriac_queue WHERE id = ?1";
         let priorities = self.row(sql, [id], |row| row.get(0))?.unwrap_or(false);
-        let source = Source { queue: name.into(), queue_id: id, no_ack: subscription.no_ack, priorities };
+        let (queue, no_ack) = (name.into(), subscription.no_ack);
+        let source = Source { queue, queue_id: id, no_ack, priorities, is_countdowns_turn: false.into() };
         self.effects.push(Effect::Subscribed { session, source });
         Ok(())
     }

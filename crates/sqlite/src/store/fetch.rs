@@ -1,5 +1,5 @@
 use celeriac_broker::Prefetch;
-use rusqlite::params;
+use rusqlite::{params, params_from_iter};
 
 use super::{Effect, Transaction};
 use crate::lease::{FetchedMessage, Lease, Source};
@@ -10,16 +10,46 @@ use crate::transaction_error::TransactionError;
 const MAX_MESSAGES: usize = 256;
 const MAX_BYTES: usize = 8 << 20;
 
-const BY_PRIORITY: &str = "SELECT m.id, m.payload, c.deliveries FROM celeriac_message c CROSS JOIN kombu_message m \
-     ON m.id = c.id WHERE c.queue_id = ?1 AND c.priority > 0 AND c.owner IS NULL AND m.visible = 1 \
-     ORDER BY c.priority DESC, c.id LIMIT ?2";
-const BY_AGE: &str = "SELECT m.id, m.payload, c.deliveries FROM kombu_message m LEFT JOIN celeriac_message c \
-     ON c.id = m.id WHERE m.queue_id = ?1 AND m.visible = 1 ORDER BY m.id LIMIT ?2";
+/// A query for the messages of the queue `?1`, of which it returns up to `?2`.
+macro_rules! lane {
+    ($rest:literal) => {
+        concat!(
+            "SELECT m.id, m.payload, c.deliveries, m.celeriac_due, c.expires_at FROM ",
+            $rest,
+            " LIMIT ?2"
+        )
+    };
+}
+
+const BY_PRIORITY: &str = lane!(
+    "celeriac_message c CROSS JOIN kombu_message m ON m.id = c.id \
+     WHERE c.queue_id = ?1 AND c.priority > 0 AND c.owner IS NULL AND m.visible = 1 ORDER BY c.priority DESC, c.id"
+);
+const BY_AGE: &str = lane!(
+    "kombu_message m LEFT JOIN celeriac_message c ON c.id = m.id \
+     WHERE m.queue_id = ?1 AND m.visible = 1 ORDER BY m.id"
+);
+/// The same two without countdowns, and the countdowns before the time `?3`.
+const DUE_BY_PRIORITY: &str = lane!(
+    "celeriac_message c INDEXED BY celeriac_due_by_priority CROSS JOIN kombu_message m ON m.id = c.id \
+     WHERE c.queue_id = ?1 AND c.priority > 0 AND c.owner IS NULL AND c.celeriac_due IS NULL AND m.visible = 1 \
+     ORDER BY c.priority DESC, c.id"
+);
+const DUE_BY_AGE: &str = lane!(
+    "kombu_message m INDEXED BY celeriac_by_due LEFT JOIN celeriac_message c ON c.id = m.id \
+     WHERE m.queue_id = ?1 AND m.visible = 1 AND m.celeriac_due IS NULL ORDER BY m.id"
+);
+const COUNTDOWNS: &str = lane!(
+    "kombu_message m INDEXED BY celeriac_by_due LEFT JOIN celeriac_message c ON c.id = m.id \
+     WHERE m.queue_id = ?1 AND m.visible = 1 AND m.celeriac_due < ?3 ORDER BY m.celeriac_due, m.id"
+);
 
 struct Row {
     id: i64,
     payload: Vec<u8>,
     deliveries: i64,
+    due: Option<i64>,
+    expires_at: Option<i64>,
 }
 
 impl Transaction<'_> {
@@ -28,8 +58,10 @@ impl Transaction<'_> {
         let sql = "SELECT EXISTS (SELECT 1 FROM kombu_message WHERE queue_id = ?1 AND visible = 1)";
         for (_, session) in self.sessions.iter() {
             for source in &session.sources {
-                let ready =
-                    || self.row(sql, [source.queue_id], |row| row.get(0)).map(Option::unwrap_or_default);
+                let ready = || match session.horizon() {
+                    None => self.row(sql, [source.queue_id], |row| row.get(0)).map(Option::unwrap_or_default),
+                    Some(horizon) => self.has_any_before(source.queue_id, horizon),
+                };
                 if !self.exists(source.queue_id)? || (session.room(source) > 0 && ready()?) {
                     return Ok(true);
                 }
@@ -73,7 +105,7 @@ impl Transaction<'_> {
                 Prefetch::Session(_) if !source.no_ack => session.room(source).saturating_sub(taken),
                 _ => session.room(source),
             };
-            let messages = self.take(source, room.min(MAX_MESSAGES))?;
+            let messages = self.take(source, room.min(MAX_MESSAGES), session.horizon())?;
             if messages.is_empty() {
                 continue;
             }
@@ -87,33 +119,64 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    fn take(&mut self, source: &Source, limit: usize) -> Result<Vec<FetchedMessage>, TransactionError> {
-        let mut rows = Vec::new();
-        let mut bytes = 0;
-        if source.priorities {
-            self.select(BY_PRIORITY, source.queue_id, limit, &mut bytes, &mut rows)?;
-            self.lease(source, &rows)?;
+    /// The queries that serve a source now, in their order.
+    fn lanes(
+        &self,
+        source: &Source,
+        horizon: Option<i64>,
+    ) -> Result<&'static [&'static str], TransactionError> {
+        if horizon.is_none() && !self.has_backlog(source.queue_id)? {
+            return Ok(if source.priorities { &[BY_PRIORITY, BY_AGE] } else { &[BY_AGE] });
         }
-        // All messages with a priority are taken by now, or there are no free slots.
-        let urgent = rows.len();
-        if bytes < MAX_BYTES {
-            self.select(BY_AGE, source.queue_id, limit - urgent, &mut bytes, &mut rows)?;
-            self.lease(source, rows.get(urgent..).unwrap_or_default())?;
+        self.unmark_due(source.queue_id)?;
+        // Neither kind may keep the other from the worker, which has to know countdowns for their revokes.
+        Ok(match source.is_countdowns_turn.replace(!source.is_countdowns_turn.get()) {
+            true => &[COUNTDOWNS, DUE_BY_PRIORITY, DUE_BY_AGE],
+            false => &[DUE_BY_PRIORITY, DUE_BY_AGE, COUNTDOWNS],
+        })
+    }
+
+    fn take(
+        &mut self,
+        source: &Source,
+        limit: usize,
+        horizon: Option<i64>,
+    ) -> Result<Vec<FetchedMessage>, TransactionError> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let lanes = if limit == 0 { &[] } else { self.lanes(source, horizon)? };
+        for sql in lanes {
+            let mut found = self.select(sql, source.queue_id, limit - rows.len(), horizon, &mut bytes)?;
+            let lacks_mark = |row: &Row| {
+                row.due.is_none() && self.mark_for_payload(&row.payload, row.expires_at).is_some()
+            };
+            let unmarked = found.iter().enumerate().find(|(_, row)| lacks_mark(row));
+            let unmarked = unmarked.map(|(place, row)| (place, row.id));
+            found.truncate(unmarked.map_or(usize::MAX, |(place, _)| place));
+            self.lease(source, &found)?;
+            rows.append(&mut found);
+            if let Some((_, id)) = unmarked {
+                // The next fetch goes on from here, and knows whether this is a backlog.
+                self.mark_from(source.queue_id, id)?;
+                source.is_countdowns_turn.set(false);
+                self.effects.push(Effect::Ready);
+                break;
+            }
         }
         let message = |row: Row| FetchedMessage {
             lease: (!source.no_ack).then_some(Lease { message: row.id, queue_id: source.queue_id }),
             payload: row.payload,
             redelivered: row.deliveries > 0,
+            due: row.due,
         };
         Ok(rows.into_iter().map(message).collect())
     }
 
-    /// The payloads of the messages that [`take`](Self::take) would take.
+    /// The payloads of the first messages of a queue.
     pub fn browse(&mut self, queue: &str, limit: usize) -> Result<Vec<Vec<u8>>, TransactionError> {
         self.expire_messages()?;
         let (id, mut rows) = (self.queue_id(queue)?, Vec::new());
         for sql in [BY_PRIORITY, BY_AGE] {
-            self.select(sql, id, limit, &mut 0, &mut rows)?;
+            rows.extend(self.select(sql, id, limit, None, &mut 0)?);
         }
         let mut seen = std::collections::HashSet::new();
         Ok(rows.into_iter().filter(|row| seen.insert(row.id)).take(limit).map(|row| row.payload).collect())
@@ -124,24 +187,33 @@ impl Transaction<'_> {
         sql: &str,
         queue_id: i64,
         limit: usize,
+        horizon: Option<i64>,
         bytes: &mut usize,
-        rows: &mut Vec<Row>,
-    ) -> Result<(), TransactionError> {
-        if limit == 0 {
-            return Ok(());
+    ) -> Result<Vec<Row>, TransactionError> {
+        let mut rows = Vec::new();
+        if limit == 0 || *bytes >= MAX_BYTES {
+            return Ok(rows);
         }
         let mut statement = self.db.prepare_cached(sql)?;
-        let mut found = statement.query(params![queue_id, limit as i64])?;
+        let values = [queue_id, limit as i64, horizon.unwrap_or(i64::MAX)];
+        let values = values.into_iter().take(statement.parameter_count());
+        let mut found = statement.query(params_from_iter(values))?;
         while let Some(row) = found.next()? {
             let payload = row.get_ref(1)?.as_bytes_or_null().ok().flatten().unwrap_or_default().to_vec();
             *bytes += payload.len();
             let deliveries = row.get::<_, Option<i64>>(2)?.unwrap_or(0);
-            rows.push(Row { id: row.get(0)?, payload, deliveries });
+            rows.push(Row {
+                id: row.get(0)?,
+                payload,
+                deliveries,
+                due: row.get(3)?,
+                expires_at: row.get(4)?,
+            });
             if *bytes >= MAX_BYTES {
                 break;
             }
         }
-        Ok(())
+        Ok(rows)
     }
 
     /// Leases messages to this connection. For a subscription without acknowledgements, it deletes them

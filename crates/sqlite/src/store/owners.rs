@@ -10,11 +10,11 @@ impl Transaction<'_> {
     /// Registers this connection as an owner.
     pub fn register(&self) -> Result<(), TransactionError> {
         self.execute("INSERT INTO celeriac_owner (id) VALUES (?1)", [self.owner])?;
-        // Rows of messages that kombu has taken or deleted in the meantime.
+        // Rows of messages that kombu has taken or deleted in the meantime. Countdowns may be too many to look up.
         self.execute(
-            "DELETE FROM celeriac_message WHERE owner IS NULL AND NOT EXISTS \
+            "DELETE FROM celeriac_message WHERE owner IS NULL AND ifnull(celeriac_due, 0) <= ?1 AND NOT EXISTS \
              (SELECT 1 FROM kombu_message m WHERE m.id = celeriac_message.id AND m.visible = 1)",
-            [],
+            [self.now],
         )?;
         Ok(())
     }

@@ -3,7 +3,7 @@ use celeriac_protocol::Message;
 use rusqlite::params;
 use uuid::Uuid;
 
-use super::{Effect, Transaction, declare};
+use super::{Effect, Transaction, countdowns, declare};
 use crate::transaction_error::TransactionError;
 
 /// A message with its payload, ready to be stored.
@@ -14,6 +14,7 @@ pub(crate) struct EncodedMessage {
     priority: u8,
     /// In milliseconds.
     expiration: Option<i64>,
+    eta: Option<i64>,
 }
 
 impl EncodedMessage {
@@ -22,6 +23,7 @@ impl EncodedMessage {
     pub fn new(address: Address, message: Message) -> Result<Self, Error> {
         let priority = message.properties.priority.unwrap_or(0);
         let expiration = message.properties.expiration.as_deref().and_then(|text| text.parse().ok());
+        let eta = countdowns::eta(&message);
         let envelope = Envelope {
             message,
             exchange: address.exchange.clone(),
@@ -31,7 +33,7 @@ impl EncodedMessage {
         };
         let payload = envelope.encode().map_err(|error| Error::NotAccepted(error.to_string()))?;
         let payload = String::from_utf8(payload).map_err(|error| Error::NotAccepted(error.to_string()))?;
-        Ok(EncodedMessage { address, payload, priority, expiration })
+        Ok(EncodedMessage { address, payload, priority, expiration, eta })
     }
 }
 
@@ -39,7 +41,7 @@ impl Transaction<'_> {
     pub fn publish(&mut self, encoded: &EncodedMessage) -> Result<Published, TransactionError> {
         let queues = self.route(&encoded.address)?;
         for queue in &queues {
-            self.store(*queue, &encoded.payload, encoded.priority, encoded.expiration)?;
+            self.store(*queue, encoded)?;
         }
         match queues.is_empty() && encoded.address.mandatory {
             true => Ok(Published::Returned),
@@ -83,18 +85,8 @@ impl Transaction<'_> {
     }
 
     /// Stores a message in a queue.
-    pub fn store(
-        &mut self,
-        queue: i64,
-        payload: &str,
-        priority: u8,
-        expiration: Option<i64>,
-    ) -> Result<(), TransactionError> {
-        self.execute(
-            "INSERT INTO kombu_message (visible, timestamp, payload, version, queue_id) VALUES (1, NULL, ?1, 1, ?2)",
-            params![payload, queue],
-        )?;
-        let id = self.db.last_insert_rowid();
+    fn store(&mut self, queue: i64, encoded: &EncodedMessage) -> Result<(), TransactionError> {
+        let EncodedMessage { ref payload, priority, expiration, eta, .. } = *encoded;
         let sql = "SELECT max_priority, message_ttl FROM celeriac_queue WHERE id = ?1";
         let (max_priority, ttl) = self
             .row(sql, [queue], |row| Ok((row.get::<_, Option<u8>>(0)?, row.get::<_, Option<i64>>(1)?)))?
@@ -102,10 +94,17 @@ impl Transaction<'_> {
         let priority = max_priority.map_or(0, |max| priority.min(max));
         let ttl = [expiration.filter(|ttl| *ttl >= 0), ttl].into_iter().flatten().min();
         let expires_at = ttl.map(|ttl| self.now.saturating_add(ttl));
+        let due = self.mark_for(eta, expires_at);
+        self.execute(
+            "INSERT INTO kombu_message (visible, timestamp, payload, version, queue_id, celeriac_due) \
+             VALUES (1, NULL, ?1, 1, ?2, ?3)",
+            params![payload, queue, due],
+        )?;
         if priority > 0 || expires_at.is_some() {
             self.execute(
-                "INSERT INTO celeriac_message (id, queue_id, priority, expires_at) VALUES (?1, ?2, ?3, ?4)",
-                params![id, queue, priority, expires_at],
+                "INSERT INTO celeriac_message (id, queue_id, priority, expires_at, celeriac_due) \
+                 VALUES (?1, ?2, ?3, ?4, ?5)",
+                params![self.db.last_insert_rowid(), queue, priority, expires_at, due],
             )?;
         }
         self.effects.extend(expires_at.map(Effect::Due));

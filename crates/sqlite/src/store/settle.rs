@@ -1,3 +1,5 @@
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use celeriac_broker::{Address, Death, DeathReason, Envelope, Settlement};
 use rusqlite::{OptionalExtension, params};
@@ -8,10 +10,16 @@ use crate::raw_message;
 use crate::transaction_error::TransactionError;
 
 impl Transaction<'_> {
-    pub fn settle(&mut self, session: u64, settlements: &[Settlement]) -> Result<(), TransactionError> {
+    pub fn settle(
+        &mut self,
+        session: u64,
+        settlements: &[Settlement],
+        progress: &AtomicU64,
+    ) -> Result<(), TransactionError> {
         let state = self.sessions.find(session)?;
         let mut tags = Vec::with_capacity(settlements.len());
         for settlement in settlements {
+            progress.fetch_add(1, Ordering::Relaxed);
             match *settlement {
                 Settlement::AckThrough(last) => {
                     for (tag, lease) in state.held.range(..=last) {

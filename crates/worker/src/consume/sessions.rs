@@ -16,7 +16,7 @@ use crate::base::lock::lock;
 use crate::broker::connection::DisconnectReporter;
 use crate::request::HeldRequests;
 
-/// How long the broker may take to accept the last acknowledgements.
+/// How long the broker may take to accept the last acknowledgements, or some more of them.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of unsettled deliveries of a session above which the next one is opened.
 pub(super) const MAX_UNSETTLED: usize = 20_000;
@@ -72,7 +72,13 @@ impl Sessions {
 impl Open {
     async fn end(mut self) -> Arc<dyn Session> {
         self.acks.end();
-        let flushed = tokio::time::timeout(END_TIMEOUT, &mut self.flusher).await;
+        let flushed = loop {
+            let before = self.session.progress();
+            let flushed = tokio::time::timeout(END_TIMEOUT, &mut self.flusher).await;
+            if flushed.is_ok() || self.session.progress() == before {
+                break flushed;
+            }
+        };
         if flushed.is_err() {
             tracing::warn!(
                 "The broker is not accepting acknowledgements: the unacknowledged tasks will be delivered \
@@ -120,4 +126,60 @@ pub(super) fn void_when_lost(mut inbox: Inbox, sessions: Arc<Sessions>, requests
             }
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use celeriac_broker::{Error, Prefetch, Settlement, Subscription};
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    const SETTLING: Duration = Duration::from_secs(62);
+
+    /// Its broker is slow to settle, and stops answering after `works_for`.
+    struct Slow {
+        since: Instant,
+        works_for: Duration,
+    }
+
+    #[async_trait::async_trait]
+    impl Session for Slow {
+        async fn subscribe(&self, _: &Subscription) -> Result<(), Error> {
+            Ok(())
+        }
+
+        async fn unsubscribe(&self, _: &str) -> Result<(), Error> {
+            Ok(())
+        }
+
+        async fn set_prefetch(&self, _: Prefetch) -> Result<(), Error> {
+            Ok(())
+        }
+
+        async fn settle(&self, _: &[Settlement]) -> Result<(), Error> {
+            sleep(SETTLING).await;
+            Ok(())
+        }
+
+        fn progress(&self) -> u64 {
+            self.since.elapsed().min(self.works_for).as_secs()
+        }
+
+        async fn close(&self) {}
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_waits_for_as_long_as_the_broker_makes_progress() {
+        for (works_for, waits) in [(SETTLING, SETTLING), (END_TIMEOUT, 2 * END_TIMEOUT)] {
+            let since = Instant::now();
+            let session = Arc::new(Slow { since, works_for });
+            let acks = SessionAcks::new(&*session, Prefetch::Unlimited);
+            drop(acks.deliver(1));
+            let (flushed, flushing) = (session.clone(), acks.clone());
+            let flusher = tokio::spawn(async move { flushing.run(&*flushed).await.is_ok() });
+            Open { session, acks, flusher }.end().await;
+            assert_eq!(since.elapsed(), waits);
+        }
+    }
 }

@@ -204,10 +204,9 @@ impl DeliveryLoop {
     pub(super) async fn check_queues(&mut self) -> Result<(), Error> {
         let machine = &self.dispatcher.machine;
         let scheduled = machine.prefetching().scheduled;
-        if self.open.stuck.has_left
-            || !machine.is_idle()
-            || !machine.facts.exempts && scheduled >= usize::from(u16::MAX)
-        {
+        // SQLite leaves further countdowns in their queue.
+        let has_most = !machine.facts.exempts || self.consumer.broker.transport.quirks().is_file;
+        if self.open.stuck.has_left || !machine.is_idle() || has_most && scheduled >= usize::from(u16::MAX) {
             return Ok(());
         }
         self.watchdog.check(&self.subscriber.queue_lengths().await, scheduled == 0)

@@ -1,0 +1,180 @@
+//! Lets a worker reach the tasks behind a backlog of countdowns without reading these first.
+//!
+//! A list gives up only its front. So a script *passes* the distant countdowns there: it leases them, and they do not leave
+//! Redis. The session soon returns them to the front, one run at a time, and any worker takes them as usual. Other messages
+//! keep their order. If the process dies meanwhile, the leases are requeued like all others.
+
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use celeriac_broker::Error;
+use tokio::time::{Instant, sleep_until};
+
+use super::held::{ConsumedQueue, HeldDeliveries};
+use super::polling::Polling;
+use super::queues::ConsumedQueues;
+use crate::connection_state::ConnectionState;
+use crate::error::is_temporary;
+use crate::reply::{array, number};
+
+/// The most countdowns that one script moves. A session looks for a backlog whenever its worker has received so many.
+const RUN: u64 = 256;
+/// The most runs that are passed between two fetches. Settlements wait for that time, some milliseconds.
+const MAX_RUNS: usize = 16;
+/// The longest time between the returns of two runs. An idle worker gets the next one at once.
+const PAUSE: Duration = Duration::from_millis(100);
+/// A countdown is distant if it is due so long after its return, for which each run before it adds [`PER_RUN`].
+const MARGIN: Duration = Duration::from_secs(60);
+const PER_RUN: Duration = Duration::from_millis(250);
+/// Their leases have numbers above those of deliveries and below those of claims, which Lua can still count.
+const FIRST_NUMBER: u64 = 1 << 50;
+
+pub(super) struct PassedCountdowns {
+    connection: Arc<ConnectionState>,
+    session: u64,
+    /// How many deliveries of each queue the worker has exempted since the last look at that queue.
+    received: HashMap<Arc<str>, usize>,
+    /// The queue whose front may have more of them.
+    passing: Option<Arc<str>>,
+    /// Oldest first.
+    runs: VecDeque<Run>,
+    next_number: u64,
+    next_return: Instant,
+}
+
+struct Run {
+    queue: ConsumedQueue,
+    step: i64,
+    numbers: Range<u64>,
+}
+
+impl PassedCountdowns {
+    pub fn new(connection: Arc<ConnectionState>, session: u64) -> Self {
+        PassedCountdowns {
+            connection,
+            session,
+            received: HashMap::new(),
+            passing: None,
+            runs: VecDeque::new(),
+            next_number: FIRST_NUMBER,
+            next_return: Instant::now(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    /// Adds the numbers of their leases to others.
+    pub fn with(&self, mut leases: Vec<u64>) -> Vec<u64> {
+        leases.extend(self.runs.iter().flat_map(|run| run.numbers.clone()));
+        leases
+    }
+
+    /// Counts the deliveries that the worker exempts from its prefetch count.
+    pub fn note(&mut self, changes: &[(Arc<str>, isize)]) {
+        for (queue, change) in changes.iter().filter(|(_, change)| *change > 0) {
+            *self.received.entry(queue.clone()).or_default() += change.unsigned_abs();
+        }
+    }
+
+    /// Waits until [`advance`](Self::advance) has something to do without another cause.
+    pub async fn due(&self) {
+        if self.passing.is_none() {
+            sleep_until(self.next_return).await;
+        }
+    }
+
+    /// Passes some runs or returns one, if that is due. Call it after a fetch.
+    pub async fn advance(
+        &mut self,
+        queues: &ConsumedQueues,
+        held: &HeldDeliveries,
+        polling: &Polling,
+    ) -> Result<(), Error> {
+        let name = self.passing.take().or_else(|| {
+            self.received.extract_if(|_, count| *count as u64 >= RUN).next().map(|(name, _)| name)
+        });
+        let name = name.filter(|_| polling.is_due && !polling.is_refused);
+        let queue = name.and_then(|name| queues.with_lists().find(|queue| queue.name == name));
+        let is_idle = |run: &Run| {
+            !polling.is_due && queues.get(&run.queue.name).is_some_and(|queue| held.has_room(queue))
+        };
+        let outcome = match queue {
+            Some(queue) => self.pass(queue).await,
+            None => Ok(()),
+        };
+        let outcome = match (outcome, self.runs.front()) {
+            (Ok(()), Some(run))
+                if self.passing.is_none() && (is_idle(run) || self.next_return <= Instant::now()) =>
+            {
+                self.next_return = Instant::now() + PAUSE;
+                self.put_back(run).await.map(|()| drop(self.runs.pop_front()))
+            }
+            (outcome, _) => outcome,
+        };
+        outcome.or_else(|error| if is_temporary(&error) { Ok(()) } else { Err(error) })
+    }
+
+    /// Returns all of them, in their order.
+    pub async fn return_all(&mut self) -> Result<(), Error> {
+        while let Some(run) = self.runs.pop_back() {
+            self.put_back(&run).await?;
+        }
+        Ok(())
+    }
+
+    async fn pass(&mut self, queue: &ConsumedQueue) -> Result<(), Error> {
+        for _ in 0..MAX_RUNS {
+            if self.pass_run(queue).await? < RUN {
+                return Ok(());
+            }
+        }
+        self.passing = Some(queue.name.clone());
+        Ok(())
+    }
+
+    /// Returns the number of its countdowns.
+    async fn pass_run(&mut self, queue: &ConsumedQueue) -> Result<u64, Error> {
+        let ConnectionState { client, owner, taken, .. } = &*self.connection;
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let distant = now + MARGIN + PER_RUN * u32::try_from(self.runs.len()).unwrap_or(u32::MAX);
+        let (first, prefix) = (self.next_number, self.prefix());
+        let lists: Vec<_> = queue.lists.iter().map(String::as_str).collect();
+        taken.add(self.session, first..first + RUN);
+        let call = client.call_or_lose(&client.scripts.pass_countdowns, &lists, |call| {
+            call.arg(owner).arg(&*queue.name).arg(&*queue.suffix).arg(&prefix);
+            call.arg(first).arg(RUN).arg(distant.as_secs())
+        });
+        let answer: Vec<_> = array(call.await?).iter().filter_map(number).collect();
+        let [count @ (0..), step] = answer[..] else {
+            return Err(Error::Lost("unexpected reply from Redis".to_owned()));
+        };
+        self.next_number += count.unsigned_abs();
+        taken.remove(self.session, std::iter::once(self.next_number..first + RUN));
+        if count > 0 {
+            self.runs.push_back(Run { queue: queue.clone(), step, numbers: first..self.next_number });
+        }
+        Ok(count.unsigned_abs())
+    }
+
+    async fn put_back(&self, Run { queue, step, numbers }: &Run) -> Result<(), Error> {
+        let ConnectionState { client, taken, sessions, .. } = &*self.connection;
+        let (mut lists, prefix) = (queue.lists.to_vec(), self.prefix());
+        let call = client.call_with(&client.scripts.return_countdowns, &mut lists, |call| {
+            call.arg(&*queue.name).arg(step).arg(&*queue.suffix).arg(&prefix);
+            call.arg(numbers.start).arg(numbers.end - 1)
+        });
+        call.await?;
+        taken.remove(self.session, [numbers.clone()]);
+        // Redis does not notify a connection of its own changes.
+        sessions.lists_changed(None);
+        Ok(())
+    }
+
+    fn prefix(&self) -> String {
+        format!("{}.{}.", self.connection.owner, self.session)
+    }
+}
