@@ -16,6 +16,7 @@ mod large_groups;
 mod log;
 mod long_chains;
 mod middleware;
+mod priorities;
 mod python_types;
 mod result_store;
 mod resumable;

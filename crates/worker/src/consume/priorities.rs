@@ -1,4 +1,4 @@
-//! Warns where PostgreSQL may order tasks otherwise than the broker from which an app has come.
+//! Warns of priorities without effect, and where PostgreSQL may order tasks otherwise than the broker from which an app has come.
 
 use celeriac_broker::description::priority_order::UNSTATED;
 use celeriac_broker::{Delivery, Queue};
@@ -7,6 +7,7 @@ use crate::shared::Consumer;
 
 /// Call it once, when the worker starts.
 pub(super) fn explain_order(consumer: &Consumer) {
+    consumer.producer.check_priorities(consumer.tasks.all().iter().map(|task| &*task.name));
     if consumer.broker.transport.quirks().lacks_priority_order
         && consumer.queues.lock().iter().any(|queue| has_priorities(&queue.queue))
     {
@@ -30,6 +31,7 @@ impl Priorities {
         if self.is_looking
             && delivery.message.properties.priority > Some(0)
             && consumer.queues.lock().iter().any(|queue| ignores(&queue.queue))
+            && !consumer.producer.has_warned_of_priorities(&delivery.queue)
         {
             self.is_looking = false;
             tracing::warn!(

@@ -1,5 +1,6 @@
 //! Sending tasks.
 
+mod priorities;
 mod transaction;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use celeriac_protocol::codec::{Compression, Serializer};
 use celeriac_protocol::{LamportClock, Map, Message, TaskMessage};
 use chrono::{DateTime, Utc};
 
+use self::priorities::NamedQueues;
 use super::call::{Call, CallOptions, Expires};
 use super::delay::Delays;
 use super::route::{Route, Routes, publish_backoff};
@@ -47,6 +49,8 @@ pub struct Producer {
     extra_config: ExtraConfig,
     policy: Policy,
     testing: Option<Testing>,
+    /// Set for a Rust program. A Python app gets no warning that Celery does not give.
+    ignored_priorities: Option<NamedQueues>,
 }
 
 impl Producer {
@@ -66,6 +70,7 @@ impl Producer {
             extra_config: ExtraConfig::default(),
             policy: Policy::default(),
             testing: None,
+            ignored_priorities: None,
             settings,
             clock: Arc::default(),
         }
@@ -90,11 +95,12 @@ impl Producer {
         self
     }
 
-    /// Sets what completes each call by the name of its task.
+    /// Sets what completes each call of a Rust program by the name of its task, and warns of priorities without effect.
     #[doc(hidden)]
     #[must_use]
     pub fn route_by(mut self, router: Router) -> Self {
         self.router = router;
+        self.ignored_priorities = Some(NamedQueues::default());
         self
     }
 
@@ -277,6 +283,7 @@ impl Producer {
         };
         let mut route = self.route(options);
         let (priority, reply_to) = (options.priority.or(self.settings.priority), options.reply_to.take());
+        self.check_priority(priority, &route);
         let now = self.now();
         let left = options.expires.map(|expires| match expires {
             Expires::After(time) => time,

@@ -68,6 +68,11 @@ impl Router {
         self.find(task)?.queue.as_deref()
     }
 
+    /// The options of all tasks and routes.
+    pub(super) fn all(&self) -> impl Iterator<Item = &CallOptions> {
+        self.names.values().chain(self.patterns.iter().map(|(_, options)| options))
+    }
+
     /// Sends a call where those of another task go, unless it has an address.
     pub(super) fn follow(&self, task: &str, call: &mut CallOptions) {
         self.find(task).into_iter().for_each(|route| address(route, call));
