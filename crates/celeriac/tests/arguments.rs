@@ -1,4 +1,4 @@
-//! The log of a Rust program has arguments and results only at DEBUG.
+//! The log of a Rust program has arguments only at DEBUG.
 
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ enum Colour {
     Red,
 }
 
-#[celeriac::task(name = "echo")]
-async fn echo(value: Value) -> Value {
-    value
+#[celeriac::task(name = "take")]
+async fn take(value: Value) {
+    drop(value);
 }
 
 #[celeriac::task(name = "paint")]
@@ -39,13 +39,13 @@ async fn limited(user: Value) {
 /// Returns the log of a worker that has met the secret in each of its lines about a task.
 async fn log_at(level: Level) -> String {
     let log = Log::at(level);
-    let builder = App::builder("test").limits_url("sqlite:unused.db").task(echo).task(paint).task(stubborn);
-    let app = TestApp::new(builder.task(limited)).unwrap().with_worker_for(["celery"]);
+    let builder = App::builder("test").limits_url("sqlite:unused.db").task(take).task(paint).task(stubborn);
+    let app = TestApp::new(builder.task(limited)).unwrap();
     let call = |task: &str| TaskCall::<Value>::new(task);
     let user = serde_json::json!({"id": SECRET});
     for call in [
-        call("echo").arg(SECRET),
-        call("echo").kwarg("value", SECRET),
+        call("take").arg(SECRET),
+        call("take").kwarg("value", SECRET),
         call("paint").arg(SECRET).arg("Red"),
         call("paint").arg(&1).arg(SECRET),
         call("stubborn").arg(SECRET),
@@ -53,17 +53,17 @@ async fn log_at(level: Level) -> String {
         call("limited").arg(&user),
         call("limited").arg(&user),
         call("limited").arg(SECRET),
-        call("echo").arg(SECRET).expires_at(chrono::DateTime::UNIX_EPOCH),
+        call("take").arg(SECRET).expires_at(chrono::DateTime::UNIX_EPOCH),
     ] {
         app.send(call).await.unwrap();
     }
-    app.start(chord([call("paint").arg(SECRET).arg("Red")], echo::new(Value::Null))).await.unwrap();
+    app.start(chord([call("paint").arg(SECRET).arg("Red")], take::new(Value::Null))).await.unwrap();
     let connection = app.transport().connect().await.unwrap();
     let malformed = format!(r#"[[{{"__type__": "{SECRET}", "__value__": 1}}, "#);
     for (headers, body) in [
         (vec![], format!("[{SECRET:?}]")),
-        (vec![("task", "echo")], format!("[[{SECRET:?}], {{}}, {{}}]")),
-        (vec![("task", "echo"), ("id", "malformed")], malformed),
+        (vec![("task", "take")], format!("[[{SECRET:?}], {{}}, {{}}]")),
+        (vec![("task", "take"), ("id", "malformed")], malformed),
     ] {
         let properties =
             Properties { content_type: Some("application/json".to_owned()), ..Properties::default() };
@@ -94,7 +94,7 @@ async fn no_line_from_info_on_has_an_argument() {
         "raised TypeError",
         "deleted unknown message",
         "invalid task message from celery",
-        "echo[malformed]: malformed json",
+        "take[malformed]: malformed json",
     ] {
         assert!(text.contains(line), "{line}\n{text}");
     }
@@ -104,7 +104,7 @@ async fn no_line_from_info_on_has_an_argument() {
 #[tokio::test(start_paused = true)]
 async fn debug_has_them_in_lines_of_their_own() {
     let text = log_at(Level::DEBUG).await;
-    for line in ["has args:('s3cret',)", "returned 's3cret'", "got str 's3cret'", "body was: [[\\\"s3cret"] {
+    for line in ["has args:('s3cret',)", "got str 's3cret'", "body was: [[\\\"s3cret"] {
         assert!(text.contains(line), "{line}\n{text}");
     }
     assert!(

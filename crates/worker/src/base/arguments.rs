@@ -1,4 +1,4 @@
-//! Keeps the arguments of Rust tasks out of the log. A result counts too, because it is an argument of the next step.
+//! Keeps the arguments of Rust tasks out of the log.
 //!
 //! They get lines of their own at DEBUG. A subscriber may send each level to another place.
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::repeats;
 use super::time_limits::seconds;
 use super::tracer::{Tracer, ended};
-use crate::base::arguments::{log_values, logs_values, without_values};
+use crate::base::arguments::without_values;
 use crate::error::SendError;
 use crate::metrics::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
@@ -102,7 +102,8 @@ impl Running {
 
     /// Stores the result, counts the task in its chord and settles its message, in this order.
     pub(super) async fn finish(&mut self, tracer: &Tracer, Success { value, children, runtime }: Success) {
-        let shown = (logs_values() || tracer.events.wants_tasks()).then(|| repr::value(&value));
+        let shown = (tracing::enabled!(tracing::Level::INFO) || tracer.events.wants_tasks())
+            .then(|| repr::value(&value));
         let part = self.embed.chord.is_some().then(|| TaskMeta::success(self.task.id(), value.clone()));
         if !self.policy().ignore_result {
             let mut meta = TaskMeta::success(self.task.id(), value);
@@ -122,10 +123,9 @@ impl Running {
         {
             return self.request.end(Outcome::Unstored, &tracer.events);
         }
-        let runtime = runtime.as_secs_f64();
-        tracing::info!("Task {} succeeded in {runtime:.6}s", self.label());
         if let Some(shown) = shown {
-            log_values(format_args!("Task {} returned {shown}", self.label()));
+            let runtime = runtime.as_secs_f64();
+            tracing::info!("Task {} succeeded in {runtime:.6}s: {shown}", self.label());
             self.request.report(Outcome::Succeeded, &tracer.events, |fields| {
                 fields.insert("result", shown);
                 fields.insert("runtime", runtime);

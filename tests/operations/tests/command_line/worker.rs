@@ -55,7 +55,7 @@ mod ci {
         );
         let succeeded = worker.wait_for_line("succeeded", DEADLINE);
         let (start, took) = succeeded.split_once(" succeeded in ").unwrap();
-        assert!(start.ends_with(&format!("Task tasks.add[{id}]")) && took.ends_with('s'), "{succeeded}");
+        assert!(start.ends_with(&format!("Task tasks.add[{id}]")) && took.ends_with("s: 4"), "{succeeded}");
         assert_eq!(end(&worker, &[Signal::TERM]), Some(0));
         for line in worker.stderr().lines() {
             assert!(is_celerys(line), "{line}");
