@@ -1,8 +1,8 @@
 //! Tests of a program's tasks, without a broker.
 //!
 //! A [`TestApp`] is the program's app on a broker, a result store and a limit store of its own, in memory. It records what
-//! is sent, and runs it with a real worker when the test asks for that. A test fails if the app's real workers would not
-//! run a call, because they do not consume its queue or lack its task.
+//! is sent, and runs it with a real worker when the test asks for that. A [strict](TestApp::strict) one fails the test if the
+//! app's real workers would not run a call, because they do not consume its queue or lack its task.
 //!
 //! Countdowns, retries, expiry, time limits, rates, periods and the schedule of [`App::beat`](crate::App::beat) follow
 //! tokio's clock: with `start_paused`, which needs tokio's feature `test-util`, they take no time. That clock stands still
@@ -22,7 +22,7 @@
 //! // In a test: #[tokio::test(start_paused = true)]
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let app = TestApp::new(App::builder("hello").task(deliver))?;
+//! let app = TestApp::new(App::builder("hello").task(deliver))?.strict();
 //!
 //! let result = app.send(deliver::new("Ada".to_owned())).await?;
 //! app.assert_sent(deliver::new("Ada".to_owned()));

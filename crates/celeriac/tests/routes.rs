@@ -17,7 +17,7 @@ async fn count(terms: Vec<i64>) -> usize {
 #[tokio::test]
 async fn nothing_of_a_routed_workflow_goes_to_the_default_queue() {
     let builder = App::builder("routes").task(double).task(count).route(Route::new("math.*").queue("math"));
-    let app = TestApp::new(builder).unwrap().with_worker_for(["math", "own"]);
+    let app = TestApp::new(builder).unwrap();
     let steps = chain![double::new(1), group![double::s(), double::s()], group![count::s(), count::s()]];
     let counts = app.start(steps).await.unwrap();
     app.send(TaskCall::<usize>::new("math.count").arg(&[1])).await.unwrap();

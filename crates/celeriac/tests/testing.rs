@@ -26,7 +26,7 @@ fn remind(name: String) -> Result<(), TaskError> {
 fn app() -> TestApp {
     // Nothing listens there.
     let builder = App::builder("test").broker("amqp://127.0.0.1:1//").result_backend("redis://127.0.0.1:1/0");
-    TestApp::new(builder.task(sign_up).task(remind)).unwrap().with_worker_for(["mail"])
+    TestApp::new(builder.task(sign_up).task(remind)).unwrap()
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! A `TestApp` does not pass calls that the app's real workers would not run.
+//! A strict `TestApp` does not pass calls that the app's real workers would not run.
 
 use celeriac::extract::State;
 use celeriac::testing::TestApp;
@@ -24,7 +24,7 @@ async fn run(app: TestApp, call: TaskCall<()>) {
 #[tokio::test(start_paused = true)]
 #[should_panic(expected = "mail was sent to the queue mail, which the app's workers do not consume")]
 async fn a_queue_without_a_worker_fails_the_test() {
-    let app = TestApp::new(builder()).unwrap();
+    let app = TestApp::new(builder()).unwrap().strict();
     app.send(order::new()).await.unwrap();
     app.run_until_idle().await;
     std::mem::forget(app);
@@ -33,7 +33,7 @@ async fn a_queue_without_a_worker_fails_the_test() {
 #[tokio::test(start_paused = true)]
 #[should_panic(expected = r#".with_worker_for(["mail"])"#)]
 async fn a_test_that_only_awaits_results_fails_at_its_end() {
-    let app = TestApp::new(builder()).unwrap();
+    let app = TestApp::new(builder()).unwrap().strict();
     app.start_worker().await;
     app.send(mail::new()).await.unwrap().get().await.unwrap();
 }
@@ -41,7 +41,7 @@ async fn a_test_that_only_awaits_results_fails_at_its_end() {
 #[tokio::test(start_paused = true)]
 #[should_panic(expected = "order was sent to the exchange celery with the routing key \"typo\"")]
 async fn a_routing_key_without_a_queue_fails_the_test() {
-    let app = TestApp::new(builder().route(Route::new("order").exchange("celery", "typo"))).unwrap();
+    let app = TestApp::new(builder().route(Route::new("order").exchange("celery", "typo"))).unwrap().strict();
     app.start_worker().await;
     run(app, order::new()).await;
 }
@@ -49,18 +49,27 @@ async fn a_routing_key_without_a_queue_fails_the_test() {
 #[tokio::test(start_paused = true)]
 #[should_panic(expected = "mail is not registered, so the app's workers discard it from the queue celery")]
 async fn a_task_that_is_not_registered_fails_the_test() {
-    run(TestApp::new(App::builder("test")).unwrap(), mail::new().queue("celery")).await;
+    run(TestApp::new(App::builder("test")).unwrap().strict(), mail::new().queue("celery")).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn calls_pass_if_some_worker_gets_them() {
-    let app = || TestApp::new(builder()).unwrap();
+    let app = || TestApp::new(builder()).unwrap().strict();
     let listed =
         builder().config(|config| config.task_queues = vec![Queue::new("celery"), Queue::new("mail")]);
-    run(TestApp::new(listed).unwrap(), order::new()).await;
+    run(TestApp::new(listed).unwrap().strict(), order::new()).await;
     run(app().with_worker_for(["mail"]), order::new()).await;
     run(app(), TaskCall::new("in_python").queue("python")).await;
     run(app().with_worker_for(["celery"]), TaskCall::new("in_python")).await;
     // This test runs nothing.
     app().send(mail::new()).await.unwrap();
+}
+
+/// Its real workers may get the queue by `-Q`.
+#[tokio::test(start_paused = true)]
+async fn any_other_test_runs_the_tasks_of_all_queues() {
+    let app = TestApp::new(builder()).unwrap();
+    let result = app.send(mail::new()).await.unwrap();
+    app.run_until_idle().await;
+    result.get().await.unwrap();
 }

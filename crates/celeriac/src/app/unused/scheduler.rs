@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use crate::App;
 
 /// How long after its worker a program may create its scheduler.
-const PATIENCE: Duration = Duration::from_secs(3);
+const GRACE: Duration = Duration::from_secs(3);
 
 /// The schedules that have a scheduler in this process. That may belong to another `App` than the worker.
 static SCHEDULED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -53,7 +53,7 @@ impl Step for Check {
 }
 
 async fn warn_later(app: App) {
-    tokio::time::sleep(PATIENCE).await;
+    tokio::time::sleep(GRACE).await;
     if !SCHEDULED.lock().unwrap_or_else(PoisonError::into_inner).contains(&app.schedule_id()) {
         let names: Vec<_> = app.periodic().iter().map(|periodic| &*periodic.entry.name).collect();
         tracing::warn!(
