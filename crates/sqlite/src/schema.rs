@@ -131,6 +131,8 @@ fn try_open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Connectio
     };
     db.pragma_update(None, "synchronous", synchronous)?;
     db.pragma_update(None, "journal_size_limit", 64 << 20)?;
+    // In KiB. The pages of a large batch fit in, so each is written once.
+    db.pragma_update(None, "cache_size", -8192)?;
     let transaction = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
     transaction.execute_batch(TABLES)?;
     for table in MARKED_TABLES {

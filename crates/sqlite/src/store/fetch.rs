@@ -7,7 +7,7 @@ use crate::session_state::Session;
 use crate::transaction_error::TransactionError;
 
 /// The largest numbers of messages and bytes that one transaction fetches from a queue.
-const MAX_MESSAGES: usize = 256;
+const MAX_MESSAGES: usize = 1024;
 const MAX_BYTES: usize = 8 << 20;
 
 /// A query for the messages of the queue `?1`, of which it returns up to `?2`.
@@ -219,20 +219,19 @@ impl Transaction<'_> {
     /// Leases messages to this connection. For a subscription without acknowledgements, it deletes them
     /// instead.
     fn lease(&self, source: &Source, rows: &[Row]) -> Result<(), TransactionError> {
+        if source.no_ack {
+            return rows.iter().try_for_each(|row| self.delete_message(row.id));
+        }
+        let mut hide = self
+            .db
+            .prepare_cached("UPDATE kombu_message SET visible = 0, version = version + 1 WHERE id = ?1")?;
+        let mut own = self.db.prepare_cached(
+            "INSERT INTO celeriac_message (id, queue_id, owner, deliveries) VALUES (?1, ?2, ?3, 1) \
+             ON CONFLICT (id) DO UPDATE SET owner = excluded.owner, deliveries = deliveries + 1",
+        )?;
         for row in rows {
-            if source.no_ack {
-                self.delete_message(row.id)?;
-                continue;
-            }
-            self.execute(
-                "UPDATE kombu_message SET visible = 0, version = version + 1 WHERE id = ?1",
-                [row.id],
-            )?;
-            self.execute(
-                "INSERT INTO celeriac_message (id, queue_id, owner, deliveries) VALUES (?1, ?2, ?3, 1) \
-                 ON CONFLICT (id) DO UPDATE SET owner = excluded.owner, deliveries = deliveries + 1",
-                params![row.id, source.queue_id, self.owner],
-            )?;
+            hide.execute([row.id])?;
+            own.execute([row.id, source.queue_id, self.owner])?;
         }
         Ok(())
     }
