@@ -4,6 +4,7 @@ mod call;
 #[doc(hidden)]
 pub mod canvas;
 mod delay;
+mod priorities;
 mod producer;
 mod resend;
 mod retry;

@@ -1,26 +1,22 @@
 //! Sending tasks.
 
-mod priorities;
+mod deliver;
+mod message;
 mod transaction;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{
-    Address, Error, Published, PublisherConnection, QueueKind, StandardFeature, Topology, Transport,
-};
-use celeriac_protocol::codec::{Compression, Serializer};
-use celeriac_protocol::{LamportClock, Map, Message, TaskMessage};
+use celeriac_broker::{Address, Error, PublisherConnection, QueueKind, Topology, Transport};
+use celeriac_protocol::{LamportClock, Message, TaskMessage};
 use chrono::{DateTime, Utc};
 
-use self::priorities::NamedQueues;
-use super::call::{Call, CallOptions, Expires};
+use super::call::{Call, CallOptions};
 use super::delay::Delays;
-use super::route::{Route, Routes, publish_backoff};
+use super::priorities::IgnoredPriorities;
+use super::route::Route;
 use super::router::Router;
-use super::sent_event;
 use super::testing::Testing;
-use crate::broker::topology::TaskQueue;
 use crate::error::SendError;
 use crate::failed::{FailedStore, Keeper};
 use crate::observe::spans::OptionalSpan;
@@ -28,7 +24,6 @@ use crate::request::Origin;
 use crate::settings::producer::ProducerSettings;
 use crate::settings::recovery::RecoverySettings;
 use crate::settings::{ExtraConfig, Policy};
-use crate::task::Failure;
 
 /// Sends calls.
 pub struct Producer {
@@ -50,7 +45,7 @@ pub struct Producer {
     policy: Policy,
     testing: Option<Testing>,
     /// Set for a Rust program. A Python app gets no warning that Celery does not give.
-    ignored_priorities: Option<NamedQueues>,
+    ignored_priorities: Option<IgnoredPriorities>,
 }
 
 impl Producer {
@@ -100,7 +95,7 @@ impl Producer {
     #[must_use]
     pub fn route_by(mut self, router: Router) -> Self {
         self.router = router;
-        self.ignored_priorities = Some(NamedQueues::default());
+        self.ignored_priorities = Some(IgnoredPriorities::default());
         self
     }
 
@@ -269,53 +264,6 @@ impl Producer {
         Ok((route.queue.unwrap_or_default(), address, task.into_message(), announce))
     }
 
-    fn message(&self, id: String, mut call: Call) -> Result<(TaskMessage, Route), SendError> {
-        let unknown = |kind: &str, name: &str| SendError::Encode(format!("unknown {kind} {name:?}"));
-        let options = &mut call.options;
-        self.router.apply(&call.task, options);
-        let serializer = match options.serializer.take() {
-            None => self.settings.serializer,
-            Some(name) => Serializer::from_name(&name).ok_or_else(|| unknown("serializer", &name))?,
-        };
-        let compression = match options.compression.take() {
-            None => self.settings.compression,
-            Some(name) => Some(Compression::from_name(&name).ok_or_else(|| unknown("compression", &name))?),
-        };
-        let mut route = self.route(options);
-        let (priority, reply_to) = (options.priority.or(self.settings.priority), options.reply_to.take());
-        self.check_priority(priority, &route);
-        let now = self.now();
-        let left = options.expires.map(|expires| match expires {
-            Expires::After(time) => time,
-            Expires::At(time) => (time - now).to_std().unwrap_or_default(),
-        });
-        let (headers, body) = call.into_parts(id, now, &self.settings.origin);
-        let mut task = TaskMessage::new(headers, &body, serializer, compression)
-            .map_err(|error| SendError::Encode(error.to_string()))?;
-        task.properties.priority = priority;
-        task.properties.reply_to = Some(reply_to.unwrap_or_default());
-        // The broker drops expired messages itself where it can (`celery/app/amqp.py` passes `expires` as
-        // expiration).
-        task.properties.expiration = left.and_then(expiration);
-        let queue = route.queue.as_ref().and_then(|topology| topology.queues.first());
-        let queue = queue.filter(|_| route.address.exchange.is_empty());
-        route.delayed = queue.and_then(|queue| self.delays.of(queue, &mut task));
-        Ok((task, route))
-    }
-
-    fn route(&self, options: &mut CallOptions) -> Route {
-        if let Some(exchange) = options.exchange.take().filter(|exchange| !exchange.is_empty()) {
-            let key = options.routing_key.take().unwrap_or_else(|| self.settings.queues.default.clone());
-            let known = &self.settings.queues.known;
-            let queue = known.iter().find(|queue| Some(queue.name()) == options.queue.as_deref());
-            let (address, queue) = (Address::exchange(exchange, key), queue.map(TaskQueue::topology));
-            return Route { address, queue, delayed: None };
-        }
-        let name = options.queue.take().or_else(|| options.routing_key.take());
-        let queue = self.settings.queues.queue(name.as_deref());
-        Route { address: Address::queue(queue.name()), queue: Some(queue.topology()), delayed: None }
-    }
-
     /// Publishes a received task message again, to where it came from.
     pub(crate) async fn forward(&self, origin: &Origin, mut task: TaskMessage) -> Result<(), SendError> {
         let queue = self.settings.queues.queue(Some(&origin.queue)).queue;
@@ -334,65 +282,6 @@ impl Producer {
     pub(crate) async fn copy_to(&self, queue: &str, task: TaskMessage) -> Result<(), SendError> {
         let route = Route { address: Address::queue(queue).mandatory(), queue: None, delayed: None };
         self.deliver_within(0, route, task).await
-    }
-
-    async fn deliver(&self, route: Route, task: TaskMessage) -> Result<(), SendError> {
-        self.deliver_within(self.settings.max_retries, route, task).await
-    }
-
-    async fn deliver_within(
-        &self,
-        max_retries: u32,
-        route: Route,
-        mut task: TaskMessage,
-    ) -> Result<(), SendError> {
-        if let Some(testing) = &self.testing {
-            testing.record(&task, &route.address);
-        }
-        let event = self.sent_event(&task, &route.address);
-        let span = OptionalSpan::sending(&mut task, &route.address);
-        let published = self.publish(&route, task.into_message(), max_retries).await;
-        published.inspect_err(|error| span.record(|span| span.set_failure(&Failure::from_error(error))))?;
-        self.announce(event).await;
-        Ok(())
-    }
-
-    /// The fields of `task-sent`, if that is sent.
-    fn sent_event(&self, task: &TaskMessage, address: &Address) -> Option<Map> {
-        let is_sent = self.settings.sent_events.is_some()
-            && self.control_publisher().transport().supports(StandardFeature::Broadcast);
-        is_sent.then(|| sent_event::fields(&task.headers, address))
-    }
-
-    async fn announce(&self, sent_event: Option<Map>) {
-        if let Some((events, fields)) = self.settings.sent_events.as_ref().zip(sent_event) {
-            sent_event::publish(self.control_publisher(), events, &self.settings.origin, &self.clock, fields)
-                .await;
-        }
-    }
-
-    async fn publish(&self, route: &Route, message: Message, max_retries: u32) -> Result<(), SendError> {
-        super::sends::add();
-        let (mut backoff, mut tries) = (publish_backoff(), 0);
-        loop {
-            match self.routes().attempt(route, message.clone()).await {
-                Ok(Published::Accepted) => return Ok(()),
-                Ok(Published::Returned) => {
-                    let queue = format!("the queue {}", route.address.routing_key);
-                    return Err(SendError::Broker(Error::NotFound(queue)));
-                }
-                Err(error) if error.is_recoverable() && tries < max_retries => {
-                    tracing::debug!("cannot send yet: {error}");
-                    tries += 1;
-                    tokio::time::sleep(backoff.next()).await;
-                }
-                Err(error) => return Err(SendError::Broker(error)),
-            }
-        }
-    }
-
-    fn routes(&self) -> Routes<'_> {
-        Routes { publisher: &self.publisher, delays: &self.delays, queues: &self.settings.queues }
     }
 }
 

@@ -1,0 +1,87 @@
+//! Turns a call into its message and its route.
+
+use celeriac_broker::Address;
+use celeriac_protocol::TaskMessage;
+use celeriac_protocol::codec::{Compression, Serializer};
+
+use super::{Producer, expiration};
+use crate::broker::topology::TaskQueue;
+use crate::error::SendError;
+use crate::publish::call::{Call, CallOptions, Expires};
+use crate::publish::route::Route;
+
+impl Producer {
+    pub(super) fn message(&self, id: String, mut call: Call) -> Result<(TaskMessage, Route), SendError> {
+        let unknown = |kind: &str, name: &str| SendError::Encode(format!("unknown {kind} {name:?}"));
+        let options = &mut call.options;
+        self.router.apply(&call.task, options);
+        let serializer = match options.serializer.take() {
+            None => self.settings.serializer,
+            Some(name) => Serializer::from_name(&name).ok_or_else(|| unknown("serializer", &name))?,
+        };
+        let compression = match options.compression.take() {
+            None => self.settings.compression,
+            Some(name) => Some(Compression::from_name(&name).ok_or_else(|| unknown("compression", &name))?),
+        };
+        let mut route = self.route(options);
+        let (priority, reply_to) = (options.priority.or(self.settings.priority), options.reply_to.take());
+        self.check_priority(priority, &route);
+        let now = self.now();
+        let left = options.expires.map(|expires| match expires {
+            Expires::After(time) => time,
+            Expires::At(time) => (time - now).to_std().unwrap_or_default(),
+        });
+        let (headers, body) = call.into_parts(id, now, &self.settings.origin);
+        let mut task = TaskMessage::new(headers, &body, serializer, compression)
+            .map_err(|error| SendError::Encode(error.to_string()))?;
+        task.properties.priority = priority;
+        task.properties.reply_to = Some(reply_to.unwrap_or_default());
+        // The broker drops expired messages itself where it can (`celery/app/amqp.py` passes `expires` as
+        // expiration).
+        task.properties.expiration = left.and_then(expiration);
+        let queue = route.queue.as_ref().and_then(|topology| topology.queues.first());
+        let queue = queue.filter(|_| route.address.exchange.is_empty());
+        route.delayed = queue.and_then(|queue| self.delays.of(queue, &mut task));
+        Ok((task, route))
+    }
+
+    pub(super) fn route(&self, options: &mut CallOptions) -> Route {
+        if let Some(exchange) = options.exchange.take().filter(|exchange| !exchange.is_empty()) {
+            let key = options.routing_key.take().unwrap_or_else(|| self.settings.queues.default.clone());
+            let known = &self.settings.queues.known;
+            let queue = known.iter().find(|queue| Some(queue.name()) == options.queue.as_deref());
+            let (address, queue) = (Address::exchange(exchange, key), queue.map(TaskQueue::topology));
+            return Route { address, queue, delayed: None };
+        }
+        let name = options.queue.take().or_else(|| options.routing_key.take());
+        let queue = self.settings.queues.queue(name.as_deref());
+        Route { address: Address::queue(queue.name()), queue: Some(queue.topology()), delayed: None }
+    }
+
+    /// Checks the priorities that these tasks and the routes to queues give to calls.
+    pub(crate) fn check_priorities<'a>(&self, tasks: impl Iterator<Item = &'a str>) {
+        let of_task = |task| {
+            let mut options = CallOptions::default();
+            self.router.apply(task, &mut options);
+            options
+        };
+        let of_routes = self.router.all().filter(|options| options.queue.is_some()).cloned();
+        for mut options in tasks.map(of_task).chain(of_routes) {
+            self.check_priority(options.priority.or(self.settings.priority), &self.route(&mut options));
+        }
+    }
+
+    pub(crate) fn has_warned_of_priorities(&self, queue: &str) -> bool {
+        self.ignored_priorities.as_ref().is_some_and(|ignored| ignored.has_named(queue))
+    }
+
+    fn check_priority(&self, priority: Option<u8>, route: &Route) {
+        // The broker of a test says nothing of the real one.
+        if let Some(ignored) = &self.ignored_priorities
+            && priority > Some(0)
+            && self.testing.is_none()
+        {
+            ignored.check(&**self.publisher.transport(), route);
+        }
+    }
+}
