@@ -92,6 +92,11 @@ pub trait Session: Send + Sync {
         Ok(false)
     }
 
+    /// Lets other messages pass a backlog of countdowns, if the broker can. These then wait in their queue for longer, and may
+    /// change their order. Call it before the first subscription, and exempt the countdowns that arrive.
+    #[doc(hidden)]
+    fn pass_countdowns(&self) {}
+
     /// Settles deliveries in this order, and sends all of them to the broker together.
     ///
     /// A caller must not settle a delivery twice, or a tag that it has not received: the broker may end the

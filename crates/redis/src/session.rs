@@ -6,7 +6,7 @@
 //! A session learns of messages from Redis's notifications. Where these are missing, or other consumers are faster, it
 //! waits in [`line`](mod@line). [`polling`] is the last resort.
 //!
-//! It reaches the tasks behind a backlog of countdowns by [passing](passed) these.
+//! On request, it reaches the tasks behind a backlog of countdowns by [passing](passed) these.
 
 mod claim;
 mod command;
@@ -98,6 +98,10 @@ impl Session for RedisSession {
 
     async fn exempt_from_prefetch(&self, changes: &[(Arc<str>, isize)]) -> Result<bool, Error> {
         self.send(|reply| Command::Exempt(changes.to_vec(), reply)).await.map(|()| true)
+    }
+
+    fn pass_countdowns(&self) {
+        let _ = self.commands.send(Command::PassCountdowns); // a closed session fails the next call
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {

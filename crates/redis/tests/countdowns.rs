@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use celeriac_broker::{Address, Connection, Inbox, Prefetch, Session, Settlement};
+use celeriac_broker::{Address, Connection, Inbox, Prefetch, Session, Settlement, Subscription};
 use celeriac_protocol::time;
 
 use crate::support::*;
@@ -26,6 +26,13 @@ async fn fill(connection: &Arc<dyn Connection>, count: usize, eta: &str, retries
     for task in ["first", "second"] {
         connection.publish(&Address::queue("q"), message(task, Some(3))).await.unwrap();
     }
+}
+
+async fn consume_passing(connection: &Arc<dyn Connection>, prefetch: u16) -> (Arc<dyn Session>, Inbox) {
+    let (session, inbox) = connection.open_session(Prefetch::Session(prefetch)).await.unwrap();
+    session.pass_countdowns();
+    session.subscribe(&Subscription::new("q")).await.unwrap();
+    (session, inbox)
 }
 
 /// Takes a delivery as a worker does.
@@ -65,7 +72,7 @@ async fn expect_rest(session: &Arc<dyn Session>, inbox: &mut Inbox, mut numbers:
 async fn tasks_pass_distant_countdowns_which_follow_once() {
     let connection = connect(&celeriac_testkit::redis().fresh_url()).await;
     fill(&connection, COUNT, &in_seconds(3_600), 0).await;
-    let (session, mut inbox) = consume(&connection, Prefetch::Session(4), &["q"]).await;
+    let (session, mut inbox) = consume_passing(&connection, 4).await;
     let numbers = reach_tasks(&session, &mut inbox).await;
     assert!(numbers.len() < COUNT / 2, "{}", numbers.len());
     expect_rest(&session, &mut inbox, numbers).await;
@@ -79,7 +86,7 @@ async fn passed_countdowns_outlast_the_end_of_their_session() {
         let url = server.fresh_url();
         let (connection, other) = (connect(&named(&url, "passing")).await, connect(&url).await);
         fill(&connection, COUNT, &in_seconds(3_600), 0).await;
-        let (session, mut inbox) = consume(&connection, Prefetch::Session(4), &["q"]).await;
+        let (session, mut inbox) = consume_passing(&connection, 4).await;
         reach_tasks(&session, &mut inbox).await;
         if is_cut_off {
             let owners = owners(server, database(&url));
@@ -102,7 +109,7 @@ async fn a_worker_that_stops_consuming_returns_them() {
     let url = server.fresh_url();
     let connection = connect(&url).await;
     fill(&connection, COUNT, &in_seconds(3_600), 0).await;
-    let (session, mut inbox) = consume(&connection, Prefetch::Session(1), &["q"]).await;
+    let (session, mut inbox) = consume_passing(&connection, 1).await;
     let received = reach_tasks(&session, &mut inbox).await.len();
     session.unsubscribe("q").await.unwrap();
     let held = received + std::iter::from_fn(|| inbox.try_recv().ok()).count();
@@ -115,8 +122,8 @@ async fn near_countdowns_and_retries_are_not_passed() {
     let in_the_east = in_seconds(7_200).replace("+00:00", "+02:00");
     for (eta, retries) in [(in_seconds(30), 0), (in_the_east, 0), (in_seconds(3_600), 1)] {
         let connection = connect(&celeriac_testkit::redis().fresh_url()).await;
-        fill(&connection, 400, &eta, retries).await;
-        let (session, mut inbox) = consume(&connection, Prefetch::Session(4), &["q"]).await;
-        assert_eq!(reach_tasks(&session, &mut inbox).await, Vec::from_iter(0..400), "{eta}");
+        fill(&connection, 1_000, &eta, retries).await;
+        let (session, mut inbox) = consume_passing(&connection, 4).await;
+        assert_eq!(reach_tasks(&session, &mut inbox).await, Vec::from_iter(0..1_000), "{eta}");
     }
 }

@@ -173,6 +173,10 @@ impl Session for SqliteSession {
         self.engine.exempt(self.id, changes.to_vec()).map(|()| true)
     }
 
+    fn pass_countdowns(&self) {
+        self.engine.pass_countdowns(self.id);
+    }
+
     fn settles_without_round_trip(&self) -> bool {
         true
     }

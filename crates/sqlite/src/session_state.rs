@@ -18,6 +18,8 @@ pub(crate) struct Sessions(BTreeMap<u64, Session>);
 pub(crate) struct Session {
     pub prefetch: Prefetch,
     pub sources: Vec<Source>,
+    /// Whether tasks pass a backlog of countdowns. Otherwise it gets every message in its turn.
+    pub passes_countdowns: bool,
     /// The unsettled deliveries, by their tags.
     pub held: BTreeMap<u64, Lease>,
     held_by_queue: HashMap<i64, usize>,
@@ -75,6 +77,7 @@ impl Session {
         Session {
             prefetch,
             sources: Vec::new(),
+            passes_countdowns: false,
             held: BTreeMap::new(),
             held_by_queue: HashMap::new(),
             exempt: HashMap::new(),
@@ -112,11 +115,9 @@ impl Session {
         }
     }
 
-    /// If it holds enough countdowns, the time before which a further one has to be due. A consumer that exempts nothing
-    /// does not wait for ETAs, and gets every message.
+    /// If it holds enough countdowns, the time before which a further one has to be due.
     pub fn horizon(&self) -> Option<i64> {
-        let is_full = self.earliest.len() >= MAX_COUNTDOWNS && !self.exempt.is_empty();
-        self.earliest.last().filter(|_| is_full).map(|(due, _)| *due)
+        self.earliest.last().filter(|_| self.earliest.len() >= MAX_COUNTDOWNS).map(|(due, _)| *due)
     }
 
     /// The sources. Each round begins with another one.
@@ -134,7 +135,7 @@ impl Session {
             if let Some(lease) = message.lease {
                 self.held.insert(self.last_tag, lease);
                 *self.held_by_queue.entry(lease.queue_id).or_default() += 1;
-                if let Some(due) = message.due {
+                if let Some(due) = message.due.filter(|_| self.passes_countdowns) {
                     self.marks.insert(self.last_tag, due);
                     self.earliest.insert((due, self.last_tag));
                     if self.earliest.len() > MAX_COUNTDOWNS {

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use celeriac_broker::{Address, Connection, Delivery, Inbox, Prefetch, Queue, Session, Settlement, Topology};
+use celeriac_broker::{
+    Address, Connection, Delivery, Inbox, Prefetch, Queue, Session, Settlement, Subscription, Topology,
+};
 use celeriac_protocol::{Message, time};
 use celeriac_testkit::TempDir;
 
@@ -27,6 +29,13 @@ pub fn copy_last(file: &Path, count: u32) {
     rusqlite::Connection::open(file).unwrap().execute(sql, [count]).unwrap();
 }
 
+pub async fn consume_passing(connection: &Arc<dyn Connection>, prefetch: u16) -> (Arc<dyn Session>, Inbox) {
+    let (session, inbox) = connection.open_session(Prefetch::Session(prefetch)).await.unwrap();
+    session.pass_countdowns();
+    session.subscribe(&Subscription::new("q")).await.unwrap();
+    (session, inbox)
+}
+
 /// Takes a delivery as a worker does.
 pub async fn receive(session: &Arc<dyn Session>, inbox: &mut Inbox) -> Delivery {
     let delivery = next(inbox).await;
@@ -39,7 +48,7 @@ pub async fn receive(session: &Arc<dyn Session>, inbox: &mut Inbox) -> Delivery 
 }
 
 async fn bodies(connection: &Arc<dyn Connection>, count: usize) -> Vec<String> {
-    let (session, mut inbox) = consume(connection, Prefetch::Session(1), "q").await;
+    let (session, mut inbox) = consume_passing(connection, 1).await;
     let mut bodies = Vec::new();
     for _ in 0..count {
         bodies.push(String::from_utf8(receive(&session, &mut inbox).await.message.body.to_vec()).unwrap());

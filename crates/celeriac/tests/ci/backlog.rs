@@ -3,15 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac::App;
 use celeriac::extract::State;
 use celeriac::workflow::group;
+use celeriac::{App, DeliveryMode};
 use tokio::sync::Notify;
 use tracing::Level;
 
 use crate::log::Log;
 
 const COUNT: u64 = 2_000;
+/// Each mode of delivery, and whether the task passes in it.
+const MODES: [(Option<DeliveryMode>, bool); 3] =
+    [(None, true), (Some(DeliveryMode::Standard), false), (Some(DeliveryMode::Celery), false)];
 
 #[celeriac::task(name = "backlog.remind")]
 async fn remind(_user: u64) {}
@@ -22,10 +25,10 @@ async fn urgent(ran: State<Arc<Notify>>) {
 }
 
 /// Returns how many countdowns the worker has received before the urgent task.
-async fn run_behind_backlog(url: &str) -> u64 {
+async fn run_behind_backlog(url: &str, delivery: Option<DeliveryMode>) -> u64 {
     let ran = Arc::new(Notify::new());
     let app = App::builder("backlog").broker(url).state(ran.clone()).task(remind).task(urgent);
-    let app = app.build().unwrap();
+    let app = app.extra_config(|extra| extra.celeriac_delivery = delivery).build().unwrap();
     for _ in 0..COUNT / 1_000 {
         let reminders = (0..1_000).map(|user| remind::new(user).countdown(Duration::from_secs(86_400)));
         app.start(group(reminders)).await.unwrap();
@@ -43,13 +46,18 @@ async fn run_behind_backlog(url: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn a_task_passes_the_countdowns_on_sqlite() {
-    let folder = tempfile::tempdir().unwrap();
-    let url = format!("sqlite:///{}", folder.path().join("jobs.db").display());
-    assert!(run_behind_backlog(&url).await < COUNT);
+async fn only_adaptive_delivery_passes_the_countdowns_on_sqlite() {
+    for (delivery, passes) in MODES {
+        let folder = tempfile::tempdir().unwrap();
+        let url = format!("sqlite:///{}", folder.path().join("jobs.db").display());
+        assert_eq!(run_behind_backlog(&url, delivery).await < COUNT, passes, "{delivery:?}");
+    }
 }
 
 #[tokio::test]
-async fn a_task_passes_the_countdowns_on_redis() {
-    assert!(run_behind_backlog(&celeriac_testkit::redis().fresh_url()).await < COUNT);
+async fn only_adaptive_delivery_passes_the_countdowns_on_redis() {
+    for (delivery, passes) in MODES {
+        let url = celeriac_testkit::redis().fresh_url();
+        assert_eq!(run_behind_backlog(&url, delivery).await < COUNT, passes, "{delivery:?}");
+    }
 }

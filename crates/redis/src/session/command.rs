@@ -13,6 +13,7 @@ pub(super) enum Command {
     SetPrefetch(Prefetch, Reply),
     /// Leaves more or fewer deliveries of a queue out of the prefetch count.
     Exempt(Vec<(Arc<str>, isize)>, Reply),
+    PassCountdowns,
     Settle(Vec<Settlement>, Reply),
     KeepFresh(u64, Option<(&'static str, u32)>),
     Close(Reply),

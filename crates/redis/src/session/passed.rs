@@ -1,8 +1,8 @@
 //! Lets a worker reach the tasks behind a backlog of countdowns without reading these first.
 //!
 //! A list gives up only its front. So a script *passes* the distant countdowns there: it leases them, and they do not leave
-//! Redis. The session soon returns them to the front, one run at a time, and any worker takes them as usual. Other messages
-//! keep their order. If the process dies meanwhile, the leases are requeued like all others.
+//! Redis. The session soon returns them to the front, one run at a time, and any worker takes them as usual. Runs may change
+//! their order by that, and other messages keep theirs. If the process dies meanwhile, the leases are requeued like all others.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -32,6 +32,8 @@ const PER_RUN: Duration = Duration::from_millis(250);
 const FIRST_NUMBER: u64 = 1 << 50;
 
 pub(super) struct PassedCountdowns {
+    /// Whether the receiver has asked for this.
+    pub is_enabled: bool,
     connection: Arc<ConnectionState>,
     session: u64,
     /// How many deliveries of each queue the worker has exempted since the last look at that queue.
@@ -53,6 +55,7 @@ struct Run {
 impl PassedCountdowns {
     pub fn new(connection: Arc<ConnectionState>, session: u64) -> Self {
         PassedCountdowns {
+            is_enabled: false,
             connection,
             session,
             received: HashMap::new(),
@@ -75,7 +78,7 @@ impl PassedCountdowns {
 
     /// Counts the deliveries that the worker exempts from its prefetch count.
     pub fn note(&mut self, changes: &[(Arc<str>, isize)]) {
-        for (queue, change) in changes.iter().filter(|(_, change)| *change > 0) {
+        for (queue, change) in changes.iter().filter(|(_, change)| self.is_enabled && *change > 0) {
             *self.received.entry(queue.clone()).or_default() += change.unsigned_abs();
         }
     }
@@ -87,35 +90,30 @@ impl PassedCountdowns {
         }
     }
 
-    /// Passes some runs or returns one, if that is due. Call it after a fetch.
+    /// Returns a run and passes others, as far as that is due. Call it after a fetch.
     pub async fn advance(
         &mut self,
         queues: &ConsumedQueues,
         held: &HeldDeliveries,
         polling: &Polling,
     ) -> Result<(), Error> {
+        let is_idle =
+            |name: &str| !polling.is_due && queues.get(name).is_some_and(|queue| held.has_room(queue));
+        // This comes first, or the run would cover the task that a pass has just reached.
+        if let Some(run) = self.runs.front()
+            && (is_idle(&run.queue.name) || self.next_return <= Instant::now())
+        {
+            self.next_return = Instant::now() + PAUSE;
+            self.put_back(run).await.map(|()| drop(self.runs.pop_front())).or_else(unless_temporary)?;
+        }
         let name = self.passing.take().or_else(|| {
             self.received.extract_if(|_, count| *count as u64 >= RUN).next().map(|(name, _)| name)
         });
         let name = name.filter(|_| polling.is_due && !polling.is_refused);
-        let queue = name.and_then(|name| queues.with_lists().find(|queue| queue.name == name));
-        let is_idle = |run: &Run| {
-            !polling.is_due && queues.get(&run.queue.name).is_some_and(|queue| held.has_room(queue))
-        };
-        let outcome = match queue {
-            Some(queue) => self.pass(queue).await,
+        match name.and_then(|name| queues.with_lists().find(|queue| queue.name == name)) {
+            Some(queue) => self.pass(queue).await.or_else(unless_temporary),
             None => Ok(()),
-        };
-        let outcome = match (outcome, self.runs.front()) {
-            (Ok(()), Some(run))
-                if self.passing.is_none() && (is_idle(run) || self.next_return <= Instant::now()) =>
-            {
-                self.next_return = Instant::now() + PAUSE;
-                self.put_back(run).await.map(|()| drop(self.runs.pop_front()))
-            }
-            (outcome, _) => outcome,
-        };
-        outcome.or_else(|error| if is_temporary(&error) { Ok(()) } else { Err(error) })
+        }
     }
 
     /// Returns all of them, in their order.
@@ -155,6 +153,9 @@ impl PassedCountdowns {
         self.next_number += count.unsigned_abs();
         taken.remove(self.session, std::iter::once(self.next_number..first + RUN));
         if count > 0 {
+            if self.runs.is_empty() {
+                self.next_return = Instant::now() + PAUSE;
+            }
             self.runs.push_back(Run { queue: queue.clone(), step, numbers: first..self.next_number });
         }
         Ok(count.unsigned_abs())
@@ -177,4 +178,9 @@ impl PassedCountdowns {
     fn prefix(&self) -> String {
         format!("{}.{}.", self.connection.owner, self.session)
     }
+}
+
+/// A later step tries again.
+fn unless_temporary(error: Error) -> Result<(), Error> {
+    if is_temporary(&error) { Ok(()) } else { Err(error) }
 }

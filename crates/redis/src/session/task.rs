@@ -92,6 +92,10 @@ async fn execute(consumer: &mut Consumer, command: Option<Command>) -> Result<()
             consumer.exempt(changes);
             (Ok(()), reply)
         }
+        Some(Command::PassCountdowns) => {
+            consumer.passed.is_enabled = true;
+            return Ok(());
+        }
         Some(Command::Settle(settlements, reply)) => {
             consumer.settle(&settlements, reply);
             return Ok(());

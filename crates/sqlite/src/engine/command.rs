@@ -8,5 +8,6 @@ pub(super) enum Command {
     Job(Box<dyn Job>),
     Open { id: u64, session: Session },
     Exempt { id: u64, changes: Vec<(Arc<str>, isize)> },
+    PassCountdowns { id: u64 },
     Stop,
 }

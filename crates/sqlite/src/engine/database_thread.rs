@@ -112,6 +112,9 @@ impl DatabaseThread {
                     self.sweep_within(SWEEP);
                 }
                 Ok(Command::Exempt { id, changes }) => self.with_session(id, |state| state.exempt(changes)),
+                Ok(Command::PassCountdowns { id }) => {
+                    self.with_session(id, |state| state.passes_countdowns = true)
+                }
                 Ok(Command::Stop) | Err(TryRecvError::Disconnected) => return (jobs, false),
                 Err(TryRecvError::Empty) => {
                     if !jobs.is_empty() || self.may_have_messages || self.sweep_is_due() {

@@ -84,6 +84,10 @@ impl DatabaseHandle {
         self.send(Command::Exempt { id, changes })
     }
 
+    pub fn pass_countdowns(&self, id: u64) {
+        let _ = self.send(Command::PassCountdowns { id }); // a closed connection fails the next call
+    }
+
     /// Closes the connection without waiting.
     pub fn stop(&self) {
         let _ = self.send(Command::Stop);

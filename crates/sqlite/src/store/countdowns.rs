@@ -3,8 +3,8 @@
 //! A message with a distant ETA is *marked*: `celeriac_due` has that time. It stays an ordinary row, which kombu and earlier
 //! releases take in its turn. They write no marks, so a consumer marks their countdowns when it comes upon them.
 //!
-//! Marks matter only in a backlog. A session then takes the unmarked messages and the earliest countdowns in turns
-//! (`fetch.rs`), and once it holds enough countdowns, only earlier ones (`session_state.rs`).
+//! Marks matter only in a backlog, and to a session that has asked to pass it. That takes the unmarked messages and the earliest
+//! countdowns in turns (`fetch.rs`), and once it holds enough countdowns, only earlier ones (`session_state.rs`).
 
 use bytes::Bytes;
 use celeriac_broker::Envelope;

@@ -1,5 +1,5 @@
 use celeriac_broker::Prefetch;
-use rusqlite::{params, params_from_iter};
+use rusqlite::params_from_iter;
 
 use super::{Effect, Transaction};
 use crate::lease::{FetchedMessage, Lease, Source};
@@ -105,7 +105,7 @@ impl Transaction<'_> {
                 Prefetch::Session(_) if !source.no_ack => session.room(source).saturating_sub(taken),
                 _ => session.room(source),
             };
-            let messages = self.take(source, room.min(MAX_MESSAGES), session.horizon())?;
+            let messages = self.take(session, source, room.min(MAX_MESSAGES))?;
             if messages.is_empty() {
                 continue;
             }
@@ -120,12 +120,8 @@ impl Transaction<'_> {
     }
 
     /// The queries that serve a source now, in their order.
-    fn lanes(
-        &self,
-        source: &Source,
-        horizon: Option<i64>,
-    ) -> Result<&'static [&'static str], TransactionError> {
-        if horizon.is_none() && !self.has_backlog(source.queue_id)? {
+    fn lanes(&self, session: &Session, source: &Source) -> Result<&'static [&'static str], TransactionError> {
+        if !session.passes_countdowns || session.horizon().is_none() && !self.has_backlog(source.queue_id)? {
             return Ok(if source.priorities { &[BY_PRIORITY, BY_AGE] } else { &[BY_AGE] });
         }
         self.unmark_due(source.queue_id)?;
@@ -138,23 +134,18 @@ impl Transaction<'_> {
 
     fn take(
         &mut self,
+        session: &Session,
         source: &Source,
         limit: usize,
-        horizon: Option<i64>,
     ) -> Result<Vec<FetchedMessage>, TransactionError> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        let lanes = if limit == 0 { &[] } else { self.lanes(source, horizon)? };
+        let (mut rows, mut bytes, horizon) = (Vec::new(), 0, session.horizon());
+        let lanes = if limit == 0 { &[] } else { self.lanes(session, source)? };
         for sql in lanes {
             let mut found = self.select(sql, source.queue_id, limit - rows.len(), horizon, &mut bytes)?;
-            let lacks_mark = |row: &Row| {
-                row.due.is_none() && self.mark_for_payload(&row.payload, row.expires_at).is_some()
-            };
-            let unmarked = found.iter().enumerate().find(|(_, row)| lacks_mark(row));
-            let unmarked = unmarked.map(|(place, row)| (place, row.id));
-            found.truncate(unmarked.map_or(usize::MAX, |(place, _)| place));
+            let unmarked = if session.passes_countdowns { self.cut_at_unmarked(&mut found) } else { None };
             self.lease(source, &found)?;
             rows.append(&mut found);
-            if let Some((_, id)) = unmarked {
+            if let Some(id) = unmarked {
                 // The next fetch goes on from here, and knows whether this is a backlog.
                 self.mark_from(source.queue_id, id)?;
                 source.is_countdowns_turn.set(false);
@@ -169,6 +160,14 @@ impl Transaction<'_> {
             due: row.due,
         };
         Ok(rows.into_iter().map(message).collect())
+    }
+
+    /// Keeps only the rows before the first countdown that lacks its mark, and returns the id of that.
+    fn cut_at_unmarked(&self, rows: &mut Vec<Row>) -> Option<i64> {
+        let lacks_mark =
+            |row: &Row| row.due.is_none() && self.mark_for_payload(&row.payload, row.expires_at).is_some();
+        let place = rows.iter().position(lacks_mark)?;
+        rows.drain(place..).next().map(|row| row.id)
     }
 
     /// The payloads of the first messages of a queue.

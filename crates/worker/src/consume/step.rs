@@ -56,6 +56,9 @@ impl Step for ConsumeTasks {
             .map_or(Prefetch::Unlimited, Prefetch::Session);
         let (session, inbox) = connection.open_session(prefetch).await?;
         let rules = rules(consumer, &*connection, &*session);
+        if rules.is_adaptive {
+            session.pass_countdowns();
+        }
         if self.dispatch.is_none() {
             explain_order(consumer);
         }
