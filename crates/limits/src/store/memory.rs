@@ -2,7 +2,9 @@
 //!
 //! No reply gets lost here, and no operator comes. Each start scans all entries, of which a test has few.
 
+mod entry;
 mod lanes;
+mod locks;
 mod unique;
 
 use std::collections::{BTreeMap, HashMap};
@@ -11,7 +13,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use async_trait::async_trait;
 use tokio::time::Instant;
 
-use self::unique::Locks;
+use self::entry::{Entry, Permit, Position};
+use self::locks::Locks;
 use super::backend::{Backend, Error, Sender};
 use crate::exchange::{Backlog, CONSTANTS, Exchange, Hold, HoldState, Offer, Reply, Rule, Source, Verdict};
 use crate::listing::{Listing, Query};
@@ -20,9 +23,6 @@ pub(super) struct Memory {
     epoch: Instant,
     state: Mutex<State>,
 }
-
-/// A rank and a serial number.
-type Position = (u8, u64);
 
 #[derive(Default)]
 struct State {
@@ -37,27 +37,6 @@ struct State {
     /// The last start of each rate key, for each interval in microseconds.
     starts: HashMap<String, BTreeMap<u64, f64>>,
     locks: Locks,
-}
-
-struct Entry {
-    offer: Offer,
-    since: f64,
-    expires: Option<f64>,
-    /// That of its lane. The lowest is next.
-    turn: u64,
-    permit: Option<Permit>,
-    is_redelivered: bool,
-    /// Whether a duplicate has asked for its result.
-    is_followed: bool,
-}
-
-struct Permit {
-    id: String,
-    client: String,
-    started: f64,
-    is_acknowledged: bool,
-    /// The start that its rate key has noted, and the one before that.
-    charge: Option<(f64, Option<f64>)>,
 }
 
 impl Memory {

@@ -1,6 +1,7 @@
 //! Which entry starts next, and when its rate allows that.
 
-use super::{Entry, Permit, Position, State};
+use super::State;
+use super::entry::{Entry, Permit, Position};
 use crate::exchange::{CONSTANTS, Hold, HoldState, Offer, Rule, Taken, Want};
 
 impl State {

@@ -1,0 +1,35 @@
+//! Creates the workers of an app.
+
+use celeriac_worker::{Settings, Worker};
+
+use super::{App, Inner, unused};
+
+impl App {
+    /// Creates a worker for the tasks of the app: `app.worker().run().await?`. It shares the publishing
+    /// connection and the result store of the app, which stay open when the worker ends.
+    pub fn worker(&self) -> Worker {
+        self.worker_with(self.0.settings.clone())
+    }
+
+    /// Creates a worker with settings of its own, for example its name or its queues. [`Worker`] has an
+    /// example.
+    pub fn worker_with(&self, settings: Settings) -> Worker {
+        let Inner { transport, store, producer, registry, fitting, .. } = &*self.0;
+        if settings.consume_from == self.0.settings.consume_from {
+            self.missed_tasks().iter().for_each(|line| tracing::warn!("This worker misses a task: {line}"));
+        }
+        crate::environment::warnings().for_each(|line| tracing::warn!("{line}"));
+        producer.policy().exceptions_to_preset().iter().for_each(|line| tracing::warn!("{line}"));
+        unused::warn(self, &settings);
+        let mut registry = registry.clone();
+        registry.add_state(self.clone());
+        if let Some(exported) = &self.0.exported {
+            let differences = registry.inherit(&exported.twins, &settings.queues.default);
+            differences.iter().for_each(|line| tracing::warn!("{line}"));
+        }
+        let by_time = settings.prefetch_multiplier == Settings::default().prefetch_multiplier;
+        let worker = Worker::new(transport.clone(), store.clone(), producer.clone(), registry, settings);
+        let worker = unused::check_scheduler(self, worker);
+        fitting(worker.prefetch_by_time(by_time).limits(self.limit_store()))
+    }
+}
