@@ -1,4 +1,4 @@
-//! Ends or recovers the tasks of workers that have died. `crates/worker/README.md` explains the design.
+//! Ends or recovers the tasks of workers that have died. `docs/internals/recovery.md` explains the design.
 //!
 //! ```text
 //!  any worker                          the app's log                      the judge: one of the workers
