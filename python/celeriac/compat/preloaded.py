@@ -45,6 +45,7 @@ def before_steps() -> None:
 
 def before_pool() -> None:
     load("celery.worker.strategy", "billiard.popen_fork", "billiard.sharedctypes", "billiard.synchronize")
+    load("billiard.pool")  # Celery's event loop patches it, whatever the pool
 
 
 def load(*names: str) -> None:
