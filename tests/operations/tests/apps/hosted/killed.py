@@ -35,8 +35,10 @@ def note_what_processes_begin(**_: Any) -> None:
     def noting_take() -> Any:
         job = take()
         if job:
-            _, (_, _, _, (_, task_id, request, *_), _) = job
-            note(task_id, request)
+            _, (_, _, _, arguments, _) = job
+            # Celery and celeriac have it in different places.
+            request = next(argument for argument in arguments if isinstance(argument, dict))
+            note(request["id"], request)
         return job
 
     loop.wait_for_job = noting_take
