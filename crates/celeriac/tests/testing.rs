@@ -3,6 +3,8 @@
 mod limits;
 mod queues;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use celeriac::extract::State;
@@ -64,6 +66,27 @@ async fn a_revoke_counts_also_before_the_worker_starts() {
     result.revoke(&app).await.unwrap();
     app.run_until_idle().await;
     assert_eq!(result.state().await, Ok(celeriac::State::Revoked));
+}
+
+#[tokio::test(start_paused = true)]
+async fn revokes_expire_by_the_paused_clock() {
+    #[celeriac::task]
+    async fn mark(State(has_run): State<Arc<AtomicBool>>) {
+        has_run.store(true, Ordering::Relaxed);
+    }
+    for (hours, runs) in [(2, false), (4, true)] {
+        let has_run = Arc::<AtomicBool>::default();
+        let app = TestApp::new(App::builder("test").state(has_run.clone()).task(mark)).unwrap();
+        app.start_worker().await;
+        app.control().revoke(["first"]).await.unwrap();
+        tokio::time::sleep(DAY / 24 * hours).await;
+        // As in Celery, the next revoke removes those that are older than three hours.
+        app.control().revoke(["second"]).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        app.send(mark::new().task_id("first")).await.unwrap();
+        app.run_until_idle().await;
+        assert_eq!(has_run.load(Ordering::Relaxed), runs, "after {hours} hours");
+    }
 }
 
 #[celeriac::task(name = "tick", every = "10m")]

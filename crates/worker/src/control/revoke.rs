@@ -8,7 +8,6 @@ use celeriac_protocol::{Map, Value, repr};
 use super::arguments::{Arguments, cut, maybe_list, no_attribute, type_name};
 use super::error::{CommandError, ok, other};
 use super::signal::signum;
-use crate::base::wall::now;
 use crate::request::revokes::items;
 use crate::request::{RequestInfo, Stage};
 use crate::shared::Consumer;
@@ -20,7 +19,7 @@ const SHOWN: usize = 1000;
 
 pub(super) fn revoked(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
     let mut ids = consumer.revokes.ids();
-    ids.purge(now());
+    ids.purge(consumer.revokes.now());
     Ok(Value::List(ids.iter().map(|(id, _)| id.into()).collect()))
 }
 

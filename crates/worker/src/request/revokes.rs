@@ -12,6 +12,7 @@ use bytes::Bytes;
 use celeriac_protocol::codec::{self, Serializer};
 use celeriac_protocol::{Revoked, Value, repr};
 use chrono::{DateTime, Utc};
+use tokio::time::Instant;
 
 pub(crate) use self::results::RevokedResults;
 pub(crate) use self::rows::Rows;
@@ -50,6 +51,8 @@ pub struct Revokes {
     on_forget: Mutex<Option<OnForget>>,
     /// Only on a broker that flags revoked tasks.
     rows: Mutex<Option<Rows>>,
+    /// In a program's test, the same moment in seconds since 1970 and by tokio's clock.
+    test_epoch: Option<(f64, Instant)>,
 }
 
 /// Why a task does not run.
@@ -106,6 +109,17 @@ impl Revokes {
         Revokes { rows: Mutex::new(rows), ..self }
     }
 
+    /// With the time of a program's test, ids expire by tokio's clock.
+    pub(crate) fn with_test_time(self, now: Option<DateTime<Utc>>) -> Self {
+        let test_epoch = now.map(|now| (now.timestamp_micros() as f64 / 1e6, Instant::now()));
+        Revokes { test_epoch, ..self }
+    }
+
+    /// The time by which ids expire, in seconds since 1970.
+    pub(crate) fn now(&self) -> f64 {
+        self.test_epoch.map_or_else(wall::now, |(time, instant)| time + instant.elapsed().as_secs_f64())
+    }
+
     /// Why a request must not run, if so.
     pub fn check(&self, info: &RequestInfo, now: DateTime<Utc>) -> Option<Revocation> {
         if info.is_expired(info.progress.held_up().map_or(now, |since| since.min(now))) {
@@ -141,7 +155,7 @@ impl Revokes {
 
     /// Revokes ids now. Those that are revoked already keep their time.
     pub fn take_over(&self, ids: &[String]) {
-        let now = wall::now();
+        let now = self.now();
         self.change_ids(|revoked| {
             for id in ids {
                 revoked.add(id, now);
@@ -174,7 +188,7 @@ impl Revokes {
 
     /// Revokes ids now, also those that are revoked already.
     pub(crate) fn revoke(&self, ids: &[String]) {
-        let now = wall::now();
+        let now = self.now();
         self.change_ids(|revoked| ids.iter().for_each(|id| _ = revoked.revoke(id, now)));
         lock(&self.rows).iter().for_each(|rows| rows.redo(ids));
     }

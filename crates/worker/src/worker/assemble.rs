@@ -71,7 +71,8 @@ impl Assembly {
         let rows = (self.transport.quirks().flags_revoked)
             .then(|| Rows::start(self.producer.publisher().clone(), settings.revoke_expires));
         let revokes = Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64());
-        let revokes = Arc::new(revokes.with_rows(rows));
+        let test_time = self.producer.is_for_tests().then(|| self.producer.now());
+        let revokes = Arc::new(revokes.with_rows(rows).with_test_time(test_time));
         let events = Arc::new(Dispatcher::new(
             &settings,
             EventFormat::new(&settings, self.event_codec.clone(), self.codec.clone()),
