@@ -18,6 +18,14 @@ enum Colour {
     Red,
 }
 
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Parcel {
+    weight: u8,
+}
+
+#[celeriac::task(name = "ship")]
+async fn ship(_parcel: Parcel) {}
+
 #[celeriac::task(name = "take")]
 async fn take(value: Value) {
     drop(value);
@@ -33,6 +41,8 @@ async fn stubborn(task: Task, _token: String) -> Result<(), TaskError> {
 
 #[celeriac::task(name = "limited", unique, concurrency_limit = 1, concurrency_key = "{user[id]}")]
 async fn limited(user: Value) {
+    // Its duplicate arrives meanwhile, whatever the prefetch count is.
+    tokio::time::sleep(Duration::from_secs(5)).await;
     drop(user);
 }
 
@@ -40,7 +50,7 @@ async fn limited(user: Value) {
 async fn log_at(level: Level) -> String {
     let log = Log::at(level);
     let builder = App::builder("test").limits_url("sqlite:unused.db").task(take).task(paint).task(stubborn);
-    let app = TestApp::new(builder.task(limited)).unwrap();
+    let app = TestApp::new(builder.task(limited).task(ship)).unwrap();
     let call = |task: &str| TaskCall::<Value>::new(task);
     let user = serde_json::json!({"id": SECRET});
     for call in [
@@ -48,6 +58,7 @@ async fn log_at(level: Level) -> String {
         call("take").kwarg("value", SECRET),
         call("paint").arg(SECRET).arg("Red"),
         call("paint").arg(&1).arg(SECRET),
+        call("ship").arg(&user),
         call("stubborn").arg(SECRET),
         call("unknown").arg(SECRET),
         call("limited").arg(&user),
@@ -85,9 +96,10 @@ async fn no_line_from_info_on_has_an_argument() {
         "] succeeded in ",
         "argument '_times': expected int",
         "argument '_colour'",
+        "argument '_parcel': missing field `weight`",
         "] retry: ",
         "MaxRetriesExceededError",
-        "unregistered task",
+        "unregistered task of type 'unknown'.\nThe message has been ignored and discarded.",
         "duplicate of",
         "does not fit its limits",
         "Discarding revoked task",

@@ -34,6 +34,11 @@ fn values_start(text: &str) -> Option<usize> {
     // `ArgumentError::invalid`. The reason may come from any `Deserialize`.
     let (_, named) = text.split_once("() argument '")?;
     let (_, reason) = named.split_once("': ")?;
+    // Serde names a field of the program's own struct.
+    let field = reason.strip_prefix("missing field `").and_then(|rest| rest.split_once('`'));
+    if field.is_some_and(|(_, rest)| rest.is_empty()) {
+        return None;
+    }
     let start = text.len() - reason.len();
     let expected = reason.find(", got ").filter(|_| reason.starts_with("expected "));
     Some(expected.map_or(start - ": ".len(), |length| start + length))

@@ -34,8 +34,9 @@ pub(crate) fn log_invalid(error: &TaskError, origin: &Origin, body: &[u8], is_na
 pub(crate) fn log_unregistered(message: &TaskMessage) {
     tracing::error!(
         "Received unregistered task of type '{}'.\n\
-         The message {} has been ignored and discarded. Did you remember to register the task with the app?\n\
-         With celeriac_wait_for_unknown, such a task first waits for a worker that has it.",
+         The message has been ignored and discarded. Did you remember to register the task with the app?\n\
+         With celeriac_wait_for_unknown, such a task first waits for a worker that has it.\n\
+         The id of the task was: {}",
         message.headers.task,
         shown(message.headers.id.as_bytes()),
     );
