@@ -144,7 +144,7 @@ impl<'de> de::Deserializer<'de> for Value {
     /// The fields say whether the program expects kombu's envelope. A struct of optional fields would take one for empty.
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, ValueError> {
@@ -152,6 +152,9 @@ impl<'de> de::Deserializer<'de> for Value {
             || fields.iter().any(|field| [envelope::TYPE, envelope::CONTENT].contains(field));
         let value = match (&self, self.as_verbatim()) {
             (_, Some(json)) if !expects_envelope() => read_foreign(json, Foreign::Refuse)?,
+            (Value::Map(map), _) if envelope::is_envelope(map) && !expects_envelope() => {
+                return Err(ValueError::custom(format_args!("unsupported __type__ for the struct {name}")));
+            }
             (Value::Map(_), _) => self,
             _ => envelope::of(&self).filter(|_| expects_envelope()).unwrap_or(self),
         };

@@ -72,6 +72,7 @@ async fn a_struct_gets_it_only_by_fields_of_these_names() {
     let refused = app.send(TaskCall::<()>::new("search").arg(&Field::Order(1))).await.unwrap();
     app.run_until_idle().await;
     assert_eq!(result.get().await, Ok(sent));
+    assert!(app.result::<Vec<Filter>>(result.id()).get().await.is_err());
     assert!(refused.get().await.unwrap_err().to_string().contains("unsupported __type__"));
 }
 

@@ -9,7 +9,7 @@ pub(crate) const TYPE: &str = "__type__";
 pub(crate) const CONTENT: &str = "__value__";
 
 /// Whether kombu takes this dict for an envelope.
-pub(super) fn is_envelope(map: &Map) -> bool {
+pub(crate) fn is_envelope(map: &Map) -> bool {
     map.len() == 2 && map.get(TYPE).is_some() && map.get(CONTENT).is_some()
 }
 
