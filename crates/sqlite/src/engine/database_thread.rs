@@ -108,7 +108,7 @@ impl DatabaseThread {
             match self.commands.try_recv() {
                 Ok(Command::Job(job)) => jobs.push(job),
                 Ok(Command::Open { id, session }) => {
-                    self.sessions.insert(id, session);
+                    self.sessions.insert(id, *session);
                     self.sweep_within(SWEEP);
                 }
                 Ok(Command::Exempt { id, changes }) => self.with_session(id, |state| state.exempt(changes)),

@@ -75,7 +75,7 @@ impl DatabaseHandle {
 
     pub fn open_session(&self, prefetch: Prefetch, inbox: UnboundedSender<Event>) -> Result<u64, Error> {
         let id = self.last_session.fetch_add(1, Ordering::Relaxed) + 1;
-        self.send(Command::Open { id, session: Session::new(prefetch, inbox) })?;
+        self.send(Command::Open { id, session: Box::new(Session::new(prefetch, inbox)) })?;
         Ok(id)
     }
 
