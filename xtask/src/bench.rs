@@ -50,7 +50,7 @@ const BENCHMARKS: [Benchmark; 13] = [
     ("countdown", "--count 1000000 --celery 50000 --seconds 60 --size 0 --rounds 1 --program -", countdown::countdown,
         "tasks that wait for their time, and fewer for Celery: memory, and how late they and others start"),
     ("library", "--count 30000 --rounds 3", library::library,
-        "the Rust library beside apalis: speed and cold build; a chord of 10,000 beside Celery"),
+        "the Rust library beside apalis: speed, the costs of a task, and cold build; a chord of 10,000 beside Celery"),
     ("postgres", "--count 8000 --backlog 1000000 --rounds 3 --program - --rust-program -", postgres::postgres,
         "PostgreSQL as the broker, beside PgQueuer, Procrastinate and Awa: full queues, idle workers, and `--backlog` \
          countdowns or waiting tasks"),

@@ -20,5 +20,6 @@ pub fn library(options: &Options) -> Result<()> {
     let drained = Broker::ALL
         .into_iter()
         .flat_map(|broker| CONCURRENCIES.map(|slots| drained::row(broker, slots, count)));
-    run(options, drained.chain([chord::row()]).chain(Broker::ALL.map(compile::row)).collect())
+    let costs = Broker::ALL.map(|broker| drained::costs(broker, count));
+    run(options, drained.chain(costs).chain([chord::row()]).chain(Broker::ALL.map(compile::row)).collect())
 }

@@ -23,6 +23,8 @@ pub enum Contender {
     Stream,
     /// This build, with Celery's gossip.
     Classic,
+    /// This build, with the Python app of Celery's workers.
+    Python,
     /// This build, with a Python app that signs its messages.
     Signed,
     Celery,
@@ -30,7 +32,15 @@ pub enum Contender {
 
 impl Contender {
     pub fn parse(name: &str) -> Result<Self> {
-        let all = [Self::This, Self::Released, Self::Stream, Self::Classic, Self::Signed, Self::Celery];
+        let all = [
+            Self::This,
+            Self::Released,
+            Self::Stream,
+            Self::Classic,
+            Self::Python,
+            Self::Signed,
+            Self::Celery,
+        ];
         let found = all.into_iter().find(|one| one.name() == name);
         found
             .or((name == "released").then_some(Self::Released))
@@ -44,18 +54,19 @@ impl Contender {
             Self::Released => LATEST,
             Self::Stream => "stream",
             Self::Classic => "classic",
+            Self::Python => "python",
             Self::Signed => "signed",
             Self::Celery => "celery",
         }
     }
 
     pub fn has_leader(self) -> bool {
-        matches!(self, Self::This | Self::Released | Self::Stream)
+        matches!(self, Self::This | Self::Released | Self::Stream | Self::Python)
     }
 
     /// Whether its workers log what they know when they get SIGUSR2.
     pub fn has_witness(self) -> bool {
-        !matches!(self, Self::Signed | Self::Celery)
+        !matches!(self, Self::Python | Self::Signed | Self::Celery)
     }
 
     /// Whether its failure fails the benchmark. The others are only there for comparison.
@@ -100,6 +111,9 @@ impl Programs {
         let launcher = launcher.env("BROKER", url).env("KEYS", keys).env("TZ", "UTC");
         let mut command = match contender {
             Contender::Celery => launcher.celery(None, "-A pyapp worker -P solo -l info"),
+            Contender::Python => {
+                launcher.command(self.command(contender)?, "-A pyapp worker -P solo -l info")
+            }
             Contender::Signed => {
                 launcher.command(self.command(contender)?, "-A signedapp worker -P solo -l info")
             }

@@ -25,9 +25,14 @@ const SAMPLE: usize = 20;
 pub fn measure(swarm: &mut Swarm<'_>, meter: &mut Meter, row: &mut Row) -> Result<()> {
     let age = Duration::from_secs_f64((now() - swarm.ready_at().unwrap_or(0.0)).max(0.0));
     swarm.watch(AFTER_START.saturating_sub(age))?;
-    let messaging = |pid| if swarm.fleet.contender == Contender::Signed { cpu::messaging(pid) } else { pid };
-    let pids: Vec<u32> = swarm.alive().map(|worker| messaging(worker.process.id())).collect();
-    let threads = || pids.iter().flat_map(|pid| cpu::of_threads(*pid)).collect::<HashMap<_, _>>();
+    let processes = |pid| match swarm.fleet.contender {
+        Contender::Python => cpu::family(pid),
+        Contender::Signed => vec![cpu::messaging(pid)],
+        _ => vec![pid],
+    };
+    let workers: Vec<Vec<u32>> = swarm.alive().map(|worker| processes(worker.process.id())).collect();
+    let threads =
+        || workers.iter().flatten().flat_map(|pid| cpu::of_threads(*pid)).collect::<HashMap<_, _>>();
 
     // Questions to the broker are outside the time in which its CPU time counts.
     let (asked, before) = (Instant::now(), traffic(swarm));
@@ -42,16 +47,23 @@ pub fn measure(swarm: &mut Swarm<'_>, meter: &mut Meter, row: &mut Row) -> Resul
     }
     let each = |at: usize| {
         let since = later.iter().map(|(id, used)| used[at] - earlier.get(id).map_or(0.0, |used| used[at]));
-        since.sum::<f64>() / seconds / pids.len() as f64
+        since.sum::<f64>() / seconds / workers.len() as f64
     };
     row.put("wake-ups/s each", each(1));
     row.put("CPU ms/s each", each(0) * 1e3);
-    row.put("threads each", later.len() as f64 / pids.len() as f64);
-    row.put("MiB each", median(pids.iter().filter_map(|pid| cpu::resident_alone(*pid)).collect()));
-    row.put(
-        "PSS each",
-        median(pids.iter().rev().take(SAMPLE).filter_map(|pid| cpu::proportional(*pid)).collect()),
-    );
+    row.put("threads each", later.len() as f64 / workers.len() as f64);
+    let memory = |sample, of: fn(u32) -> Option<f64>| {
+        median(
+            workers
+                .iter()
+                .rev()
+                .take(sample)
+                .filter_map(|pids| pids.iter().map(|pid| of(*pid)).sum::<Option<f64>>())
+                .collect(),
+        )
+    };
+    row.put("MiB each", memory(workers.len(), cpu::resident_alone));
+    row.put("PSS each", memory(SAMPLE, cpu::proportional));
     row.put("broker CPU %", broker_share * 1e2);
     row.put("broker MiB", swarm.server.memory());
     meter.stop(swarm, now());

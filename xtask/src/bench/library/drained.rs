@@ -2,12 +2,12 @@
 
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use celeriac_testkit::{Python, Redis, TempDir};
 
 use super::package::{self, Broker, Library, finish};
 use crate::bench::cpu;
-use crate::bench::driver::{Figures, Row};
+use crate::bench::driver::Row;
 
 /// Tasks that run at once.
 pub const CONCURRENCIES: [u32; 2] = [100, 8];
@@ -32,7 +32,42 @@ const CONTENDERS: [Contender; 6] = [
 pub fn row(broker: Broker, concurrency: u32, count: u32) -> Row<'static> {
     let contenders = CONTENDERS.map(|contender| (contender.name(), contender));
     let name = format!("{}-{concurrency}", broker.name());
-    Row::new(name, contenders, move |contender| drain(*contender, broker, [count, concurrency]))
+    Row::new(name, contenders, move |contender| {
+        let Drained { seconds, cpu, .. } = drain(*contender, broker, "drain", [count, concurrency])?;
+        Ok(vec![("tasks/s", 1.0 / seconds), ("CPU a task, us", cpu * 1e6)])
+    })
+}
+
+/// What a task costs a tuned apalis, and celeriac with its defaults.
+pub fn costs(broker: Broker, count: u32) -> Row<'static> {
+    let contenders = [CONTENDERS[1], CONTENDERS[2]].map(|contender| (contender.name(), contender));
+    let measure = move |contender: &Contender| {
+        let Drained { allocations, allocated, calls, bytes, .. } =
+            drain(*contender, broker, "count", [count, CONCURRENCIES[0]])?;
+        let (calls_name, bytes_name) = match broker {
+            Broker::Redis => ("Redis's commands", "bytes to and from it"),
+            Broker::Sqlite => ("reads and writes", "bytes written"),
+        };
+        Ok(vec![
+            ("allocations", allocations),
+            ("their bytes", allocated),
+            (calls_name, calls),
+            (bytes_name, bytes),
+        ])
+    };
+    Row::new(format!("costs-{}", broker.name()), contenders, measure).once()
+}
+
+/// The figures of one task.
+struct Drained {
+    /// From the first task until the worker has stopped.
+    seconds: f64,
+    /// With that of Redis.
+    cpu: f64,
+    allocations: f64,
+    allocated: f64,
+    calls: f64,
+    bytes: f64,
 }
 
 #[derive(Clone, Copy)]
@@ -58,22 +93,46 @@ impl Contender {
     }
 }
 
-/// Measures from the first task until the worker has stopped. The CPU time includes that of Redis.
-fn drain(contender: Contender, broker: Broker, numbers @ [count, _]: [u32; 2]) -> Result<Figures> {
+fn drain(
+    contender: Contender,
+    broker: Broker,
+    what: &str,
+    numbers @ [count, _]: [u32; 2],
+) -> Result<Drained> {
     let queue = Queue::new(broker);
     finish(&contender.command("fill", &queue.url(), numbers))?;
     if let (Queue::Redis(server), Library::Apalis) = (&queue, contender.library) {
         server.cli(&["EVAL", PROMOTE, "0"]);
     }
+    if let Queue::Redis(server) = &queue {
+        server.cli(&["CONFIG", "RESETSTAT"]);
+    }
     let used = || cpu::of_ended_children() + queue.cpu();
     let before = used();
-    let seconds: f64 = finish(&contender.command("drain", &queue.url(), numbers))?.trim().parse()?;
+    let report = finish(&contender.command(what, &queue.url(), numbers))?;
     let cpu = used() - before;
+    let figures = report.split_whitespace().map(str::parse).collect::<Result<Vec<f64>, _>>()?;
+    let [seconds, calls, bytes, allocations, allocated] = figures[..] else {
+        bail!("unexpected report: {report}")
+    };
+    let [calls, bytes] = match &queue {
+        Queue::Redis(server) => traffic(server),
+        Queue::Sqlite(_) => [calls, bytes],
+    };
     let (left, stored) = queue.left_and_stored(contender)?;
     ensure!(left == 0, "{left} tasks are not acknowledged");
     ensure!(!contender.results || stored == count, "{stored} of {count} results are stored");
-    let count = f64::from(count);
-    Ok(vec![("tasks/s", count / seconds), ("CPU a task, us", cpu / count * 1e6)])
+    let [seconds, cpu, allocations, allocated, calls, bytes] =
+        [seconds, cpu, allocations, allocated, calls, bytes].map(|total| total / f64::from(count));
+    Ok(Drained { seconds, cpu, allocations, allocated, calls, bytes })
+}
+
+/// The commands, also those inside scripts, and the bytes in both directions.
+fn traffic(server: &Redis) -> [f64; 2] {
+    let info = server.cli(&["INFO", "stats"]);
+    let field =
+        |name| info.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or(f64::NAN);
+    [field("total_commands_processed:"), field("total_net_input_bytes:") + field("total_net_output_bytes:")]
 }
 
 /// A broker for one round.
