@@ -121,6 +121,7 @@ impl<'a> Removal<'a> {
         if self.fate == (Fate::Return { is_forced: false }) {
             self.wait_for_workers().await?;
         }
+        let begun = Instant::now();
         let query = match &self.filter.key {
             Some(key) => Query { named: self.client.lanes_of(key).await?, ..Query::default() },
             None => Query { lanes: u32::MAX, ..Query::default() },
@@ -131,23 +132,25 @@ impl<'a> Removal<'a> {
         let chosen = holders.filter(|entry| self.chooses(entry, &backlogs)).map(|entry| entry.id).collect();
         self.remove(chosen).await?;
         for lane in lanes {
-            // Tasks that arrive meanwhile stay, or this might never end.
             let (mut unseen, mut offset) = (lane.waiting, 0);
             while unseen > 0 {
                 if is_stopping() {
                     return Err(Error::Refused("interrupted".to_owned()));
                 }
-                let entries = unseen.min(PAGE.into()) as u32;
-                let query = Query { named: vec![lane.name.clone()], entries, offset, ..Query::default() };
+                let query =
+                    Query { named: vec![lane.name.clone()], entries: PAGE, offset, ..Query::default() };
+                let elapsed = begun.elapsed().as_secs_f64();
                 let Listing { mut lanes, backlogs, .. } = self.client.own_limited(query).await?;
-                let next = lanes.pop().map(|lane| lane.next).unwrap_or_default();
+                let mut next = lanes.pop().map(|lane| lane.next).unwrap_or_default();
+                // Tasks that arrive meanwhile stay, or this might never end. They can stand before the others.
+                next.retain(|entry| entry.seconds >= elapsed);
                 let chosen: Vec<_> = next
                     .iter()
                     .filter(|entry| self.chooses(entry, &backlogs))
                     .map(|entry| entry.id.clone())
                     .collect();
                 offset += (next.len() - chosen.len()) as u64;
-                unseen = if next.is_empty() { 0 } else { unseen - next.len() as u64 };
+                unseen = if next.is_empty() { 0 } else { unseen.saturating_sub(next.len() as u64) };
                 self.remove(chosen).await?;
             }
         }
@@ -232,5 +235,61 @@ impl<'a> Removal<'a> {
             Ok(Err(error)) => Err(error.into()),
             Err(_) => Err(Error::Refused(format!("the broker has not confirmed a task in {CONFIRMATION:?}"))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Once;
+
+    use celeriac_limits::{Keys, Offer, Rule, Source, Want};
+    use celeriac_testkit::TempDir;
+
+    use super::*;
+
+    /// Stores a task as a worker in another process does.
+    fn store_task(url: &str, id: &str, rank: u8) {
+        let offer = Offer {
+            delivery: id.to_owned(),
+            id: id.to_owned(),
+            is_redelivered: false,
+            task_id: id.to_owned(),
+            source: Source { queue: "celery".to_owned(), task: "sync".to_owned(), tag: None },
+            keys: Keys { lane: "concurrency:crm".to_owned(), ..Keys::default() },
+            rank,
+            expires_in: None,
+            age: 0.0,
+            parent: None,
+            overrides: None,
+            follows: None,
+            row: None,
+            message: id.to_owned().into(),
+        };
+        let mut worker = Store::new(url).unwrap().client("worker");
+        let wants =
+            vec![Want { source: offer.source.clone(), rule: Rule { concurrency: 1, interval: 0 }, count: 0 }];
+        let request = Exchange { wants, offers: vec![offer], ..Exchange::default() };
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        std::thread::spawn(move || runtime().block_on(worker.exchange(request))).join().unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_task_is_removed_although_a_new_one_passes_it() {
+        let folder = TempDir::new();
+        let url = format!("sqlite:///{}", folder.path().join("limits.db").display());
+        let app = celeriac::App::builder("test").broker("memory://removal").limits_url(&url).build().unwrap();
+        let (store, client) = (app.limit_store().unwrap(), Client::from(app));
+        store_task(&url, "old", 1);
+
+        let (filter, arrival) = (Filter { all_brokers: true, ..Filter::default() }, Once::new());
+        let before_each_page = || {
+            arrival.call_once(|| store_task(&url, "urgent", 0));
+            false
+        };
+        Removal::new(&client, &store, &filter, Fate::Delete).run(before_each_page).await.unwrap();
+
+        assert!(arrival.is_completed());
+        let left = store.list(Query { lanes: 1, entries: 2, ..Query::default() }).await.unwrap();
+        assert!(left.lanes.iter().flat_map(|lane| &lane.next).all(|entry| entry.id != "old"), "{left:?}");
     }
 }
