@@ -118,6 +118,12 @@ fn the_guarantees_hold_for_100_more() {
     check(100..200);
 }
 
+/// Those of the tier `long` that have found a fault.
+#[test]
+fn the_guarantees_hold_for_telling_seeds() {
+    check([423, 856, 877].into_iter());
+}
+
 mod long {
     #[test]
     fn the_guarantees_hold_for_800_more() {

@@ -70,8 +70,11 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
             }
         }
         if was_lost {
+            // A task that came after the reconnect has not met the fault.
+            let current = consumer.lifecycle.state().consumes().then(|| history.connection());
+            let later = limiter.permits.take_ended().into_iter();
             spoiled.extend(
-                limiter.permits.take_ended().into_iter().filter(|info| info.progress.may_be_spoiled()),
+                later.filter(|info| Some(info.connection) != current && info.progress.may_be_spoiled()),
             );
         }
         for info in spoiled {

@@ -41,6 +41,8 @@ pub struct RequestInfo {
     pub(crate) key: Option<MessageKey>,
     /// A second delivery of its message, received while it runs.
     pub(crate) redelivered: Redelivered,
+    /// The connection that the worker had when it received the task.
+    pub(crate) connection: u32,
     /// What is announced of it, and the event that waits for its start.
     pub(crate) announced: Mutex<(Announced, Option<SendEvent>)>,
     /// The bytes of a compressed body, for an executor in another process.
@@ -89,6 +91,7 @@ impl RequestInfo {
             termination: Termination::default(),
             key,
             redelivered: Redelivered::new(connection),
+            connection,
             announced: Mutex::default(),
             decompressed: None,
             measurement,
