@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::env;
 
 use super::meter::Cost::{self, Connections, Deliveries, Kilobytes, News, Requests, WakeUps};
-use super::storms::{self, Report, Storm, part, total};
+use super::storms::{self, MINUTE, Report, Storm, part, total};
 use super::system;
 
 const COSTS: [Cost; 6] = [Requests, Deliveries, Kilobytes, News, Connections, WakeUps];
@@ -88,7 +88,11 @@ fn check(storm: Storm, sizes: [usize; 2], keeps_revokes: bool) {
         // Each worker must hear the changes of the roster. The leader sends few a second, however large the fleet is.
         let changes = reports.each_ref().map(|report| part(&report.costs, Deliveries, "change"));
         let news = if matches!(cost, Deliveries | WakeUps) { changes[1] - changes[0] } else { 0.0 };
-        if large > small + news + budget * NOISE {
+        // Heartbeats begin when a fleet has settled, so one that settles sooner has more of them in its minute.
+        let sooner = f64::from(reports[0].unrest.saturating_sub(reports[1].unrest)) / f64::from(MINUTE);
+        let heartbeats = reports.each_ref().map(|report| part(&report.costs, cost, "worker.heartbeat"));
+        let at_rest = (heartbeats[1] - heartbeats[0]).clamp(0.0, BUDGETS[0].1[cost as usize] * sooner);
+        if large > small + news + at_rest + budget * NOISE {
             broken.push(format!("{cost:?} grow from {small:.2} to {large:.2}"));
         }
     }

@@ -12,7 +12,7 @@ use super::meter::{Cost, Costs};
 use super::plan::{Call, LOST_AFTER, Outcome, SECOND, Time};
 
 /// The seconds of a measurement, within which the fleet has to settle.
-const MINUTE: u32 = 60;
+pub const MINUTE: u32 = 60;
 /// After this time, a fleet on a broker without a limit has settled.
 const CALM: Duration = Duration::from_secs(10);
 /// The long tasks of a busy worker.
