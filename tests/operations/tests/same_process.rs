@@ -78,13 +78,6 @@ fn compare(pool: &str, more: &str) {
 }
 
 #[test]
-fn in_the_other_pools() {
-    for pool in ["solo", "threads", "gevent", "eventlet"] {
-        compare(pool, "");
-    }
-}
-
-#[test]
 fn with_a_request_class_of_the_app() {
     compare("prefork", OWN_REQUEST);
 }
@@ -233,6 +226,13 @@ mod ci {
         let manual = fs::read_to_string(workspace_root().join("docs/reference/processes.md")).unwrap();
         for (row, _) in DIFFERENCES {
             assert!(manual.contains(&format!("\n| {row} |")), "{row}");
+        }
+    }
+
+    #[test]
+    fn in_the_other_pools() {
+        for pool in ["solo", "threads", "gevent", "eventlet"] {
+            compare(pool, "");
         }
     }
 }

@@ -115,16 +115,6 @@ fn threads_that_compete_for_the_gil_go_on() {
 }
 
 #[test]
-fn a_question_starts_no_collection_that_deadlocks_the_task() {
-    let project = Project::on_redis(APP);
-    let worker = worker(&project, "prefork");
-    start(&project, &["litter"]);
-    project.in_app("for _ in range(3): app.control.broadcast('stacks', reply=True, limit=1, timeout=60)");
-    project.release("stuck");
-    worker.wait_for_line("litter[litter] succeeded", DEADLINE);
-}
-
-#[test]
 fn a_setting_leaves_a_child_with_one_thread() {
     for (setting, threads) in [("true", "2"), ("false", "1")] {
         let project = Project::on_redis(APP).with("CELERIAC_LIVE_STACKS", setting);
@@ -161,5 +151,15 @@ mod ci {
     #[test]
     fn the_default_pool_shows_the_stack_of_each_task() {
         check_pool(&Project::on_redis(APP), "prefork");
+    }
+
+    #[test]
+    fn a_question_starts_no_collection_that_deadlocks_the_task() {
+        let project = Project::on_redis(APP);
+        let worker = worker(&project, "prefork");
+        start(&project, &["litter"]);
+        project.in_app("for _ in range(3): app.control.broadcast('stacks', reply=True, limit=1, timeout=60)");
+        project.release("stuck");
+        worker.wait_for_line("litter[litter] succeeded", DEADLINE);
     }
 }

@@ -48,25 +48,25 @@ mod ci {
     fn a_stalled_log_does_not_silence_a_python_app() {
         survives_a_stalled_log(&Project::on_rabbitmq(APP), Program::Celeriac);
     }
+
+    #[test]
+    fn a_worker_exits_although_its_log_has_stalled() {
+        let project = Project::on_redis(APP);
+        let (worker, _reader) = with_stalled_log(&project, Program::Hello);
+        stop(&worker);
+    }
+
+    #[test]
+    fn pickled_commands_do_not_wait_for_a_main_process_that_is_stuck_in_its_log() {
+        let project = Project::on_redis(APP).with("OWN_LOGGING", "1").with("SERIALIZER", "pickle");
+        let _processes = with_stalled_log(&project, Program::Celeriac);
+        project.in_app("show_life()");
+    }
 }
 
 #[test]
 fn a_stalled_log_does_not_silence_a_rust_worker() {
     survives_a_stalled_log(&Project::on_redis(APP), Program::Hello);
-}
-
-#[test]
-fn pickled_commands_do_not_wait_for_a_main_process_that_is_stuck_in_its_log() {
-    let project = Project::on_redis(APP).with("OWN_LOGGING", "1").with("SERIALIZER", "pickle");
-    let _processes = with_stalled_log(&project, Program::Celeriac);
-    project.in_app("show_life()");
-}
-
-#[test]
-fn a_worker_exits_although_its_log_has_stalled() {
-    let project = Project::on_redis(APP);
-    let (worker, _reader) = with_stalled_log(&project, Program::Hello);
-    stop(&worker);
 }
 
 #[test]

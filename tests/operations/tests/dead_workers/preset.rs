@@ -95,18 +95,6 @@ fn a_late_task_that_hangs_runs_again_after_the_visibility_timeout() {
 }
 
 #[test]
-fn a_redelivery_does_not_wait_for_the_first_run() {
-    for project in [Project::on_rabbitmq(&super::confirming()), Project::on_redis(APP)] {
-        let mut project = project.with("CELERIAC_DELIVERY", "celery");
-        let (_worker, proxy) = project.twin_behind_proxy("2");
-        project.in_app("late.delay('task')");
-        project.wait_for_notes("task", 1);
-        proxy.cut();
-        assert_eq!(project.wait_for_notes("task", 2), ["began", "began"]);
-    }
-}
-
-#[test]
 fn without_it_leases_last_for_five_minutes() {
     let project = Project::on_redis(APP);
     let _worker = project.twin("1");
@@ -123,5 +111,21 @@ fn a_wrong_value_is_refused() {
             .iter()
             .all(|part| ended.stderr.contains(part));
         assert!(ended.code != Some(0) && is_clear, "{}", ended.stderr);
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn a_redelivery_does_not_wait_for_the_first_run() {
+        for project in [Project::on_rabbitmq(&crate::dead_workers::confirming()), Project::on_redis(APP)] {
+            let mut project = project.with("CELERIAC_DELIVERY", "celery");
+            let (_worker, proxy) = project.twin_behind_proxy("2");
+            project.in_app("late.delay('task')");
+            project.wait_for_notes("task", 1);
+            proxy.cut();
+            assert_eq!(project.wait_for_notes("task", 2), ["began", "began"]);
+        }
     }
 }

@@ -99,18 +99,6 @@ fn it_outlasts_the_data_of_redis() {
 }
 
 #[test]
-fn one_that_ignores_its_result_does_not_wait_for_the_store() {
-    let mut project = Project::on_redis(APP).with("SETTINGS", r#"{"task_ignore_result": true}"#);
-    let (backend, store) = project.distant_backend(Duration::ZERO);
-    project.backend = backend;
-    let holder = worker(&project, Program::Celeriac, "holder", "-c 1");
-    store.stall(true);
-    project.send("for number in range(3): quick.apply_async([number], countdown=1)");
-    project.wait_for_notes("quick", 3);
-    assert!(store.connections().is_empty(), "{}", holder.log());
-}
-
-#[test]
 fn it_is_forgotten_if_the_broker_has_given_it_to_another_worker() {
     for project in [Project::on_rabbitmq(APP), Project::on_redis(APP).with("CELERIAC_LOST_AFTER", "5")] {
         let (holder, network) = distant_worker(&project, "-c 1");
@@ -148,5 +136,21 @@ fn the_preset_celery_takes_no_more_of_them_from_a_quorum_queue_than_celery() {
         wait_until_received(&holder, count);
         project.in_app("time.sleep(5)");
         assert_eq!(places(&project, "celery"), expected);
+    }
+}
+
+mod ci {
+    use super::*;
+
+    #[test]
+    fn one_that_ignores_its_result_does_not_wait_for_the_store() {
+        let mut project = Project::on_redis(APP).with("SETTINGS", r#"{"task_ignore_result": true}"#);
+        let (backend, store) = project.distant_backend(Duration::ZERO);
+        project.backend = backend;
+        let holder = worker(&project, Program::Celeriac, "holder", "-c 1");
+        store.stall(true);
+        project.send("for number in range(3): quick.apply_async([number], countdown=1)");
+        project.wait_for_notes("quick", 3);
+        assert!(store.connections().is_empty(), "{}", holder.log());
     }
 }

@@ -109,16 +109,20 @@ def patient():
     assert!(log.split("Hard time limit").next().unwrap().contains("Soft time limit (3s)"), "{log}");
 }
 
-#[test]
-fn an_error_in_a_hook_does_not_end_a_worker_of_the_pool_solo() {
-    let failing = "
+mod ci {
+    use super::*;
+
+    #[test]
+    fn an_error_in_a_hook_does_not_end_a_worker_of_the_pool_solo() {
+        let failing = "
 @app.task(acks_late=True, on_failure=lambda *_: {}['key'])
 def failing():
     raise ValueError";
-    let project = Project::on_redis(&format!("{APP}{OWN_REQUEST}{failing}"));
-    let solo = worker(&project, Program::Celeriac, "solo", "-P solo -c 1 --prefetch-multiplier 1");
-    project.send("failing.delay(); quick.delay(0)");
-    project.wait_for_notes("quick", 1);
-    stop(&solo);
-    assert!(solo.log().contains("KeyError"), "{}", solo.log());
+        let project = Project::on_redis(&format!("{APP}{OWN_REQUEST}{failing}"));
+        let solo = worker(&project, Program::Celeriac, "solo", "-P solo -c 1 --prefetch-multiplier 1");
+        project.send("failing.delay(); quick.delay(0)");
+        project.wait_for_notes("quick", 1);
+        stop(&solo);
+        assert!(solo.log().contains("KeyError"), "{}", solo.log());
+    }
 }

@@ -57,23 +57,6 @@ fn they_know_each_other() {
     assert_eq!(redis_cli(&project.broker, &["HKEYS", "celeriac.queues"]), "celery");
 }
 
-#[test]
-fn the_reply_to_a_caller_that_has_died_expires() {
-    let project = Project::on_redis("");
-    let _worker = project.ours("one", &["--without-mingle"]);
-    project.client(
-        "import os, kombu.pidbox
-kombu.pidbox.Mailbox._collect = lambda *_, **__: os._exit(0)
-app.control.ping(timeout=60)",
-    );
-    let list = eventually(DEADLINE, "the reply", || {
-        let keys = redis_cli(&project.broker, &["KEYS", "*-*.reply.celery.pidbox"]);
-        keys.lines().next().map(str::to_owned)
-    });
-    let seconds: i64 = redis_cli(&project.broker, &["TTL", &list]).parse().unwrap();
-    assert!((1..=300).contains(&seconds), "{seconds}");
-}
-
 /// A worker with all features uses two sockets.
 #[test]
 fn a_worker_has_two_sockets() {
@@ -163,5 +146,22 @@ print(sorted({kind for kind in seen if kind.startswith('task-')}))
         assert_eq!(project.client(script).trim(), "['task-received', 'task-started', 'task-succeeded']");
         worker.signal(Signal::TERM);
         assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
+    }
+
+    #[test]
+    fn the_reply_to_a_caller_that_has_died_expires() {
+        let project = Project::on_redis("");
+        let _worker = project.ours("one", &["--without-mingle"]);
+        project.client(
+            "import os, kombu.pidbox
+kombu.pidbox.Mailbox._collect = lambda *_, **__: os._exit(0)
+app.control.ping(timeout=60)",
+        );
+        let list = eventually(DEADLINE, "the reply", || {
+            let keys = redis_cli(&project.broker, &["KEYS", "*-*.reply.celery.pidbox"]);
+            keys.lines().next().map(str::to_owned)
+        });
+        let seconds: i64 = redis_cli(&project.broker, &["TTL", &list]).parse().unwrap();
+        assert!((1..=300).contains(&seconds), "{seconds}");
     }
 }

@@ -106,14 +106,18 @@ fn a_task_past_a_limit_fails_with_an_error_that_names_it() {
     }
 }
 
-#[test]
-fn inspect_shows_large_arguments() {
-    let project = Project::on_redis(APP);
-    let worker = project.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
-    project.send("count.delay([b'a', 1] * 50_000, gate='never')");
-    worker.wait_for_line("] received", DEADLINE);
-    project.in_app(
-        "while not (tasks := app.control.inspect(timeout=TIMEOUT, limit=1).active().popitem()[1]): pass\n\
-         assert (tasks[0]['args'], tasks[0]['kwargs']) == ([[b'a', 1] * 50_000], {'gate': 'never'})",
-    );
+mod ci {
+    use super::*;
+
+    #[test]
+    fn inspect_shows_large_arguments() {
+        let project = Project::on_redis(APP);
+        let worker = project.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
+        project.send("count.delay([b'a', 1] * 50_000, gate='never')");
+        worker.wait_for_line("] received", DEADLINE);
+        project.in_app(
+            "while not (tasks := app.control.inspect(timeout=TIMEOUT, limit=1).active().popitem()[1]): pass\n\
+             assert (tasks[0]['args'], tasks[0]['kwargs']) == ([[b'a', 1] * 50_000], {'gate': 'never'})",
+        );
+    }
 }
