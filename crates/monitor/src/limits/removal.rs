@@ -132,8 +132,9 @@ impl<'a> Removal<'a> {
         let chosen = holders.filter(|entry| self.chooses(entry, &backlogs)).map(|entry| entry.id).collect();
         self.remove(chosen).await?;
         for lane in lanes {
-            let (mut unseen, mut offset) = (lane.waiting, 0);
-            while unseen > 0 {
+            // Without a bound on the entries that it reads, steady arrivals might never let it end.
+            let (mut budget, mut offset) = (3 * lane.waiting + 10 * u64::from(PAGE), 0);
+            while budget > 0 {
                 if is_stopping() {
                     return Err(Error::Refused("interrupted".to_owned()));
                 }
@@ -141,16 +142,18 @@ impl<'a> Removal<'a> {
                     Query { named: vec![lane.name.clone()], entries: PAGE, offset, ..Query::default() };
                 let elapsed = begun.elapsed().as_secs_f64();
                 let Listing { mut lanes, backlogs, .. } = self.client.own_limited(query).await?;
-                let mut next = lanes.pop().map(|lane| lane.next).unwrap_or_default();
-                // Tasks that arrive meanwhile stay, or this might never end. They can stand before the others.
-                next.retain(|entry| entry.seconds >= elapsed);
-                let chosen: Vec<_> = next
+                let page = lanes.pop().map(|lane| lane.next).unwrap_or_default();
+                // Tasks that arrive meanwhile stay. They can stand before the others.
+                let old: Vec<_> = page.iter().filter(|entry| entry.seconds >= elapsed).collect();
+                let chosen: Vec<_> = old
                     .iter()
                     .filter(|entry| self.chooses(entry, &backlogs))
                     .map(|entry| entry.id.clone())
                     .collect();
-                offset += (next.len() - chosen.len()) as u64;
-                unseen = if next.is_empty() { 0 } else { unseen.saturating_sub(next.len() as u64) };
+                // A new task may start before the next page, so the offset counts it only if it has to.
+                let read = if old.is_empty() { page.len() } else { old.len() };
+                offset += (read - chosen.len()) as u64;
+                budget = if page.len() < PAGE as usize { 0 } else { budget.saturating_sub(read as u64) };
                 self.remove(chosen).await?;
             }
         }
@@ -247,14 +250,15 @@ mod tests {
 
     use super::*;
 
-    /// Stores a task as a worker in another process does.
-    fn store_task(url: &str, id: &str, rank: u8) {
-        let offer = Offer {
-            delivery: id.to_owned(),
-            id: id.to_owned(),
+    /// Stores tasks as a worker in another process does. Their ids begin with `name`.
+    fn store_tasks(url: &str, name: &str, count: u32, rank: u8) {
+        let source = Source { queue: "celery".to_owned(), task: "sync".to_owned(), tag: None };
+        let offer = |id: String| Offer {
+            delivery: id.clone(),
+            id: id.clone(),
             is_redelivered: false,
-            task_id: id.to_owned(),
-            source: Source { queue: "celery".to_owned(), task: "sync".to_owned(), tag: None },
+            task_id: id.clone(),
+            source: source.clone(),
             keys: Keys { lane: "concurrency:crm".to_owned(), ..Keys::default() },
             rank,
             expires_in: None,
@@ -263,33 +267,38 @@ mod tests {
             overrides: None,
             follows: None,
             row: None,
-            message: id.to_owned().into(),
+            message: id.into(),
         };
+        let offers = (0..count).map(|number| offer(format!("{name}{number}"))).collect();
+        let wants = vec![Want { source, rule: Rule { concurrency: 1, interval: 0 }, count: 0 }];
+        let request = Exchange { wants, offers, ..Exchange::default() };
         let mut worker = Store::new(url).unwrap().client("worker");
-        let wants =
-            vec![Want { source: offer.source.clone(), rule: Rule { concurrency: 1, interval: 0 }, count: 0 }];
-        let request = Exchange { wants, offers: vec![offer], ..Exchange::default() };
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         std::thread::spawn(move || runtime().block_on(worker.exchange(request))).join().unwrap().unwrap();
     }
 
     #[tokio::test]
-    async fn a_task_is_removed_although_a_new_one_passes_it() {
-        let folder = TempDir::new();
-        let url = format!("sqlite:///{}", folder.path().join("limits.db").display());
-        let app = celeriac::App::builder("test").broker("memory://removal").limits_url(&url).build().unwrap();
-        let (store, client) = (app.limit_store().unwrap(), Client::from(app));
-        store_task(&url, "old", 1);
+    async fn tasks_are_removed_although_new_ones_pass_them() {
+        for (old, urgent) in [(1, 1), (PAGE + 50, PAGE + 20)] {
+            let folder = TempDir::new();
+            let url = format!("sqlite:///{}", folder.path().join("limits.db").display());
+            let app =
+                celeriac::App::builder("test").broker("memory://removal").limits_url(&url).build().unwrap();
+            let (store, client) = (app.limit_store().unwrap(), Client::from(app));
+            store_tasks(&url, "old", old, 1);
 
-        let (filter, arrival) = (Filter { all_brokers: true, ..Filter::default() }, Once::new());
-        let before_each_page = || {
-            arrival.call_once(|| store_task(&url, "urgent", 0));
-            false
-        };
-        Removal::new(&client, &store, &filter, Fate::Delete).run(before_each_page).await.unwrap();
+            let (filter, arrival) = (Filter { all_brokers: true, ..Filter::default() }, Once::new());
+            let before_each_page = || {
+                arrival.call_once(|| store_tasks(&url, "urgent", urgent, 0));
+                false
+            };
+            Removal::new(&client, &store, &filter, Fate::Delete).run(before_each_page).await.unwrap();
 
-        assert!(arrival.is_completed());
-        let left = store.list(Query { lanes: 1, entries: 2, ..Query::default() }).await.unwrap();
-        assert!(left.lanes.iter().flat_map(|lane| &lane.next).all(|entry| entry.id != "old"), "{left:?}");
+            assert!(arrival.is_completed());
+            let left =
+                store.list(Query { lanes: 1, entries: old + urgent, ..Query::default() }).await.unwrap();
+            let mut ids = left.lanes.iter().flat_map(|lane| &lane.next).map(|entry| &entry.id);
+            assert_eq!(ids.find(|id| id.starts_with("old")), None);
+        }
     }
 }
