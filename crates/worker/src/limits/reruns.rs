@@ -44,8 +44,10 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
     let history = &consumer.requests.acknowledged;
     let mut count = 0_u64;
     let mut kept = VecDeque::<Counted>::new();
+    let mut uncounted = Vec::new();
     loop {
-        let ended = limiter.permits.take_ended();
+        uncounted.extend(limiter.permits.take_ended());
+        let ended = std::mem::take(&mut uncounted);
         let connection = history.connection();
         let first_spoiled = ended.iter().find(|info| info.progress.may_be_spoiled());
         let (mut has_failed, mut pauses) = (false, Backoff::new(CHECK, LONGEST_RETRY));
@@ -70,12 +72,15 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> Infallible 
             }
         }
         if was_lost {
-            // A task that came after the reconnect has not met the fault.
+            // A task that came after the reconnect has not met the fault. The next stamp counts it.
             let current = consumer.lifecycle.state().consumes().then(|| history.connection());
-            let later = limiter.permits.take_ended().into_iter();
-            spoiled.extend(
-                later.filter(|info| Some(info.connection) != current && info.progress.may_be_spoiled()),
-            );
+            for info in limiter.permits.take_ended() {
+                if Some(info.connection) == current {
+                    uncounted.push(info);
+                } else if info.progress.may_be_spoiled() {
+                    spoiled.push(info);
+                }
+            }
         }
         for info in spoiled {
             send_again(consumer, &info).await;
