@@ -358,7 +358,8 @@ def comparison():
     go("compare")
     expect(page.locator("#groups")).to_contain_text("celeriac 0.")
     expect(page.locator("#groups")).to_contain_text("Celery 5.")
-    expect(row("name:invoices.sign").locator(".state")).to_have_text("worse")
+    # Here the old group lacks old@web-3, because others share a queue with celeriac's workers and it does not.
+    expect(row("name:invoices.sign").locator(".state")).to_have_text("maybe worse")
     page.get_by_label("New workers").fill("new@*")
     page.get_by_label("Old workers").fill("old@*")
     press("Compare")
