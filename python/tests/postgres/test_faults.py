@@ -49,10 +49,14 @@ class Faults(Case):
         receive = self.consume(connection, prefetch_count=2)
         self.send(connection, "kept")
         kept = receive()
-        for fault in (
-            lambda: self.sql("SELECT @.lapse(id) FROM @.owner"),
-            lambda: (self.sql("UPDATE @.owner SET server_started_at = now()"), self.cut()),
-        ):
+
+        def restart():
+            # A poll in between would meet two faults in a row, which is an outage.
+            with connection.default_channel.broker.server.lock:
+                self.sql("UPDATE @.owner SET server_started_at = now()")
+                self.cut()
+
+        for fault in (lambda: self.sql("SELECT @.lapse(id) FROM @.owner"), restart):
             fault()
             self.send(connection, "next")
             message = receive()
