@@ -1,9 +1,10 @@
 """The tasks of `basic`, whose answers wait for each other however slow the machine is."""
 
-from importlib import import_module
+from unittest.mock import patch
 
 from basic import app
 
 __all__ = ["app"]
 
-import_module("celeriac.child").HOLD = 60 * 10**9
+# Unlike an assignment, it fails when the constant has moved.
+patch("celeriac.jobs.HOLD", 60 * 10**9).start()
