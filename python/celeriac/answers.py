@@ -41,7 +41,7 @@ def answer(token, returned, value, since, rss, exit_state="exit"):
 
 def doubt(since: int) -> tuple[bool, ...]:
     """The end of the answer for a job that has sent something: whether that may be lost."""
-    return (sends.last_unconfirmed > since,) if sends.last > since else ()
+    return (sends.may_be_lost(since),) if sends.last > since else ()
 
 
 def sent(answer: tuple[Any, ...]) -> tuple[Any, ...]:

@@ -22,22 +22,34 @@ def install(packets: wire.Packets | None) -> None:
     messenger = packets
 
     def publish(producer: Any, *args: Any, **kwargs: Any) -> Any:
-        # Protocol 1 has the fields in its body.
-        for fields in (kwargs.get("headers"), *args[:1]):
-            if isinstance(fields, dict) and fields.get("retries"):
-                announce_retry(fields.get("id"), fields.get("eta"))
-        return full.wait_for_room(producer, partial(send, producer, args, kwargs))
+        fields = fields_of_task(args, kwargs)
+        if fields.get("retries"):
+            announce_retry(fields["id"], fields.get("eta"))
+        return full.wait_for_room(producer, partial(send, producer, args, kwargs, call_of(fields)))
 
-    def send(producer: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        is_confirmed = False
+    def send(producer: Any, args: tuple[Any, ...], kwargs: dict[str, Any], call: str | None) -> Any:
         try:
             answer = original(producer, *args, **kwargs)
-            is_confirmed = (connection := producer.connection) is not None and sends.are_confirmed(connection)
-            return answer
-        finally:
-            sends.note(is_confirmed)
+            sends.note((connection := producer.connection) is not None and sends.are_confirmed(connection), call)
+        except BaseException:
+            sends.note_failure(call)
+            raise
+        return answer
 
     original = replace_once(Producer, publish)
+
+
+def fields_of_task(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+    """The headers, or the body in protocol 1. Other messages have none."""
+    for fields in (kwargs.get("headers"), *args[:1]):
+        if isinstance(fields, dict) and "id" in fields and "task" in fields:
+            return fields
+    return {}
+
+
+def call_of(fields: dict[str, Any]) -> str | None:
+    """A retry or a replacement has the id of its task."""
+    return f"{fields['task']} {fields['id']} {fields.get('retries')}" if fields else None
 
 
 def announce_retry(task_id: Any, eta: Any) -> None:

@@ -10,13 +10,35 @@ from typing import Any
 
 #: When the last message was sent, and the last message or result that its server has not confirmed.
 last = last_unconfirmed = 0
+#: When the send of a call has failed, until another attempt sends it. Celery 5.7 makes these for a workflow's next step.
+failed: dict[str, int] = {}
+MAX_FAILED = 64
 
 
-def note(is_confirmed: bool) -> None:
+def note(is_confirmed: bool, call: str | None = None) -> None:
+    """With `call`, this send makes up for the failed attempts to send that call."""
     global last, last_unconfirmed
     last = monotonic_ns()
     if not is_confirmed:
         last_unconfirmed = last
+    if call:
+        failed.pop(call, None)
+
+
+def note_failure(call: str | None) -> None:
+    global last
+    if call and len(failed) < MAX_FAILED:
+        last = failed[call] = monotonic_ns()
+        return
+    older = list(failed)
+    note(is_confirmed=False)
+    for one in older:
+        failed.pop(one, None)
+
+
+def may_be_lost(since: int) -> bool:
+    """Whether a message or a result after that time is not confirmed."""
+    return max(list(failed.values()), default=0) > since or last_unconfirmed > since
 
 
 def are_confirmed(connection: Any) -> bool:
