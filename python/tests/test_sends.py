@@ -3,6 +3,7 @@
 import unittest
 
 from celeriac.messenger.sends import MAX_FAILED
+
 from tests.harness import Host, job
 
 

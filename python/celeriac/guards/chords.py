@@ -26,10 +26,15 @@ from ..compat.patch import replace_once
 from ..compat.policy import Policy
 from ..compat.private_names import CHORD_GUARD
 from .outage import OUTAGE
-from .repeats import is_random
+from .repeats import is_random, mark_body
 
 #: The seconds between two looks at a claim.
 PAUSE = 0.2
+#: A claim lasts for all the retries of `task_publish_retry_policy`: 21 s by default, but hours with many retries.
+#: After so many seconds, a waiting part shortens it.
+PATIENCE = 20.0
+#: The seconds that the claim then has left. A worker in Rust renews its own within them.
+SHORTENED_CLAIM = 10
 
 counts_once = waits_for_claims = False
 
@@ -62,13 +67,25 @@ def guard_claims(cls: type) -> None:
         # The main process counts a killed part, and must not wait.
         is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
         if waits_for_claims and request.group and (request.delivery_info or {}).get("redelivered") and not is_killed:
-            key = self.get_key_for_group(request.group, ".c")
-            while self.client.get(key) not in (None, b"done", "done"):
-                with OUTAGE.pausing_time_limits():
-                    time.sleep(PAUSE)
+            has_waited = wait_for_claim(self.client, self.get_key_for_group(request.group, ".c"))
+            if has_waited:
+                mark_body(request, self.app)
         return original(self, request, state, result, *args, **kwargs)
 
     original = replace_once(cls, on_chord_part_return)
+
+
+def wait_for_claim(client: Any, key: bytes) -> bool:
+    """Returns whether another run had the claim."""
+    has_waited, shortens_at = False, time.monotonic() + PATIENCE
+    while client.get(key) not in (None, b"done", "done"):
+        has_waited = True
+        if time.monotonic() >= shortens_at:
+            client.expire(key, SHORTENED_CLAIM)
+            shortens_at = time.monotonic() + PATIENCE
+        with OUTAGE.pausing_time_limits():
+            time.sleep(PAUSE)
+    return has_waited
 
 
 def guard_counter(cls: type, name: str, position: int) -> None:

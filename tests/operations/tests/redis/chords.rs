@@ -18,6 +18,39 @@ fn run(options: &[&str], script: &str) -> String {
     printed.trim().to_owned()
 }
 
+/// The worker that follows one which has died at this signal for a chord's body.
+fn after_a_kill_at(signal: &str) -> (Project, Process) {
+    let app = format!(
+        "{}
+@signals.{signal}.connect
+def die(**_):
+    if 'KILL_SENDER' in os.environ:
+        os.killpg(0, signal.SIGKILL)",
+        include_str!("../apps/noting.py")
+    );
+    // Celery 5.7 claims the body for as long as its retries may take, which is hours here.
+    let settings = r#"{"task_acks_late": true, "task_publish_retry_policy": {"max_retries": 9999}}"#;
+    let mut project = Project::on_redis(&app).with("SETTINGS", settings);
+    project.send("chord([quick.s(1), quick.s(2)], slow.s()).delay()");
+    project.variables.insert("KILL_SENDER", "1".to_owned());
+    let line = "worker -l info -c 1 --without-mingle --without-gossip";
+    Process::start(&project.line(Program::Celeriac, line)).wait(DEADLINE);
+    project.variables.remove("KILL_SENDER");
+    let worker = Process::start(&project.line(Program::Celeriac, line));
+    (project, worker)
+}
+
+#[test]
+fn the_early_return_of_a_part_that_was_killed_after_it_sent_the_body_runs_the_body_once() {
+    let (project, worker) = after_a_kill_at("after_task_publish");
+    if !project.has_celery_5_7() {
+        return celeriac_testkit::skip("needs Celery 5.7");
+    }
+    worker.wait_for_line("has succeeded before, so it does not run again", DEADLINE);
+    worker.signal(Signal::TERM);
+    assert_eq!(worker.wait(DEADLINE).code(), Some(0), "{}", worker.log());
+}
+
 /// This works whichever worker has finished the chord before.
 #[test]
 fn a_chord_may_be_sent_again() {
@@ -142,20 +175,7 @@ for inner in ours('echo'), chain(theirs('echo'), ours('echo')):
 
     #[test]
     fn the_early_return_of_a_part_that_was_killed_before_it_sent_the_body_ends_its_chord() {
-        let app = include_str!("../apps/noting.py").to_owned()
-            + "
-@signals.before_task_publish.connect
-def die(**_):
-    if 'KILL_SENDER' in os.environ:
-        os.killpg(0, signal.SIGKILL)";
-        // The claim of Celery 5.7 lasts twice as long as this timeout.
-        let settings = r#"{"task_acks_late": true, "result_chord_join_timeout": 5}"#;
-        let mut project = Project::on_redis(&app).with("SETTINGS", settings);
-        project.send("chord([quick.s(1), quick.s(2)], slow.s()).delay()");
-        project.variables.insert("KILL_SENDER", "1".to_owned());
-        let line = "worker -l info -c 1 --without-mingle --without-gossip";
-        Process::start(&project.line(Program::Celeriac, line)).wait(DEADLINE);
-        project.variables.remove("KILL_SENDER");
-        Process::start(&project.line(Program::Celeriac, line)).wait_for_line("Task proj.slow", DEADLINE);
+        let (_project, worker) = after_a_kill_at("before_task_publish");
+        worker.wait_for_line("Task proj.slow", DEADLINE);
     }
 }
