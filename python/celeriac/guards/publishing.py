@@ -25,14 +25,14 @@ def install(packets: wire.Packets | None) -> None:
         fields = fields_of_task(args, kwargs)
         if fields.get("retries"):
             announce_retry(fields["id"], fields.get("eta"))
-        return full.wait_for_room(producer, partial(send, producer, args, kwargs, call_of(fields)))
+        return full.wait_for_room(producer, partial(send, producer, args, kwargs, fields))
 
-    def send(producer: Any, args: tuple[Any, ...], kwargs: dict[str, Any], call: str | None) -> Any:
+    def send(producer: Any, args: tuple[Any, ...], kwargs: dict[str, Any], fields: dict[str, Any]) -> Any:
         try:
             answer = original(producer, *args, **kwargs)
-            sends.note((connection := producer.connection) is not None and sends.are_confirmed(connection), call)
+            sends.note((connection := producer.connection) is not None and sends.are_confirmed(connection), fields)
         except BaseException:
-            sends.note_failure(call)
+            sends.note_failure(fields)
             raise
         return answer
 
@@ -45,11 +45,6 @@ def fields_of_task(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, A
         if isinstance(fields, dict) and "id" in fields and "task" in fields:
             return fields
     return {}
-
-
-def call_of(fields: dict[str, Any]) -> str | None:
-    """A retry or a replacement has the id of its task."""
-    return f"{fields['task']} {fields['id']} {fields.get('retries')}" if fields else None
 
 
 def announce_retry(task_id: Any, eta: Any) -> None:

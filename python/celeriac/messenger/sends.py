@@ -10,26 +10,29 @@ from typing import Any
 
 #: When the last message was sent, and the last message or result that its server has not confirmed.
 last = last_unconfirmed = 0
-#: When the send of a call has failed, until another attempt sends it. Celery 5.7 makes these for a workflow's next step.
-failed: dict[str, int] = {}
+#: The messages whose last attempt has failed, and when, by the identity of their headers. Celery 5.7 tries the next
+#: step of a workflow again with the same object.
+failed: dict[int, tuple[int, Any]] = {}
+#: Nothing else removes a message whose sender has given up.
 MAX_FAILED = 64
 
 
-def note(is_confirmed: bool, call: str | None = None) -> None:
-    """With `call`, this send makes up for the failed attempts to send that call."""
+def note(is_confirmed: bool, headers: Any = None) -> None:
+    """It makes up for the failed attempts with these headers."""
     global last, last_unconfirmed
     last = monotonic_ns()
     if not is_confirmed:
         last_unconfirmed = last
-    if call:
-        failed.pop(call, None)
+    failed.pop(id(headers), None)
 
 
-def note_failure(call: str | None) -> None:
+def note_failure(headers: Any) -> None:
     global last
-    if call and len(failed) < MAX_FAILED:
-        last = failed[call] = monotonic_ns()
+    if headers and len(failed) < MAX_FAILED:
+        last = monotonic_ns()
+        failed[id(headers)] = last, headers
         return
+    # In this order, another thread sees each failure in at least one of the two places.
     older = list(failed)
     note(is_confirmed=False)
     for one in older:
@@ -38,7 +41,7 @@ def note_failure(call: str | None) -> None:
 
 def may_be_lost(since: int) -> bool:
     """Whether a message or a result after that time is not confirmed."""
-    return max(list(failed.values()), default=0) > since or last_unconfirmed > since
+    return any(time > since for time, _ in list(failed.values())) or last_unconfirmed > since
 
 
 def are_confirmed(connection: Any) -> bool:

@@ -25,9 +25,9 @@ patch.object(Channel, "_put", put).start()
 
 
 @app.task(name="send")  # type: ignore[untyped-decorator]
-def send(refused: int, ids: list[str]) -> None:
+def send(refused: int, queues: list[str]) -> None:
     global refusals
     refusals = refused
-    for task_id in ids:
+    for queue in queues:
         with suppress(OperationalError):
-            noop.apply_async(task_id=task_id, retry=False)
+            noop.apply_async(task_id="same", queue=queue, retry=False)
