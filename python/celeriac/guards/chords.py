@@ -10,6 +10,7 @@ django-celery-results does so with any part that is delivered twice, and then ne
 
 from __future__ import annotations
 
+import math
 import sys
 import time
 from typing import Any
@@ -55,7 +56,7 @@ def install(backend: Any) -> None:
 def follow(app: Any, rules: Policy) -> None:
     global counts_once, waits_for_claims
     counts_once = (rules.skips_repeats or rules.recovers) and not installed.lacks(CHORD_GUARD)
-    # With Celery's worker, a part returns after the visibility timeout, by which its claim has expired.
+    # With Celery's worker, a part returns after the visibility timeout, by which a usual claim has expired.
     has_leases = any(kind in str(app.conf.broker_read_url) for kind in ("postgres", "redis", "sentinel", "sqs"))
     waits_for_claims = has_leases and rules.returns_early
 
@@ -77,15 +78,16 @@ def guard_claims(cls: type) -> None:
 
 def wait_for_claim(client: Any, key: bytes) -> bool:
     """Returns whether another run had the claim."""
-    has_waited, shortens_at = False, time.monotonic() + PATIENCE
-    while client.get(key) not in (None, b"done", "done"):
-        has_waited = True
-        if time.monotonic() >= shortens_at:
+    holder, shortens_at = None, math.inf
+    while (claim := client.get(key)) not in (None, b"done", "done"):
+        if claim != holder:
+            holder, shortens_at = claim, time.monotonic() + PATIENCE
+        elif time.monotonic() >= shortens_at:
             client.expire(key, SHORTENED_CLAIM)
-            shortens_at = time.monotonic() + PATIENCE
+            shortens_at = math.inf  # or several parts would keep it alive
         with OUTAGE.pausing_time_limits():
             time.sleep(PAUSE)
-    return has_waited
+    return holder is not None
 
 
 def guard_counter(cls: type, name: str, position: int) -> None:
