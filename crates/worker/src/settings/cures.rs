@@ -54,7 +54,7 @@ pub const CURES: &[Cure] = &[
         scope: Scope::Leases,
         cures: "The messages of a dead worker return before the visibility timeout.",
         hurts: "A late-acknowledged task can start again while a lock that its killed run took has not \
-                expired. It runs twice if its worker was only frozen or cut off.",
+                expired. It runs twice if its worker was only frozen or cut off, and so can the body of its chord.",
     },
     Cure {
         name: "renewed leases",
