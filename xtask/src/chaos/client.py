@@ -123,12 +123,14 @@ class Client:
                 # Celery raises its count for countdowns only when something wakes its loop (`celery/worker/loops.py`).
                 inspect.ping()
                 time.sleep(SETTLED if lengths[-1] == lengths[-2] else 0)
-                lengths.append(sum(queue.queue_declare().message_count for queue in queues))
+                # Counted after `inspect`, a countdown that ends meanwhile would be in neither number.
+                waiting = rows("SELECT FROM celeriac.message WHERE due_at > now()") if PLAN["queues_countdowns"] else []
+                lengths.append(len(waiting) + sum(queue.queue_declare().message_count for queue in queues))
         counts = {"queued": lengths[-1]}
         for kind in ("active", "reserved", "scheduled"):
             counts[kind] = sum(map(len, (getattr(inspect, kind)() or {}).values()))
         if PLAN["queues_countdowns"]:
-            counts["queued"] += counts.pop("scheduled") + len(rows("SELECT FROM celeriac.message WHERE due_at > now()"))
+            counts["queued"] += counts.pop("scheduled")
         note("census", ",".join(f"{kind}={count}" for kind, count in counts.items()))
 
     def forget(self) -> None:
