@@ -13,12 +13,12 @@ last = last_unconfirmed = 0
 #: The messages whose last attempt has failed, and when, by the identity of their headers. Celery 5.7 tries the next
 #: step of a workflow again with the same object.
 failed: dict[int, tuple[int, Any]] = {}
-#: Nothing else removes a message whose sender has given up.
+#: A message stays there if its sender gives up. Beyond this number, all of them count as one unconfirmed message.
 MAX_FAILED = 64
 
 
 def note(is_confirmed: bool, headers: Any = None) -> None:
-    """It makes up for the failed attempts with these headers."""
+    """Records a message or a result that is sent. Earlier failures to send these headers no longer count."""
     global last, last_unconfirmed
     last = monotonic_ns()
     if not is_confirmed:

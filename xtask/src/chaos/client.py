@@ -123,7 +123,7 @@ class Client:
                 # Celery raises its count for countdowns only when something wakes its loop (`celery/worker/loops.py`).
                 inspect.ping()
                 time.sleep(SETTLED if lengths[-1] == lengths[-2] else 0)
-                # Counted after `inspect`, a countdown that ends meanwhile would be in neither number.
+                # A countdown that ends between the two counts is in neither, so the loop repeats both.
                 waiting = rows("SELECT FROM celeriac.message WHERE due_at > now()") if PLAN["queues_countdowns"] else []
                 lengths.append(len(waiting) + sum(queue.queue_declare().message_count for queue in queues))
         counts = {"queued": lengths[-1]}
