@@ -5,7 +5,7 @@ PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the pack
 
 from .kept_revokes import install as _keep_revokes
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
 _keep_revokes()

@@ -5,7 +5,7 @@ The build adds the modules that are missing here from the full package.
 
 from .kept_revokes import install as _keep_revokes
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
 _keep_revokes()
