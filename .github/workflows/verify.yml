@@ -46,8 +46,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          # Some steps build the released commits.
-          fetch-depth: 0
           persist-credentials: false
       - name: Prepare the container
         run: |

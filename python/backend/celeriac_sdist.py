@@ -21,7 +21,7 @@ from celeriac_pure import DOCUMENTS, ROOT
 FILES = (*DOCUMENTS, "CHANGELOG.md", "Cargo.lock", "Cargo.toml", "README.md", "pyproject.toml")
 PACKAGES = ("python/backend", "python/celeriac", "python/handover")
 #: The members of the workspace, as in `Cargo.toml`.
-MEMBERS = ("benches/chatter", "crates/*", "testkit", "tests/*", "xtask")
+MEMBERS = ("benches/chatter", "crates/*", "testkit", "tests/macros", "tests/operations", "xtask")
 #: What a member needs in order to compile.
 PARTS = ("Cargo.toml", "README.md", "demo", "package", "sql", "src", "static", "templates")
 #: The date of all files, so that the same sources give the same archive. Wheels allow none before 1980.

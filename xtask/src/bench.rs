@@ -60,11 +60,11 @@ const BENCHMARKS: [Benchmark; 13] = [
         "`--count` periodic tasks a minute, spread out or all at once: lateness, CPU, memory"),
     ("monitor", "--count 1000000 --rounds 3 --program -", monitor::monitor,
         "the same events for Flower and for the monitor, which keeps `--count` tasks"),
-    ("chatter", "--brokers rabbitmq,redis --sizes 1000 --contenders this,released \
+    ("chatter", "--brokers rabbitmq,redis --sizes 1000 --contenders this \
                  --storms rest,long,freeze,cut,deploy,kill,revokes --limit 90 --calm 10 --seconds 10 --backlog 0 \
-                 --points this:10,this:100,released:100,celery:10,celery:40 --redis-seconds 240 \
-                 --this - --released - --logs - --out docs/reference", chatter::chatter,
-        "fleets in storms, beside the last release. `--only` chooses among storms, plot, requests, bytes, redis and \
+                 --points this:10,this:100,celery:10,celery:40 --redis-seconds 240 \
+                 --this - --logs - --out docs/reference", chatter::chatter,
+        "fleets in storms. `--only` chooses among storms, plot, requests, bytes, redis and \
          recovery; benches/README.md describes them"),
 ];
 

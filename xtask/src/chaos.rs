@@ -26,12 +26,11 @@ use anyhow::{Result, anyhow};
 
 use self::judge::Totals;
 use self::options::Options;
-use self::plan::{Deployment, Program};
+use self::plan::Deployment;
 use self::play::{Programs, shared_rabbitmq};
 use self::trial::{Trial, try_out};
 use crate::cloud::Cloud;
-use crate::released::command_of;
-use crate::setup::{setup, setup_for_releases};
+use crate::setup::setup;
 use crate::test::{build, build_with_clouds};
 
 /// Fails if a deployment does more harm than with Celery, or cannot be played.
@@ -52,25 +51,18 @@ pub fn chaos(args: &[&str]) -> Result<ExitCode> {
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn programs(Options { deployments, program, released, .. }: &Options) -> Result<Programs> {
-    let mut workers = deployments.iter().flat_map(|deployment| &deployment.workers);
-    let has_release = workers.any(|worker| worker.program == Program::Released);
-    let python = if has_release { setup_for_releases()? } else { setup()? };
+fn programs(Options { deployments, program, .. }: &Options) -> Result<Programs> {
+    let python = setup()?;
     let tested = match program {
         Some("celery") => python.with_file_name("celery"),
-        Some(path) if Path::new(path).is_file() => Path::new(path).canonicalize()?,
-        Some(commit) => command_of(commit)?,
+        Some(path) => Path::new(path).canonicalize()?,
         None => {
             let has_clouds = deployments.iter().any(|deployment| Cloud::NAMES.contains(&deployment.broker));
             if has_clouds { build_with_clouds() } else { build() }?;
             env::current_exe()?.with_file_name("celeriac")
         }
     };
-    let released = match has_release {
-        true => command_of(released)?,
-        false => tested.clone(),
-    };
-    Ok(Programs { celery: python.with_file_name("celery"), python, tested, released })
+    Ok(Programs { celery: python.with_file_name("celery"), python, tested })
 }
 
 fn try_all<'a>(options: &'a Options, programs: &Programs) -> Vec<(&'a Deployment, Result<Trial>)> {

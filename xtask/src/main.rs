@@ -19,9 +19,9 @@ mod neighbours;
 mod openssl;
 mod parity;
 mod publishable;
-mod released;
 mod setup;
 mod snippets;
+mod stored;
 mod test;
 mod tutorial;
 mod upstream;
@@ -50,7 +50,7 @@ cargo xtask fuzz           builds the fuzz targets, and runs each for 10 s (--se
 cargo xtask parity         what becomes of tasks with celeriac and with Celery, side by side (--help)
 cargo xtask upstream       Celery's own integration tests, with celeriac's worker; arguments go to pytest;
                            --postgresql, as the first: on that broker
-cargo xtask released       programs, files and workers of the released versions work with this one (--api, --help)
+cargo xtask stored         continues from what earlier versions have left in brokers and stores (--help)
 cargo xtask tutorial       follows the Rust tutorial outside the checkout, with the last commit as its git dependency;
                            --prebuilt: only its requests, to the example `tutorial`
                            --move: the guide that moves a task, with seeded workflows
@@ -106,7 +106,7 @@ fn run(args: &[&str]) -> Result<ExitCode> {
         ["fuzz", args @ ..] => fuzz::fuzz(args).map(|()| ExitCode::SUCCESS),
         ["parity", args @ ..] => parity::parity(args),
         ["upstream", args @ ..] => upstream::upstream(args).map(|()| ExitCode::SUCCESS),
-        ["released", args @ ..] => released::released(args),
+        ["stored", args @ ..] => stored::stored(args),
         ["tutorial", "--move"] => moved_task::follow().map(|()| ExitCode::SUCCESS),
         ["tutorial", args @ ..] => tutorial::tutorial(args).map(|()| ExitCode::SUCCESS),
         ["wheel", args @ ..] => wheel::wheel(args).map(|()| ExitCode::SUCCESS),

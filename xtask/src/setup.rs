@@ -15,7 +15,7 @@ use celeriac_testkit::rabbitmq_root;
 use self::packages::{install, installed};
 use self::python::has_ensurepip;
 pub use self::python::{celery, interpreter, tools};
-pub use self::subcommands::{nextest, semver_checks};
+pub use self::subcommands::nextest;
 
 /// Debian packages, each with a program that tells whether it is there.
 const PACKAGES: [(&str, &str); 8] = [
@@ -44,15 +44,6 @@ pub fn setup() -> Result<PathBuf> {
         rabbitmq::install_into(&root)?;
     }
     python::for_tests()
-}
-
-/// The same with a Celery that the released versions know.
-///
-/// # Errors
-/// As [`setup`].
-pub fn setup_for_releases() -> Result<PathBuf> {
-    setup()?;
-    python::for_releases()
 }
 
 /// Installs those of some Debian packages whose programs are missing.

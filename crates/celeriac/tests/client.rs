@@ -38,6 +38,11 @@ async fn again(task: Task) -> Result<(), TaskError> {
     Err(task.retry_with(RetryOptions { countdown: Some(Duration::ZERO), cause, ..RetryOptions::default() }))
 }
 
+#[celeriac::task(name = "tasks.reopen", bind, max_retries = 1, default_retry_delay = 0)]
+async fn reopen(task: Task) -> Result<(), TaskError> {
+    Err(task.retry_for(&Missing(std::fmt::Error)))
+}
+
 #[celeriac::task(name = "tasks.tell", bind)]
 fn tell(task: Task, #[args] args: Vec<Value>, #[kwargs] kwargs: Map) -> (String, Vec<Value>, Map, Map) {
     (task.id().to_owned(), args, kwargs, task.request().headers.other.clone())
@@ -134,6 +139,15 @@ async fn failures_come_back_with_class_and_text() {
 async fn a_task_retries_until_it_succeeds() {
     let running = Running::start("retries");
     assert_eq!(running.app.send(flaky::new(3)).await.unwrap().get().await.unwrap(), 3);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn the_last_retry_fails_with_the_error_that_it_was_for() {
+    let running = Running::of(crate::running::in_memory("retry-for").task(reopen).build().unwrap());
+    let error = running.app.send(reopen::new()).await.unwrap().get().await.unwrap_err();
+    let ResultError::Task { exception, .. } = error else { panic!("{error:?}") };
+    assert_eq!(exception.to_string(), "Missing: no such file");
     running.stop().await;
 }
 

@@ -37,7 +37,11 @@ impl Step for Diary {
         Include::when(self.included, "it is not wanted")
     }
 
-    async fn start(&mut self, _: &Arc<Consumer>) -> Result<(), BrokerError> {
+    async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), BrokerError> {
+        let events = consumer.events();
+        assert!(events.enable("diary") && events.sends("diary") && !events.wants_tasks());
+        events.publish("diary-opened", Map::new()).await?;
+        assert!(events.disable("diary") && !events.sends("diary"));
         self.write("starts");
         Ok(())
     }

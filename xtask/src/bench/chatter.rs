@@ -1,4 +1,4 @@
-//! Fleets of real processes on one broker, at rest and in storms, beside those of the last release. Also what one idle
+//! Fleets of real processes on one broker, at rest and in storms. Also what one idle
 //! worker asks of Redis, and what recovery costs.
 
 mod amqp;
@@ -26,7 +26,6 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use celeriac_testkit::workspace_root;
 
-use self::contender::Contender;
 use self::plan::Plan;
 use self::report::Report;
 use super::options::Options;
@@ -46,10 +45,10 @@ pub fn chatter(options: &Options) -> Result<()> {
     let mut report = Report::default();
     if plan.has("redis") {
         let span = Duration::from_secs(options.get("--redis-seconds")?);
-        idle_redis::measure(&plan.programs.command(Contender::This)?, SETTLE, span)?;
+        idle_redis::measure(&plan.programs.command()?, SETTLE, span)?;
     }
     if plan.has("recovery") {
-        recovery::measure(&plan.programs.command(Contender::This)?)?;
+        recovery::measure(&plan.programs.command()?)?;
     }
     if plan.has("requests") {
         let outcome = requests::measure(plan, &mut report);

@@ -46,7 +46,7 @@ if BROKER.startswith("postgresql"):
 
 each: Any = None
 if any(".resumable." in name for name in PLAN["tasks"]):
-    each = getattr(__import__("celeriac"), "each", None)  # older releases lack it
+    each = __import__("celeriac").each
 
 if "FAKETIME_TIMESTAMP_FILE" in os.environ:
     # Where the clock is faked, `time.sleep` fails. kombu sleeps between its retries, and celeriac while it waits.

@@ -1,6 +1,5 @@
-//! Three schedulers on each broker, which begin as the last released version. They are upgraded, deployed, killed, frozen
-//! and cut off, and the broker restarts or loses their data. Afterwards the ids in the queue are compared with those of
-//! the runs that were due.
+//! Three schedulers on each broker. They are deployed, killed, frozen and cut off, and the broker restarts or loses their
+//! data. Afterwards the ids in the queue are compared with those of the runs that were due.
 
 mod schedulers;
 
@@ -13,11 +12,11 @@ use serde_json::Value;
 use self::schedulers::{ENTRIES, FROZEN, Fault, Schedulers, now};
 use crate::bench::table::print;
 use crate::broker::Broker;
-use crate::released::{LATEST, command_of};
-use crate::setup::{setup, setup_for_releases};
+use crate::setup::setup;
 use crate::test::build;
 
-pub const USAGE: &str = "cargo xtask chaos --beat [--times N] [--broker NAME] [--again SECONDS] [--released COMMIT] [--program PATH]";
+pub const USAGE: &str =
+    "cargo xtask chaos --beat [--times N] [--broker NAME] [--again SECONDS] [--program PATH]";
 const HEAD: [&str; 8] = [
     "",
     "faults",
@@ -35,10 +34,9 @@ const HEAD: [&str; 8] = [
 /// When the arguments are wrong, or a scheduler does not recover.
 pub fn play(args: &[&str]) -> Result<bool> {
     let (mut times, mut brokers, mut limit) = (100, vec!["rabbitmq", "redis", "postgresql", "sqlite"], 10.0);
-    let (mut commit, mut program) = (LATEST, None);
+    let mut program = None;
     for pair in args.chunks(2) {
         match pair {
-            ["--released", value] => commit = value,
             ["--program", value] => program = Some(Path::new(value).canonicalize()?),
             ["--times", value] => times = value.parse().context("--times")?,
             ["--again", value] => limit = value.parse().context("--again")?,
@@ -50,20 +48,11 @@ pub fn play(args: &[&str]) -> Result<bool> {
         Some(program) => program,
         None => build().and_then(|_| Ok(env::current_exe()?.with_file_name("celeriac")))?,
     };
-    // No release knows PostgreSQL.
-    let has_release = |name: &&str| *name != "postgresql";
-    let of_release = match brokers.iter().any(has_release) {
-        true => Some([setup_for_releases()?, command_of(commit)?]),
-        false => None,
-    };
-    let of_this = [setup()?, tested.clone()];
+    let python = &setup()?;
     let outcomes = thread::scope(|scope| {
         let rounds: Vec<_> = brokers
             .iter()
-            .map(|name| {
-                let [python, first] = of_release.as_ref().filter(|_| has_release(name)).unwrap_or(&of_this);
-                scope.spawn(move || round(name, times, limit, [python, first, tested]))
-            })
+            .map(|name| scope.spawn(move || round(name, times, limit, [python, tested])))
             .collect();
         rounds
             .into_iter()
@@ -75,8 +64,8 @@ pub fn play(args: &[&str]) -> Result<bool> {
     Ok(!verdicts.contains(&false))
 }
 
-fn round(name: &str, times: usize, limit: f64, programs: [&Path; 3]) -> Result<(Vec<String>, bool)> {
-    use Fault::{BrokerRestarted, CutOff, DataLost, Deployed, Frozen, Killed, Stopped, Upgraded};
+fn round(name: &str, times: usize, limit: f64, programs: [&Path; 2]) -> Result<(Vec<String>, bool)> {
+    use Fault::{BrokerRestarted, CutOff, DataLost, Deployed, Frozen, Killed, Stopped};
     let mut schedulers = Schedulers::start((name != "sqlite").then(|| Broker::start(name)), programs)?;
     let faults = match name {
         "sqlite" => &[Killed, Frozen, Stopped, Deployed][..],
@@ -84,7 +73,7 @@ fn round(name: &str, times: usize, limit: f64, programs: [&Path; 3]) -> Result<(
         _ => &[Killed, Frozen, CutOff, Stopped, BrokerRestarted, Deployed],
     };
     let mut starts = Vec::new();
-    for fault in [Upgraded].iter().chain(faults.iter().cycle()).take(times) {
+    for fault in faults.iter().cycle().take(times) {
         starts.push((now(), *fault));
         schedulers.inject(*fault)?;
         schedulers.wait_until_current()?;
@@ -106,7 +95,7 @@ fn round(name: &str, times: usize, limit: f64, programs: [&Path; 3]) -> Result<(
         eprintln!("{name}: a run was {late:.2} s late after fault {number}, {fault:?}");
         late
     };
-    let exits = [Stopped, Upgraded, Deployed];
+    let exits = [Stopped, Deployed];
     let late = [&[Killed, Frozen, CutOff][..], &exits, &[BrokerRestarted, DataLost]].map(latest);
     // RabbitMQ may repeat the runs of the one commit that a fault has interrupted, and a clean exit interrupts none.
     let repeats: Vec<_> = listed("repeated").map(fault_at).collect();

@@ -6,7 +6,6 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::plan::{Deployment, LimitStore, SCENARIOS, Size, generate, generate_limited, scenarios};
 use crate::cloud::Cloud;
-use crate::released::LATEST;
 
 const USAGE: &str = "\
 usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT] [--broker NAME]   deployments from these seeds on; by default 10 new ones
@@ -16,9 +15,8 @@ options: --at-once N                so many deployments run at once
          --limit-store postgresql|broker   their store, and that of the scenario limits: a server of its own, or the broker's
          --delivery celery          runs the seeds with that preset, and allows none of the cures' trade-offs
          --replays N                how often both workers repeat a deployment in which they differ; by default 3
-         --program PATH|COMMIT      the worker to judge, instead of a debug build; `celery` compares Celery with itself
+         --program PATH             the worker to judge, instead of a debug build; `celery` compares Celery with itself
          --faults with|without      only that half of each seed
-         --released COMMIT          the release that runs beside it in some scenarios
          --list                     prints the deployments, and runs none";
 
 pub struct Options<'a> {
@@ -26,7 +24,6 @@ pub struct Options<'a> {
     pub at_once: usize,
     pub replays: usize,
     pub program: Option<&'a str>,
-    pub released: &'a str,
     pub only_lists: bool,
 }
 
@@ -40,14 +37,8 @@ impl<'a> Options<'a> {
     }
 
     fn read(mut args: &[&'a str]) -> Result<Self> {
-        let mut options = Options {
-            deployments: vec![],
-            at_once: 0,
-            replays: 3,
-            program: None,
-            released: LATEST,
-            only_lists: false,
-        };
+        let mut options =
+            Options { deployments: vec![], at_once: 0, replays: 3, program: None, only_lists: false };
         let (mut seeds, mut count, mut names, mut size) = (None, None, None, Size::default());
         let (mut has_limits, mut half, mut has_preset) = (false, None, false);
         while let [name, rest @ ..] = args {
@@ -78,7 +69,6 @@ impl<'a> Options<'a> {
                 "--at-once" => options.at_once = value.parse()?,
                 "--replays" => options.replays = value.parse()?,
                 "--program" => options.program = Some(value),
-                "--released" => options.released = value,
                 _ => bail!("{name} is no option"),
             }
             args = rest;

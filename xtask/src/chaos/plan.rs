@@ -144,7 +144,6 @@ pub enum Program {
     /// The worker that is judged: celeriac, or Celery as the reference.
     Tested,
     Celery,
-    Released,
 }
 
 /// A call of a task.

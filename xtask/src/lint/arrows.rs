@@ -101,22 +101,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("celeriac-chatter", &["celeriac"]),
     ("celeriac-macro-errors", &[]),
     ("celeriac-operations", &[]),
-    (
-        "celeriac-released",
-        &[
-            "celeriac",
-            "celeriac-broker",
-            "celeriac-cluster",
-            "celeriac-protocol",
-            "celeriac-python",
-            "celeriac-redis",
-            "celeriac-redis-client",
-            "celeriac-results",
-            "celeriac-sqlite",
-            "celeriac-testkit",
-            "celeriac-worker",
-        ],
-    ),
     ("celeriac-testkit", &[]),
     ("xtask", &["celeriac-testkit"]),
 ];
@@ -142,8 +126,8 @@ const IMPURE: [&str; 12] = [
 
 /// Binaries and what never leaves the workspace; libraries have error types. The worker only converts its own to anyhow's,
 /// and its `clippy.toml` forbids any other use.
-const ANYHOW: [&str; 6] =
-    ["celeriac-chatter", "celeriac-cli", "celeriac-released", "celeriac-testkit", "celeriac-worker", "xtask"];
+const ANYHOW: [&str; 5] =
+    ["celeriac-chatter", "celeriac-cli", "celeriac-testkit", "celeriac-worker", "xtask"];
 
 /// A line for each arrow that points up.
 pub fn check(graph: &Graph) -> Vec<String> {

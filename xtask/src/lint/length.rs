@@ -8,7 +8,7 @@ const LONG: usize = 400;
 /// Split above this many.
 const TOO_LONG: usize = 700;
 
-const FOLDERS: [&str; 7] = ["benches", "crates", "examples", "fuzz", "testkit", "tests/released", "xtask"];
+const FOLDERS: [&str; 6] = ["benches", "crates", "examples", "fuzz", "testkit", "xtask"];
 
 /// What was found.
 #[derive(Debug, Default)]

@@ -22,8 +22,6 @@ wheel=$(echo debian/usr/share/python-wheels/pip-*.whl)
 bin/python "$wheel/pip" install --quiet --no-index "$wheel"
 "#;
 
-/// The newest Celery that all released versions know.
-const OF_RELEASES: &str = "5.6.2";
 /// What the demo and the quick tests install of `testkit/requirements.txt`. All of it would take minutes.
 const CELERY: [&str; 2] = ["celery[", "backports.zstd"];
 
@@ -53,14 +51,6 @@ pub fn for_tests() -> Result<PathBuf> {
         (None, Ok(version)) => with_version(&version),
         (None, Err(_)) => venv(".venv", &pinned()?, ""),
     }
-}
-
-/// The same with a Celery that all released versions know, unless a variable chooses another.
-///
-/// # Errors
-/// As [`celery`].
-pub(super) fn for_releases() -> Result<PathBuf> {
-    if is_chosen() { for_tests() } else { with_version(OF_RELEASES) }
 }
 
 fn is_chosen() -> bool {

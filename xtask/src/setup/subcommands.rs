@@ -17,14 +17,6 @@ pub fn nextest() -> Result<Command> {
     subcommand("nextest", "0.9.132")
 }
 
-/// `cargo semver-checks`, in a version that reads the output of the rustdoc of Rust 1.95.
-///
-/// # Errors
-/// When it cannot be installed.
-pub fn semver_checks() -> Result<Command> {
-    subcommand("semver-checks", "0.51.0")
-}
-
 /// The program in `PATH` comes first. To compile one takes minutes, so conda-forge's build is used where there is a conda.
 fn subcommand(name: &str, version: &str) -> Result<Command> {
     let package = format!("cargo-{name}");

@@ -7,7 +7,7 @@ use celeriac_testkit::{WITH_CLOUDS, WITHOUT_CLOUDS};
 
 use crate::cargo::{cargo, run};
 
-const TARGETS: [&str; 4] = ["--bin=celeriac", "--bin=celeriac-released", "--examples", "--tests"];
+const TARGETS: [&str; 3] = ["--bin=celeriac", "--examples", "--tests"];
 
 /// The command of [`build`].
 pub fn build_command() -> Command {

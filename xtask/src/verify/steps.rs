@@ -87,12 +87,6 @@ pub const LONG: &[Step] = &[
     ),
     Step::new("clouds", "SQS and Pub/Sub on their emulators", &["test --clouds"]),
     Step::new("rustdoc", "the API documentation and its tests", &["check --rustdoc", "test --doc"]),
-    Step::new("released-api", "the API of each library against the releases", &["released --api"]),
-    Step::new(
-        "released-cluster",
-        "workers and schedulers beside those of each release",
-        &["released --cluster"],
-    ),
     // The step `browser` runs its own, and the macros ignore only what is written for another compiler.
     Step::new(
         "ignored",
@@ -118,15 +112,11 @@ pub const LONG: &[Step] = &[
             "chaos --scenario limits --limit-store broker --broker postgresql",
         ],
     ),
-    Step::new(
-        "chaos-scenarios",
-        "every scenario at its full size, beside 0.2.0",
-        &["chaos --scenario all --released 961b953"],
-    ),
+    Step::new("chaos-scenarios", "every scenario at its full size", &["chaos --scenario all"]),
     Step::new(
         "chaos-beat",
-        "schedulers beside the last release, and a long run beside 0.2.0",
-        &["chaos --beat --times 8 --again 50", "chaos --beat --released 961b953"],
+        "schedulers under faults, in a short and a long run",
+        &["chaos --beat --times 8 --again 50", "chaos --beat"],
     ),
     Step::new("kills", "workers that are killed 100 times under load", &["test hosted::kills"])
         .with(&[("CELERIAC_TEST_KILLS", "100")]),

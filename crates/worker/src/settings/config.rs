@@ -210,4 +210,4 @@ impl Config {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;

@@ -159,17 +159,10 @@ impl Policy {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::{ExtraConfig, PythonOnlyConfig};
+    use crate::settings::ExtraConfig;
+    use crate::settings::policy::tests::policy;
 
     const PRESET: (&str, &str) = ("celeriac_delivery", "celery");
-
-    fn policy(settings: &[(&str, &str)]) -> Policy {
-        let (mut config, mut python) = (ExtraConfig::default(), PythonOnlyConfig::default());
-        for (name, text) in settings {
-            python.set(name, text).or_else(|_| config.set(name, text)).unwrap();
-        }
-        Policy::new(&config, Some(&python))
-    }
 
     #[test]
     fn a_mode_may_have_blanks_and_capitals() {

@@ -175,4 +175,4 @@ impl ExtraConfig {
 }
 
 #[cfg(test)]
-mod record;
+pub(super) mod tests;

@@ -10,15 +10,12 @@ use celeriac_testkit::Python;
 use crate::bench::options::Options;
 use crate::bench::programs::{COMMAND, RUST_WORKER, build_as_pip, target};
 use crate::launcher::Launcher;
-use crate::released::{LATEST, optimized};
 
 /// Whose fleet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Contender {
     /// This build with its defaults.
     This,
-    /// The last release with its defaults.
-    Released,
     /// This build, with heartbeats in a stream.
     Stream,
     /// This build, with Celery's gossip.
@@ -32,26 +29,15 @@ pub enum Contender {
 
 impl Contender {
     pub fn parse(name: &str) -> Result<Self> {
-        let all = [
-            Self::This,
-            Self::Released,
-            Self::Stream,
-            Self::Classic,
-            Self::Python,
-            Self::Signed,
-            Self::Celery,
-        ];
+        let all = [Self::This, Self::Stream, Self::Classic, Self::Python, Self::Signed, Self::Celery];
         let found = all.into_iter().find(|one| one.name() == name);
-        found
-            .or((name == "released").then_some(Self::Released))
-            .with_context(|| format!("{name} is not one of {}", all.map(Self::name).join(", ")))
+        found.with_context(|| format!("{name} is not one of {}", all.map(Self::name).join(", ")))
     }
 
     /// Its name in tables and in the data.
     pub fn name(self) -> &'static str {
         match self {
             Self::This => "this",
-            Self::Released => LATEST,
             Self::Stream => "stream",
             Self::Classic => "classic",
             Self::Python => "python",
@@ -61,7 +47,7 @@ impl Contender {
     }
 
     pub fn has_leader(self) -> bool {
-        matches!(self, Self::This | Self::Released | Self::Stream | Self::Python)
+        matches!(self, Self::This | Self::Stream | Self::Python)
     }
 
     /// Whether its workers log what they know when they get SIGUSR2.
@@ -69,40 +55,32 @@ impl Contender {
         !matches!(self, Self::Python | Self::Signed | Self::Celery)
     }
 
-    /// Whether its failure fails the benchmark. The others are only there for comparison.
+    /// Whether its failure fails the benchmark. Celery is only there for comparison.
     pub fn is_judged(self) -> bool {
-        !matches!(self, Self::Released | Self::Celery)
+        self != Self::Celery
     }
 }
 
-/// The folders with the programs `celeriac` and `celeriac-chatter`.
+/// The folder with the programs `celeriac` and `celeriac-chatter`.
 #[derive(Debug)]
 pub struct Programs {
     this: PathBuf,
-    released: PathBuf,
 }
 
 impl Programs {
     /// Builds what these contenders need, unless an option names its folder.
     pub fn new(options: &Options, contenders: &[Contender]) -> Result<Self> {
-        let folder = |option, is_needed: bool, build: fn() -> Result<PathBuf>| match options
-            .get::<String>(option)?
-            .as_str()
-        {
-            _ if !is_needed => Ok(PathBuf::new()),
-            "-" => build(),
-            given => fs::canonicalize(given).with_context(|| format!("{option} {given}")),
+        let this = match options.get::<String>("--this")?.as_str() {
+            _ if !contenders.iter().any(|one| one.is_judged()) => PathBuf::new(),
+            "-" => build_as_pip(COMMAND).and_then(|_| build_as_pip(RUST_WORKER)).map(|_| target("pip"))?,
+            given => fs::canonicalize(given).with_context(|| format!("--this {given}"))?,
         };
-        let build = || build_as_pip(COMMAND).and_then(|_| build_as_pip(RUST_WORKER)).map(|_| target("pip"));
-        Ok(Self {
-            this: folder("--this", contenders.iter().any(|one| one.is_judged()), build)?,
-            released: folder("--released", contenders.contains(&Contender::Released), || optimized(LATEST))?,
-        })
+        Ok(Self { this })
     }
 
     /// The command `celeriac`, which runs Python apps.
-    pub fn command(&self, contender: Contender) -> Result<PathBuf> {
-        self.find(contender, COMMAND)
+    pub fn command(&self) -> Result<PathBuf> {
+        self.find(COMMAND)
     }
 
     /// A worker that runs one task at a time, and otherwise has its defaults. `keys` is the folder of the signing key.
@@ -111,15 +89,9 @@ impl Programs {
         let launcher = launcher.env("BROKER", url).env("KEYS", keys).env("TZ", "UTC");
         let mut command = match contender {
             Contender::Celery => launcher.celery(None, "-A pyapp worker -P solo -l info"),
-            Contender::Python => {
-                launcher.command(self.command(contender)?, "-A pyapp worker -P solo -l info")
-            }
-            Contender::Signed => {
-                launcher.command(self.command(contender)?, "-A signedapp worker -P solo -l info")
-            }
-            _ => {
-                launcher.command(self.find(contender, RUST_WORKER)?, &format!("-b {url} worker -c 1 -l info"))
-            }
+            Contender::Python => launcher.command(self.command()?, "-A pyapp worker -P solo -l info"),
+            Contender::Signed => launcher.command(self.command()?, "-A signedapp worker -P solo -l info"),
+            _ => launcher.command(self.find(RUST_WORKER)?, &format!("-b {url} worker -c 1 -l info")),
         };
         if matches!(contender, Contender::Stream | Contender::Classic) {
             command.args(["--gossip", contender.name()]);
@@ -127,8 +99,8 @@ impl Programs {
         Ok(command)
     }
 
-    fn find(&self, contender: Contender, name: &str) -> Result<PathBuf> {
-        let program = if contender == Contender::Released { &self.released } else { &self.this }.join(name);
+    fn find(&self, name: &str) -> Result<PathBuf> {
+        let program = self.this.join(name);
         ensure!(program.exists(), "{} does not exist", program.display());
         Ok(program)
     }

@@ -16,7 +16,7 @@ use crate::bench::cpu;
 use crate::bench::table::median;
 use crate::broker::Broker;
 
-/// Released workers look at the recovery log for 15 s after their start, which is no part of their rest.
+/// What workers do just after their start is no part of their rest.
 pub const AFTER_START: Duration = Duration::from_secs(17);
 /// How many workers are asked for their share of common pages: that walks through all of their memory.
 const SAMPLE: usize = 20;

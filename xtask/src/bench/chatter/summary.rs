@@ -46,11 +46,8 @@ pub fn print_table(rows: &[Row], contenders: &[Contender]) {
         add(format!("{broker} x {size}, an idle worker's wake-ups a second"), &|who| {
             idle(who, size, "wake-ups/s each").map(shown)
         });
-        add(format!("{broker} x {size}, its CPU time: ms a second (to the release's)"), &|who| {
-            let own = idle(who, size, "CPU ms/s each")?;
-            let ratio = idle(Contender::Released, size, "CPU ms/s each")
-                .map(|other| format!(" ({:.2})", own / other));
-            Some(shown(own) + &ratio.unwrap_or_default())
+        add(format!("{broker} x {size}, its CPU time: ms a second"), &|who| {
+            idle(who, size, "CPU ms/s each").map(shown)
         });
     }
     let only = |who, name| rows.iter().filter(|row| row.contender == who).find_map(|row| row.figure(name));

@@ -14,11 +14,10 @@ const DEADLINE: Duration = Duration::from_secs(300);
 
 /// Measures Celery and the contenders at the same time, each on a Redis of its own.
 pub fn measure(plan: &Plan, report: &mut Report) -> Result<()> {
-    let own = plan.contenders.iter().filter(|one| matches!(one, Contender::This | Contender::Released));
+    let own = plan.contenders.iter().filter(|one| **one == Contender::This);
     let mut runs = Vec::new();
     for &contender in own.chain(&[Contender::Celery]) {
-        let program =
-            (contender != Contender::Celery).then(|| plan.programs.command(contender)).transpose()?;
+        let program = (contender != Contender::Celery).then(|| plan.programs.command()).transpose()?;
         let server = Redis::start_with(&["--appendonly", "no"]);
         let launcher = Launcher::as_in_tests(&Python::find())
             .with_file("benches/chatter/wideapp.py")

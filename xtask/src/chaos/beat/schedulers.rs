@@ -1,6 +1,6 @@
 //! The schedulers and the broker of a round, and how each fault is injected.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -30,9 +30,7 @@ pub enum Fault {
     CutOff,
     Stopped,
     BrokerRestarted,
-    /// One instance at a time is replaced by this version.
-    Upgraded,
-    /// The same, and the arguments of all entries change.
+    /// One instance at a time is replaced, and the arguments of all entries change.
     Deployed,
     /// Redis loses all keys of the schedulers.
     DataLost,
@@ -45,23 +43,20 @@ pub struct Schedulers<'a> {
     broker: Option<Broker>,
     launcher: Launcher,
     python: &'a Path,
-    /// The program after the upgrade.
-    tested: &'a Path,
-    /// What new instances run, and the argument of their entries.
-    program: PathBuf,
+    program: &'a Path,
+    /// The argument of the entries of new instances.
     release: u32,
     /// The entries at the start, each with the ids of its later forms.
     entries: Vec<Value>,
 }
 
 impl<'a> Schedulers<'a> {
-    pub fn start(broker: Option<Broker>, [python, program, tested]: [&'a Path; 3]) -> Result<Self> {
+    pub fn start(broker: Option<Broker>, [python, program]: [&'a Path; 2]) -> Result<Self> {
         let proxies = broker.iter().flat_map(|broker| [broker.port(); 3]).map(Proxy::start).collect();
-        let (instances, launcher, program, entries) =
-            (Vec::new(), Launcher::new(python), program.to_owned(), Vec::new());
+        let (instances, launcher, entries) = (Vec::new(), Launcher::new(python), Vec::new());
         launcher.files.write("proj.py", workspace_file("tests/operations/tests/apps/periodic.py"));
         let mut schedulers =
-            Schedulers { instances, proxies, broker, launcher, python, tested, program, release: 0, entries };
+            Schedulers { instances, proxies, broker, launcher, python, program, release: 0, entries };
         schedulers.instances = (0..3).map(|index| schedulers.start_instance(index)).collect();
         schedulers.leader();
         schedulers.entries = schedulers.list()?;
@@ -99,7 +94,7 @@ impl<'a> Schedulers<'a> {
     }
 
     fn start_instance(&self, index: usize) -> Process {
-        let instance = Process::start(&self.command(&self.program, Some(index), "-A proj beat -l info"));
+        let instance = Process::start(&self.command(self.program, Some(index), "-A proj beat -l info"));
         instance.wait_for_line("sends the tasks of", DEADLINE);
         instance
     }
@@ -114,7 +109,7 @@ impl<'a> Schedulers<'a> {
     }
 
     fn list(&self) -> Result<Vec<Value>> {
-        Ok(serde_json::from_str(&output(&mut self.command(&self.program, None, "schedule list --json"))?)?)
+        Ok(serde_json::from_str(&output(&mut self.command(self.program, None, "schedule list --json"))?)?)
     }
 
     /// Waits until a leader sends, and has sent all runs that were due by then. Otherwise the next fault would be blamed
@@ -170,10 +165,6 @@ impl<'a> Schedulers<'a> {
                 self.proxies[index].stall(false);
             }
             Fault::BrokerRestarted => self.broker.iter().for_each(Broker::restart),
-            Fault::Upgraded => {
-                self.program = self.tested.to_owned();
-                self.replace_all()?;
-            }
             Fault::Deployed => {
                 self.release += 1;
                 self.replace_all()?;

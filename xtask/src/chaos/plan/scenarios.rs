@@ -177,11 +177,9 @@ fn live_workers(size: Size) -> Deployment {
     })
 }
 
-/// Tasks of 2 to 10 s in chains and chords, beside a worker of Celery and one of a release.
+/// Tasks of 2 to 10 s in chains and chords, beside two workers of Celery.
 fn long_workflows(size: Size, demands: Demands, faults: impl Fn(usize) -> Vec<Fault>) -> Deployment {
-    // No release knows PostgreSQL.
-    let last = if size.broker == Some("postgresql") { Program::Celery } else { Program::Released };
-    let workers = [[(Program::Tested, 8); 3].as_slice(), &[(Program::Celery, 2), (last, 2)]].concat();
+    let workers = [[(Program::Tested, 8); 3].as_slice(), &[(Program::Celery, 2); 2]].concat();
     // Kills come every few seconds, so the default back-off would only prolong the run.
     let settings = json!({"task_track_started": true, "celeriac_recovery_backoff": 2});
     let mut deployment = Deployment { store: Store::Redis, settings, ..base(&workers, demands) };

@@ -42,7 +42,6 @@ pub struct Programs {
     pub python: PathBuf,
     pub tested: PathBuf,
     pub celery: PathBuf,
-    pub released: PathBuf,
 }
 
 /// The order of the fields is that of their end.
@@ -228,7 +227,6 @@ impl<'a> Site<'a> {
         match program {
             Program::Tested => &self.programs.tested,
             Program::Celery => &self.programs.celery,
-            Program::Released => &self.programs.released,
         }
     }
 

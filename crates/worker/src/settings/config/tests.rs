@@ -64,7 +64,7 @@ fn the_worker_has_the_declared_defaults() {
 }
 
 /// An app that has these settings.
-pub(in crate::settings) struct App(pub Map);
+struct App(Map);
 
 impl AppConf for App {
     type Error = String;

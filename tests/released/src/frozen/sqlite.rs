@@ -1,7 +1,0 @@
-//! The exhaustive types of `celeriac-sqlite`.
-
-use celeriac_sqlite::Synchronous;
-
-enums! {
-    Synchronous { Normal, Full }
-}
