@@ -112,7 +112,7 @@ impl Broker {
         }
     }
 
-    /// Has it find that it has no memory left, or that it has enough again.
+    /// Has it find that it has no room left, or that it has enough again.
     pub fn set_full(&self, is_full: bool) {
         match self {
             Broker::RabbitMq(server) => {
@@ -122,7 +122,9 @@ impl Broker {
             Broker::Redis(server) => {
                 drop(server.cli(&["CONFIG", "SET", "maxmemory", if is_full { "1" } else { "0" }]));
             }
-            _ => unreachable!("{} has no memory limit", self.title()),
+            // Hosts do this when its disk is nearly full.
+            Broker::Postgres(server) => server.set_read_only(is_full),
+            Broker::Cloud(_) => unreachable!("{} has no limit", self.title()),
         }
     }
 

@@ -66,7 +66,7 @@ def note(*words: Any) -> None:
     os.write(NOTES, " ".join(map(str, (*words, time.monotonic()))).encode() + b"\n")
 
 
-def work(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
+def work(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int, **_: Any) -> int:
     with own_lock(task, number), noted_run(task, number, retries) as run:
         is_stuck = sticks(number)
         while is_held(task, is_stuck):
@@ -81,7 +81,9 @@ def work(task: Any, number: int, seconds: float, retries: int, key: int | None, 
     return number
 
 
-async def async_work(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
+async def async_work(
+    task: Any, number: int, seconds: float, retries: int, key: int | None, items: int, **_: Any
+) -> int:
     with own_lock(task, number), noted_run(task, number, retries) as run:
         is_stuck = sticks(number)
         while is_held(task, is_stuck):
@@ -96,13 +98,15 @@ async def async_work(task: Any, number: int, seconds: float, retries: int, key: 
     return number
 
 
-def work_in_new_loop(task: Any, number: int, seconds: float, retries: int, key: int | None, items: int) -> int:
+def work_in_new_loop(
+    task: Any, number: int, seconds: float, retries: int, key: int | None, items: int, **_: Any
+) -> int:
     return asyncio.run(async_work(task, number, seconds, retries, key, items))
 
 
 @contextmanager
 def noted_run(task: Any, number: int, retries: int) -> Iterator[tuple[Any, ...]]:
-    """Notes the start and the end of a run, and then retries if the call asks for it."""
+    """Notes the start and the end of a run, and then retries, fails or replaces itself if the call asks for it."""
     run = (number, task.request.retries, os.environ["LIFE"], os.getpid())
     note("start", *run)
     if task.request.delivery_info.get("redelivered"):
@@ -119,6 +123,10 @@ def noted_run(task: Any, number: int, retries: int) -> Iterator[tuple[Any, ...]]
     if task.request.retries < retries:
         # With delayed delivery, Celery would send it to the default queue.
         task.retry(countdown=PLAN["retry_after"], queue=task.name.split(".")[0].removeprefix("on_"))
+    if number in PLAN["failing"]:
+        raise ValueError("as planned")
+    if replacement := task.request.kwargs.get("replacement"):
+        task.replace(task.app.signature(replacement))
 
 
 @contextmanager

@@ -30,6 +30,8 @@ SETTLED = 1.5
 def id_of(number: int) -> str:
     first = CALLS[number]["id_of"]
     number = number if first is None else first
+    if number and CALLS[number - 1]["handoff"] == "Replacement":
+        number -= 1
     if number in CHOSEN:
         return f"job-{number}"
     return str(UUID(int=random.Random(number).getrandbits(128), version=4))
@@ -56,10 +58,18 @@ class Client:
         call = CALLS[number]
         app, queue = self.apps[call["store"]], call["queue"]
         task = app.tasks[call["task"]].si(number, call["seconds"], call["retries"], call["key"], call["items"])
+        if PLAN["padding"]:
+            task.kwargs["padding"] = "x" * PLAN["padding"]
         options = {name: value for name, value in call["options"].items() if value}
         task.set(task_id=id_of(number), queue=queue, **options)
         if "time_limit" in options:
             return task  # Celery calls the errback of a hard time limit twice, which is no reference
+        if call["handoff"] == "Errback":
+            return task.on_error(self.signature(number + 1))
+        if call["handoff"] == "Callback":
+            task.link(self.signature(number + 1))
+        if call["handoff"] == "Replacement":
+            task.kwargs["replacement"] = self.signature(number + 1)
         return task.on_error(app.tasks[f"on_{queue}.errback"].s(number=number).set(queue=queue))
 
     def prepare(self) -> None:
@@ -74,7 +84,7 @@ class Client:
 
     def send_job(self, job: tuple[bool, int, int]) -> None:
         is_chord, first, end = job
-        *before, last = map(self.signature, range(first, end))
+        *before, last = map(self.signature, range(first, end) if CALLS[first]["handoff"] == "Step" else [first])
         last.app.set_current()
         if ".unique." in last.task:
             note("sending", first)

@@ -11,6 +11,7 @@ mod tests;
 mod totals;
 mod verdict;
 mod waits;
+mod writes;
 
 use std::collections::BTreeMap;
 
@@ -46,9 +47,15 @@ pub enum Harm {
     OtherCensus,
     OverLimit,
     WrongItems,
+    LostWrite,
 }
 
 impl Harm {
+    /// Whether one case fails, whatever Celery does.
+    fn is_absolute(self) -> bool {
+        matches!(self, Harm::OverLimit | Harm::WrongItems | Harm::LostWrite)
+    }
+
     /// Whether it counts differences from Celery's plays, so that a single one of those has none.
     fn is_deviation(self) -> bool {
         (Harm::OtherState..=Harm::OtherCensus).contains(&self)
@@ -103,6 +110,20 @@ impl Judge<'_> {
     fn is_cut_short(&self, run: &Run) -> bool {
         let death = self.history.death(run);
         death < NEVER && self.calm(run.life, Span(run.end, death)) < AFTERMATH
+    }
+
+    /// A kill can lose an early task between its acknowledgement and its start: one for each slot between two tasks.
+    fn killed_starts(&self) -> usize {
+        let Judge { deployment, history } = self;
+        let killed =
+            history.lives.iter().enumerate().filter(|(_, life)| life.is_killed && life.stopped == NEVER);
+        let free = killed.map(|(number, life)| {
+            let busy = history
+                .runs_on(number)
+                .filter(|(_, run)| run.end == NEVER && history.death(run) == life.ended);
+            deployment.workers[life.worker].concurrency.saturating_sub(busy.count())
+        });
+        free.sum::<usize>() + history.killed.len()
     }
 
     /// For how long a run had its slot.

@@ -4,7 +4,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::plan::{Deployment, LimitStore, SCENARIOS, Size, generate, generate_limited, scenarios};
+use super::plan::{
+    Deployment, LimitStore, SCENARIOS, Size, generate, generate_limited, generate_refusal, scenarios,
+};
 use crate::cloud::Cloud;
 
 const USAGE: &str = "\
@@ -13,10 +15,10 @@ usage: cargo xtask chaos [--seed N[,N...]] [--seeds COUNT] [--broker NAME]   dep
 options: --at-once N                so many deployments run at once
          --limits                   the seeds draw deployments with limited tasks
          --limit-store postgresql|broker   their store, and that of the scenario limits: a server of its own, or the broker's
-         --delivery celery          runs the seeds with that preset, and allows none of the cures' trade-offs
+         --delivery celery          runs the seeds with that preset and no refusals, and allows none of the cures' trade-offs
          --replays N                how often both workers repeat a deployment in which they differ; by default 3
          --program PATH             the worker to judge, instead of a debug build; `celery` compares Celery with itself
-         --faults with|without      only that half of each seed
+         --faults with|without|refusals   only those deployments of each seed; refusals are among the first
          --list                     prints the deployments, and runs none";
 
 pub struct Options<'a> {
@@ -40,7 +42,7 @@ impl<'a> Options<'a> {
         let mut options =
             Options { deployments: vec![], at_once: 0, replays: 3, program: None, only_lists: false };
         let (mut seeds, mut count, mut names, mut size) = (None, None, None, Size::default());
-        let (mut has_limits, mut half, mut has_preset) = (false, None, false);
+        let (mut has_limits, mut part, mut has_preset) = (false, None, false);
         while let [name, rest @ ..] = args {
             if *name == "--list" {
                 (options.only_lists, args) = (true, rest);
@@ -61,7 +63,7 @@ impl<'a> Options<'a> {
                 }
                 "--limit-store" if *value == "postgresql" => size.limit_store = Some(LimitStore::Postgres),
                 "--limit-store" if *value == "broker" => size.limit_store = Some(LimitStore::Broker),
-                "--faults" if ["with", "without"].contains(value) => half = Some(*value),
+                "--faults" if ["with", "without", "refusals"].contains(value) => part = Some(*value),
                 "--delivery" if ["standard", "celery"].contains(value) => has_preset = *value == "celery",
                 "--tasks" => size.tasks = Some(value.parse()?),
                 "--times" => size.times = Some(value.parse()?),
@@ -104,11 +106,14 @@ impl<'a> Options<'a> {
                 }
                 let deployment = generate(seed, size.broker, None);
                 let deployment = if has_preset { deployment.with_preset() } else { deployment };
-                let calm = (half != Some("with")).then(|| deployment.without_faults());
-                options
-                    .deployments
-                    .extend((half != Some("without")).then_some(deployment).into_iter().chain(calm));
+                let calm = deployment.without_faults();
+                // With the preset, both workers lose all that they run during a refusal, so only their speed would differ.
+                let refusal = generate_refusal(seed, size.broker).filter(|_| !has_preset);
+                options.deployments.extend(matches!(part, None | Some("with")).then_some(deployment));
+                options.deployments.extend(refusal.filter(|_| part != Some("without")));
+                options.deployments.extend(matches!(part, None | Some("without")).then_some(calm));
             }
+            ensure!(!options.deployments.is_empty(), "these seeds have no such deployment");
         }
         if options.at_once == 0 {
             // A generated deployment mostly waits. A scenario keeps the machine busy, and measures pauses.

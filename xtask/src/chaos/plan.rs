@@ -11,7 +11,7 @@ use std::ops::Range;
 use serde_json::Value;
 
 pub use self::fault::{Fault, Kind, Target};
-pub use self::generate::generate;
+pub use self::generate::{generate, generate_refusal};
 pub use self::limits::generate_limited;
 pub use self::scenarios::{SCENARIOS, Size, scenarios};
 
@@ -81,6 +81,8 @@ pub struct Deployment {
     pub workers: Vec<Worker>,
     /// A call's number is its place here.
     pub calls: Vec<Call>,
+    /// The bytes of a further argument of each call.
+    pub padding: usize,
     pub steps: Vec<Step>,
     pub demands: Demands,
 }
@@ -176,6 +178,7 @@ pub struct Call {
     pub key: Option<usize>,
     pub limit: Option<Limit>,
     pub result: Kept,
+    pub handoff: Handoff,
     /// The step that sends it, and the calls of its workflow that it waits for.
     pub step: usize,
     pub after: Range<usize>,
@@ -190,6 +193,19 @@ pub enum Kept {
     Forgotten,
 }
 
+/// How a call leads to the next one of its job.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub enum Handoff {
+    /// By the job's chain or chord.
+    #[default]
+    Step,
+    Callback,
+    /// It fails, and the next call is its errback.
+    Errback,
+    /// The next call takes its id.
+    Replacement,
+}
+
 /// Calls that are sent together. The last one of a chord is its body.
 #[derive(Debug, Clone)]
 pub struct Job {
@@ -199,7 +215,7 @@ pub struct Job {
 
 /// Jobs are sent. After so many starts and then a pause, all faults happen at once. The next step follows their end.
 ///
-/// Starts count from the release of the slots. With none, the faults come before that release.
+/// Starts count from the release of the slots. With none, the faults come before that release, but a refusal begins with it.
 #[derive(Debug, Clone, Default)]
 pub struct Step {
     pub jobs: Vec<Job>,
@@ -267,7 +283,7 @@ impl Deployment {
 
     /// Whether a fault needs a broker of its own.
     pub fn hits_broker(&self) -> bool {
-        self.faults().any(|fault| fault.target == Target::Broker && fault.kind != Kind::RefuseLogins)
+        self.faults().any(|fault| fault.target == Target::Broker && !fault.spares_neighbours())
     }
 
     /// Each fault with each worker whose processes or connections it can break.
@@ -278,9 +294,13 @@ impl Deployment {
         })
     }
 
-    /// Whether the faults come while all slots are held.
+    pub fn has_refusal(&self) -> bool {
+        self.faults().any(Fault::is_refusal)
+    }
+
+    /// Whether the faults pass while all slots are held.
     pub fn has_faults_at_rest(&self) -> bool {
-        self.calls.iter().any(|call| call.holds && self.steps[call.step].starts == 0)
+        !self.has_refusal() && self.calls.iter().any(|call| call.holds && self.steps[call.step].starts == 0)
     }
 
     pub fn without_faults(&self) -> Self {
@@ -335,6 +355,11 @@ impl Deployment {
 impl Call {
     pub fn is_cancelled(&self) -> bool {
         self.expires || self.is_revoked
+    }
+
+    /// What the result store has after its last attempt.
+    pub fn final_state(&self) -> &'static str {
+        if self.handoff == Handoff::Errback { "FAILURE" } else { "SUCCESS" }
     }
 
     pub fn is_distant(&self) -> bool {

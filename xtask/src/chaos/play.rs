@@ -6,6 +6,7 @@ mod log_pipe;
 mod names;
 mod network;
 mod postgres;
+mod refusals;
 mod servers;
 mod site;
 
@@ -117,10 +118,12 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
     // A client that meets a fault would not know which calls the broker has. So it ends first, and tasks wait for that.
     let hits_servers =
         step.faults.iter().any(|fault| !matches!(fault.target, Target::Worker(_) | Target::Limits));
-    let mut gate =
-        (holders > 0 || hits_servers && !step.jobs.is_empty()).then(|| site.launcher.files.write("gate", ""));
+    let has_gate = holders > 0 || hits_servers && !step.jobs.is_empty();
+    if has_gate {
+        site.close_gate();
+    }
     let client = (!step.jobs.is_empty()).then(|| site.client(&["send", &number.to_string()]));
-    if gate.is_some() {
+    if has_gate {
         client.iter().try_for_each(finish)?;
     }
     let has_begun = |history: &History| history.starts >= goal;
@@ -134,7 +137,9 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
                 || history.runs.keys().copied().filter(is_other).count() > before
         })?;
     }
-    gate.take_if(|_| holders == 0 || step.starts > 0).map(std::fs::remove_file).transpose()?;
+    if holders == 0 || step.starts > 0 {
+        site.open_gate()?;
+    }
     let is_sent = |history: &History| client.is_none() || history.sent.contains_key(&number);
     wait(site, DEADLINE, 0.01, |history| has_begun(history) || is_sent(history))?;
     wait(site, STEP_QUIET, 0.005, has_begun)?;
@@ -149,7 +154,7 @@ fn play_step(site: &Site, number: usize, step: &Step) -> Result<()> {
             .into_iter()
             .try_for_each(|fault| fault.join().unwrap_or_else(|cause| std::panic::resume_unwind(cause)))
     })?;
-    gate.map(std::fs::remove_file).transpose()?;
+    site.open_gate()?;
     client.iter().try_for_each(finish)?;
     let (over, workers) = (now(), site.deployment.workers.len().to_string());
     while site.deployment.demands.roll_call

@@ -2,7 +2,7 @@
 
 use super::{Count, Harm, Judge, Tally};
 use crate::chaos::history::{NEVER, Run, Span};
-use crate::chaos::plan::Kept;
+use crate::chaos::plan::{Handoff, Kept};
 
 /// The seconds after SIGTERM and its last task in which a worker has to exit.
 const EXIT: f64 = 20.0;
@@ -10,7 +10,7 @@ const EXIT: f64 = 20.0;
 impl Judge<'_> {
     /// The calls that were sent and have not ended. Of a broken workflow, only the first missing call is among them.
     pub fn open_calls(&self) -> impl Iterator<Item = usize> {
-        let mut waived = self.waived_starts();
+        let mut waived = if self.deployment.demands.is_strict { self.killed_starts() } else { 0 };
         let open = (0..self.deployment.calls.len()).filter(|number| {
             let call = &self.deployment.calls[*number];
             let has_ended = self.success(*number).is_some()
@@ -33,11 +33,8 @@ impl Judge<'_> {
     }
 
     pub(super) fn harms(&self) -> Tally {
-        let (Judge { deployment, history }, all) = (self, 0..self.deployment.calls.len());
-        // A sender that the broker delivers again sends its successor again.
-        let is_lost = |call: &usize| {
-            !deployment.calls[*call].after.clone().chain([*call]).any(|one| history.left.contains(&one))
-        };
+        let (deployment, all) = (self.deployment, 0..self.deployment.calls.len());
+        let is_lost = |call: &usize| !self.is_with_broker(*call);
         let is_successor = |call: &usize| !deployment.calls[*call].after.is_empty();
         let is_safe = |number: &usize| {
             let call = &deployment.calls[*number];
@@ -59,7 +56,13 @@ impl Judge<'_> {
             (Harm::Exit, Count { amount: self.wrong_exits(), example: None }),
             (Harm::OverLimit, self.overlaps_of_keys()),
             (Harm::WrongItems, all.filter(|call| self.has_wrong_items(*call)).collect()),
+            (Harm::LostWrite, self.lost_writes()),
         ])
+    }
+
+    /// A sender that the broker delivers again sends its successor again.
+    pub(super) fn is_with_broker(&self, call: usize) -> bool {
+        self.deployment.calls[call].after.clone().chain([call]).any(|one| self.history.left.contains(&one))
     }
 
     /// The starts beyond one for each time that it was sent. A message that the broker still has would start again.
@@ -86,13 +89,14 @@ impl Judge<'_> {
     fn has_failed_wrongly(&self, call: usize) -> bool {
         self.success(call).is_some_and(|run| !self.is_cut_short(run))
             && self.has_failed(call)
+            && self.deployment.calls[call].handoff != Handoff::Errback
             && !self.is_duplicate(call)
     }
 
-    fn lacks_result(&self, call: usize) -> bool {
+    pub(super) fn lacks_result(&self, call: usize) -> bool {
         let is_due = self.deployment.calls[call].result == Kept::Stored && self.success(call).is_some();
         is_due
-            && self.history.state(call) != Some("SUCCESS")
+            && self.history.state(call) != Some(self.deployment.calls[call].final_state())
             && !self.is_waived(call)
             && !self.is_duplicate(call)
     }

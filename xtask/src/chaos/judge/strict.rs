@@ -23,20 +23,6 @@ impl Judge<'_> {
         deployment.demands.is_strict && (is_deleted || sources.any(is_killed))
     }
 
-    /// A kill can lose an early task between its acknowledgement and its start: one for each slot between two tasks.
-    pub(super) fn waived_starts(&self) -> usize {
-        let Judge { deployment, history } = self;
-        let killed =
-            history.lives.iter().enumerate().filter(|(_, life)| life.is_killed && life.stopped == NEVER);
-        let free = killed.map(|(number, life)| {
-            let busy = history
-                .runs_on(number)
-                .filter(|(_, run)| run.end == NEVER && history.death(run) == life.ended);
-            deployment.workers[life.worker].concurrency.saturating_sub(busy.count())
-        });
-        if deployment.demands.is_strict { free.sum::<usize>() + history.killed.len() } else { 0 }
-    }
-
     pub(super) fn may_repeat(&self, number: usize, first: &Run, second: &Run) -> bool {
         let (call, demands) = (&self.deployment.calls[number], &self.deployment.demands);
         let span = self.span(number, first);

@@ -1,3 +1,5 @@
+mod writes;
+
 use serde_json::json;
 
 use super::Harm::*;
@@ -151,16 +153,12 @@ fn only_a_silence_beyond_lost_after_may_fail_a_healthy_task() {
 }
 
 #[test]
-fn a_call_that_meets_its_lock_is_excused_only_by_the_death_of_its_own_run() {
+fn a_call_that_meets_the_lock_of_its_killed_run_is_lost() {
     let mut killed = Deployment { broker: "redis", ..deployment(Some((Kind::Kill, 0.0))) };
     (killed.calls[0].is_late, killed.calls[0].locks) = (true, true);
-    let is_open = |life: usize, children: &[(u32, f64)]| {
-        let mut history = history(&killed, &format!("{}start 0 0 {life} 8 1;locked 0 20", runs(1..CALLS)));
-        history.lives.push(Life { worker: 0, ready: 0.0, stopped: NEVER, ended: FAULT, is_killed: true });
-        history.killed = children.to_vec();
-        Judge { deployment: &killed, history: &history }.open_calls().eq([0])
-    };
-    assert_eq!([is_open(0, &[]), is_open(1, &[]), is_open(1, &[(8, 1.2)])], [true, false, true]);
+    let mut history = history(&killed, &format!("{}start 0 0 1 8 1;locked 0 20", runs(1..CALLS)));
+    history.lives.push(Life { worker: 0, ready: 0.0, stopped: NEVER, ended: FAULT, is_killed: true });
+    assert_eq!(Judge { deployment: &killed, history: &history }.harms()[&LostLate].amount, 1);
 }
 
 #[test]

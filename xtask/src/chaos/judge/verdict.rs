@@ -54,10 +54,9 @@ pub fn compare(deployment: &Deployment, ours: &[History], celery: &[History]) ->
     }
     let all = tallies.iter().flatten().flatten();
     let harms: BTreeSet<_> = all.filter(|(_, count)| count.amount > 0).map(|(harm, _)| *harm).collect();
-    let comparison = |harm| {
+    let comparison = |harm: Harm| {
         let count = |tally: &Tally| tally.get(&harm).copied().unwrap_or_default();
-        // Celery's workers ignore limits, and their checkpoints are celeriac's code.
-        let reference = tallies[1].iter().filter(|_| !matches!(harm, Harm::OverLimit | Harm::WrongItems));
+        let reference = tallies[1].iter().filter(|_| !harm.is_absolute());
         let celery: Vec<_> = reference.map(|tally| count(tally).amount).collect();
         let allowed = allowed(deployment, harm, celery.iter().copied().max());
         Comparison { harm, ours: tallies[0].iter().map(count).collect(), celery, allowed }
@@ -70,7 +69,9 @@ fn allowed(deployment: &Deployment, harm: Harm, worst: Option<usize>) -> usize {
     let (mut slots, mut prefetched, mut stranded) = (0, 0, 0);
     for (fault, worker) in deployment.hits() {
         let (is_child, count) = (fault.kind == Kind::KillChild, deployment.prefetch_count(worker));
-        let is_broker_spared = is_child || matches!(fault.target, Target::Store | Target::Limits);
+        let is_broker_spared = is_child
+            || matches!(fault.target, Target::Store | Target::Limits)
+            || fault.is_refusal() && fault.kind != Kind::Full;
         slots += if is_child { 1 } else { worker.concurrency };
         prefetched += if is_broker_spared { 0 } else { count };
         stranded += if deployment.reference_broker() == "redis" && fault.ends_a_process() && !is_child {

@@ -27,8 +27,12 @@ pub enum Kind {
     Cut,
     /// The first of the worker's two broker URLs answers no packet, for the rest of the play.
     LosePower,
-    /// The broker's connections break, and it refuses the password of all workers.
+    /// The server refuses the password of all workers. Open connections stay.
     RefuseLogins,
+    /// The same, but the connections break.
+    LockOut,
+    /// The server accepts no further connection.
+    LimitConnections,
     /// Nobody reads the worker's output.
     StallLog,
     Restart,
@@ -40,8 +44,10 @@ pub enum Kind {
     Takeover,
     /// A replica takes over that lacks the last seconds.
     Rollback,
-    /// The broker has no memory left.
+    /// The server has no room left.
     Full,
+    /// RabbitMQ's queues have reached their length, and reject further messages.
+    FullQueues,
     DeleteQueue,
     /// Remote control cancels a consumer and adds it again.
     ConsumeAnew,
@@ -72,6 +78,16 @@ impl Fault {
     pub fn replaces_broker(&self) -> bool {
         let kinds = [Kind::Failover, Kind::Switchover, Kind::Takeover, Kind::Rollback];
         self.target == Target::Broker && kinds.contains(&self.kind)
+    }
+
+    /// Whether a server refuses some requests, but keeps its connections and its data.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.kind, Kind::RefuseLogins | Kind::LimitConnections | Kind::Full | Kind::FullQueues)
+    }
+
+    /// Whether it hits only the app's own user or virtual host, if the server is RabbitMQ.
+    pub fn spares_neighbours(&self) -> bool {
+        matches!(self.kind, Kind::RefuseLogins | Kind::LockOut | Kind::LimitConnections | Kind::FullQueues)
     }
 
     pub fn ends_a_process(&self) -> bool {

@@ -3,11 +3,13 @@
 mod calls;
 mod faults;
 mod hosting;
+mod refusals;
 mod timing;
 mod troubles;
 
 use serde_json::json;
 
+pub use self::refusals::generate_refusal;
 use self::troubles::{SHORT_LOST_AFTER, Trouble, add_witness};
 use super::{Coroutines, Demands, Deployment, Kind, LimitStore, Program, Store, Worker};
 use crate::dice::Dice;
@@ -18,8 +20,7 @@ const IDLE: f64 = 10.0;
 /// The same seed and broker give the same deployment. Without a broker, the seed draws one.
 pub fn generate(seed: u64, broker: Option<&'static str>, limits: Option<LimitStore>) -> Deployment {
     let dice = &mut Dice(seed);
-    let drawn = dice.weighted(&[(10, "rabbitmq"), (9, "redis"), (1, "sqlite")]);
-    let broker = broker.unwrap_or(drawn);
+    let broker = broker.unwrap_or(draw_broker(dice));
     let mut deployment = Deployment { name: format!("seed {seed} on {broker}"), limits, ..app(dice, broker) };
     add_settings(dice, &mut deployment);
     hosting::add_delivery_limit(seed, &mut deployment);
@@ -42,6 +43,10 @@ pub fn generate(seed: u64, broker: Option<&'static str>, limits: Option<LimitSto
         timing::add(dice, &mut deployment);
     }
     Deployment { coroutines: coroutines(seed, &deployment), ..deployment }
+}
+
+fn draw_broker(dice: &mut Dice) -> &'static str {
+    dice.weighted(&[(10, "rabbitmq"), (9, "redis"), (1, "sqlite")])
 }
 
 /// The period has no factor in common with that of the troubles, so coroutines meet each of them.
@@ -130,7 +135,7 @@ mod tests {
         let troubles: [fn(&Deployment) -> bool; 4] = [
             |one| one.names == Some(Names::Slow),
             |one| one.names == Some(Names::DeadFirst) || one.has_fault(Kind::LosePower),
-            |one| one.has_fault(Kind::RefuseLogins),
+            |one| one.has_fault(Kind::LockOut),
             |one| one.has_fault(Kind::StallLog),
         ];
         let all: Vec<_> = (0..100).map(|seed| generate(seed, Some("redis"), None)).collect();
@@ -168,7 +173,10 @@ mod tests {
 
     #[test]
     fn every_call_has_a_worker_and_every_slot_a_holder() {
-        for deployment in (0..300).map(|seed| generate(seed, None, None)) {
+        for deployment in (0..300)
+            .flat_map(|seed| [Some(generate(seed, None, None)), generate_refusal(seed, None)])
+            .flatten()
+        {
             let consumers = |queue| {
                 deployment.workers.iter().filter(move |one| !one.joins && one.queues.contains(&queue))
             };

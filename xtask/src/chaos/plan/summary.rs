@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{Call, Deployment, Fault, Kept, Step, Worker};
+use super::{Call, Deployment, Fault, Handoff, Kept, Step, Worker};
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -63,6 +63,10 @@ fn traits(call: &Call) -> impl Iterator<Item = &'static str> {
         (call.seconds >= 1.0, "long"),
         (call.countdown > 0.0, "countdowns"),
         (!call.after.is_empty(), "successors"),
+        (call.retries > 0, "retry"),
+        (call.handoff == Handoff::Callback, "callbacks"),
+        (call.handoff == Handoff::Errback, "errbacks"),
+        (call.handoff == Handoff::Replacement, "replaced"),
         (call.expires, "expire"),
         (call.is_revoked, "revoked"),
         (call.id_of.is_some(), "reused ids"),

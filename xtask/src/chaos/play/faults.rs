@@ -1,11 +1,11 @@
 //! Has a fault happen.
 
 use anyhow::{Context, Result, bail, ensure};
-use celeriac_testkit::{Proxy, Signal};
+use celeriac_testkit::Signal;
 
-use super::postgres;
 use super::servers::fail_over;
 use super::site::{Site, finish};
+use super::{postgres, refusals};
 use crate::bench::cpu;
 use crate::broker::Broker;
 use crate::chaos::history::{NEVER, Span, now, sleep};
@@ -22,7 +22,7 @@ pub fn inject(site: &Site, fault: Fault) -> Result<()> {
     match fault.target {
         Target::Worker(worker) => on_worker(site, fault, worker)?,
         Target::Node(node) => on_node(site, fault, node)?,
-        Target::Broker if fault.kind == Kind::RefuseLogins => refuse_logins(site, fault.seconds),
+        _ if fault.is_refusal() || fault.kind == Kind::LockOut => refusals::refuse(site, fault)?,
         Target::Broker | Target::Store | Target::Limits => on_server(site, fault)?,
     }
     site.history()?.faults.push((fault, Span(begun, now())));
@@ -98,15 +98,6 @@ fn kill_child(site: &Site, worker: usize) -> Result<()> {
     Ok(())
 }
 
-fn refuse_logins(site: &Site, seconds: f64) {
-    // Otherwise the number of exits would only say how fast a worker starts.
-    let _paused = site.pause_supervisor();
-    site.servers.accept_logins(false);
-    site.networks.iter().flat_map(|network| &network.broker).for_each(Proxy::cut);
-    sleep(seconds);
-    site.servers.accept_logins(true);
-}
-
 fn on_node(site: &Site, Fault { kind, seconds, .. }: Fault, node: usize) -> Result<()> {
     let cluster = site.servers.cluster.as_ref().context("there is no cluster")?;
     if kind == Kind::Kill {
@@ -166,11 +157,6 @@ fn on_server(site: &Site, fault @ Fault { kind, target, seconds }: Fault) -> Res
                     if target == Target::Store { network.store.as_ref() } else { network.broker.first() };
                 proxy.iter().for_each(|proxy| proxy.redirect(redis.port()));
             }
-        }
-        (Kind::Full, server) => {
-            server.set_full(true);
-            sleep(seconds);
-            server.set_full(false);
         }
         (Kind::DeleteQueue, server) => server.delete_queue(),
         _ => bail!("{kind:?} is no fault of this server"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use celeriac_testkit::{TempDir, rabbitmq_root, workspace_root};
 use serde_json::{Value, json};
 
-use crate::chaos::plan::{Call, Deployment, EXPIRES, Kept, RETRY_AFTER, TIME_LIMIT};
+use crate::chaos::plan::{Call, Deployment, EXPIRES, Handoff, Kept, RETRY_AFTER, TIME_LIMIT};
 
 pub fn write(deployment: &Deployment, files: &TempDir) {
     let calls: Vec<_> = deployment.calls.iter().map(|call| describe(deployment, call)).collect();
@@ -28,10 +28,12 @@ pub fn write(deployment: &Deployment, files: &TempDir) {
         "workers": deployment.workers.iter().filter(|worker| !worker.joins).count(),
         "expiry": if expires { EXPIRES } else { 0.0 },
         "settings": deployment.settings,
+        "padding": deployment.padding,
         "retry_after": RETRY_AFTER,
         "visibility_timeout": deployment.visibility_timeout,
         "locking": numbers(|call| call.locks),
         "refusing": numbers(|call| call.refuses),
+        "failing": numbers(|call| call.handoff == Handoff::Errback),
         "sticking": numbers(|call| call.sticks),
         "package": workspace_root().join("python"),
     });
@@ -92,6 +94,7 @@ fn describe(deployment: &Deployment, call: &Call) -> Value {
         "is_forgotten": call.result == Kept::Forgotten,
         "is_revoked": call.is_revoked,
         "id_of": call.id_of,
+        "handoff": format!("{:?}", call.handoff),
         "options": {
             "countdown": call.countdown,
             "expires": call.expires.then_some(EXPIRES),

@@ -10,6 +10,7 @@ use celeriac_testkit::{
 use serde_json::json;
 
 use super::names::LIVE;
+use super::refusals::{self, PASSWORD};
 use crate::broker::Broker;
 use crate::chaos::history::sleep;
 use crate::chaos::plan::{Deployment, Kind, LimitStore, Store, Target};
@@ -17,7 +18,6 @@ use crate::chaos::plan::{Deployment, Kind, LimitStore, Store, Target};
 /// Nodes notice a partition within 10 s instead of 75 s, and the one that is alone closes its connections.
 const CLUSTER: &str = "net_ticktime = 8\ncluster_partition_handling = pause_minority\n";
 const PATIENCE: Duration = Duration::from_secs(60);
-const PASSWORD: &str = "secret";
 
 /// A broker that is a file has no server.
 pub struct Servers {
@@ -29,13 +29,13 @@ pub struct Servers {
     pub spare: Mutex<Option<Postgres>>,
     pooler: Option<PgBouncer>,
     pub cluster: Option<RabbitMqCluster>,
-    vhost: Option<(Vhost, Arc<RabbitMq>)>,
+    pub vhost: Option<(Vhost, Arc<RabbitMq>)>,
     broker: Mutex<Option<Broker>>,
     store: Mutex<Option<Broker>>,
     limits: Mutex<Option<Broker>>,
     pub sentinels: Option<Sentinels>,
-    /// The app's own user on the broker, if its logins get refused.
-    user: Option<String>,
+    /// The app's own user on the server that will refuse it.
+    user: Option<(Target, String)>,
     limit_store: Option<LimitStore>,
     has_sql_store: bool,
 }
@@ -100,46 +100,22 @@ impl Servers {
                     sentinels.settled();
                 },
             ),
-            user: deployment.has_fault(Kind::RefuseLogins).then(|| format!("app_{}", unique_name())),
+            user: deployment
+                .faults()
+                .find(|fault| {
+                    matches!(fault.kind, Kind::RefuseLogins | Kind::LockOut | Kind::LimitConnections)
+                })
+                .map(|fault| (fault.target, format!("app_{}", unique_name()))),
             limit_store: deployment.limits,
             has_sql_store: deployment.store == Store::Sql,
         };
-        servers.accept_logins(true);
+        refusals::prepare(&servers, deployment);
         servers
     }
 
-    /// Gives the app's own user its password, or another one.
-    pub fn accept_logins(&self, accepts: bool) {
-        let Some(user) = &self.user else { return };
-        let password = if accepts { PASSWORD } else { "rotated" };
-        if let Some((vhost, server)) = &self.vhost {
-            server.put(&format!("users/{user}"), &json!({"password": password, "tags": ""}));
-            let all = json!({"configure": ".*", "write": ".*", "read": ".*"});
-            server.put(&format!("permissions/{}/{user}", vhost.name()), &all);
-            return;
-        }
-        let broker = self.server(Target::Broker);
-        if let Some(Broker::Postgres(server)) = &*broker {
-            if server.sql("postgres", &format!("SELECT to_regrole('{user}')")).is_empty() {
-                server.sql(
-                    "postgres",
-                    &format!("CREATE USER {user}; GRANT CREATE ON DATABASE postgres TO {user}"),
-                );
-            }
-            server.sql("postgres", &format!("ALTER USER {user} PASSWORD '{password}'"));
-        } else if let Some(Broker::Redis(server)) = &*broker {
-            server.cli(&[
-                "ACL",
-                "SETUSER",
-                user,
-                "reset",
-                "on",
-                &format!(">{password}"),
-                "~*",
-                "&*",
-                "+@all",
-            ]);
-        }
+    /// The app's own user on a server.
+    pub fn user(&self, target: Target) -> Option<&str> {
+        self.user.as_ref().filter(|(server, _)| *server == target).map(|(_, user)| user.as_str())
     }
 
     /// Has a replica take the place of a Redis, which becomes its replica and keeps its connections.
@@ -175,7 +151,9 @@ impl Servers {
     /// The variables that lead `app.py` to the servers by these ports. It replaces `NUMBER` by that of its store.
     pub fn variables(&self, ports: &Ports, files: &Path) -> Vec<(&'static str, String)> {
         let (server, files) = (self.server(Target::Broker), files.display());
-        let (host, login) = (ports.host, self.user.as_ref().map(|user| format!("{user}:{PASSWORD}@")));
+        let [login, store_login] = [Target::Broker, Target::Store]
+            .map(|target| self.user(target).map(|user| format!("{user}:{PASSWORD}@")));
+        let (host, store_login) = (ports.host, store_login.unwrap_or_default());
         let urls = |scheme: &str, usual_login: &str, path: &str| {
             let login = login.as_deref().unwrap_or(usual_login);
             let urls = ports.broker.iter().map(|port| format!("{scheme}://{login}{host}:{port}/{path}"));
@@ -195,7 +173,9 @@ impl Servers {
             }
             _ => urls("amqp", "guest:guest@", self.vhost.as_ref().map_or("/", |(vhost, _)| vhost.name())),
         };
-        variables.extend(ports.store.map(|port| ("BACKEND", format!("redis://{host}:{port}/NUMBER"))));
+        variables.extend(
+            ports.store.map(|port| ("BACKEND", format!("redis://{store_login}{host}:{port}/NUMBER"))),
+        );
         variables.extend(
             self.has_sql_store.then(|| ("BACKEND", format!("db+sqlite:///{files}/resultsNUMBER.db"))),
         );

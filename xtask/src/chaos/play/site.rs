@@ -153,6 +153,19 @@ impl<'a> Site<'a> {
         lock(&self.pipes).get(life).cloned()
     }
 
+    /// Tasks that hold a slot wait from now on, or all tasks if there are no such.
+    pub fn close_gate(&self) {
+        self.launcher.files.write("gate", "");
+    }
+
+    pub fn open_gate(&self) -> Result<()> {
+        let gate = self.folder().join("gate");
+        if gate.exists() {
+            fs::remove_file(gate)?;
+        }
+        Ok(())
+    }
+
     /// No worker is replaced until the guard is dropped.
     pub fn pause_supervisor(&self) -> MutexGuard<'_, ()> {
         lock(&self.supervisor)

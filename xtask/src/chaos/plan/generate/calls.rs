@@ -6,7 +6,7 @@ use celeriac_testkit::rabbitmq_root;
 use serde_json::json;
 
 use crate::chaos::plan::{
-    Call, DISTANT, Deployment, EXPIRES, Fault, ITEM, Kept, Kind, Step, Store, Target, Worker,
+    Call, DISTANT, Deployment, EXPIRES, Fault, Handoff, ITEM, Kept, Kind, Step, Store, Target, Worker,
 };
 use crate::dice::Dice;
 
@@ -14,6 +14,8 @@ use crate::dice::Dice;
 const BEYOND_FAULT: f64 = 15.0;
 /// The calls of the longest backlog.
 const FLOOD: usize = 900;
+/// The kinds of workflows that meet a refusal. The last is the chord.
+const WORKFLOWS: usize = 6;
 
 pub fn add(dice: &mut Dice, deployment: &mut Deployment, faults: Vec<Fault>) {
     let is_cautious = deployment.settings["worker_prefetch_multiplier"] == 1;
@@ -35,6 +37,9 @@ struct Generator<'a> {
 impl Generator<'_> {
     fn all(&mut self) {
         self.holders();
+        if self.deployment.has_refusal() {
+            return self.workflows();
+        }
         if self.deployment.has_census() && self.deployment.limits.is_none() && self.dice.chance(50) {
             // With several queues, chance would decide which of these a worker holds.
             self.queues = vec![0];
@@ -75,11 +80,40 @@ impl Generator<'_> {
     fn holders(&mut self) {
         for Worker { concurrency, queues, .. } in self.deployment.workers.clone() {
             let holder = Call { holds: true, queue: queues[queues.len() - 1], ..self.call() };
-            self.repeat(concurrency, &holder);
+            if self.deployment.has_refusal() {
+                // A server that is full hands out no further task, so the holders have to send too.
+                let first = self.dice.count(0, WORKFLOWS - 2);
+                (first..first + concurrency)
+                    .for_each(|turn| self.workflow(turn % (WORKFLOWS - 1), holder.clone()));
+            } else {
+                self.repeat(concurrency, &holder);
+            }
         }
         if self.deployment.workers.len() - usize::from(self.deployment.second_app.is_some()) > 1 {
             self.queues.pop();
         }
+    }
+
+    /// Each slot gets each kind twice.
+    fn workflows(&mut self) {
+        for turn in 0..2 * WORKFLOWS * self.deployment.slots() {
+            let call = self.call();
+            self.workflow(turn % WORKFLOWS, call);
+        }
+    }
+
+    /// A call whose end sends a message, in one of the ways that Celery has.
+    fn workflow(&mut self, kind: usize, first: Call) {
+        let next = Call { holds: false, ..first.clone() };
+        let calls = match kind {
+            0 => vec![first, next],
+            1 => vec![Call { retries: 1, ..first }],
+            2 => vec![Call { handoff: Handoff::Callback, ..first }, next],
+            3 => vec![Call { handoff: Handoff::Errback, ..first }, next],
+            4 => vec![Call { handoff: Handoff::Replacement, result: Kept::Ignored, ..first }, next],
+            _ => return self.deployment.send(self.deployment.store == Store::Redis, vec![next; 3]),
+        };
+        self.deployment.send(false, calls);
     }
 
     /// Calls whose outcome depends on whether they wait in a worker or in their queue.

@@ -37,8 +37,7 @@ pub fn add_postgres(seed: u64, deployment: &mut Deployment) {
         let is_replaced = deployment.faults().any(Fault::replaces_broker);
         deployment.queues_countdowns = true;
         deployment.has_two_hosts = is_replaced && seed.is_multiple_of(2);
-        deployment.has_pooler =
-            seed % PERIOD < 2 && !is_replaced && !deployment.has_fault(Kind::RefuseLogins);
+        deployment.has_pooler = seed % PERIOD < 2 && !is_replaced && !deployment.has_fault(Kind::LockOut);
     }
 }
 

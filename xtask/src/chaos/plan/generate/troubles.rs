@@ -20,7 +20,7 @@ const LONG_PATIENCE: f64 = 90.0;
 pub enum Trouble {
     Names(Names),
     PowerLoss,
-    RefusedLogins,
+    Lockout,
     StalledLog,
 }
 
@@ -34,7 +34,7 @@ impl Trouble {
             // The other troubles do not reach the limit store.
             _ if deployment.limits.is_some() => return None,
             2 => Trouble::Names(Names::Slow),
-            4 => Trouble::RefusedLogins,
+            4 => Trouble::Lockout,
             // With quorum queues, Celery connects to every URL to set up delayed delivery.
             5 if seed.is_multiple_of(2) && !deployment.has_quorum_queues => Trouble::PowerLoss,
             5 => Trouble::Names(Names::DeadFirst),
@@ -88,7 +88,7 @@ impl Trouble {
             Trouble::Names(_) => Fault::new(dice.pick(&[Kind::Cut, Kind::Cut, Kind::Kill]), worker, 0.0),
             // The other node is there at once, so no outage excuses a wait.
             Trouble::PowerLoss => Fault::new(Kind::LosePower, worker, 0.0),
-            Trouble::RefusedLogins => Fault::new(Kind::RefuseLogins, Target::Broker, long),
+            Trouble::Lockout => Fault::new(Kind::LockOut, Target::Broker, long),
             Trouble::StalledLog => Fault::new(Kind::StallLog, worker, long),
         }
     }
