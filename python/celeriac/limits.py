@@ -13,6 +13,7 @@ from types import FrameType
 from billiard.common import _shutdown_cleanup
 from billiard.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from celery._state import _task_stack
+from celery.app.task import Task
 from celery.exceptions import Ignore
 
 from .system import job_signals
@@ -31,10 +32,20 @@ CANCELLED = {
 }
 
 
-def handles_exit(frame: FrameType) -> bool:
-    """Whether a running function of the task's package names `SystemExit`, which a signal raises in Celery."""
+def is_shielded(frame: FrameType) -> bool:
+    """Whether a signal from outside the worker spares this process.
+
+    A task that runs again after its process has ended gets the signal, as in Celery. Spared, it could outlast the grace
+    period and be killed without its cleanup, so its next run would meet its own locks. A resumable task stops by itself.
+    """
     if (task := _task_stack.top) is None:
-        return False
+        return True
+    runs_again = task.acks_late and task.reject_on_worker_lost and getattr(task, "resumable", False) is not True
+    return not (runs_again or handles_exit(task, frame))
+
+
+def handles_exit(task: Task, frame: FrameType) -> bool:
+    """Whether a running function of the task's package names `SystemExit`, which a signal raises in Celery."""
     package = task.__module__.partition(".")[0]
     own = (each for each, _ in walk_stack(frame) if str(each.f_globals.get("__name__")).partition(".")[0] == package)
     return any("SystemExit" in each.f_code.co_names for each in own)
@@ -55,7 +66,7 @@ def guard(page, shields):
             raise SoftTimeLimitExceeded()
 
     def terminate(signum, frame):
-        if is_for_this_job() or (before[signum] is _shutdown_cleanup and handles_exit(frame)):
+        if is_for_this_job() or (before[signum] is _shutdown_cleanup and not is_shielded(frame)):
             _shutdown_cleanup(signum, frame)
 
     def die(signum, frame):

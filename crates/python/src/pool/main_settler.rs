@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value, repr};
-use celeriac_worker::{ExecutorContext, Outcome, Request, RequestInfo, Revocation, TaskState};
+use celeriac_worker::{ExecutorContext, Outcome, Request, RequestInfo, Revocation, Shutdown, TaskState};
 
 use super::fatal_delivery::FatalDelivery;
 use super::kind::Kind;
@@ -66,7 +66,9 @@ impl MainSettler {
         // Of several tasks in one process, nobody knows which has killed it.
         let max_deliveries =
             parts.settings.max_deliveries.filter(|_| self.kind.is_some_and(|kind| !kind.is_shared()));
-        let fatal = FatalDelivery::of(&request.info, &why, max_deliveries);
+        // The signal that ends the worker may have ended the process too.
+        let is_blameless = matches!(why, Unfinished::Lost(_)) && parts.shutdown.current() != Shutdown::No;
+        let fatal = FatalDelivery::of(&request.info, &why, max_deliveries.filter(|_| !is_blameless));
         let is_last = fatal.as_ref().is_some_and(|fatal| fatal.is_last);
         let call =
             match TaskCall::for_outcome(&request.info, &parts.settings.hostname, &parts.settings.accept) {

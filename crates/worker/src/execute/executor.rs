@@ -9,6 +9,7 @@ use celeriac_protocol::{Map, Value};
 use tokio::sync::watch;
 
 use super::backend::Backend;
+use crate::base::shutdown::ShutdownHandle;
 use crate::failed::Failed;
 use crate::metrics::counters::Counters;
 use crate::observe::events::Dispatcher;
@@ -168,6 +169,8 @@ pub struct ExecutorContext {
     pub producer: Arc<Producer>,
     /// With a state file: the file of acknowledged messages. The worker writes it when their tasks end.
     pub acknowledged: Option<Arc<File>>,
+    /// Says whether the worker shuts down.
+    pub shutdown: ShutdownHandle,
 }
 
 /// An executor, and the backend that belongs to it.

@@ -96,6 +96,7 @@ impl Assembly {
             counters: self.counters.clone(),
             producer: self.producer.clone(),
             acknowledged: acknowledged.file(),
+            shutdown: self.shutdown.clone(),
         };
         let pool = self.pool(context, &handovers);
         let connection = |transport| Arc::new(BrokerConnection::new(transport));
