@@ -6,6 +6,11 @@ use std::time::Duration;
 #[doc(hidden)]
 pub const DEAD_LETTER_REASON: &str = "celeriac_dead_letter_reason";
 
+/// The header of a message that others have taken from a dead worker before the visibility timeout. It has that worker's last
+/// sign of life, in seconds since 1970.
+#[doc(hidden)]
+pub const ABANDONED_AT: &str = "celeriac_abandoned_at";
+
 /// The terms of a worker's leases. Without both cures, a lease ends with the visibility timeout, as Celery's does.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
@@ -15,6 +20,8 @@ pub struct LeaseTerms {
     pub lost_after: Duration,
     /// Whether its messages return then, or as soon as its death is certain.
     pub returns_early: bool,
+    /// Whether its late tasks may start again then. Otherwise a broker returns none early without [`ABANDONED_AT`].
+    pub restarts_early: bool,
     /// Whether it keeps them for as long as it lives.
     pub renews: bool,
     /// Whether a message that it rejects stays with the broker.
@@ -25,6 +32,13 @@ pub struct LeaseTerms {
 
 impl From<Duration> for LeaseTerms {
     fn from(lost_after: Duration) -> Self {
-        LeaseTerms { lost_after, returns_early: true, renews: true, keeps_rejected: false, blocks_at: None }
+        LeaseTerms {
+            lost_after,
+            returns_early: true,
+            restarts_early: true,
+            renews: true,
+            keeps_rejected: false,
+            blocks_at: None,
+        }
     }
 }

@@ -63,7 +63,7 @@ pub use envelope::Envelope;
 pub use error::Error;
 pub use io_runtime::IoRuntime;
 #[doc(hidden)]
-pub use lease_terms::{DEAD_LETTER_REASON, LeaseTerms};
+pub use lease_terms::{ABANDONED_AT, DEAD_LETTER_REASON, LeaseTerms};
 pub use memory::MemoryTransport;
 pub use old_names::*;
 pub use prefetch::{PREFETCH_REFUSED, Prefetch, QueueLoad, SharedPrefetch};

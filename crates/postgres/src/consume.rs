@@ -10,6 +10,7 @@
 //! | `owner` | registers, polls until the connection ends, and leaves |
 //! | `lost` | what a later connection does for an owner that has lost its own |
 
+mod abandoned;
 mod held;
 mod lost;
 mod owner;

@@ -44,8 +44,18 @@ pub(crate) async fn end(client: &RedisClient, tags: &[String]) -> Result<(), Err
 /// some of the queues. All other messages are requeued then.
 pub(crate) async fn requeue(
     connection: &ConnectionState,
+    tags: Vec<String>,
+    limit: Option<&str>,
+) -> Result<i64, Error> {
+    requeue_abandoned(connection, tags, limit, None).await
+}
+
+/// The same for an owner that may be dead. `last_seen` is its last sign of life then, in seconds since 1970.
+pub(crate) async fn requeue_abandoned(
+    connection: &ConnectionState,
     mut tags: Vec<String>,
     limit: Option<&str>,
+    last_seen: Option<u64>,
 ) -> Result<i64, Error> {
     let client = &connection.client;
     let (mut count, mut large, mut failure) = (0, Vec::new(), None);
@@ -63,7 +73,7 @@ pub(crate) async fn requeue(
                 0
             }
             _ => {
-                let messages = read_all(connection, &batch[..done], leases.into_iter().map(bytes));
+                let messages = read_all(connection, &batch[..done], leases.into_iter().map(bytes), last_seen);
                 requeue_permitted(client, messages, limit, &mut failure).await?
             }
         };
@@ -76,7 +86,8 @@ pub(crate) async fn requeue(
     }
     // Each of these may take a while, so the others do not wait for them.
     for (tag, size) in large {
-        match requeue_large(connection, &[tag], size, limit).await {
+        let mark = take_mark(connection, &tag, last_seen);
+        match requeue_large(connection, &[tag], size, limit, mark).await {
             Ok(moved) => {
                 count += moved;
                 connection.sessions.lists_changed(None);
@@ -97,10 +108,11 @@ async fn requeue_large(
     tag: &[String],
     size: i64,
     limit: Option<&str>,
+    mark: Mark,
 ) -> Result<i64, Error> {
     let socket = large::open_socket(&connection.client, size, 0).await?;
     let lease = large::fetch(&socket, &tag[0]).await?;
-    let (name, keys, mark) = (tag[0].clone(), connection.client.keys.clone(), take_mark(connection, &tag[0]));
+    let (name, keys) = (tag[0].clone(), connection.client.keys.clone());
     // Parsing so much JSON takes a while, and this thread also sends the heartbeats.
     let message = tokio::task::spawn_blocking(move || read(&name, lease, &keys, mark)).await;
     let message = message.map_err(|error| Error::Lost(error.to_string()))?;
@@ -114,9 +126,10 @@ fn read_all<'a>(
     connection: &ConnectionState,
     tags: &'a [String],
     leases: impl Iterator<Item = Option<Vec<u8>>>,
+    last_seen: Option<u64>,
 ) -> Vec<Leased<'a>> {
     let messages = tags.iter().zip(leases).filter_map(|(tag, lease)| {
-        Some((tag, read(tag, lease, &connection.client.keys, take_mark(connection, tag))?))
+        Some((tag, read(tag, lease, &connection.client.keys, take_mark(connection, tag, last_seen))?))
     });
     messages.collect()
 }
@@ -180,8 +193,9 @@ fn read(tag: &str, lease: Option<Vec<u8>>, keys: &Keys, mark: Mark) -> Option<Re
     message
 }
 
-fn take_mark(connection: &ConnectionState, tag: &str) -> Mark {
-    lock(&connection.fresh).remove(tag).map_or(Mark::Redelivered, Mark::Fresh)
+fn take_mark(connection: &ConnectionState, tag: &str, last_seen: Option<u64>) -> Mark {
+    let returned = last_seen.map_or(Mark::Redelivered, Mark::Abandoned);
+    lock(&connection.fresh).remove(tag).map_or(returned, Mark::Fresh)
 }
 
 /// The tags of an owner's leases, oldest first.

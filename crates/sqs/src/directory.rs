@@ -49,7 +49,7 @@ impl Directory {
     /// Half of a lease is always left, so it outlasts the worker's silence. A shorter one than 120 s would not outlast a stall
     /// of SQS.
     fn max_lease(&self) -> Duration {
-        let early = self.terms.get().filter(|terms| terms.returns_early && terms.renews);
+        let early = self.terms.get().filter(|terms| terms.restarts_early && terms.renews);
         Duration::from_secs(
             early.map_or(u64::MAX, |terms| terms.lost_after.as_secs().saturating_mul(2).max(120)),
         )

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! `rescue.rs` runs waiting tasks from memory if the broker has lost their messages. `unknown.rs` lets tasks wait for a worker
-//! that knows them.
+//! that knows them. `abandoned.rs` delays the late tasks of a dead worker, and `worn.rs` replaces countdowns that a delivery limit
+//! would drop.
 //!
 //! # Why does a worker not get messages?
 //! `inspect reserved` says what each task waits for, and `inspect stats` has the counts as `celeriac.prefetch`.
@@ -18,6 +19,7 @@
 //! - `subscribe.rs` ends the consumption of queues that the broker refuses or remote control cancels.
 //! - `announce.rs` waits for the app's signal receivers.
 
+mod abandoned;
 mod admission;
 mod announce;
 mod delayed_delivery;
@@ -34,6 +36,7 @@ mod subscribe;
 mod suspects;
 mod unknown;
 mod watchdog;
+mod worn;
 
 pub(crate) use self::delayed_delivery::DelayedDelivery;
 pub(crate) use self::dispatcher::celery_count;

@@ -2,6 +2,7 @@
 
 mod doubts;
 mod evidence;
+mod locks;
 mod lost_acks;
 mod other_runs;
 mod poison;

@@ -2,7 +2,7 @@
 //! message is edited in place, not parsed and written again: whatever a producer has put into it stays as it is.
 
 use bytes::Bytes;
-use celeriac_broker::Envelope;
+use celeriac_broker::{ABANDONED_AT, Envelope};
 use celeriac_protocol::Value;
 use celeriac_protocol::codec::{self, Serializer};
 
@@ -23,6 +23,8 @@ pub(crate) struct RequeuedMessage {
 pub(crate) enum Mark {
     /// `headers.redelivered` and `properties.delivery_info.redelivered`, as kombu sets them.
     Redelivered,
+    /// These, and the last sign of life of its dead owner.
+    Abandoned(u64),
     /// At most this header.
     Fresh(Option<(&'static str, u32)>),
 }
@@ -81,6 +83,7 @@ fn marked(payload: &[u8], properties: Option<usize>, mark: Mark) -> Vec<u8> {
     let info = properties.and_then(|properties| at(properties, "delivery_info"));
     let (name, value, info) = match mark {
         Mark::Redelivered => ("redelivered", "true".to_owned(), info),
+        Mark::Abandoned(time) => return abandoned(&marked(payload, properties, Mark::Redelivered), time),
         Mark::Fresh(Some((name, value))) => (name, value.to_string(), None),
         Mark::Fresh(None) => return payload.to_vec(),
     };
@@ -104,6 +107,19 @@ fn marked(payload: &[u8], properties: Option<usize>, mark: Mark) -> Vec<u8> {
     }
     marked.extend_from_slice(payload.get(done..).unwrap_or_default());
     marked
+}
+
+/// Sets the time in a message that is marked as redelivered, and so has another header. An earlier death may have set one.
+fn abandoned(payload: &[u8], time: u64) -> Vec<u8> {
+    let edited = || {
+        let headers = member(payload, 0, "headers").filter(|at| payload.get(*at) == Some(&b'{'))?;
+        let (start, end, text) = match member(payload, headers, ABANDONED_AT) {
+            Some(start) => (start, skip_value(payload, start)?, time.to_string()),
+            None => (headers + 1, headers + 1, format!("\"{ABANDONED_AT}\": {time}, ")),
+        };
+        Some([payload.get(..start)?, text.as_bytes(), payload.get(end..)?].concat())
+    };
+    edited().unwrap_or_else(|| payload.to_vec())
 }
 
 /// The position of a member's value in the object that begins at `start`.
@@ -203,6 +219,20 @@ mod tests {
         );
         let again = format!(r#"[{marked}, null, "k"]"#);
         assert_eq!(read("t", &again).unwrap().payload, returned.payload, "it is marked once");
+    }
+
+    #[test]
+    fn a_message_has_the_time_of_its_last_abandonment() {
+        let keys = Keys::new(Options::default(), 0, false);
+        let abandon = |payload: &str, time| {
+            let lease = format!(r#"[{payload}, "", "q"]"#);
+            let message = super::read("celeriac-a.1.2", lease.as_bytes(), &keys, Mark::Abandoned(time));
+            String::from_utf8(message.unwrap().payload).unwrap()
+        };
+        let first = abandon(r#"{"headers": {}}"#, 7);
+        assert_eq!(first, r#"{"headers": {"celeriac_abandoned_at": 7, "redelivered": true}}"#);
+        assert_eq!(abandon(&first, 100), first.replace('7', "100"));
+        assert_eq!(abandon(r#"{"headers": 1}"#, 7), r#"{"headers": 1}"#);
     }
 
     #[test]

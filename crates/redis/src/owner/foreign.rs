@@ -12,7 +12,7 @@ use redis::Value;
 use super::redis_lock::RedisLock;
 use crate::client::RedisClient;
 use crate::connection_state::ConnectionState;
-use crate::leases::{leases_of, requeue, scan};
+use crate::leases::{leases_of, requeue_abandoned, scan};
 use crate::namespace::owner_of;
 use crate::owner_name::allowed_silence;
 
@@ -59,7 +59,14 @@ impl LeaseSnapshot {
         };
         for (owner, time) in newest.iter().filter(|(owner, time)| is_dead(owner, time)) {
             let leases = leases_of(&connection.client, owner).await?;
-            match requeue(connection, leases, Some(&time.to_string())).await {
+            match requeue_abandoned(
+                connection,
+                leases,
+                Some(&time.to_string()),
+                Some((time + RENEWAL) as u64),
+            )
+            .await
+            {
                 Ok(0) => {}
                 Ok(count) => tracing::warn!(
                     "{owner} stopped renewing its leases: {count} messages that it held are back in their \

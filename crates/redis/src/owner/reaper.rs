@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Weak;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use celeriac_broker::Error;
 use celeriac_redis_client::Backoff;
@@ -20,7 +20,7 @@ use super::{carried, shared_queues, vanished};
 use crate::connection_state::ConnectionState;
 use crate::endpoint::LostOwner;
 use crate::error::is_temporary;
-use crate::leases::{existing, leases_of, leases_of_all, requeue};
+use crate::leases::{existing, leases_of, leases_of_all, requeue_abandoned};
 use crate::owner_name::{self, is_worker};
 
 /// How long one owner may reap others alone.
@@ -114,7 +114,7 @@ async fn reap_lost(connection: &ConnectionState, owner: &LostOwner) -> Result<()
             Some((tags, mark)) if client.has_mark(mark).await? => existing(client, tags).await?,
             _ => leases_of(client, name).await?,
         };
-        remove(connection, name, leases).await?;
+        remove(connection, name, leases, None).await?;
     }
     Ok(())
 }
@@ -131,7 +131,7 @@ async fn reap_all(
         return Ok(());
     }
     let Some(lock) = acquire_reap_lock(connection).await? else { return Ok(()) };
-    let (mut dead, mut marked) = (report.verdict.dead.clone(), Vec::new());
+    let (mut dead, mut marked) = (report.verdict.dead.clone(), HashMap::new());
     if report.has_more {
         let (mut watch, asked) = (report.watch, Instant::now());
         let late = heartbeat::send(connection, Request { look: Look::All, ..Request::default() }).await?.late;
@@ -141,14 +141,19 @@ async fn reap_all(
     }
     for (owner, last_seen) in dead {
         if !denied.contains_key(&owner) && mark_dead(connection, &owner, &last_seen).await? {
-            marked.push(owner);
+            marked.insert(owner, seconds(&last_seen));
         }
     }
     let mut is_done = true;
-    let leases = leases_of_all(&connection.client, &marked).await;
-    for owner in marked {
+    let leases = leases_of_all(&connection.client, &Vec::from_iter(marked.keys().cloned())).await;
+    for (owner, last_seen) in marked {
         let leases = leases.as_ref().map(|leases| leases.get(&owner).cloned().unwrap_or_default());
-        match async { remove(connection, &owner, leases.map_err(Error::clone)?).await }.await {
+        match async {
+            remove(connection, &owner, leases.map_err(Error::clone)?, is_worker(&owner).then_some(last_seen))
+                .await
+        }
+        .await
+        {
             Err(error @ Error::AccessRefused { .. }) => {
                 tracing::warn!(
                     "Cannot requeue the messages of {owner}; leaving them to other workers: {error}"
@@ -175,7 +180,7 @@ pub(crate) async fn reap_owner(
 ) -> Result<Option<i64>, Error> {
     let Some(lock) = acquire_reap_lock(connection).await? else { return Ok(None) };
     let count = match mark_dead(connection, owner, last_seen).await? {
-        true => Some(remove(connection, owner, leases_of(&connection.client, owner).await?).await?),
+        true => Some(remove(connection, owner, leases_of(&connection.client, owner).await?, None).await?),
         false => None,
     };
     lock.release().await.map(|()| count)
@@ -193,8 +198,22 @@ async fn mark_dead(connection: &ConnectionState, owner: &str, last_seen: &str) -
     Ok(client.call(&client.scripts.mark_dead, |call| call.arg(owner).arg(last_seen)).await? == Value::Int(1))
 }
 
+/// The time of a heartbeat in seconds since 1970. An owner that was marked before has none, and counts as seen just now.
+fn seconds(last_seen: &str) -> u64 {
+    let millis = last_seen.parse::<f64>().ok().map(|millis| millis as u64).filter(|millis| *millis > 0);
+    millis.map_or_else(
+        || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
+        |millis| millis.div_ceil(1000),
+    )
+}
+
 /// Removes a marked owner that has these leases. Returns how many messages were requeued.
-async fn remove(connection: &ConnectionState, owner: &str, leases: Vec<String>) -> Result<i64, Error> {
+async fn remove(
+    connection: &ConnectionState,
+    owner: &str,
+    leases: Vec<String>,
+    last_seen: Option<u64>,
+) -> Result<i64, Error> {
     let client = &connection.client;
     shared_queues::empty_handovers(connection, owner).await?;
     // Another worker may have lost its leases to the visibility timeout already.
@@ -202,7 +221,7 @@ async fn remove(connection: &ConnectionState, owner: &str, leases: Vec<String>) 
     if is_worker(owner) && !(is_own && leases.is_empty()) {
         vanished::note_reaping(client, owner).await;
     }
-    let count = requeue(connection, leases, None).await?;
+    let count = requeue_abandoned(connection, leases, None, last_seen).await?;
     client
         .call_with(&client.scripts.leave, &mut vec![client.keys.owned(owner)], |call| call.arg(owner))
         .await?;

@@ -110,6 +110,10 @@ impl DeliveryLoop {
                     self.dispatcher.settle_unknown(copied);
                     Ok(())
                 }
+                Some(countdown) = self.dispatcher.worn.next() => {
+                    countdown.settle(&mut self.dispatcher.machine);
+                    Ok(())
+                }
                 Some(change) = changes.recv() => self.change(change, &mut inbox).await,
                 Some(()) = OptionFuture::from(self.admission.as_ref().map(Admission::wait)) => Ok(()),
                 Ok(()) = boost.changed() => Ok(()),
@@ -198,6 +202,7 @@ impl DeliveryLoop {
             admission.end(&mut self.dispatcher).await;
         }
         self.dispatcher.unknown.pass_on(&mut self.dispatcher.machine).await;
+        self.dispatcher.worn.finish().await;
         if is_ending {
             self.dispatcher.rescue.give_up();
             self.dispatcher.rescue.marker.delete(&*self.subscriber.connection).await;

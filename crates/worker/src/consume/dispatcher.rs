@@ -12,6 +12,7 @@ use super::queue_types::drops_messages;
 use super::receive::{Received, Receiver};
 use super::rescue::Rescue;
 use super::unknown::{Copied, UnknownTasks};
+use super::worn::WornCountdowns;
 use crate::acks::{AckHandle, Reports};
 use crate::base::backoff::random;
 use crate::dispatch::{Broker, Facts, Input, Machine, NO_QUEUE, QueueId, Rules, State, Task, Ticket};
@@ -37,6 +38,7 @@ pub(super) struct Dispatcher {
     pub rescue: Rescue,
     pub receiver: Receiver,
     pub unknown: UnknownTasks,
+    pub worn: WornCountdowns,
     pub boost: watch::Receiver<usize>,
 }
 
@@ -106,9 +108,17 @@ impl Dispatcher {
             .unwrap_or_else(|| (Machine::new(facts, random().to_bits()), Arc::default(), Rescue::default()));
         let (receiver, boost) =
             (Receiver::new(consumer, rules.is_standard()), consumer.pool.executor.prefetch_boost());
-        let unknown = UnknownTasks::new(consumer);
-        let mut dispatcher =
-            Dispatcher { consumer: consumer.clone(), machine, reports, rescue, receiver, unknown, boost };
+        let (unknown, worn) = (UnknownTasks::new(consumer), WornCountdowns::new(consumer));
+        let mut dispatcher = Dispatcher {
+            consumer: consumer.clone(),
+            machine,
+            reports,
+            rescue,
+            receiver,
+            unknown,
+            worn,
+            boost,
+        };
         dispatcher.measure();
         dispatcher.machine.connect(rules);
         dispatcher
@@ -168,6 +178,7 @@ impl Dispatcher {
         from: Option<(QueueId, bool)>,
     ) -> Option<Arc<RequestInfo>> {
         ack.track(self.machine.deliver(from), &self.reports);
+        let copy = self.worn.copy_of(&delivery).map(Box::new);
         let (mut request, eta) = match self.receiver.receive(delivery, ack).await? {
             Received::Task(request, eta) => (request, eta),
             Received::Repeated => {
@@ -196,7 +207,10 @@ impl Dispatcher {
         if from.is_some() && info.origin.redelivered && info.headers.eta.is_some() {
             self.rescue.note_redelivery(&info);
         }
-        self.machine.handle(Input::Received(request, eta));
+        match eta.zip(copy) {
+            Some((eta, copy)) => self.worn.replace(request, eta, *copy, &mut self.machine),
+            None => self.machine.handle(Input::Received(request, eta)),
+        }
         Some(info)
     }
 }

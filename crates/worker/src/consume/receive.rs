@@ -10,6 +10,7 @@ use celeriac_protocol::{Message, TaskError, TaskHeaders, TaskMessage, Value, rep
 use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
 
+use super::abandoned;
 use super::announce::Announcer;
 use super::priorities::Priorities;
 use super::unknown::{self, Unknown};
@@ -78,6 +79,7 @@ impl Receiver {
         self.priorities.check(&self.consumer, &delivery);
         unknown::restore(&self.consumer, &mut delivery);
         let original = unknown::original(&self.consumer, &delivery).filter(|_| ack.is_from_broker());
+        let abandoned_at = abandoned::take_time(&mut delivery).filter(|_| ack.is_from_broker());
         let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
         let kept = observer.map(|observer| (observer, delivery.message.clone()));
         let decompressed = self.decompress_by_app(&mut delivery.message).await;
@@ -158,6 +160,11 @@ impl Receiver {
             RequestInfo::new(message, origin, key, connection, task, &self.consumer.settings, metrics);
         if is_from_broker && self.postpones_acks() {
             info.policy.postpone_ack();
+        }
+        if let Some(last_seen) = abandoned_at
+            && let Some(time) = Box::pin(abandoned::restart_time(&self.consumer, &info, last_seen)).await
+        {
+            Arc::make_mut(&mut info.headers).eta = Some(time);
         }
         // A pool of processes needs the bytes at a moment when it cannot wait.
         let accept = &self.consumer.settings.accept;

@@ -15,7 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, timeout};
 
-pub(super) use self::task::{Unknown, original, restore};
+pub(super) use self::task::{Unknown, evicts, forget_counts, original, restore};
 use crate::base::backoff::random;
 use crate::dispatch::Machine;
 use crate::request::Request;

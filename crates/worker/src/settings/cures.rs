@@ -52,9 +52,10 @@ pub const CURES: &[Cure] = &[
         switch: "celeriac_early_return",
         is_on: |policy| policy.returns_early,
         scope: Scope::Leases,
-        cures: "The messages of a dead worker return before the visibility timeout.",
-        hurts: "A late-acknowledged task can start again while a lock that its killed run took has not \
-                expired. It runs twice if its worker was only frozen or cut off, and so can the body of its chord.",
+        cures: "A dead worker's prefetched early tasks, parts of chords and resumable tasks return before the \
+                visibility timeout.",
+        hurts: "Such a part or resumable task can meet a lock that its killed run took. It runs twice if its worker \
+                was only frozen or cut off, and so can the body of its chord.",
     },
     Cure {
         name: "renewed leases",
@@ -80,17 +81,18 @@ pub const CURES: &[Cure] = &[
         switch: "celeriac_fetch_past_countdowns",
         is_on: |policy| policy.fetches_past_countdowns,
         scope: Scope::RabbitMq,
-        cures: "A worker still fetches other tasks when waiting countdowns fill its prefetch count.",
-        hurts: "Each restart of a worker counts against the delivery limit of every countdown in a quorum queue.",
+        cures: "A worker still fetches other tasks when waiting countdowns fill its prefetch count. It replaces \
+                those that near a delivery limit by copies.",
+        hurts: "A countdown runs twice if its worker dies or is cut off while it sends the copy.",
     },
     Cure {
         name: "shielded tasks",
         switch: "celeriac_shield_tasks",
         is_on: |policy| policy.shields_tasks,
         scope: Scope::Children,
-        cures: "A running task finishes even if SIGTERM goes to all processes of its worker.",
-        hurts: "A task that outlasts the grace period is killed without running its cleanup code, so it \
-                does not release its locks.",
+        cures: "A running task finishes even if SIGTERM goes to all processes of its worker, unless it \
+                would run again anyway.",
+        hurts: "A task that outlasts the grace period is killed without its cleanup code. Celery would have failed it.",
     },
     Cure {
         name: "held results",
@@ -131,6 +133,12 @@ impl Policy {
             "celeriac_recovery" if self.fails_despite_backlog => {
                 "a dead worker's task can fail although it has finished, and a redelivered task always waits for \
                  its first run"
+            }
+            "celeriac_early_return" if self.restarts_early => {
+                return format!(
+                    "{} With True or a shorter celeriac_lost_after, that holds for all late tasks.",
+                    cure.hurts
+                );
             }
             "celeriac_hold_results" if self.tasks_wait_for_store => {
                 "a task that needs the store also blocks during the first 10 s of an outage"
@@ -195,7 +203,9 @@ mod tests {
     #[test]
     fn the_switches_restore_the_standard_delivery_under_the_preset() {
         let value = |switch| if WITH_TWO_FORMS.contains(&switch) { "default" } else { "true" };
-        let switches = Vec::from_iter(CURES.iter().map(|cure| (cure.switch, value(cure.switch))));
+        // Recovery restores the early return, whose own switch would select the stronger form.
+        let switches = CURES.iter().filter(|cure| cure.switch != "celeriac_early_return");
+        let switches = Vec::from_iter(switches.map(|cure| (cure.switch, value(cure.switch))));
         for silence in ["", "0", "60", "300", "600"] {
             let silence = Vec::from_iter((!silence.is_empty()).then_some(("celeriac_lost_after", silence)));
             let restored = policy(&[&[PRESET][..], &switches, &silence].concat());

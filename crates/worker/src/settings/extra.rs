@@ -61,7 +61,7 @@ settings! {
         /// How long a late-acknowledged task waits after a second worker has died with it. It doubles with each further one.
         /// Unless it is set, it is 60, and applies only on Redis, PostgreSQL and SQLite, or with `celeriac_max_deliveries`.
         celeriac_recovery_backoff: Duration = Duration::from_secs(60), Celeriac "see [dead workers](../guides/dead-workers.md#poison-tasks)";
-        /// Whether the messages of a dead worker return before the visibility timeout; none follows `celeriac_delivery`.
+        /// Whether the messages of a dead worker return before the visibility timeout; true includes all late tasks, and none follows `celeriac_delivery`.
         celeriac_early_return: Option<bool> = None, Celeriac "see [guarantees](guarantees.md#the-cures)";
         /// Whether a worker keeps its messages beyond the visibility timeout; none follows `celeriac_delivery`.
         celeriac_renew_leases: Option<bool> = None, Celeriac "see [guarantees](guarantees.md#the-cures)";

@@ -40,6 +40,8 @@ pub struct Policy {
     pub guards_against_poison: bool,
     /// The messages of a dead worker return before the visibility timeout.
     pub returns_early: bool,
+    /// Its late tasks start again then too, although a lock of their killed run may not have expired.
+    pub restarts_early: bool,
     /// The worker keeps its messages beyond the visibility timeout.
     pub renews_leases: bool,
     /// A redelivered task is skipped if its first run has provably done the work.
@@ -107,6 +109,7 @@ impl Policy {
             returns_early: config
                 .celeriac_early_return
                 .unwrap_or(!has_preset || recovers || !lost_after.is_zero()),
+            restarts_early: config.celeriac_early_return.unwrap_or(is_shorter),
             renews_leases: is_on(config.celeriac_renew_leases),
             skips_repeats: is_on(config.celeriac_skip_repeats),
             fetches_past_countdowns: is_on(config.celeriac_fetch_past_countdowns),

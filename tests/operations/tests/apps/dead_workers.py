@@ -42,6 +42,19 @@ quiet = app.task(name="quiet", ignore_result=True)(hold)
 limited = app.task(name="limited", time_limit=4, soft_time_limit=3)(hold)
 
 
+@app.task(name="locking", acks_late=True, reject_on_worker_lost=True)
+def locking(name: str) -> None:
+    """Holds a lock as in Celery's cookbook, and does nothing if another run has that."""
+    lock = Path(f"{name}.lock")
+    if lock.exists():
+        return note(name, "locked")
+    lock.touch()
+    try:
+        hold(name)
+    finally:
+        lock.unlink()
+
+
 @app.task(name="echo")
 def echo(value=None):
     return value

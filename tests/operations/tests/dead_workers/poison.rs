@@ -8,7 +8,8 @@ use crate::project::{DEADLINE, Ended, Program, Project, stop};
 /// Restarts a worker, as a supervisor would, until it logs this text.
 fn supervise(project: &Project, concurrency: &str, text: &str) -> Process {
     let line = format!("worker -l info --without-mingle -c {concurrency}");
-    let start = || Process::start(&project.line(Program::Celeriac, &line));
+    let start =
+        || Process::start(project.line(Program::Celeriac, &line).env("CELERIAC_EARLY_RETURN", "true"));
     let mut worker = start();
     eventually(2 * DEADLINE, text, || {
         if worker.exit_status().is_some() {

@@ -1,5 +1,6 @@
 //! Polls for an owner, and keeps its lease.
 
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use celeriac_broker::Error;
@@ -9,6 +10,7 @@ use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 use super::{CLAIM, Owner, SLOW_POLL};
+use crate::consume::abandoned;
 use crate::consume::lost::{Inheritance, release};
 use crate::consume::poll::{Answer, Poll};
 use crate::consume::wakeups::Wakeups;
@@ -70,6 +72,16 @@ impl Owner {
         }
     }
 
+    /// Looks for silent workers after each pause, if this is a worker. After an error, a later look can still be in time.
+    pub(super) async fn keep_marking(&self, pause: Duration) -> Infallible {
+        loop {
+            sleep(pause).await;
+            if let Some(link) = self.terms.and_then(|_| self.life.link().ok()) {
+                let _ = abandoned::mark(&link, None).await;
+            }
+        }
+    }
+
     /// A new connection would find no more room on a full server. Acknowledgements need none, so they go on without a claim.
     async fn poll(
         &self,
@@ -104,7 +116,9 @@ async fn release_dead(link: &Link, suspects: Vec<(i64, String)>) -> Result<(), E
     let dead: Vec<_> =
         in_turn.filter(|(_, process)| Presence::claim(process).is_some()).take(MAX_RELEASED).collect();
     for (owner, _) in dead {
-        if let (count @ 1.., _) = release(link, *owner, &Inheritance::default()).await? {
+        if abandoned::mark(link, Some(*owner)).await.is_ok()
+            && let (count @ 1.., _) = release(link, *owner, &Inheritance::default()).await?
+        {
             tracing::warn!(
                 "A worker of this machine is gone: {count} messages that it held are back in their queues"
             );

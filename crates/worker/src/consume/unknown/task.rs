@@ -37,10 +37,18 @@ fn limit(consumer: &Consumer) -> Duration {
     consumer.producer.extra_config().celeriac_wait_for_unknown
 }
 
-fn evicts(queue: &Queue) -> bool {
+/// Whether a queue drops its oldest message when it is full.
+pub(in crate::consume) fn evicts(queue: &Queue) -> bool {
     let argument = |name| queue.arguments.get(name);
     (argument("x-max-length").is_some() || argument("x-max-length-bytes").is_some())
         && argument("x-overflow").and_then(Value::as_str).is_none_or(|overflow| overflow == "drop-head")
+}
+
+/// Makes a received message fit to be sent to its queue again, without its counts of deliveries.
+pub(in crate::consume) fn forget_counts(copy: &mut Message) {
+    ["x-delivery-count", "x-acquired-count"].into_iter().for_each(|count| drop(copy.headers.remove(count)));
+    // RabbitMQ refuses the name of another user.
+    copy.properties.user_id = None;
 }
 
 /// Marks the copy of a redelivered message as redelivered.
@@ -87,11 +95,7 @@ impl Unknown {
         if origin.redelivered {
             copy.headers.insert(REDELIVERED, retries);
         }
-        ["x-delivery-count", "x-acquired-count"]
-            .into_iter()
-            .for_each(|count| drop(copy.headers.remove(count)));
-        // RabbitMQ refuses the name of another user.
-        copy.properties.user_id = None;
+        forget_counts(&mut copy);
         let is_its_queue = |queue: &Queue| *queue.name == *origin.queue;
         let may_evict =
             consumer.queues.lock().iter().any(|one| is_its_queue(&one.queue) && evicts(&one.queue));

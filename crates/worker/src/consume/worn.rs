@@ -1,0 +1,135 @@
+//! Replaces a countdown by a copy before the delivery limit of its quorum queue drops it.
+//!
+//! Each restart of a worker counts against all countdowns that it holds. A policy can set the limit unseen, so the copy comes as
+//! early as a limit of 2 needs it. The original is acknowledged once the broker has confirmed the copy.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use celeriac_broker::{Address, Delivery, Published};
+use celeriac_protocol::{Message, Value};
+use chrono::{DateTime, TimeDelta, Utc};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::unknown::{evicts, forget_counts};
+use crate::dispatch::{Input, Machine};
+use crate::request::Request;
+use crate::shared::Consumer;
+
+/// The returns after which a message is worn, unless its queue is declared with a lower limit.
+const RETURNS: i64 = 2;
+/// A countdown that is due sooner stays, because its copy would wait behind the whole queue.
+const NEAR: TimeDelta = TimeDelta::seconds(60);
+/// The most copies that are on their way. If the worker dies or is cut off, their tasks can run twice.
+const MAX_COPIES: usize = 4;
+/// How long a shutdown sends further copies, and how long it then waits for the last ones.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Tasks = Machine<Box<Request>>;
+
+pub(super) struct Countdown {
+    request: Box<Request>,
+    eta: DateTime<Utc>,
+    has_copy: bool,
+}
+
+/// The worn countdowns of one connection. Those that are dropped return to their queues as they came.
+pub(super) struct WornCountdowns {
+    consumer: Arc<Consumer>,
+    copies: FuturesUnordered<BoxFuture<'static, Countdown>>,
+    /// It is closed after a failure, which the next copy would meet too.
+    turns: Arc<Semaphore>,
+}
+
+impl WornCountdowns {
+    pub(super) fn new(consumer: &Arc<Consumer>) -> Self {
+        let turns = Arc::new(Semaphore::new(MAX_COPIES));
+        WornCountdowns { consumer: consumer.clone(), copies: FuturesUnordered::new(), turns }
+    }
+
+    /// The copy of a message, if that is worn and its queue has room for certain.
+    pub(super) fn copy_of(&self, delivery: &Delivery) -> Option<Message> {
+        let returns =
+            delivery.redelivered.then(|| delivery.message.headers.get("x-delivery-count"))??.as_i64()?;
+        let queues = self.consumer.queues.lock();
+        let queue = &queues.iter().find(|queue| *queue.name() == *delivery.queue)?.queue;
+        let limit =
+            queue.arguments.get("x-delivery-limit").and_then(Value::as_i64).filter(|limit| *limit > 0);
+        let is_worn = returns >= limit.map_or(RETURNS, |limit| limit.min(RETURNS));
+        (is_worn && !evicts(queue) && self.consumer.producer.policy().fetches_past_countdowns).then(|| {
+            let mut copy = delivery.message.clone();
+            forget_counts(&mut copy);
+            copy
+        })
+    }
+
+    /// Sends the copy in its turn. The machine gets the task if that cannot be done in time.
+    pub(super) fn replace(
+        &mut self,
+        mut request: Box<Request>,
+        eta: DateTime<Utc>,
+        copy: Message,
+        machine: &mut Tasks,
+    ) {
+        let Ok(left) = (eta - self.consumer.producer.now() - NEAR).to_std() else {
+            return machine.handle(Input::Received(request, Some(eta)));
+        };
+        // Beyond that limit, it counts against the prefetch count. RabbitMQ has no exemption that would need a release.
+        if self.copies.len() < self.consumer.settings.eta_task_limit {
+            machine.hold_outside(&mut request.ack.ticket, &request.info.origin.queue);
+        }
+        let (turns, publisher) = (self.turns.clone(), self.consumer.producer.publisher().clone());
+        let copying = async move {
+            let mut countdown = Countdown { request, eta, has_copy: false };
+            let Ok(Ok(_turn)) = timeout(left, turns.acquire()).await else { return countdown };
+            // Without a claim, another worker may have the message.
+            if countdown.request.ack.is_claimed() {
+                let queue = countdown.request.info.origin.queue.clone();
+                let sent = publisher.publish(&Address::queue(&*queue).mandatory(), copy).await;
+                countdown.has_copy = sent == Ok(Published::Accepted);
+                if countdown.has_copy {
+                    countdown.request.ack.ack_now();
+                    countdown.request.forget();
+                } else if !turns.is_closed() {
+                    turns.close();
+                    let reason = sent.map_or_else(|error| error.to_string(), |_| "it is gone".to_owned());
+                    tracing::warn!(
+                        "Cannot protect countdowns from the delivery limit of the queue {queue}: {reason}"
+                    );
+                }
+            }
+            countdown
+        };
+        self.copies.push(copying.boxed());
+    }
+
+    /// Waits until a copy is confirmed or given up. `None` if there is none.
+    pub(super) async fn next(&mut self) -> Option<Countdown> {
+        self.copies.next().await
+    }
+
+    /// Sends the remaining copies, because a return at the shutdown would count as a delivery.
+    pub(super) async fn finish(&mut self) {
+        self.drain().await;
+        // Only those that are on their way are left then, whose originals must not return beside them.
+        self.turns.close();
+        self.drain().await;
+    }
+
+    async fn drain(&mut self) {
+        let _ = timeout(END_TIMEOUT, async { while self.next().await.is_some() {} }).await;
+    }
+}
+
+impl Countdown {
+    /// Gives its task to the machine, unless the copy has taken its place.
+    pub(super) fn settle(self, machine: &mut Tasks) {
+        if !self.has_copy {
+            machine.handle(Input::Received(self.request, Some(self.eta)));
+        }
+    }
+}
