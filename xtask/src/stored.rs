@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use celeriac_testkit::{BUILT, workspace_root};
 
-use self::build::{HELLO, STORED};
+use self::build::{HELLO, Version};
 use self::deployment::in_parallel;
 use crate::setup::setup;
 use crate::test;
@@ -31,20 +31,20 @@ FOLDER is the target/debug of that commit, with its examples; without it, they a
 pub fn stored(args: &[&str]) -> Result<ExitCode> {
     match args {
         [] => {
-            let (python, current) = (setup()?, current()?);
-            in_parallel(&STORED, |commit| parts::check(commit, &current, &python))?;
+            let version = Version { python: setup()?, programs: current()?, source: workspace_root().into() };
+            in_parallel(&parts::commits()?, |commit| parts::check(commit, &version))?;
         }
-        ["--write", commit, folder @ ..] if STORED.contains(commit) => {
+        ["--write", commit, folder @ ..] => {
             let programs = match folder {
                 [] => build::programs(commit)?,
                 [folder] => PathBuf::from(folder).canonicalize()?,
                 _ => bail!("{USAGE}"),
             };
             files::write(&programs.join(HELLO), &workspace_root().join("tests/stored/files").join(commit))?;
-            parts::write(commit, &programs, &setup()?)?;
+            parts::write(commit, &Version { programs, source: build::checkout(commit)?, python: setup()? })?;
         }
         ["--help"] => println!("{USAGE}"),
-        _ => bail!("{USAGE}\nCOMMIT is one of {}.", STORED.join(", ")),
+        _ => bail!("{USAGE}"),
     }
     Ok(ExitCode::SUCCESS)
 }

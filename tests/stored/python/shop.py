@@ -8,6 +8,7 @@ from datetime import datetime, timezone
 from decimal import Decimal
 from uuid import UUID
 
+import celeriac.postgres  # noqa: F401
 from celery import Celery, chord
 from celery.schedules import crontab
 
@@ -29,15 +30,15 @@ app.conf.beat_schedule = {
 }
 
 
-def send_chord():
+def send_chord(prefix: str) -> None:
     """As a callback, the chord is started by the worker, which has the result store."""
 
     def add(name, queue, *terms):
-        return app.signature("tasks.add", terms, immutable=True, task_id=name, queue=queue)
+        return app.signature("tasks.add", terms, immutable=True, task_id=prefix + name, queue=prefix + queue)
 
     parts = [add("early-part", "early", 1, 2), add("late-part", "late", 3, 4)]
-    body = app.signature("tasks.echo", task_id="body", queue="late")
-    app.send_task("tasks.noop", queue="early", link=[chord(parts, body)])
+    body = app.signature("tasks.echo", task_id=f"{prefix}body", queue=f"{prefix}late")
+    app.send_task("tasks.noop", queue=f"{prefix}early", link=[chord(parts, body)])
 
 
 def redeliver():
@@ -57,4 +58,4 @@ def redeliver():
 
 
 if __name__ == "__main__":
-    globals()[sys.argv[1]]()
+    globals()[sys.argv[1]](*sys.argv[2:])

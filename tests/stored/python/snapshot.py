@@ -1,6 +1,6 @@
 """Saves the content of a broker in the current folder, or loads it from there.
 
-What expires gets its time anew at each load.
+What expires gets its time anew at each load, and the clock of the limit store goes on from where it stood.
 """
 
 import json
@@ -14,6 +14,8 @@ from pathlib import Path
 
 URL = os.environ["CELERY_BROKER_URL"]
 FILE = Path("broker.json")
+#: Keeps the bytes that are no UTF-8, such as those of compressed rows.
+BINARY = "surrogateescape"
 
 
 def redis_client():
@@ -44,6 +46,7 @@ def load_redis(commands):
     client = redis_client()
     for command in commands:
         client.execute_command(*command)
+    client.hdel("celeriac.limits.clock", "wall")
 
 
 def amqp_connection():
@@ -61,7 +64,8 @@ def save_amqp():
             channel.basic_consume(queue["name"], callback=messages.append)
             while len(messages) < count:
                 connection.drain_events(timeout=60)
-        texts = [message.body if isinstance(message.body, str) else message.body.decode() for message in messages]
+        bodies = [message.body for message in messages]
+        texts = [body if isinstance(body, str) else body.decode(errors=BINARY) for body in bodies]
         yield [queue["name"], queue["arguments"], list(zip(texts, (message.properties for message in messages)))]
 
 
@@ -78,7 +82,7 @@ def load_amqp(queues):
         for name, arguments, messages in queues:
             channel.queue_declare(name, durable=True, auto_delete=False, arguments=arguments)
             for text, properties in messages:
-                channel.basic_publish(Message(text.encode(), **properties), routing_key=name)
+                channel.basic_publish(Message(text.encode(errors=BINARY), **properties), routing_key=name)
 
 
 def save_sqlite():
@@ -91,6 +95,9 @@ def load_sqlite():
     """The broker deletes a recovery log that was not used for 14 days."""
     with closing(sqlite3.connect("broker.sqlite")) as connection, connection:
         connection.execute("UPDATE celeriac_queue SET used_at = ?", [int(time.time() * 1000)])
+    if Path("limits.sqlite").exists():
+        with closing(sqlite3.connect("limits.sqlite")) as connection, connection:
+            connection.execute("UPDATE celeriac_limit_clock SET wall = ?", [time.time()])
 
 
 def main():

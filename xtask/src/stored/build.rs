@@ -9,9 +9,6 @@ use celeriac_testkit::workspace_root;
 
 use crate::cargo::{cargo, run};
 
-/// The commits whose data is in `tests/stored/brokers`.
-pub const STORED: [&str; 2] = ["961b953", "57bf8830"];
-
 /// A worker and a client, by its path in a folder of programs.
 pub const HELLO: &str = "examples/hello";
 /// A scheduler in Rust.
@@ -19,16 +16,20 @@ pub const PERIODIC: &str = "examples/periodic";
 /// The command.
 pub const CELERIAC: &str = "celeriac";
 
-/// Whether a commit has what came with version 0.3.0: recovery, limits, exported settings and results in PostgreSQL.
-pub fn has_recovery(commit: &str) -> bool {
-    commit != STORED[0]
+/// The programs of one version.
+pub struct Version {
+    /// The folder with [`HELLO`], [`PERIODIC`] and [`CELERIAC`].
+    pub programs: PathBuf,
+    /// The source, whose Python package the clients import.
+    pub source: PathBuf,
+    pub python: PathBuf,
 }
 
 /// Unpacks a commit into `target/stored/COMMIT`, anew.
 ///
 /// # Errors
 /// When git does not know the commit, as in a shallow clone.
-fn checkout(commit: &str) -> Result<PathBuf> {
+pub fn checkout(commit: &str) -> Result<PathBuf> {
     let folder = workspace_root().join("target/stored").join(commit);
     if folder.exists() {
         fs::remove_dir_all(&folder)?;

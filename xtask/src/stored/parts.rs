@@ -1,49 +1,55 @@
-//! What a released version has left in each broker and beside it. This version has to continue from there.
+//! What an earlier version has left in each broker and beside it. This version has to continue from there.
 //!
-//! Each part has a function that a released version runs once, and one that checks this version against its outcome.
+//! Each part has a function that an earlier version runs once, and one that checks this version against its outcome.
 //! The data must never expire.
 
 mod exported;
 mod history;
 mod limits;
+mod messages;
 mod postgres;
 mod recovery;
+mod revokes;
 mod schedules;
 mod tasks;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
-use celeriac_testkit::{rabbitmq, workspace_root};
+use anyhow::{Context, Result, ensure};
+use celeriac_testkit::{Process, rabbitmq, workspace_root};
 use serde_json::{Value, json};
 
-use super::build::has_recovery;
-use super::deployment::{BROKERS, Deployment, Server, on_each_broker};
+use super::build::Version;
+use super::deployment::{BROKERS, Deployment, Server, in_parallel};
 
 type Write = fn(&Deployment<'_>) -> Result<Value>;
 type Check = fn(&Deployment<'_>, &Value) -> Result<()>;
-/// A name, the brokers on which it runs, and its two functions.
+/// A name, the brokers on which it is written, and its two functions.
 type Part = (&'static str, &'static [&'static str], Write, Check);
 
-const SINCE_0_2: [Part; 5] = [
+/// Those that kill a worker come last, so that the data is as a kill leaves it.
+const PARTS: [Part; 15] = [
     ("history", &["sqlite"], history::write, history::check),
     ("chord", &["sqlite"], tasks::begin_chord, tasks::finish_chord),
-    ("acknowledgement", &BROKERS, tasks::acknowledge, tasks::skip_acknowledged),
+    // Where a broker may lose its last writes, a worker notes no acknowledgement.
+    ("acknowledgement", &["rabbitmq", "sqlite"], tasks::acknowledge, tasks::skip_acknowledged),
     ("failure", &BROKERS, tasks::keep_failure, tasks::retry_failure),
     ("schedules", &BROKERS, schedules::write, schedules::check),
-];
-/// Those that kill a worker come last, so that the data is as a kill leaves it.
-const SINCE_0_3: [Part; 5] = [
-    ("exported settings", &["rabbitmq", "redis"], exported::write, exported::check),
+    ("exported settings", &["rabbitmq", "redis", "postgresql"], exported::write, exported::check),
+    ("newer exported settings", &["redis"], exported::newer_fields, exported::check_newer_fields),
     ("chord in Celery's tables", &["rabbitmq"], postgres::begin_in_celery, postgres::finish),
     ("chord in Django's tables", &["redis"], postgres::begin_in_django, postgres::finish),
-    ("limits", &["redis", "sqlite"], limits::write, limits::check),
+    ("chord in Redis", &["redis"], tasks::begin_redis_chord, tasks::finish_redis_chord),
+    ("waiting messages", &BROKERS, messages::send, messages::run_waiting),
+    ("revokes", &BROKERS, revokes::write, revokes::check),
+    ("held messages", &BROKERS, messages::hold, messages::run_held),
+    ("limits", &["redis", "sqlite", "postgresql"], limits::write, limits::check),
     ("recovery log", &BROKERS, recovery::write, recovery::check),
 ];
 const EXPECTED: &str = "expected.json";
 /// Celery's schedule file is not among them, so that last runs can only come from a ledger.
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     EXPECTED,
     "broker.json",
     "broker.sqlite",
@@ -53,54 +59,78 @@ const FILES: [&str; 9] = [
     "limits.sqlite",
     exported::FILE,
     postgres::DUMP,
+    postgres::BROKER,
 ];
 
 /// Has the programs of a commit write its data again, and continue from it.
 ///
 /// # Errors
 /// When a program does not do its work.
-pub fn write(commit: &str, programs: &Path, python: &Path) -> Result<()> {
-    on_each_broker(|broker| {
-        let (site, mut expected) = (Deployment::new(broker, programs, python), json!({}));
-        for (name, _, write, _) in parts(commit, broker) {
+pub fn write(commit: &str, version: &Version) -> Result<()> {
+    in_parallel(&BROKERS, |broker| {
+        let (site, mut expected) = (Deployment::new(broker, version), json!({}));
+        for (name, _, write, _) in PARTS.into_iter().filter(|part| part.1.contains(&broker)) {
             expected[name] = write(&site).context(name)?;
         }
+        site.doomed.take().iter().for_each(Process::kill);
         site.launcher.files.write(EXPECTED, format!("{expected:#}\n"));
-        // AMQP cannot list queues or their arguments.
-        let queues = match &*site.server {
-            Server::RabbitMq(vhost) => rabbitmq().management(&format!("queues/{}", vhost.name())),
-            _ => json!([]),
-        };
-        site.script(&["snapshot", "save", &queues.to_string()])?;
+        save(&site)?;
         copy(site.launcher.files.path(), &folder(commit, broker))
     })?;
-    check(commit, programs, python)
+    check(commit, version)
 }
 
 /// Loads the data of a commit into each broker, and runs these programs on it.
 ///
 /// # Errors
 /// When something is missing or is read differently.
-pub fn check(commit: &str, programs: &Path, python: &Path) -> Result<()> {
-    on_each_broker(|broker| {
-        let (site, stored) = (Deployment::new(broker, programs, python), folder(commit, broker));
+pub fn check(commit: &str, version: &Version) -> Result<()> {
+    in_parallel(&subfolders(&root().join(commit))?, |broker| {
+        let (site, stored) = (Deployment::new(broker, version), folder(commit, broker));
         let expected: Value = serde_json::from_slice(&fs::read(stored.join(EXPECTED))?)?;
         copy(&stored, site.launcher.files.path())?;
-        site.script(&["snapshot", "load"])?;
-        for (name, _, _, check) in parts(commit, broker) {
+        match site.server {
+            Server::Postgres(_) => postgres::load_broker(&site)?,
+            _ => drop(site.script(&["snapshot", "load"])?),
+        }
+        let parts = Vec::from_iter(PARTS.into_iter().filter(|part| expected.get(part.0).is_some()));
+        ensure!(
+            expected.as_object().is_some_and(|all| all.len() == parts.len()),
+            "{EXPECTED} has an unknown part"
+        );
+        for (name, _, _, check) in parts {
             check(&site, &expected[name]).with_context(|| format!("the {name} of {commit}"))?;
         }
         Ok(())
     })
 }
 
-fn parts(commit: &str, broker: &str) -> impl Iterator<Item = Part> {
-    let later = SINCE_0_3.into_iter().filter(move |_| has_recovery(commit));
-    SINCE_0_2.into_iter().chain(later).filter(move |part| part.1.contains(&broker))
+/// Puts the content of the broker into the working folder.
+fn save(site: &Deployment<'_>) -> Result<()> {
+    let queues = match &site.server {
+        Server::Postgres(_) => return postgres::save_broker(site),
+        // AMQP cannot list queues or their arguments.
+        Server::RabbitMq(vhost) => rabbitmq().management(&format!("queues/{}", vhost.name())),
+        _ => json!([]),
+    };
+    site.script(&["snapshot", "save", &queues.to_string()]).map(drop)
+}
+
+/// The commits that have data.
+pub fn commits() -> Result<Vec<String>> {
+    subfolders(&root())
+}
+
+fn root() -> PathBuf {
+    workspace_root().join("tests/stored/brokers")
 }
 
 fn folder(commit: &str, broker: &str) -> PathBuf {
-    workspace_root().join("tests/stored/brokers").join(commit).join(broker)
+    root().join(commit).join(broker)
+}
+
+fn subfolders(folder: &Path) -> Result<Vec<String>> {
+    fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {

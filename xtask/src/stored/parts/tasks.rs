@@ -8,33 +8,40 @@ use serde_json::{Value, json};
 
 use crate::launcher::stop;
 use crate::stored::build::{CELERIAC, HELLO};
-use crate::stored::deployment::{DEADLINE, Deployment, keeps_fields};
+use crate::stored::deployment::{CENTURY, DEADLINE, Deployment, keeps_fields};
 
 const RESULTS: &str = "sqlite:results.sqlite";
 const WITH_STATE: &str = "-Q again --statedb state";
-const KEEP_FOR_A_CENTURY: &str = "celeriac_keep_failed=true celeriac_failed_max_age=3153600000";
 
 pub fn begin_chord(site: &Deployment<'_>) -> Result<Value> {
-    begin_chord_in(site, RESULTS, "None")
+    begin_chord_in(site, "", RESULTS, "None")
 }
 
 pub fn finish_chord(site: &Deployment<'_>, expected: &Value) -> Result<()> {
-    finish_chord_in(site, RESULTS, expected)
+    finish_chord_in(site, "", RESULTS, expected)
 }
 
-/// One part is counted, and the other waits in its queue. A broker can have only one such chord.
-pub fn begin_chord_in(site: &Deployment<'_>, store: &str, expires: &str) -> Result<Value> {
-    site.script(&["shop", "send_chord"])?;
-    let worker = site.worker(&format!("-Q early result_backend={store} result_expires={expires}"));
-    worker.wait_for_line("[early-part] succeeded", DEADLINE);
+pub fn begin_redis_chord(site: &Deployment<'_>) -> Result<Value> {
+    begin_chord_in(site, "redis-", &site.url, CENTURY)
+}
+
+pub fn finish_redis_chord(site: &Deployment<'_>, expected: &Value) -> Result<()> {
+    finish_chord_in(site, "redis-", &site.url, expected)
+}
+
+/// One part is counted, and the other waits in its queue. The `prefix` of its ids and queues tells the chords of a broker apart.
+pub fn begin_chord_in(site: &Deployment<'_>, prefix: &str, store: &str, expires: &str) -> Result<Value> {
+    site.script(&["shop", "send_chord", prefix])?;
+    let worker = site.worker(&format!("-Q {prefix}early result_backend={store} result_expires={expires}"));
+    worker.wait_for_line(&format!("[{prefix}early-part] succeeded"), DEADLINE);
     stop(&worker)?;
     Ok(json!([3, 7]))
 }
 
-pub fn finish_chord_in(site: &Deployment<'_>, store: &str, expected: &Value) -> Result<()> {
-    let worker = site.worker(&format!("-Q late result_backend={store} result_expires=None"));
-    worker.wait_for_line("[body] succeeded", DEADLINE);
-    let result = site.run(HELLO, &format!("--result-backend {store} result body"))?;
+pub fn finish_chord_in(site: &Deployment<'_>, prefix: &str, store: &str, expected: &Value) -> Result<()> {
+    let worker = site.worker(&format!("-Q {prefix}late result_backend={store} result_expires=None"));
+    worker.wait_for_line(&format!("[{prefix}body] succeeded"), DEADLINE);
+    let result = site.run(HELLO, &format!("--result-backend {store} result {prefix}body"))?;
     ensure!(*expected == serde_json::from_str::<Value>(&result)?, "the body got {result}");
     stop(&worker)
 }
@@ -61,7 +68,8 @@ pub fn skip_acknowledged(site: &Deployment<'_>, id: &Value) -> Result<()> {
 }
 
 pub fn keep_failure(site: &Deployment<'_>) -> Result<Value> {
-    let worker = site.worker(&format!("-Q failing {KEEP_FOR_A_CENTURY}"));
+    let worker =
+        site.worker(&format!("-Q failing celeriac_keep_failed=true celeriac_failed_max_age={CENTURY}"));
     site.run(HELLO, r#"call tasks.fail --queue failing --args ["Grüße"]"#)?;
     let kept = eventually(DEADLINE, "a kept failure", || site.list("failed").ok()?.pop());
     stop(&worker)?;
