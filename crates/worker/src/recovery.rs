@@ -10,6 +10,7 @@
 //!
 //! | entry | written |
 //! |---|---|
+//! | starts | when early tasks start. It has their first records, which are transient, and usually a heartbeat. |
 //! | record | when a task has run for 0.6 s, and again every 5 minutes and after a reconnect. That of an early task has its message. |
 //! | heartbeat | every 2 s while a worker has records, and when a task ends, unless it is late and succeeds. It closes the records that it does not list. |
 //! | blank | instead of the heartbeat for a task's end, beside many other records. It replaces that task's record. |
@@ -34,13 +35,17 @@
 //! | A task ends while the broker is down, and its worker exits. | The restart erases the last heartbeat or its mark, so the outcome is unknown. |
 //! | It is cut off instead. | It leaves a file in the temporary folder, which tells a judge on its machine the same. |
 //! | The broker is full instead. | The judge's ticks are refused too, so the outcome is unknown. Without a judge, the worker removes its records. |
+//! | A young task has ended, but the log does not know it yet. | Its stored state shows it. Without one, the outcome is unknown. |
+//! | It has sent its retry or its replacement, or its acknowledgement is lost. | Its verdict comes 10 s later, and only when its queue is empty. |
 //! | The broker loses a heartbeat. | The next one lists all open records. |
 //! | Nobody answers a question in 7 s. | The task runs. None is asked about for a minute. |
 //!
 //! | file | job |
 //! |---|---|
 //! | `shared/recovery_log` | the queue, its entries, and this worker's access to it |
-//! | `reporter` | writes this worker's records to the log |
+//! | `young` | records early tasks as they start |
+//! | `reporter` | keeps this worker's records up to date |
+//! | `heartbeats` | writes its heartbeats, which close them |
 //! | `lag` | the queue of a worker that cannot write them |
 //! | `unrecorded` | the file of a worker that could not write its last entries |
 //! | `withdrawal` | removes the records of such a worker |
@@ -53,6 +58,7 @@
 //! | `referrals` | takes the verdicts that the judge of another service cannot pass |
 
 mod asker;
+mod heartbeats;
 mod judge;
 mod lag;
 mod other_runs;
@@ -63,6 +69,7 @@ mod reporter;
 mod unrecorded;
 mod verdict;
 mod withdrawal;
+mod young;
 
 pub(crate) use self::asker::Asker;
 pub(crate) use self::poller::judge_when_needed;

@@ -21,6 +21,7 @@ mod returned;
 pub(crate) mod revokes;
 mod settle;
 mod start;
+mod starts;
 mod task_entry;
 
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub use self::policy::Policy;
 pub(crate) use self::progress::{End, Termination};
 pub use self::progress::{Progress, Stage};
 pub use self::start::Start;
+pub(crate) use self::starts::{RECORD_TIMEOUT, Started};
 pub(crate) use self::task_entry::TaskEntries;
 pub use self::task_entry::TaskEntry;
 use crate::acks::AckHandle;

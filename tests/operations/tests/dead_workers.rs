@@ -12,6 +12,7 @@ mod repeats;
 mod store;
 mod verdicts;
 mod waits;
+mod young;
 
 use std::time::Duration;
 

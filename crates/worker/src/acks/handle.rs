@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::acknowledgement::Acknowledgement;
+use super::probe::AckProbe;
 use super::reports::Reports;
 use super::rerun::RerunReason;
 use super::session::{SEND_TIMEOUT, SessionAcks};
@@ -35,6 +36,7 @@ pub(crate) trait Receipt: Send + Sync {
     fn is_void(&self) -> bool;
     /// Sends its settlement at once. The channel closes when that has left.
     fn send(&self) -> oneshot::Receiver<()>;
+    fn probe(&self) -> AckProbe;
     /// Puts off what its drop does until the result is dropped too.
     fn keep(&self) -> Arc<dyn Send + Sync>;
 }
@@ -156,6 +158,15 @@ impl AckHandle {
                 timeout(SEND_TIMEOUT, receipt.send()).map(drop).left_future().right_future()
             }
             Kind::Detached => std::future::ready(()).right_future().right_future(),
+        }
+    }
+
+    /// Follows its acknowledgement. `None` if that goes nowhere.
+    pub(crate) fn probe(&self) -> Option<AckProbe> {
+        match &self.kind {
+            Kind::Session(tagged) => Some(AckProbe::Session(tagged.acks.clone(), tagged.tag)),
+            Kind::Other(receipt) => Some(receipt.probe()),
+            Kind::Detached => None,
         }
     }
 

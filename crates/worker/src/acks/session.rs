@@ -1,6 +1,6 @@
 //! Sends the settlements of a session to the broker, many together in few frames.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -15,6 +15,17 @@ use crate::base::lock::lock;
 const LINGER: Duration = Duration::from_millis(5);
 /// The longest time that a task waits for its acknowledgement to leave.
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How far an acknowledgement has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Transit {
+    /// It waits in this worker, or its connection is lost.
+    Unsent,
+    /// The transport has it, and may still be busy with an earlier request.
+    Sent,
+    /// A kill of this worker does not undo it.
+    Safe,
+}
 
 /// The acknowledgements of one session. `acks/handle.rs` registers deliveries.
 #[derive(Default)]
@@ -31,6 +42,8 @@ pub(crate) struct SessionAcks {
     limit: Mutex<Option<(Prefetch, bool)>>,
     /// The number of the last flush that has left.
     sent: watch::Sender<u64>,
+    /// The same for the last one that the transport has carried out.
+    settled: AtomicU64,
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
     claim: Option<Arc<Claim>>,
@@ -134,6 +147,15 @@ impl SessionAcks {
             tokio::time::timeout(SEND_TIMEOUT, sent.wait_for(|sent| *sent > before || self.is_void())).await;
     }
 
+    pub(super) fn transit(&self, tag: u64) -> Transit {
+        match self.tags().flush_of(tag) {
+            _ if self.is_void() || self.has_lapsed(tag) => Transit::Unsent,
+            flush if flush <= self.settled.load(Ordering::Relaxed) => Transit::Safe,
+            flush if flush <= *self.sent.borrow() => Transit::Sent,
+            _ => Transit::Unsent,
+        }
+    }
+
     /// Sends settlements until [`end`](Self::end) is called. It must not be dropped before: settlements that
     /// are being sent are not among the tags any more.
     ///
@@ -197,7 +219,9 @@ impl SessionAcks {
             self.sent.receiver_count() > 0
         });
         (&mut sending).await;
-        sending.take_output().unwrap_or(Ok(()))
+        sending.take_output().unwrap_or(Ok(()))?;
+        self.settled.store(number, Ordering::Relaxed);
+        Ok(())
     }
 }
 

@@ -73,6 +73,15 @@ impl DeliveryTags {
         self.refuse(tag, true);
     }
 
+    /// The number of the flush that takes an acknowledged tag, or 0 if that was before the last one.
+    pub(super) fn flush_of(&self, tag: u64) -> u64 {
+        match self.flushed.binary_search_by_key(&tag, |(tag, _)| *tag) {
+            Ok(_) => self.flushes,
+            Err(_) if self.done.contains_key(&tag) => self.flushes + 1,
+            Err(_) => 0,
+        }
+    }
+
     /// The number of deliveries that nobody has settled yet.
     pub(super) fn held(&self) -> usize {
         self.held.len()

@@ -13,6 +13,7 @@ use crate::request::RequestInfo;
 use crate::settings::recovery::RecoverySettings;
 use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::{Entry, MISSED, State};
+use crate::shared::recovery_log::records::RENEWAL;
 
 /// How long a task waits for an answer if the app has set `celeriac_lost_after`, and how long if it has run elsewhere.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,7 +67,7 @@ impl Asker {
         }
         let limit =
             limit.min(if self.log.settings.policy.waits_for_silent_workers { TIMEOUT } else { MISSED });
-        let (serial, asked) = (self.log.records().open(info.clone(), true), Instant::now());
+        let (serial, asked) = (self.log.records().open(info.clone(), Some(RENEWAL)), Instant::now());
         self.log.has_tasks.notify_one();
         let answer = match timeout(limit, self.exchange(serial, info)).await {
             Ok(Ok(answer)) => answer,

@@ -16,6 +16,8 @@ use crate::shared::recovery_log::entry::{Early, Heartbeat, Late, Record, State, 
 
 /// The silence after which a redelivered task starts if `celeriac_lost_after` is off.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How much longer the verdict on a young task waits. If its acknowledgement was lost, its message has returned by then.
+const RETURN: Duration = Duration::from_secs(10);
 /// How long the log keeps the heartbeat of a worker without open records. Its next record may come without a new one.
 const HEARTBEAT_KEPT: Duration = Duration::from_secs(5);
 /// For how many seconds a record is kept that needs no verdict, and one whose verdict cannot be carried out.
@@ -337,11 +339,11 @@ impl Worker {
 
     /// Whether its early task has to fail.
     fn has_lost(&self, record: &Record) -> bool {
-        let lost_after = lost_after(record);
+        let (lost_after, silence) = (lost_after(record), self.silence.saturating_sub(grace(record)));
         // A machine and its clone have the same place, so even a worker that is gone has to miss a heartbeat.
         record.state == State::Abandoned
-            || self.is_gone && self.silence > pulse(lost_after)
-            || lost_after.is_some_and(|limit| self.silence >= limit)
+            || self.is_gone && silence > pulse(lost_after)
+            || lost_after.is_some_and(|limit| silence >= limit)
     }
 
     fn awaits_verdict(&self, held: &Held, now: Instant) -> bool {
@@ -372,7 +374,11 @@ fn lost_after(record: &Record) -> Option<Duration> {
 
 /// The silence after which nothing more is to be learned about a record by waiting.
 fn patience(record: &Record) -> Duration {
-    lost_after(record).unwrap_or(PATIENCE)
+    lost_after(record).unwrap_or(PATIENCE) + grace(record)
+}
+
+fn grace(record: &Record) -> Duration {
+    if matches!(record.task, Task::Early(Early { is_young: true, .. })) { RETURN } else { Duration::ZERO }
 }
 
 fn size(record: &Record) -> usize {

@@ -1,7 +1,8 @@
 //! Looks for another call with the id of a lost task. Its caller would take the failure for its own.
 //!
 //! Remote control finds those that Celery's workers hold too. Nobody can look into a queue, so an id that the app has
-//! chosen counts as unused only while its queue is empty. So does that of a task which may have sent its retry unnoticed.
+//! chosen counts as unused only while its queue is empty. So does that of a task which may have sent its retry unnoticed,
+//! and that of a young task, which may also have replaced itself or lost its acknowledgement.
 //!
 //! A broker that holds countdowns is asked for them before and after the workers, because a task moves between the two.
 //!
@@ -87,7 +88,7 @@ impl Searches {
 #[derive(Default)]
 pub(super) struct Search {
     ids: HashSet<String>,
-    /// The queues of those whose ids the app has chosen.
+    /// The queues in which other calls with these ids may wait.
     queues: HashSet<String>,
     minds_queues: bool,
     findings: OnceCell<(Result<Findings, Error>, Instant)>,
@@ -104,7 +105,8 @@ struct Findings {
 
 impl Search {
     fn add(&mut self, id: String, task: &Early) {
-        self.queues.extend((is_chosen(&id) || task.hides_retries).then(|| task.queue.clone()));
+        self.queues.extend(may_be_queued(&id, task).then(|| task.queue.clone()));
+        self.minds_queues |= task.is_young;
         self.ids.insert(id);
     }
 
@@ -123,7 +125,7 @@ impl Search {
             return Ok(OtherRun::Held);
         }
         // A message may leave the queue for a worker that has answered already, or arrive meanwhile.
-        let may_wait = (is_chosen(id) || task.hides_retries)
+        let may_wait = may_be_queued(id, task)
             && self.minds_queues
             && (busy.contains(queue) || in_time(may_have_messages(consumer, queue)).await?);
         Ok(match held {
@@ -151,6 +153,10 @@ impl Search {
         };
         Ok(Findings { held, scheduled, busy })
     }
+}
+
+fn may_be_queued(id: &str, task: &Early) -> bool {
+    is_chosen(id) || task.hides_retries || task.is_young
 }
 
 fn is_chosen(id: &str) -> bool {

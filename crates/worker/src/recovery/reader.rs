@@ -3,6 +3,7 @@
 //! The judge is the log's exclusive consumer, and acknowledges a record only when it is done with it. So the broker hands
 //! all that is open to the next judge.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::base::shutdown::Shutdown;
 use crate::base::{offload, wall};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
-use crate::shared::recovery_log::entry::Entry;
+use crate::shared::recovery_log::entry::{Entry, Record};
 
 /// How often the judge looks at the time.
 const STEP: Duration = Duration::from_millis(200);
@@ -52,6 +53,7 @@ pub(super) async fn take_turn(
                 verdicts,
                 sending,
                 searches: Searches::default(),
+                parts: HashMap::new(),
             }
             .run(inbox)
             .await
@@ -79,6 +81,8 @@ struct Turn<'a> {
     /// Ticks and answers. Each returns its id and its error if it is a tick that the broker cannot take at the moment.
     sending: JoinSet<Option<(String, Error)>>,
     searches: Searches,
+    /// For each entry that has several parts, the number of those that the judge still needs.
+    parts: HashMap<u64, usize>,
 }
 
 impl Turn<'_> {
@@ -129,11 +133,12 @@ impl Turn<'_> {
         let entry = self.log.read(&message).await;
         self.heard = Instant::now();
         match entry {
-            Ok(Entry::Record(record)) => {
-                if !self.judge.record(tag, *record, self.heard) {
-                    self.complain("there are too many records");
-                }
-                return;
+            Ok(Entry::Record(record)) => return self.record(tag, *record),
+            Ok(Entry::Starts { heartbeat, records }) => {
+                // The entry itself is a part, which is settled below.
+                self.parts.insert(tag, 1 + usize::from(heartbeat.is_some()) + records.len());
+                heartbeat.into_iter().for_each(|heartbeat| self.judge.heartbeat(tag, heartbeat, self.heard));
+                records.into_iter().for_each(|record| self.record(tag, record));
             }
             Ok(Entry::Heartbeat(heartbeat)) => return self.judge.heartbeat(tag, heartbeat, self.heard),
             Ok(Entry::Tick(id)) if self.tick.as_ref().is_some_and(|(own, _)| *own == id) => {
@@ -144,6 +149,12 @@ impl Turn<'_> {
             Err(error) => self.complain(&error),
         }
         self.judge.settled.push(tag);
+    }
+
+    fn record(&mut self, tag: u64, record: Record) {
+        if !self.judge.record(tag, record, self.heard) {
+            self.complain("there are too many records");
+        }
     }
 
     fn complain(&mut self, reason: &str) {
@@ -202,7 +213,13 @@ impl Turn<'_> {
     }
 
     async fn settle(&mut self) -> Result<(), Error> {
-        let settlements: Vec<_> = self.judge.settled.drain(..).map(Settlement::Ack).collect();
+        let is_last_part = |tag: &u64| {
+            let left = self.parts.remove(tag).map_or(0, |parts| parts - 1);
+            self.parts.extend((left > 0).then_some((*tag, left)));
+            left == 0
+        };
+        let settlements: Vec<_> =
+            self.judge.settled.drain(..).filter(is_last_part).map(Settlement::Ack).collect();
         if settlements.is_empty() { Ok(()) } else { self.session.settle(&settlements).await }
     }
 }

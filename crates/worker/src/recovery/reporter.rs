@@ -1,6 +1,6 @@
-//! Writes this worker's records and heartbeats to the log.
+//! Keeps this worker's records in the log up to date.
 //!
-//! It looks for tasks that have run for a while, so that short tasks cost nothing, and it sleeps while the worker is idle. It
+//! It looks for tasks that have run for a while, and it sleeps while the worker is idle. It
 //! uses the publishing connection, and goes on while the worker reconnects or drains.
 
 use std::pin::pin;
@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::Error;
-use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::judge::REMEMBERED;
+use super::heartbeats::Heartbeats;
 use super::lag::Lag;
 use super::unrecorded;
 use super::withdrawal::withdraw_records;
+use super::young::{STEP, record_young};
 use crate::base::backoff::Backoff;
 use crate::base::shutdown::Shutdown;
 use crate::base::{offload, wall};
@@ -24,11 +24,10 @@ use crate::request::{End, RequestInfo, Stage};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::describe::call;
-use crate::shared::recovery_log::entry::{Entry, Heartbeat, pulse};
-use crate::shared::recovery_log::records::{RENEWAL, is_leftover};
+use crate::shared::recovery_log::entry::pulse;
+use crate::shared::recovery_log::records::{YOUTH, is_leftover};
 
-/// The seconds after which a task gets a record, and the pause between two looks. Together they stay below a second.
-const MIN_AGE: f64 = 0.6;
+/// The pause between two looks. Together with a task's youth it stays below a second.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The first pause after a failure. The later ones stay below the silence after which others start a late task.
 const RETRY: Duration = Duration::from_secs(1);
@@ -45,32 +44,32 @@ pub(crate) async fn report_during<T>(
     log: &Arc<RecoveryLog>,
     life: impl Future<Output = T>,
 ) -> T {
+    let heartbeats = &Arc::new(Heartbeats::new(log.clone(), consumer.shutdown.clone()));
     let mut reporter = Reporter {
         consumer,
         log,
         ended: consumer.requests.follow_ends(),
         reconnects: 0,
-        closings: 0,
+        heartbeats,
         has_told_denial: false,
-        heartbeat_at: None,
-        looked_at: None,
-        was_draining: false,
-        mark: None,
-        marked_at: None,
         returns: Vec::new(),
         are_returns_due: false,
         retries: Backoff::new(RETRY, RETRY.max(2 * pulse(log.settings.lost_after))),
     };
     let lag = Lag::default();
     let (mut life, mut showing) = (pin!(life), pin!(lag.show(log)));
+    consumer.requests.starts.follow(true);
+    let mut recording = pin!(record_young(consumer, log, heartbeats));
     let outcome = loop {
         tokio::select! {
             biased;
             outcome = &mut life => break outcome,
             () = reporter.turn(&lag) => {}
             never = &mut showing => match never {},
+            never = &mut recording => match never {},
         }
     };
+    consumer.requests.starts.follow(false);
     let last = async {
         while !reporter.write().await {
             sleep(PAUSE).await;
@@ -80,7 +79,7 @@ pub(crate) async fn report_during<T>(
         tracing::warn!(
             "The broker is not responding: other workers do not learn that the last tasks have ended"
         );
-        if log.records().closings != reporter.closings {
+        if heartbeats.are_behind() {
             unrecorded::leave(&log.worker);
             withdraw_records(log).await;
         }
@@ -94,13 +93,7 @@ struct Reporter<'a> {
     /// The requests that have ended with a record, or need one now.
     ended: mpsc::UnboundedReceiver<Arc<RequestInfo>>,
     reconnects: u64,
-    /// `Records::closings` at the last heartbeat that was written.
-    closings: u64,
-    heartbeat_at: Option<Instant>,
-    looked_at: Option<Instant>,
-    was_draining: bool,
-    mark: Option<String>,
-    marked_at: Option<Instant>,
+    heartbeats: &'a Heartbeats,
     /// The late calls that have gone back to their queues.
     returns: Vec<String>,
     are_returns_due: bool,
@@ -123,8 +116,8 @@ impl Reporter<'_> {
             if Instant::now() >= next {
                 return self.sleep_while_idle().await;
             }
-            let heartbeat_at = self.heartbeat_at.filter(|_| !self.log.records().is_empty());
-            let wake = heartbeat_at.map_or(next, |at| next.min(at + pulse(self.log.settings.lost_after)));
+            let next_pulse = self.heartbeats.next_pulse().filter(|_| !self.log.records().is_empty());
+            let wake = next_pulse.map_or(next, |at| next.min(at));
             tokio::select! {
                 Some(info) = self.next_urgent_end() => self.note_end(info),
                 () = tokio::time::sleep_until(wake) => {}
@@ -136,8 +129,8 @@ impl Reporter<'_> {
     }
 
     fn is_idle(&self) -> bool {
-        let (load, records) = (self.consumer.pool.executor.load(), self.log.records());
-        load == 0 && records.is_empty() && records.closings == self.closings
+        let is_empty = self.log.records().is_empty();
+        is_empty && self.consumer.pool.executor.load() == 0 && !self.heartbeats.are_behind()
     }
 
     async fn sleep_while_idle(&mut self) {
@@ -153,14 +146,23 @@ impl Reporter<'_> {
         }
     }
 
-    /// Skips the ends that wait for the next pulse anyway, because each write looks at all records.
+    /// Skips the ends that wait for the next pulse anyway, because each write looks at all records. That of a young task
+    /// waits a moment for others, and for the next start, which may close its record.
     async fn next_urgent_end(&mut self) -> Option<Arc<RequestInfo>> {
+        let mut young: Option<(Arc<RequestInfo>, Instant)> = None;
         loop {
-            let info = self.ended.recv().await?;
-            if !is_leftover(&info)
-                || info.is_first_return()
-                || self.consumer.shutdown.current() != Shutdown::No
-            {
+            let info = match &young {
+                None => self.ended.recv().await?,
+                Some((first, due)) => match timeout_at(*due, self.ended.recv()).await {
+                    Ok(info) => info?,
+                    Err(_) => return Some(first.clone()),
+                },
+            };
+            if info.is_first_return() || self.consumer.shutdown.current() != Shutdown::No {
+                return Some(info);
+            } else if has_ended_young(&info) {
+                young.get_or_insert_with(|| (info, Instant::now() + STEP));
+            } else if !is_leftover(&info) {
                 return Some(info);
             }
         }
@@ -170,11 +172,11 @@ impl Reporter<'_> {
         if self.consumer.pool.executor.load() == 0 {
             return;
         }
-        let limit = wall::now() - MIN_AGE;
+        let limit = wall::now() - YOUTH.as_secs_f64();
         for info in self.consumer.requests.at(Stage::Active) {
             let is_long = info.progress.started().is_some_and(|at| at <= limit);
             if is_long && !info.progress.is_recorded() && !info.progress.is_spared() {
-                self.log.records().open(info, false);
+                self.log.records().open(info, None);
             }
         }
     }
@@ -184,7 +186,7 @@ impl Reporter<'_> {
             self.returns.push(call(&info));
             self.are_returns_due = true;
         } else if !info.progress.is_recorded() && info.progress.end() != Some(End::Orderly) {
-            self.log.records().open(info, false);
+            self.log.records().open(info, None);
         }
     }
 
@@ -196,15 +198,16 @@ impl Reporter<'_> {
         let log = self.log;
         if std::mem::replace(&mut self.reconnects, log.broker.reconnects()) != self.reconnects {
             log.records().doubt();
-            (self.marked_at, self.are_returns_due) = (None, !self.returns.is_empty());
+            self.heartbeats.forget_mark();
+            self.are_returns_due = !self.returns.is_empty();
         }
         if log.is_denied() && log.has_written() {
             return false;
         }
         let due = log.records().update();
-        self.write_blanks().await;
+        self.heartbeats.write_blanks().await;
         // It comes first, because the judge takes a record without a heartbeat for a sign of a restart.
-        if !self.write_heartbeat().await {
+        if !self.heartbeats.write_if_due().await {
             return false;
         }
         self.write_returns().await;
@@ -241,31 +244,13 @@ impl Reporter<'_> {
         let beating = async {
             loop {
                 sleep(PAUSE).await;
-                self.write_heartbeat().await;
+                self.heartbeats.write_if_due().await;
             }
         };
         tokio::select! {
             are_written = written.buffer_unordered(IN_FLIGHT).boxed().all(std::future::ready) => are_written,
             // A large body takes seconds to decode.
             never = beating, if has_large => never,
-        }
-    }
-
-    /// Closes a few of many records by blanks, since a heartbeat would list all others. If that fails, a heartbeat is still due.
-    async fn write_blanks(&mut self) {
-        let log = self.log;
-        let is_pulse_due = self.heartbeat_at.is_none_or(|at| at.elapsed() >= pulse(log.settings.lost_after));
-        if is_pulse_due || !log.has_written() {
-            return;
-        }
-        let (closed, closings) = {
-            let records = log.records();
-            (records.closed_since(self.closings), records.closings)
-        };
-        let Some(closed) = closed else { return };
-        let blanks: Vec<_> = closed.into_iter().map(|serial| log.blank(serial)).collect();
-        if try_join_all(blanks.iter().map(|blank| log.write(blank))).await.is_ok() {
-            self.closings = closings;
         }
     }
 
@@ -278,51 +263,11 @@ impl Reporter<'_> {
             self.returns.clear();
         }
     }
+}
 
-    async fn write_heartbeat(&mut self) -> bool {
-        let (log, is_draining) = (self.log, self.consumer.shutdown.current() != Shutdown::No);
-        if !self.is_heartbeat_due(is_draining) {
-            return true;
-        }
-        let is_useless = log.is_denied() && !log.has_written();
-        if !is_useless && self.marked_at.is_none_or(|at| at.elapsed() > RENEWAL) {
-            match log.mark().await {
-                Err(error) if error.is_recoverable() => {}
-                mark => (self.mark, self.marked_at) = (mark.ok().flatten(), Some(Instant::now())),
-            }
-        }
-        let (heartbeat, closings) = {
-            let mut records = log.records();
-            (
-                Heartbeat { mark: self.mark.clone(), is_draining, ..records.heartbeat(&log.worker) },
-                records.closings,
-            )
-        };
-        let (now, is_written) =
-            (Instant::now(), is_useless || log.write(&Entry::Heartbeat(heartbeat)).await.is_ok());
-        if is_written {
-            (self.heartbeat_at, self.closings, self.was_draining) = (Some(now), closings, is_draining);
-            // Each look for a judge is a request to the broker.
-            if self.looked_at.is_none_or(|at| now - at >= pulse(log.settings.lost_after))
-                || log.records().is_empty()
-            {
-                self.looked_at = Some(now);
-                log.wanted.notify_one();
-            }
-        }
-        is_written
-    }
-
-    fn is_heartbeat_due(&self, is_draining: bool) -> bool {
-        let (records, lost_after) = (self.log.records(), self.log.settings.lost_after);
-        let is_older = |age| self.heartbeat_at.is_none_or(|at| at.elapsed() >= age);
-        match records.is_empty() {
-            _ if records.closings != self.closings || is_draining && records.has_leftovers => true,
-            true => {
-                self.log.may_have_stragglers()
-                    && lost_after.is_some_and(|silence| is_older(silence.min(REMEMBERED) / 3))
-            }
-            false => is_older(pulse(lost_after)) || is_draining != self.was_draining,
-        }
-    }
+/// Whether this is a young task whose stored state, if it has one, keeps a verdict away.
+fn has_ended_young(info: &RequestInfo) -> bool {
+    let progress = &info.progress;
+    let is_young = progress.started().is_some_and(|at| wall::now() - at < YOUTH.as_secs_f64());
+    is_young && !info.policy.acks_late && (progress.has_succeeded() || progress.has_failed())
 }

@@ -92,7 +92,7 @@ pub(super) async fn carry_out(
         return Outcome::Closed;
     } else if !case.is_unfinished {
         "its end may have gone unrecorded"
-    } else if !may_fail(consumer, log, headers) {
+    } else if !may_fail(consumer, log, headers, task) {
         "the task stores no result that would show its end"
     } else {
         match search.find(consumer, &headers.id, task).await {
@@ -123,15 +123,15 @@ fn postpone(label: &str, hostname: &str, reason: &str) -> Outcome {
 }
 
 /// Only a stored result shows that a task has ended unheard, or that another judge has called its errbacks. An app that
-/// asks for verdicts gets them without one.
-fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders) -> bool {
+/// asks for verdicts gets them without one, except for young tasks, of which one has often just ended.
+fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders, task: &Early) -> bool {
     let ignores_result = match consumer.tasks.get(&headers.task) {
         // In Celery 5.7, a call can also ask for the result of a task that ignores it.
         _ if consumer.installed.is_5_7 && !headers.ignore_result_unsaid => headers.ignore_result,
         Some(task) => Policy::new(headers, &task, &consumer.settings).ignore_result,
         None => headers.ignore_result,
     };
-    log.settings.shares_results && !ignores_result || log.settings.policy.fails_when_unsure
+    log.settings.shares_results && !ignores_result || log.settings.policy.fails_when_unsure && !task.is_young
 }
 
 /// Stores and reports the failure, unless the task has a final state. A message that `is_whole` is kept for a retry.

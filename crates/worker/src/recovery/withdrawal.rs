@@ -33,10 +33,12 @@ async fn acknowledge_closed(log: &RecoveryLog, connection: &dyn Connection) -> R
     let (session, mut inbox) = connection.open_session(Prefetch::Unlimited).await?;
     session.subscribe(&Subscription { exclusive: true, ..Subscription::new(&log.settings.queue) }).await?;
     while let Ok(Some(Event::Delivery(delivery))) = timeout(QUIET, inbox.recv()).await {
-        if let Ok(Entry::Record(record)) = log.read(&delivery.message).await
-            && record.worker == last.worker
-            && last.closes(&record)
-        {
+        let records = match log.read(&delivery.message).await {
+            Ok(Entry::Record(record)) => vec![*record],
+            Ok(Entry::Starts { records, .. }) => records,
+            _ => continue,
+        };
+        if records.iter().all(|record| record.worker == last.worker && last.closes(record)) {
             session.settle(&[Settlement::Ack(delivery.tag)]).await?;
         }
     }

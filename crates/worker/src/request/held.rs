@@ -13,6 +13,7 @@ use super::ends::Ends;
 use super::info::RequestInfo;
 use super::progress::{End, Stage};
 use super::returned::ReturnedTasks;
+use super::starts::Starts;
 use crate::acks::{AckHandle, AckHistory, Acknowledgement, MessageKey, is_consumer_timeout};
 use crate::base::lock::lock;
 
@@ -36,6 +37,7 @@ pub(crate) struct HeldRequests {
     /// The messages that were acknowledged last.
     pub(crate) acknowledged: AckHistory,
     pub(crate) returned: ReturnedTasks,
+    pub(crate) starts: Starts,
     pub(crate) ended: Ends,
     /// By queue, the tasks that wait here for a worker that knows them. They are no requests.
     pub(crate) unregistered: Mutex<HashMap<Arc<str>, u64>>,
@@ -168,7 +170,7 @@ impl HeldRequests {
 
 /// Keeps a request in the list until it is dropped.
 pub(crate) struct Listing {
-    requests: Arc<HeldRequests>,
+    pub(super) requests: Arc<HeldRequests>,
     info: Arc<RequestInfo>,
     /// Whether a copy waits elsewhere. Its end says nothing about the durations of tasks.
     pub(super) is_moved: bool,

@@ -252,12 +252,12 @@ impl Progress {
     }
 
     pub(super) fn dropped(&self) {
-        self.is_dropped.store(true, Ordering::Release);
+        self.is_dropped.store(true, Ordering::SeqCst);
     }
 
     /// `None` while the worker holds it.
     pub(crate) fn end(&self) -> Option<End> {
-        self.is_dropped.load(Ordering::Acquire).then(|| match self.outcome.load(Ordering::Relaxed) {
+        self.is_dropped.load(Ordering::SeqCst).then(|| match self.outcome.load(Ordering::Relaxed) {
             ABANDONED if !self.is_spared() => End::Abandoned,
             _ if self.has_lost_ack.load(Ordering::Relaxed) => End::Unacknowledged,
             _ => End::Orderly,
@@ -266,11 +266,12 @@ impl Progress {
 
     /// Whether other workers know that it runs here.
     pub(crate) fn is_recorded(&self) -> bool {
-        self.is_recorded.load(Ordering::Relaxed)
+        self.is_recorded.load(Ordering::SeqCst)
     }
 
+    /// If it ends meanwhile, either its thread sees this, or the caller's next look sees the end.
     pub(crate) fn set_recorded(&self, is_recorded: bool) {
-        self.is_recorded.store(is_recorded, Ordering::Relaxed);
+        self.is_recorded.store(is_recorded, Ordering::SeqCst);
     }
 }
 

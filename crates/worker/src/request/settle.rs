@@ -1,9 +1,11 @@
 //! Settles the delivery of a request, as `ending.rs` decides. Only the first settlement counts.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Request;
 use super::ending::{Ending, Outcome, Settlement, ending};
+use super::starts::Started;
 use crate::acks::AckHandle;
 
 impl Request {
@@ -44,6 +46,12 @@ impl Request {
         ending(outcome, self.info.policy.ack_mode())
     }
 
+    /// `None` unless only a record could end it after a kill.
+    pub(super) fn as_started(&self) -> Option<Started> {
+        let ack = (!self.info.policy.acks_late).then(|| self.ack.probe())??;
+        Some(Started { info: Arc::downgrade(&self.info), ack })
+    }
+
     /// Returns false if it was settled before.
     pub(crate) fn settle(&mut self, settlement: Settlement) -> bool {
         let is_first = !self.info.progress.acknowledged.swap(true, Ordering::Relaxed);
@@ -53,7 +61,14 @@ impl Request {
                 if is_first {
                     self.listing.acknowledgement = Some(self.ack.leave_open());
                 }
-                if settlement == Settlement::AckNow { self.ack.ack_now() } else { self.ack.ack() }
+                if settlement == Settlement::AckNow {
+                    self.ack.ack_now()
+                } else {
+                    self.ack.ack()
+                }
+                if is_first {
+                    self.listing.requests.starts.add(|| self.as_started());
+                }
             }
             Settlement::Requeue | Settlement::PutBack | Settlement::Reject => {
                 let requeue = settlement != Settlement::Reject;

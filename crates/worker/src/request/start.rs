@@ -42,10 +42,17 @@ impl Request {
         }
     }
 
-    /// Waits until its acknowledgement has left for the broker, or for a second.
+    /// Waits until its acknowledgement has left for the broker, and then its record. Each wait is bounded.
     #[doc(hidden)]
     pub fn until_ack_is_sent(&self) -> impl Future<Output = ()> + use<> {
-        self.ack.until_sent()
+        let (sent, started, requests) =
+            (self.ack.until_sent(), self.as_started(), self.listing.requests.clone());
+        async move {
+            sent.await;
+            if let Some(started) = started {
+                requests.starts.until_recorded(started).await;
+            }
+        }
     }
 
     /// Notes and counts that this process has started it.

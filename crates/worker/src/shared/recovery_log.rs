@@ -186,6 +186,14 @@ impl RecoveryLog {
         Some(self.entry(serial, state, task, is_awaited))
     }
 
+    /// The record of an early task that has only just started.
+    pub(crate) fn young_record(&self, serial: u64, info: &RequestInfo) -> Option<Record> {
+        let Entry::Record(mut record) = self.record(serial, State::Open, info, None)? else { return None };
+        let Task::Early(task) = &mut record.task else { return None };
+        task.is_young = true;
+        Some(*record)
+    }
+
     /// The record of calls that have gone back to their queues.
     pub(crate) fn returned(&self, calls: Vec<String>) -> Entry {
         let serial = self.records().serial();

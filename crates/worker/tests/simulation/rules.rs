@@ -7,6 +7,8 @@ use super::plan::{Call, Fault, Hit, LOST_AFTER, Outcome, Plan, SECOND, Time};
 
 /// The time between two heartbeats in the log of recovery. Silence counts from the last one.
 const HEARTBEAT: Time = 2 * SECOND;
+/// How long a task in a burst may run without a record.
+const RECORDING: Time = 15;
 /// How soon after a fault a worker takes tasks again.
 const RECONNECT: Time = 2 * SECOND;
 
@@ -187,7 +189,7 @@ impl<'a> Play<'a> {
         self.hits().filter(|(.., hit)| *hit == Hit::Kill).any(|(killed, process, _)| {
             let last = self.runs_of(call).filter(|run| run.process == process).last();
             let is_recorded =
-                last.is_some_and(|run| run.start + SECOND + self.in_flight < killed && run.end == killed);
+                last.is_some_and(|run| run.start + RECORDING + self.in_flight < killed && run.end == killed);
             // A task is acknowledged a moment before its code starts.
             let has_had_it = self.plan.calls[call].is_limited
                 || self.times(Event::Delivered { process, call }).next().is_some();

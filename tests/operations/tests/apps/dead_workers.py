@@ -8,7 +8,7 @@ import time
 import zlib
 from pathlib import Path
 
-from celery import Celery, chain, chord
+from celery import Celery, Task, chain, chord
 from celery._state import _set_task_join_will_block
 from celery.app.task import Context
 from celery.signals import before_task_publish
@@ -69,6 +69,27 @@ def errback(request, error, traceback, name):
 def poison():
     note("poison", time.time())
     os.killpg(0, signal.SIGKILL)
+
+
+@app.task(name="fatal")
+def fatal(name: str) -> None:
+    note("fatal")
+    os.killpg(0, signal.Signals[name])
+
+
+@app.task(name="brief")
+def brief() -> None:
+    note("brief")
+    time.sleep(0.03)
+
+
+@app.task(name="replaced", bind=True)
+def replaced(self: Task) -> None:
+    """Its worker dies before it learns of the replacement, which cannot start there."""
+    try:
+        self.replace(echo.si("replacement"))
+    finally:
+        os.killpg(0, signal.SIGKILL)
 
 
 @app.task(name="neighbour", acks_late=True)
@@ -165,6 +186,11 @@ def send_workflows():
     early.apply_async(("alone", "x" * (2 << 20)), task_id="alone", link_error=errback.s("alone"))
     chain(early.s("chain").set(task_id="first"), echo.s().set(task_id="chain")).delay()
     chord([echo.s(1), early.s("chord")], echo.s().set(task_id="chord").on_error(errback.s("chord"))).delay()
+
+
+def send_brief(count: int) -> None:
+    ids = [brief.apply_async(link_error=errback.s("errbacks")).id for _ in range(count)]
+    Path("ids").write_text(" ".join(ids))
 
 
 def send_twice(signature):

@@ -81,6 +81,7 @@ fn early(worker: &str, serial: u64) -> Record {
         is_whole: true,
         needs: Some(Needs::default()),
         hides_retries: false,
+        is_young: false,
     });
     let (worker, hostname) = (worker.into(), "same@name".into());
     Record {
@@ -125,6 +126,20 @@ fn a_question_is_answered_although_its_record_is_written_again() {
         court.tick(),
         [Decision::Answer { queue: "answers".into(), serial: 1, answer: Answer::Deaths(0) }]
     );
+}
+
+#[test]
+fn the_verdict_on_a_young_task_waits_until_its_message_would_have_returned() {
+    for (gone, seconds) in [(vec!["a"], 14), (vec![], 70)] {
+        let (mut court, mut record) = (Court { gone, ..Court::new() }, early("a", 1));
+        if let Task::Early(task) = &mut record.task {
+            task.is_young = true;
+        }
+        court.record(record);
+        assert_eq!(court.seconds_to_verdict(seconds - 2), None);
+        court.judge.expire(court.now, u64::MAX);
+        assert!(court.seconds_to_verdict(2).is_some());
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use celeriac_limits::{Hold, HoldState, LEASE, RETRY_GAP};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use crate::acks::Receipt;
+use crate::acks::{AckProbe, Receipt, Transit};
 use crate::base::lock::lock;
 use crate::base::log_target;
 use crate::request::RequestInfo;
@@ -241,6 +241,15 @@ impl Receipt for Permit {
             self.0.permits.changed.notify_one();
         }
         sent
+    }
+
+    fn probe(&self) -> AckProbe {
+        let (permits, id) = (self.0.permits.clone(), self.0.id.clone());
+        AckProbe::Other(Box::new(move || {
+            let table = lock(&permits.table);
+            // A task that the store returns is back before its verdict, so the answer does not matter.
+            if table.is_away || table.unreported.contains(&id) { Transit::Unsent } else { Transit::Safe }
+        }))
     }
 
     fn keep(&self) -> Arc<dyn Send + Sync> {

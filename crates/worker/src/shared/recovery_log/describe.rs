@@ -67,6 +67,7 @@ pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -
         is_whole,
         needs: Some(needs),
         hides_retries: false,
+        is_young: false,
     })
 }
 

@@ -21,6 +21,11 @@ pub(crate) const MISSED: Duration = Duration::from_secs(7);
 pub(crate) enum Entry {
     Record(Box<Record>),
     Heartbeat(Heartbeat),
+    /// The records of [young](Early::is_young) tasks. The heartbeat is read first.
+    Starts {
+        heartbeat: Option<Heartbeat>,
+        records: Vec<Record>,
+    },
     /// The judge sends it to itself. When it returns, the judge has read all that was written before.
     Tick(String),
     Answer {
@@ -85,6 +90,10 @@ pub(crate) struct Early {
     /// Whether it may have sent a retry without its worker's knowledge.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_retries: bool,
+    /// Whether it has only just started. Its acknowledgement may not have arrived, and so many such tasks end that a kill
+    /// often comes before the log knows it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_young: bool,
 }
 
 /// What a worker must have to fail a task.
@@ -146,7 +155,11 @@ pub(crate) struct Heartbeat {
 impl Entry {
     /// Whether it has to survive a restart of the broker. Of the heartbeats, only a worker's last one does.
     pub(super) fn is_persistent(&self) -> bool {
-        !matches!(self, Entry::Heartbeat(heartbeat) if !(heartbeat.is_draining && heartbeat.open.is_empty()))
+        match self {
+            Entry::Heartbeat(heartbeat) => heartbeat.is_draining && heartbeat.open.is_empty(),
+            Entry::Starts { .. } => false,
+            _ => true,
+        }
     }
 }
 

@@ -11,6 +11,8 @@ use crate::request::{End, RequestInfo};
 
 /// How often a record is written again. The judge holds it unacknowledged, which RabbitMQ allows for 30 minutes.
 pub(crate) const RENEWAL: Duration = Duration::from_secs(300);
+/// For how long a task is young. It gets a lasting record then.
+pub(crate) const YOUTH: Duration = Duration::from_millis(600);
 /// The size of a blank record, counted in serial numbers of a heartbeat.
 const BLANK: usize = 100;
 /// The size of a heartbeat that lists none, in the same unit.
@@ -46,11 +48,11 @@ pub(crate) fn is_leftover(info: &RequestInfo) -> bool {
 }
 
 impl Records {
-    /// Opens a record, and returns its serial number. `is_written` says that the caller writes it.
-    pub(crate) fn open(&mut self, info: Arc<RequestInfo>, is_written: bool) -> u64 {
+    /// Opens a record, and returns its serial number. With `lasts`, the caller writes it, and it is renewed after that time.
+    pub(crate) fn open(&mut self, info: Arc<RequestInfo>, lasts: Option<Duration>) -> u64 {
         info.progress.set_recorded(true);
         self.newest += 1;
-        let written = is_written.then(|| (State::Open, Instant::now() + RENEWAL));
+        let written = lasts.map(|lasts| (State::Open, Instant::now() + lasts));
         self.by_serial.insert(self.newest, Own { info, written, facts: [false; 2] });
         self.newest
     }
@@ -86,6 +88,11 @@ impl Records {
         let first = self.closed.len().checked_sub(count)?;
         (count * BLANK <= self.by_serial.len() + EMPTY_HEARTBEAT)
             .then(|| self.closed.range(first..).copied().collect())
+    }
+
+    /// Whether a heartbeat's list is no longer than the rest of it.
+    pub(crate) fn are_few(&self) -> bool {
+        self.by_serial.len() <= EMPTY_HEARTBEAT
     }
 
     /// Whether the log needs no further pulse.
