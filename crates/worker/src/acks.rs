@@ -17,6 +17,7 @@ mod rerun;
 mod session;
 mod tags;
 mod timeout;
+mod withheld;
 
 pub(crate) use self::acknowledgement::Acknowledgement;
 pub(crate) use self::handle::{AckHandle, Receipt};
@@ -29,3 +30,4 @@ pub(crate) use self::reports::Reports;
 pub(crate) use self::rerun::RerunReason;
 pub(crate) use self::session::{SessionAcks, Transit};
 pub(crate) use self::timeout::{consumer_timeout, is_consumer_timeout};
+pub(crate) use self::withheld::Withheld;

@@ -36,7 +36,7 @@
 //! | It is cut off instead. | It leaves a file in the temporary folder, which tells a judge on its machine the same. |
 //! | The broker is full instead. | The judge's ticks are refused too, so the outcome is unknown. Without a judge, the worker removes its records. |
 //! | A young task has ended, but the log does not know it yet. | Its stored state shows it. Without one, the outcome is unknown. |
-//! | It has sent its retry or its replacement, or its acknowledgement is lost. | Its verdict comes 10 s later, and only when its queue is empty. |
+//! | It has sent its retry or its replacement, or its acknowledgement is lost. | Its verdict comes 10 s later, and only when its queue is empty. A redelivery removes its record. |
 //! | The broker loses a heartbeat. | The next one lists all open records. |
 //! | Nobody answers a question in 7 s. | The task runs. None is asked about for a minute. |
 //!

@@ -41,7 +41,7 @@ pub use self::policy::Policy;
 pub(crate) use self::progress::{End, Termination};
 pub use self::progress::{Progress, Stage};
 pub use self::start::Start;
-pub(crate) use self::starts::{RECORD_TIMEOUT, Started};
+pub(crate) use self::starts::Started;
 pub(crate) use self::task_entry::TaskEntries;
 pub use self::task_entry::TaskEntry;
 use crate::acks::AckHandle;

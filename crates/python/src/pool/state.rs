@@ -75,6 +75,11 @@ impl State {
     pub fn started(&mut self, id: ChildId, token: Token, at_once: bool) {
         if let Some(child) = self.processes.get(id) {
             let pid = u32::try_from(child.pid()).unwrap_or_default();
+            if self.scheduler.may_await_ack(id, token)
+                && let Some(held) = self.requests.get_mut(token)
+            {
+                held.request.record_and_ack();
+            }
             self.requests.started(token, pid, at_once);
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::acknowledgement::Acknowledgement;
@@ -12,6 +12,7 @@ use super::reports::Reports;
 use super::rerun::RerunReason;
 use super::session::{SEND_TIMEOUT, SessionAcks};
 use super::tags::DeliveryTags;
+use super::withheld::Withheld;
 use crate::dispatch::Ticket;
 
 /// The right to settle one delivery once. If it is dropped before that, the delivery goes back to its queue.
@@ -20,6 +21,8 @@ pub(crate) struct AckHandle {
     pub ticket: Ticket,
     /// Set while the dispatch machine counts it.
     reports: Option<Arc<Reports>>,
+    /// Closes when its acknowledgement is no longer [`Withheld`].
+    released: Option<watch::Receiver<()>>,
 }
 
 enum Kind {
@@ -77,7 +80,7 @@ impl AckHandle {
     }
 
     fn new(kind: Kind) -> Self {
-        AckHandle { kind, ticket: Ticket::default(), reports: None }
+        AckHandle { kind, ticket: Ticket::default(), reports: None, released: None }
     }
 
     /// Has its settlement and its end reported.
@@ -150,14 +153,28 @@ impl AckHandle {
         self.session().inspect(|acks| acks.flush_now());
     }
 
+    /// Keeps the acknowledgement that follows back, until the result is dropped.
+    pub(crate) fn withhold(&mut self) -> Withheld {
+        let (withheld, released) = Withheld::new(self.session().cloned().zip(self.tag()));
+        self.released = Some(released);
+        withheld
+    }
+
     /// Waits until its settlement has left.
     pub(crate) fn until_sent(&self) -> impl Future<Output = ()> + use<> {
-        match &self.kind {
+        let released = self.released.clone();
+        let sent = match &self.kind {
             Kind::Session(tagged) => tagged.acks.clone().until_sent().left_future(),
             Kind::Other(receipt) => {
                 timeout(SEND_TIMEOUT, receipt.send()).map(drop).left_future().right_future()
             }
             Kind::Detached => std::future::ready(()).right_future().right_future(),
+        };
+        async move {
+            if let Some(mut released) = released {
+                let _ = released.changed().await;
+            }
+            sent.await;
         }
     }
 
@@ -234,6 +251,19 @@ mod tests {
         second.refuse(true);
         drop(second);
         assert_eq!(acks.tags().flush(0), [Settlement::Requeue(1), Settlement::AckThrough(2)]);
+    }
+
+    #[test]
+    fn no_later_acknowledgement_takes_a_withheld_one_along() {
+        let acks = Arc::<SessionAcks>::default();
+        let (mut first, mut second) = (acks.deliver(1), acks.deliver(2));
+        let withheld = first.withhold();
+        first.ack();
+        second.ack();
+        drop(first);
+        assert_eq!(acks.tags().flush(0), [Settlement::Ack(2)]);
+        drop(withheld);
+        assert_eq!(acks.tags().flush(0), [Settlement::AckThrough(1)]);
     }
 
     #[test]

@@ -18,6 +18,8 @@ pub(super) struct DeliveryTags {
     seen_above: BTreeSet<u64>,
     /// Delivered tags that nobody has settled yet.
     held: BTreeSet<u64>,
+    /// The held tags whose acknowledgements wait for their records.
+    pub withheld: BTreeSet<u64>,
     /// Tags to acknowledge with the next flush.
     done: BTreeMap<u64, Option<RerunReason>>,
     /// The acknowledged tags of the last flush, in order.
@@ -47,7 +49,7 @@ impl DeliveryTags {
     }
 
     pub(super) fn ack(&mut self, tag: u64, rerun_reason: Option<RerunReason>) {
-        if self.held.remove(&tag) {
+        if !self.withheld.contains(&tag) && self.held.remove(&tag) {
             self.done.insert(tag, rerun_reason);
         }
     }
@@ -77,7 +79,7 @@ impl DeliveryTags {
     pub(super) fn flush_of(&self, tag: u64) -> u64 {
         match self.flushed.binary_search_by_key(&tag, |(tag, _)| *tag) {
             Ok(_) => self.flushes,
-            Err(_) if self.done.contains_key(&tag) => self.flushes + 1,
+            Err(_) if self.done.contains_key(&tag) || self.held.contains(&tag) => self.flushes + 1,
             Err(_) => 0,
         }
     }

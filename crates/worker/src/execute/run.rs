@@ -110,6 +110,9 @@ async fn run_steps(
     let Some(mut code) = time_limits::start(code, held, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
+    if awaits_ack {
+        running.request.record_and_ack();
+    }
     running.request.ack_early(!running.info.task.task.pace.is_short());
     running.report_started(tracer);
     if awaits_ack {

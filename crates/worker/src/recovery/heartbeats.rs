@@ -66,11 +66,23 @@ impl Heartbeats {
     }
 
     /// Writes the records of young tasks. They bring a heartbeat, which closes those before them, unless that would be long.
-    pub(super) async fn write_starts(&self, records: Vec<Record>) {
+    pub(super) async fn write_starts(&self, records: Vec<Record>, redelivered: Vec<String>) {
+        let worker = self.log.worker.clone();
         if self.log.records().are_few() || self.is_pulse_due() {
             self.log.records().update();
-            self.write(|heartbeat| Entry::Starts { heartbeat: Some(heartbeat), records }).await;
-        } else if self.log.write(&Entry::Starts { heartbeat: None, records }).await.is_err() {
+            self.write(|heartbeat| Entry::Starts {
+                worker,
+                heartbeat: Some(heartbeat),
+                records,
+                redelivered,
+            })
+            .await;
+        } else if self
+            .log
+            .write(&Entry::Starts { worker, heartbeat: None, records, redelivered })
+            .await
+            .is_err()
+        {
             lock(&self.told).has_failed = true;
         }
     }

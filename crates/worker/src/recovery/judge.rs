@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -159,6 +159,24 @@ impl Judge {
             closed.iter().for_each(|id| self.remove(id));
         }
         self.settled.extend(outdated);
+    }
+
+    /// A worker has got these calls, so the young tasks of others were not acknowledged.
+    pub(super) fn redelivered(&mut self, receiver: &str, calls: &[String]) {
+        if calls.is_empty() {
+            return;
+        }
+        let calls: HashSet<&String> = calls.iter().collect();
+        let mut moved = Vec::new();
+        for (name, worker) in self.workers.iter().filter(|(name, _)| name.as_str() != receiver) {
+            for (serial, held) in &worker.records {
+                if matches!(&held.record.task, Task::Early(Early { call: Some(call), .. }) if calls.contains(call))
+                {
+                    moved.push((name.clone(), *serial));
+                }
+            }
+        }
+        moved.iter().for_each(|id| self.remove(id));
     }
 
     /// Returns whether a tick is needed. Deaths are noted before it, so that it returns after the worker's last entry.

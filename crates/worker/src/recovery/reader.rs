@@ -134,7 +134,8 @@ impl Turn<'_> {
         self.heard = Instant::now();
         match entry {
             Ok(Entry::Record(record)) => return self.record(tag, *record),
-            Ok(Entry::Starts { heartbeat, records }) => {
+            Ok(Entry::Starts { worker, heartbeat, records, redelivered }) => {
+                self.judge.redelivered(&worker, &redelivered);
                 // The entry itself is a part, which is settled below.
                 self.parts.insert(tag, 1 + usize::from(heartbeat.is_some()) + records.len());
                 heartbeat.into_iter().for_each(|heartbeat| self.judge.heartbeat(tag, heartbeat, self.heard));

@@ -58,7 +58,6 @@ pub(crate) async fn report_during<T>(
     };
     let lag = Lag::default();
     let (mut life, mut showing) = (pin!(life), pin!(lag.show(log)));
-    consumer.requests.starts.follow(true);
     let mut recording = pin!(record_young(consumer, log, heartbeats));
     let outcome = loop {
         tokio::select! {
@@ -69,7 +68,7 @@ pub(crate) async fn report_during<T>(
             never = &mut recording => match never {},
         }
     };
-    consumer.requests.starts.follow(false);
+    consumer.requests.starts.close();
     let last = async {
         while !reporter.write().await {
             sleep(PAUSE).await;

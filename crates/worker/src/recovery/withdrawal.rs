@@ -35,7 +35,7 @@ async fn acknowledge_closed(log: &RecoveryLog, connection: &dyn Connection) -> R
     while let Ok(Some(Event::Delivery(delivery))) = timeout(QUIET, inbox.recv()).await {
         let records = match log.read(&delivery.message).await {
             Ok(Entry::Record(record)) => vec![*record],
-            Ok(Entry::Starts { records, .. }) => records,
+            Ok(Entry::Starts { records, .. }) if !records.is_empty() => records,
             _ => continue,
         };
         if records.iter().all(|record| record.worker == last.worker && last.closes(record)) {

@@ -1,11 +1,11 @@
 //! Records early tasks as they start, because nothing else remains of them once they are acknowledged.
 //!
-//! A record follows the acknowledgement, so that the broker does not deliver a task again that the judge takes for lost.
-//! No task waits for the broker's answer.
+//! No task waits for the broker's answer. A kill between a record and its acknowledgement leaves both the record and the
+//! message, so whoever gets a redelivered task tells the judge.
 //!
 //! | a task | is recorded |
 //! |---|---|
-//! | waits for its acknowledgement to leave | before it runs |
+//! | waits for its acknowledgement to leave | before that |
 //! | follows a pause | at once |
 //! | is one of a burst | after one or two [`STEP`]s, which the shortest tasks do not last |
 //! | exceeds the [`Budget`] | by the reporter, when it is no longer young |
@@ -23,13 +23,16 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::heartbeats::Heartbeats;
 use crate::acks::Transit;
 use crate::base::offload;
-use crate::request::{RECORD_TIMEOUT, RequestInfo, Started};
+use crate::request::{RequestInfo, Started};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
+use crate::shared::recovery_log::describe::call;
 use crate::shared::recovery_log::records::YOUTH;
 
 /// How long the start or the end of a young task waits to be written with others.
 pub(super) const STEP: Duration = Duration::from_millis(5);
+/// The longest wait for an entry to leave.
+const LEAVING: Duration = Duration::from_millis(400);
 /// How many entries wait for the broker at once.
 const IN_FLIGHT: usize = 256;
 /// The bytes that a worker records in a second and at once, and what a task counts for besides its body.
@@ -37,93 +40,113 @@ const RATE: f64 = 4e6;
 const BURST: f64 = 2e6;
 const OVERHEAD: usize = 2000;
 
-/// Never returns.
-pub(super) async fn record_young(
-    consumer: &Consumer,
-    log: &Arc<RecoveryLog>,
-    heartbeats: &Arc<Heartbeats>,
-) -> Infallible {
+/// Collects starts from now on. The future never returns.
+pub(super) fn record_young<'a>(
+    consumer: &'a Consumer,
+    log: &'a Arc<RecoveryLog>,
+    heartbeats: &'a Arc<Heartbeats>,
+) -> impl Future<Output = Infallible> {
     // The verdict on a young task waits for the early return of its message, which only the log's broker makes that soon.
     let returns_soon = log.settings.policy.returns_early && Arc::ptr_eq(&consumer.broker, &log.broker);
     let needed = if returns_soon { Transit::Sent } else { Transit::Safe };
     let budget = Budget { bytes: BURST, at: Instant::now() };
-    let mut recorder = Recorder { log, heartbeats, needed, budget, writes: JoinSet::new() };
-    let (starts, mut earlier, mut step_end) = (&consumer.requests.starts, Vec::new(), None);
-    loop {
-        let mut due = Vec::new();
-        match step_end {
-            None => {
-                starts.changed.notified().await;
-                yield_now().await; // for the acknowledgement
-                due = starts.take_running();
-                step_end = Some(Instant::now() + STEP);
-            }
-            Some(end) if end <= Instant::now() => {
-                due = std::mem::replace(&mut earlier, starts.take_running());
-                step_end = (!due.is_empty() || !earlier.is_empty()).then(|| Instant::now() + STEP);
-            }
-            Some(end) => drop(timeout_at(end, starts.changed.notified()).await),
-        }
-        let (waiting, go): (Vec<_>, Vec<_>) = starts.take_waiting().into_iter().unzip();
-        let mut opened = Vec::new();
-        waiting.iter().for_each(|started| _ = recorder.open(started, &mut opened));
-        earlier.extend(due.into_iter().filter(|started| !recorder.open(started, &mut opened)));
-        recorder.write(opened).await;
-        drop(go);
-    }
+    consumer.requests.starts.follow(returns_soon);
+    Recorder { log, heartbeats, needed, budget, opened: Vec::new(), writes: JoinSet::new() }.run(consumer)
 }
 
 struct Recorder<'a> {
     log: &'a Arc<RecoveryLog>,
     heartbeats: &'a Arc<Heartbeats>,
-    /// How far an acknowledgement must have come.
+    /// How far the acknowledgement of a running task must have come.
     needed: Transit,
     budget: Budget,
+    /// The records of the next entry.
+    opened: Vec<(u64, Arc<RequestInfo>)>,
     writes: JoinSet<()>,
 }
 
 impl Recorder<'_> {
-    /// Opens a record if the task needs one and can have it. Returns false if it has to wait for its acknowledgement.
-    fn open(&mut self, started: &Started, opened: &mut Vec<(u64, Arc<RequestInfo>)>) -> bool {
-        let Some(info) = started.info.upgrade() else { return true };
-        let progress = &info.progress;
-        if progress.end().is_some() || progress.is_recorded() || progress.is_spared() {
-            return true;
+    async fn run(mut self, consumer: &Consumer) -> Infallible {
+        let starts = &consumer.requests.starts;
+        let (mut earlier, mut step_end): (Vec<Started>, Option<Instant>) = (Vec::new(), None);
+        loop {
+            let (mut due, mut redelivered) = (Vec::new(), Vec::new());
+            match step_end {
+                None => {
+                    starts.changed.notified().await;
+                    yield_now().await; // for the acknowledgement
+                    (due, redelivered) = (starts.take_running(), starts.take_redelivered());
+                    step_end = Some(Instant::now() + STEP);
+                }
+                Some(end) if end <= Instant::now() => {
+                    due = std::mem::replace(&mut earlier, starts.take_running());
+                    redelivered = starts.take_redelivered();
+                    step_end = (!due.is_empty() || !earlier.is_empty()).then(|| Instant::now() + STEP);
+                }
+                Some(end) => drop(timeout_at(end, starts.changed.notified()).await),
+            }
+            let waiting = starts.take_waiting();
+            for (info, _) in waiting.iter().filter(|(info, _)| needs_record(info)) {
+                self.open(info.clone());
+            }
+            for started in due {
+                match started.info.upgrade().filter(|info| needs_record(info)) {
+                    Some(info)
+                        if info.progress.started().is_none() || started.ack.transit() < self.needed =>
+                    {
+                        earlier.push(started)
+                    }
+                    Some(info) => self.open(info),
+                    None => {}
+                }
+            }
+            self.write(redelivered).await;
+            drop(waiting);
         }
-        if progress.started().is_none() || started.ack.transit() < self.needed {
-            return false;
-        }
+    }
+
+    fn is_log_ready(&mut self) -> bool {
         while self.writes.try_join_next().is_some() {}
-        let is_log_ready =
-            !self.log.is_denied() && !self.heartbeats.are_failing() && self.writes.len() < IN_FLIGHT;
-        if is_log_ready && self.budget.take(OVERHEAD + info.size(), Instant::now()) {
-            opened.push((self.log.records().open(info.clone(), Some(YOUTH)), info));
+        !self.log.is_denied() && !self.heartbeats.are_failing() && self.writes.len() < IN_FLIGHT
+    }
+
+    fn open(&mut self, info: Arc<RequestInfo>) {
+        if self.is_log_ready() && self.budget.take(OVERHEAD + info.size(), Instant::now()) {
+            let serial = self.log.records().open(info.clone(), Some(YOUTH));
+            self.opened.push((serial, info));
         }
-        true
     }
 
     /// Returns when the entry has left.
-    async fn write(&mut self, opened: Vec<(u64, Arc<RequestInfo>)>) {
-        if opened.is_empty() {
+    async fn write(&mut self, redelivered: Vec<Arc<RequestInfo>>) {
+        let opened = std::mem::take(&mut self.opened);
+        if opened.is_empty() && (redelivered.is_empty() || !self.is_log_ready()) {
             return;
         }
+        let redelivered: Vec<String> = redelivered.iter().map(|info| call(info)).collect();
         let (log, heartbeats, (leaving, left)) =
             (self.log.clone(), self.heartbeats.clone(), oneshot::channel::<()>());
         // Only the answer shows it if a connection has to open first, or if another thread writes to a file.
-        let awaits_answer = heartbeats.need_mark() || log.broker.transport.quirks().is_file;
+        let is_first = heartbeats.need_mark() && self.writes.is_empty();
+        let awaits_answer = is_first || log.broker.transport.quirks().is_file;
         self.writes.spawn(async move {
             let has_large = opened.iter().any(|(_, info)| offload::may_be_large(&info.body));
             let describe =
                 move || opened.iter().filter_map(|(serial, info)| log.young_record(*serial, info)).collect();
-            let mut writing = pin!(heartbeats.write_starts(offload::run(has_large, describe).await));
+            let mut writing =
+                pin!(heartbeats.write_starts(offload::run(has_large, describe).await, redelivered));
             if poll_immediate(&mut writing).await.is_none() {
                 yield_now().await; // the transport writes meanwhile
                 let _leaving = awaits_answer.then_some(leaving);
                 writing.await;
             }
         });
-        let _ = timeout(RECORD_TIMEOUT, left).await;
+        let _ = timeout(LEAVING, left).await;
     }
+}
+
+fn needs_record(info: &RequestInfo) -> bool {
+    info.progress.end().is_none() && !info.progress.is_recorded() && !info.progress.is_spared()
 }
 
 /// Bounds what a worker with many tasks or large ones costs itself, the broker and the judge.

@@ -1,11 +1,9 @@
 //! Settles the delivery of a request, as `ending.rs` decides. Only the first settlement counts.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Request;
 use super::ending::{Ending, Outcome, Settlement, ending};
-use super::starts::Started;
 use crate::acks::AckHandle;
 
 impl Request {
@@ -46,12 +44,6 @@ impl Request {
         ending(outcome, self.info.policy.ack_mode())
     }
 
-    /// `None` unless only a record could end it after a kill.
-    pub(super) fn as_started(&self) -> Option<Started> {
-        let ack = (!self.info.policy.acks_late).then(|| self.ack.probe())??;
-        Some(Started { info: Arc::downgrade(&self.info), ack })
-    }
-
     /// Returns false if it was settled before.
     pub(crate) fn settle(&mut self, settlement: Settlement) -> bool {
         let is_first = !self.info.progress.acknowledged.swap(true, Ordering::Relaxed);
@@ -66,8 +58,8 @@ impl Request {
                 } else {
                     self.ack.ack()
                 }
-                if is_first {
-                    self.listing.requests.starts.add(|| self.as_started());
+                if is_first && !self.info.policy.acks_late {
+                    self.listing.requests.starts.add(&self.info, &self.ack);
                 }
             }
             Settlement::Requeue | Settlement::PutBack | Settlement::Reject => {

@@ -42,17 +42,23 @@ impl Request {
         }
     }
 
-    /// Waits until its acknowledgement has left for the broker, and then its record. Each wait is bounded.
+    /// Acknowledges an early task that waits for that. Its record leaves first, so a kill leaves either its message or its record.
+    #[doc(hidden)]
+    pub fn record_and_ack(&mut self) {
+        if self.info.policy.acks_late || self.info.is_settled() {
+            return;
+        }
+        let withheld = self.listing.requests.starts.withhold(&mut self.ack);
+        self.ack_now();
+        if let Some(withheld) = withheld {
+            self.listing.requests.starts.add_waiting(&self.info, withheld);
+        }
+    }
+
+    /// Waits until its acknowledgement has left for the broker, or for a second after its record.
     #[doc(hidden)]
     pub fn until_ack_is_sent(&self) -> impl Future<Output = ()> + use<> {
-        let (sent, started, requests) =
-            (self.ack.until_sent(), self.as_started(), self.listing.requests.clone());
-        async move {
-            sent.await;
-            if let Some(started) = started {
-                requests.starts.until_recorded(started).await;
-            }
-        }
+        self.ack.until_sent()
     }
 
     /// Notes and counts that this process has started it.

@@ -1,17 +1,12 @@
-//! The early tasks that have just been acknowledged. `recovery/young.rs` takes them from here, and records them.
+//! The early tasks that have just started. `recovery/young.rs` takes them from here, and records them.
 
-use std::sync::{Mutex, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, Weak};
 
-use tokio::sync::{Notify, oneshot};
-use tokio::time::timeout;
+use tokio::sync::Notify;
 
 use super::info::RequestInfo;
-use crate::acks::AckProbe;
+use crate::acks::{AckHandle, AckProbe, Withheld};
 use crate::base::lock::lock;
-
-/// The longest time that a task waits for its record to leave.
-pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) struct Started {
     /// Most of these tasks end before anybody looks, and their own threads then free them.
@@ -19,48 +14,69 @@ pub(crate) struct Started {
     pub ack: AckProbe,
 }
 
-/// A task that runs when the sender is dropped.
-pub(crate) type Waiting = (Started, oneshot::Sender<()>);
-
 #[derive(Default)]
 pub(crate) struct Starts {
     /// `None` while nobody follows them.
-    lists: Mutex<Option<(Vec<Started>, Vec<Waiting>)>>,
+    lists: Mutex<Option<Lists>>,
     /// Notified of the first start after each take, and of each task that waits.
     pub(crate) changed: Notify,
 }
 
+#[derive(Default)]
+struct Lists {
+    may_withhold: bool,
+    waiting: Vec<(Arc<RequestInfo>, Withheld)>,
+    running: Vec<Started>,
+    redelivered: Vec<Arc<RequestInfo>>,
+}
+
 impl Starts {
-    /// Collects starts from now on, or drops them.
-    pub(crate) fn follow(&self, is_followed: bool) {
-        *lock(&self.lists) = is_followed.then(Default::default);
+    /// Collects starts from now on. `may_withhold` lets acknowledgements wait for their records.
+    pub(crate) fn follow(&self, may_withhold: bool) {
+        *lock(&self.lists) = Some(Lists { may_withhold, ..Lists::default() });
     }
 
-    pub(super) fn add(&self, started: impl FnOnce() -> Option<Started>) {
-        if let Some((running, _)) = &mut *lock(&self.lists) {
-            running.extend(started());
-            if running.len() == 1 {
+    pub(crate) fn close(&self) {
+        *lock(&self.lists) = None;
+    }
+
+    /// Adds a task that is acknowledged.
+    pub(super) fn add(&self, info: &Arc<RequestInfo>, ack: &AckHandle) {
+        if let Some(Lists { running, redelivered, .. }) = &mut *lock(&self.lists) {
+            running.extend(ack.probe().map(|ack| Started { info: Arc::downgrade(info), ack }));
+            redelivered.extend(info.origin.redelivered.then(|| info.clone()));
+            if running.len() <= 1 {
                 self.changed.notify_one();
             }
         }
     }
 
-    /// Has a task recorded at once, and waits until its record has left.
-    pub(super) async fn until_recorded(&self, started: Started) {
-        let (sender, recorded) = oneshot::channel();
-        match &mut *lock(&self.lists) {
-            Some((_, waiting)) => waiting.push((started, sender)),
-            None => return,
+    /// `None` if no acknowledgement may wait for its record.
+    pub(super) fn withhold(&self, ack: &mut AckHandle) -> Option<Withheld> {
+        let may_withhold = lock(&self.lists).as_ref().is_some_and(|lists| lists.may_withhold);
+        (may_withhold && !ack.is_detached()).then(|| ack.withhold())
+    }
+
+    pub(super) fn add_waiting(&self, info: &Arc<RequestInfo>, ack: Withheld) {
+        if let Some(lists) = &mut *lock(&self.lists) {
+            lists.waiting.push((info.clone(), ack));
+            self.changed.notify_one();
         }
-        self.changed.notify_one();
-        let _ = timeout(RECORD_TIMEOUT, recorded).await;
+    }
+
+    pub(crate) fn take_waiting(&self) -> Vec<(Arc<RequestInfo>, Withheld)> {
+        self.take(|lists| &mut lists.waiting)
     }
 
     pub(crate) fn take_running(&self) -> Vec<Started> {
-        lock(&self.lists).as_mut().map(|(running, _)| std::mem::take(running)).unwrap_or_default()
+        self.take(|lists| &mut lists.running)
     }
 
-    pub(crate) fn take_waiting(&self) -> Vec<Waiting> {
-        lock(&self.lists).as_mut().map(|(_, waiting)| std::mem::take(waiting)).unwrap_or_default()
+    pub(crate) fn take_redelivered(&self) -> Vec<Arc<RequestInfo>> {
+        self.take(|lists| &mut lists.redelivered)
+    }
+
+    fn take<T>(&self, list: fn(&mut Lists) -> &mut Vec<T>) -> Vec<T> {
+        lock(&self.lists).as_mut().map(list).map(std::mem::take).unwrap_or_default()
     }
 }

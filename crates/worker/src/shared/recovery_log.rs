@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::describe::{early, late, needs};
+use self::describe::{call, early, late, needs};
 use self::entry::{Entry, Late, MISSED, Record, State, Task};
 use self::records::Records;
 use crate::base::lock::lock;
@@ -190,7 +190,7 @@ impl RecoveryLog {
     pub(crate) fn young_record(&self, serial: u64, info: &RequestInfo) -> Option<Record> {
         let Entry::Record(mut record) = self.record(serial, State::Open, info, None)? else { return None };
         let Task::Early(task) = &mut record.task else { return None };
-        task.is_young = true;
+        (task.is_young, task.call) = (true, Some(call(info)));
         Some(*record)
     }
 

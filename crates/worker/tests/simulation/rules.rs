@@ -211,10 +211,20 @@ impl<'a> Play<'a> {
             Stored::WorkerLost => {
                 self.plan.calls[call].is_late
                     || !self.runs_of(call).any(|run| self.counts_as_dead(run.process, at))
+                        && !self.has_died_before_its_code(call, at)
             }
             // As in Celery, a task fails if the broker does not take what it sends.
             Stored::Unsent => !self.is_broker_down(at),
             Stored::OtherFailure => true,
+        })
+    }
+
+    /// A task is acknowledged a moment before its code starts. Nothing but a verdict ends it after a kill in between.
+    fn has_died_before_its_code(&self, call: usize, now: Time) -> bool {
+        self.hits().filter(|(at, _, hit)| *hit == Hit::Kill && *at <= now).any(|(killed, process, _)| {
+            let has_had_it = self.plan.calls[call].is_limited
+                || self.times(Event::Delivered { process, call }).next().is_some();
+            has_had_it && self.runs_of(call).all(|run| run.start <= killed)
         })
     }
 

@@ -82,6 +82,7 @@ fn early(worker: &str, serial: u64) -> Record {
         needs: Some(Needs::default()),
         hides_retries: false,
         is_young: false,
+        call: None,
     });
     let (worker, hostname) = (worker.into(), "same@name".into());
     Record {
@@ -139,6 +140,19 @@ fn the_verdict_on_a_young_task_waits_until_its_message_would_have_returned() {
         assert_eq!(court.seconds_to_verdict(seconds - 2), None);
         court.judge.expire(court.now, u64::MAX);
         assert!(court.seconds_to_verdict(2).is_some());
+    }
+}
+
+#[test]
+fn a_young_task_that_another_worker_has_got_needs_no_verdict() {
+    for (receiver, call, is_judged) in [("b", "call", false), ("b", "other", true), ("a", "call", true)] {
+        let (mut court, mut record) = (Court::new(), early("a", 1));
+        if let Task::Early(task) = &mut record.task {
+            (task.is_young, task.call) = (true, Some("call".into()));
+        }
+        court.record(record);
+        court.judge.redelivered(receiver, &[call.to_owned()]);
+        assert_eq!(court.seconds_to_verdict(100).is_some(), is_judged);
     }
 }
 

@@ -68,6 +68,7 @@ pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -
         needs: Some(needs),
         hides_retries: false,
         is_young: false,
+        call: None,
     })
 }
 

@@ -23,8 +23,11 @@ pub(crate) enum Entry {
     Heartbeat(Heartbeat),
     /// The records of [young](Early::is_young) tasks. The heartbeat is read first.
     Starts {
+        worker: String,
         heartbeat: Option<Heartbeat>,
         records: Vec<Record>,
+        /// The early [calls](Late::call) that have come to the worker of this entry after an earlier delivery.
+        redelivered: Vec<String>,
     },
     /// The judge sends it to itself. When it returns, the judge has read all that was written before.
     Tick(String),
@@ -94,6 +97,9 @@ pub(crate) struct Early {
     /// often comes before the log knows it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_young: bool,
+    /// The [call](Late::call) of a young task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub call: Option<String>,
 }
 
 /// What a worker must have to fail a task.
