@@ -55,8 +55,16 @@ pub enum Error {
 
 /// How the reason of [`Error::login_failed`] begins. The enum is exhaustive, so it can get no variant for that.
 const LOGIN_FAILED: &str = "the login failed: ";
+/// The same for [`Error::unfit`].
+const UNFIT: &str = "it cannot be encoded: ";
 
 impl Error {
+    /// The refusal of a message for its own content, so that no other attempt helps.
+    #[doc(hidden)]
+    pub fn unfit(reason: impl std::fmt::Display) -> Self {
+        Error::NotAccepted(format!("{UNFIT}{reason}"))
+    }
+
     /// A refused login that kombu retries.
     #[doc(hidden)]
     pub fn login_failed(broker: &str, reason: &str) -> Self {
@@ -76,7 +84,8 @@ impl Error {
 
     /// Whether connecting again and repeating the operation may help.
     pub fn is_recoverable(&self) -> bool {
-        matches!(self, Error::Connect { .. } | Error::Lost(_) | Error::Storage(_) | Error::NotAccepted(_))
+        matches!(self, Error::Connect { .. } | Error::Lost(_) | Error::Storage(_))
+            || matches!(self, Error::NotAccepted(reason) if !reason.starts_with(UNFIT))
             || matches!(self, Error::AccessRefused { reason, .. } if reason.starts_with(LOGIN_FAILED))
     }
 }

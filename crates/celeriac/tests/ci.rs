@@ -5,5 +5,6 @@ mod countdown;
 mod examples;
 mod outages;
 mod postgres;
+mod refusals;
 #[cfg(feature = "postgres")]
 mod transactions;

@@ -120,7 +120,7 @@ impl Connection for PubsubConnection {
             redelivered: false,
             delivery_tag: Uuid::new_v4().to_string(),
         };
-        let data = envelope.encode().map_err(|error| Error::NotAccepted(error.to_string()))?.into();
+        let data = envelope.encode().map_err(Error::unfit)?.into();
         let message = PubsubMessage { data, attributes, message_id: String::new() };
         if message.encoded_len() > MAX_BYTES {
             return Err(Error::TooLarge { size: message.encoded_len(), limit: MAX_BYTES });

@@ -152,7 +152,7 @@ impl Link {
             }
             fault if is_full => Error::Storage(fault.to_string()),
             Fault::Refused(reason) => self.target.refusal(&reason),
-            Fault::Unfit(reason) => Error::NotAccepted(reason),
+            Fault::Unfit(reason) => Error::unfit(reason),
             // A time limit may have struck just after the commit.
             fault => Error::Lost(fault.to_string()),
         }

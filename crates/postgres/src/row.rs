@@ -50,7 +50,7 @@ impl Outgoing {
             redelivered: false,
             delivery_tag: Uuid::new_v4().to_string(),
         };
-        outgoing.envelope = envelope.encode().map_err(|error| Error::NotAccepted(error.to_string()))?.into();
+        outgoing.envelope = envelope.encode().map_err(Error::unfit)?.into();
         match outgoing.size() {
             ..=MAX_SIZE => Ok(outgoing),
             size => Err(Error::TooLarge { size, limit: MAX_SIZE }),

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 /// The maximum number of retries.
 pub(crate) const MAX_RETRIES: u32 = 20;
+/// The same for the writes of workers, which wait by themselves. A retry replaces a connection that has ended unnoticed.
+pub(crate) const WORKER_RETRIES: u32 = 1;
 
 /// The delay before a retry, counted from 0: none before the first, then about a second, ± 25 %.
 pub(crate) fn delay(retry: u32) -> Duration {

@@ -27,7 +27,7 @@ mod waiters;
 pub use chord::{CHORD_CLAIM, ChordHeader, ChordPart};
 pub use custom::register;
 pub use error::Error;
-pub use report::{InOutage, ReplyTo, Report};
+pub use report::{ReplyTo, Report};
 pub use retry::Retry;
 pub use saved::Saved;
 pub use settings::Settings;

@@ -22,30 +22,17 @@ pub struct Report<'a> {
     pub headers: &'a TaskHeaders,
     /// The address of its caller.
     pub reply_to: &'a ReplyTo,
-    /// What happens if the store is unavailable.
-    pub in_outage: InOutage,
+    /// Whether the state has waited, so that another worker may have ended the task. It then replaces a final state only
+    /// if it is final itself.
+    pub is_delayed: bool,
     /// When the run began, if it is that of the message's first delivery. An older success is that of an earlier call with
     /// the same id.
     pub first_run: Option<Instant>,
 }
 
-/// What becomes of a state while the store is unavailable.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum InOutage {
-    /// The caller gets an error, as from [`store`](crate::ResultStore::store).
-    Fails,
-    /// It is stored later, as by [`hold`](crate::ResultStore::hold).
-    IsHeld,
-    /// It is held only if the caller need not wait for that.
-    IsHeldInMemory,
-}
-
 impl<'a> Report<'a> {
-    /// The report of a task whose message is `settled`, or can still return to its queue.
-    pub fn new(headers: &'a TaskHeaders, reply_to: &'a ReplyTo, settled: bool) -> Self {
-        let in_outage = if settled { InOutage::IsHeld } else { InOutage::Fails };
-        Report { headers, reply_to, in_outage, first_run: None }
+    /// The report of a state that has not waited.
+    pub fn new(headers: &'a TaskHeaders, reply_to: &'a ReplyTo) -> Self {
+        Report { headers, reply_to, is_delayed: false, first_run: None }
     }
 }

@@ -50,12 +50,12 @@ impl Retry {
     }
 
     /// Whether no retries are left after this number.
-    pub(crate) fn is_over(&self, tries: u32) -> bool {
+    fn is_over(&self, tries: u32) -> bool {
         self.limit.is_some_and(|limit| tries >= limit)
     }
 
     /// The delay before the next retry.
-    pub(crate) fn pause(&self, tries: u32) -> Duration {
+    fn pause(&self, tries: u32) -> Duration {
         backoff::jitter(self.base.saturating_mul(2u32.saturating_pow(tries)).min(self.max))
     }
 }

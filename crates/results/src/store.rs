@@ -4,7 +4,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use celeriac_protocol::{State, TaskMeta, Value};
 
-use crate::{ChordHeader, ChordPart, Error, InOutage, ReplyTo, Report};
+use crate::{ChordHeader, ChordPart, Error, ReplyTo, Report};
 
 /// The delays between two attempts of [`ResultStore::wait`], unless a store has its own way to wait.
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(10);
@@ -66,36 +66,15 @@ pub trait ResultStore: Send + Sync {
     /// [`Error::Encode`], [`Error::Unavailable`].
     async fn store(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error>;
 
-    /// Like [`store`](Self::store), but does not wait for a store that is unavailable. Workers call this for
-    /// tasks whose messages are acknowledged already, because such a task would wait for nothing.
-    ///
-    /// A store may keep these states in memory and write them later, in their order. The memory must be
-    /// limited; above the limit, this method waits. A state that is never written must be logged. A state
-    /// that was delayed must not replace a final one, unless it is final itself.
-    ///
-    /// # Errors
-    /// Those of `store`.
-    async fn hold(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
-        self.store(meta, reply_to).await
-    }
-
-    /// Stores a state for a worker. A store with the tables of another program may need all that the worker knows.
+    /// Stores a state for a worker, which retries by itself. A store with the tables of another program may need all that
+    /// the worker knows.
     #[doc(hidden)]
     fn report<'a>(
         &'a self,
         meta: &'a TaskMeta,
         report: Report<'a>,
     ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send + 'a>> {
-        match report.in_outage {
-            InOutage::Fails => self.store(meta, Some(report.reply_to)),
-            InOutage::IsHeld | InOutage::IsHeldInMemory => self.hold(meta, Some(report.reply_to)),
-        }
-    }
-
-    /// Whether states that [`hold`](Self::hold) has taken wait for the store.
-    #[doc(hidden)]
-    fn is_behind(&self) -> bool {
-        false
+        self.store(meta, Some(report.reply_to))
     }
 
     /// Prepares for the result of a call that is about to be sent. Stores that receive replies need this, so

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{BrokerUrl, MemoryTransport, Transport};
-use celeriac_protocol::TaskMeta;
+use celeriac_protocol::{State, TaskHeaders, TaskMeta};
 use celeriac_results::conformance::{DEADLINE, Stores, id};
-use celeriac_results::{Error, ResultStore, Settings};
-use celeriac_testkit::{Redis, eventually, free_port};
+use celeriac_results::{ChordPart, Error, ReplyTo, Report, ResultStore, Retry, Settings};
+use celeriac_testkit::{Proxy, Redis, eventually, free_port};
+use futures_util::future::join_all;
 
 use crate::{redis, rpc};
 
@@ -76,6 +77,55 @@ async fn an_unavailable_redis_is_an_error() {
         assert!(!error.to_string().contains("secret"), "{error}");
     }
     store.close().await;
+}
+
+/// With `Retry::always`, callers wait until Redis is available or the store is closed.
+#[tokio::test(start_paused = true)]
+async fn reads_are_retried_if_the_settings_say_so() {
+    // There is no server at this port yet. The paused clock advances while all tasks wait.
+    let port = free_port();
+    let open = |always| {
+        let retry = Retry { always, ..Retry::default() };
+        redis::open(&format!("redis://127.0.0.1:{port}/0"), Settings { retry, ..Settings::default() })
+    };
+    let impatient = open(false);
+    for outcome in [impatient.fetch("x").await, impatient.wait("x").await] {
+        assert!(matches!(outcome, Err(Error::Unavailable { .. })), "{outcome:?}");
+    }
+    let (patient, closed) = (open(true), open(true));
+    let mut reads = std::pin::pin!(join_all([patient.fetch("x"), patient.fetch("y")]));
+    let mut in_vain = std::pin::pin!(join_all([closed.fetch("x"), closed.wait("x")]));
+    tokio::select! {
+        outcomes = &mut reads => panic!("{outcomes:?}"),
+        outcomes = &mut in_vain => panic!("{outcomes:?}"),
+        () = tokio::time::sleep(Duration::from_secs(3600)) => {}
+    }
+    closed.close().await;
+    for outcome in in_vain.await {
+        assert!(matches!(outcome, Err(Error::Unavailable { .. })), "{outcome:?}");
+    }
+    let server = Redis::start();
+    tokio::time::resume();
+    Proxy::start_on(port, server.port());
+    for (outcome, id) in reads.await.into_iter().zip(["x", "y"]) {
+        assert_eq!(outcome.unwrap(), TaskMeta::pending(id));
+    }
+    patient.close().await;
+}
+
+/// A state that has waited in one worker may be written after another worker has stored the final state.
+#[tokio::test]
+async fn a_delayed_state_replaces_no_final_one() {
+    let server = Redis::start();
+    let store = redis::open(&server.url(0), Settings::default());
+    store.store(&TaskMeta::revoked("a", "expired"), None).await.unwrap();
+    let (headers, reply_to) = (TaskHeaders::new("task", "a"), ReplyTo::default());
+    for (is_delayed, expected) in [(true, State::Revoked), (false, State::Started)] {
+        let mut report = Report::new(&headers, &reply_to);
+        report.is_delayed = is_delayed;
+        store.report(&TaskMeta::started("a", 1, "a@b"), report).await.unwrap();
+        assert_eq!(store.fetch("a").await.unwrap().state, expected);
+    }
 }
 
 #[tokio::test]
@@ -156,6 +206,18 @@ async fn without_a_store_only_reading_is_an_error() {
 
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn a_part_does_not_wait_out_the_long_claim_of_a_dead_python_run() {
+        let server = Redis::start();
+        let store = redis::open(&server.url(0), Settings::default());
+        store.set_chord_size("g", 1).await.unwrap();
+        server.cli(&["SET", "celery-taskset-meta-g.c", "dead", "EX", "7200"]);
+        let (state, result) = (&State::Success, &1.into());
+        let part = ChordPart { group: "g", index: Some(0), id: "a", state, result, again: true };
+        let claimed = tokio::time::timeout(Duration::from_secs(120), store.claim_chord(&part, "alive")).await;
+        assert!(claimed.unwrap().unwrap().is_some());
+    }
 
     /// Redis may be full, a replica, still loading its data, or have too many clients.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,4 +12,3 @@ mod python;
 mod redis;
 mod rpc;
 mod runtimes;
-mod write_queue;

@@ -123,7 +123,7 @@ async fn expired_rows_are_deleted_only_if_the_url_asks() {
 async fn text_that_a_column_cannot_hold_blocks_no_worker() {
     let store = open(&Layout::Django.url(&postgres().url(&postgres().fresh_django_database())));
     for id in ["x".repeat(300), "a\0b".to_owned()] {
-        let error = store.hold(&TaskMeta::success(&id, 1), None).await.unwrap_err();
+        let error = store.store(&TaskMeta::success(&id, 1), None).await.unwrap_err();
         assert!(matches!(error, celeriac_results::Error::Encode { .. }), "{error}");
         assert_eq!(store.fetch(&id).await.unwrap(), TaskMeta::pending(&id));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use celeriac_protocol::TaskMeta;
 use celeriac_results::conformance::{DEADLINE, id};
 use celeriac_results::{ResultStore, Settings};
-use celeriac_testkit::{Proxy, Redis, free_port};
+use celeriac_testkit::Redis;
 use futures_util::FutureExt;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
@@ -66,24 +66,4 @@ fn waiting_survives_the_end_of_the_first_runtime() {
     stored.unwrap();
     assert_eq!(seen.unwrap(), metas[2]);
     third.block_on(async { tokio::join!(store.close(), writer.close()) });
-}
-
-/// A caller that waits for its own result also writes those that were queued before.
-#[test]
-fn writing_survives_the_end_of_the_first_runtime() {
-    let server = Redis::start();
-    let (port, first, second) = (free_port(), Runtime::new().unwrap(), Runtime::new().unwrap());
-    let store = redis::open(&format!("redis://127.0.0.1:{port}/0"), Settings::default());
-    let (held, waits) = (TaskMeta::success(id(), 1), TaskMeta::success(id(), 2));
-    first.block_on(store.hold(&held, None)).unwrap();
-    let storing = async {
-        let mut storing = std::pin::pin!(store.store(&waits, None));
-        assert!(storing.as_mut().now_or_never().is_none());
-        tokio::task::spawn_blocking(move || drop(first)).await.unwrap();
-        Proxy::start_on(port, server.port());
-        timeout(DEADLINE, storing).await.expect("it is written").unwrap();
-        assert_eq!(store.fetch(&held.id).await.unwrap(), held);
-        store.close().await;
-    };
-    second.block_on(storing);
 }

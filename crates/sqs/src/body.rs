@@ -9,7 +9,7 @@ use celeriac_broker::{Envelope, Error};
 use celeriac_protocol::Message;
 
 pub(crate) fn encode(envelope: Envelope, base64: bool) -> Result<String, Error> {
-    let json = envelope.encode().map_err(|error| Error::NotAccepted(error.to_string()))?;
+    let json = envelope.encode().map_err(Error::unfit)?;
     if base64 {
         return Ok(STANDARD.encode(json));
     }

@@ -8,6 +8,7 @@ pub(crate) mod log_target;
 pub mod main_pid;
 #[doc(hidden)]
 pub mod offload;
+pub(crate) mod outbox;
 pub(crate) mod shutdown;
 #[doc(hidden)]
 pub mod spool;

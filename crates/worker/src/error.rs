@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::base::outbox::{Obstacle, WriteError};
+
 /// Why a call was not sent.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum SendError {
@@ -23,6 +25,16 @@ impl SendError {
             SendError::Encode(_) => false,
             SendError::Broker(error) => error.is_recoverable(),
             SendError::Results(error) => error.is_recoverable(),
+        }
+    }
+}
+
+impl WriteError for SendError {
+    fn obstacle(&self) -> Option<Obstacle> {
+        match self {
+            SendError::Encode(_) => None,
+            SendError::Broker(error) => error.obstacle(),
+            SendError::Results(error) => error.obstacle(),
         }
     }
 }

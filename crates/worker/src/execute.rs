@@ -6,7 +6,7 @@
 //!                 └──────▶ outcome.rs, retry.rs  success, failure, retry: callbacks, result, settlement
 //!                             ├──▶ finisher.rs   frees the slot of a short task before its result is stored
 //!                             └──▶ tracer.rs     stores results and reports revoked tasks
-//!                                     └──▶ writer.rs, overdue.rs   wait for a store that is away, in the slot and after it
+//!                                     └──▶ base/outbox.rs   keeps each write until its server takes it
 //! ```
 //!
 //! `run_steps` in `run.rs` names the steps. Their order is the one of `celery/app/trace.py`: callbacks are sent before
@@ -25,7 +25,6 @@ mod load;
 mod native;
 mod native_backend;
 mod outcome;
-mod overdue;
 mod overruns;
 mod pool;
 mod repeats;
@@ -36,7 +35,6 @@ mod threads;
 mod time_limits;
 mod tracer;
 mod unreadable;
-mod writer;
 
 pub(crate) use self::autoscaler::Autoscaler;
 pub use self::backend::{Backend, Dismissal, Loss};
@@ -46,4 +44,3 @@ pub(crate) use self::native::NativeExecutor;
 pub(crate) use self::pool::Pool;
 pub(crate) use self::threads::Threads;
 pub(crate) use self::tracer::Tracer;
-pub(crate) use self::writer::Writer;

@@ -6,7 +6,7 @@
 //! | imports the app, starts its first child | no | yes | no |
 //! | connects, or has lost the broker | yes | yes | no |
 //! | has a broker that cannot deliver (`broker_check.rs`) | yes | yes | no |
-//! | has tasks that wait for the result store | yes | yes | no |
+//! | has writes that wait for the result store or the broker | yes | yes | no |
 //! | keeps dropping results | yes | yes | no |
 //! | has had its results refused for the liveness timeout, and a restart would lose nothing | yes | no | no |
 //! | consumes, however long its tasks take | yes | yes | yes |
@@ -100,6 +100,9 @@ impl Monitor {
             (Probe::Ready, Some(consumer)) => match consumer.lifecycle.state() {
                 _ if consumer.queues.lock().is_empty() => Err("no queue is consumed".to_owned()),
                 _ if consumer.pool.backend.has_outage() => Err("the result store is unreachable".to_owned()),
+                _ if consumer.pool.outbox.writes.waiting().total() > 0 => {
+                    Err("messages wait for the broker".to_owned())
+                }
                 _ if self.dropping_results().is_some() => Err(DROPPING.to_owned()),
                 // The standby of a single active consumer is stalled, and must not block a rolling update.
                 state if state.consumes() => self.pool_check.verdict().and(self.broker_check.verdict()),

@@ -35,7 +35,7 @@
 //! | `task` | native tasks with their options |
 //! | `broker` | the connection that consumes, and the exchanges and queues |
 //! | `error` | the errors that programs get |
-//! | `base` | the wall clock, shutdown requests, locks, backoff, log targets, threads for writes and large messages |
+//! | `base` | the wall clock, shutdown requests, locks, backoff, writes that wait, log targets, threads for writes and large messages |
 //!
 //! `shared/lifecycle.rs` says where to look when a worker does not consume.
 //!

@@ -29,3 +29,4 @@ mod steps;
 mod stores;
 mod support;
 mod timing;
+mod waiting;

@@ -32,6 +32,9 @@ struct Faults {
     connections: Mutex<Vec<Arc<dyn Connection>>>,
     keeps_no_places: bool,
     is_full: bool,
+    /// The answer to messages for a queue.
+    errors: Mutex<Option<(&'static str, Error)>>,
+    refusals: AtomicUsize,
     seen: Mutex<Vec<String>>,
     sessions: AtomicUsize,
     claim: Option<Arc<Claim>>,
@@ -117,6 +120,16 @@ impl Shim {
     /// Refuses an operation from now on.
     pub fn refuse(&self, what: Refused) {
         *self.faults.refuses.lock().unwrap() = Some(what);
+    }
+
+    /// Answers all messages for a queue with this error, or with none any more.
+    pub fn answer(&self, queue: &'static str, error: Option<Error>) {
+        *self.faults.errors.lock().unwrap() = error.map(|error| (queue, error));
+    }
+
+    /// How often it has answered so.
+    pub fn refusals(&self) -> usize {
+        self.faults.refusals.load(Ordering::Relaxed)
     }
 
     /// Holds messages back until [`release`](Self::release).
@@ -223,6 +236,11 @@ impl Connection for ShimConnection {
         }
         if self.faults.stalls.load(Ordering::Relaxed) {
             return std::future::pending().await;
+        }
+        let error = self.faults.errors.lock().unwrap().clone();
+        if let Some((_, error)) = error.filter(|(queue, _)| *queue == address.routing_key) {
+            self.faults.refusals.fetch_add(1, Ordering::Relaxed);
+            return Err(error);
         }
         if self.faults.is_full {
             return Err(Error::NotAccepted("full".to_owned()));

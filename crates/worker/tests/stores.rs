@@ -14,10 +14,10 @@ use tokio::time::sleep;
 use crate::log::Log;
 use crate::support::{Rig, echo, failure, ints, task};
 
-/// A store that refuses some results, unless it may write them later, and some parts of chords.
-struct Away {
+/// A store that refuses some results and some parts of chords.
+pub struct Away {
     inner: Arc<MemoryStore>,
-    times: AtomicU32,
+    pub times: AtomicU32,
     parts: AtomicU32,
     /// The calls for each part.
     again: Arc<Mutex<Vec<bool>>>,
@@ -26,7 +26,7 @@ struct Away {
 }
 
 impl Away {
-    fn new(inner: Arc<MemoryStore>) -> Self {
+    pub fn new(inner: Arc<MemoryStore>) -> Self {
         let (again, stall) = Default::default();
         Away { inner, times: AtomicU32::new(0), parts: AtomicU32::new(0), again, stall }
     }
@@ -50,10 +50,6 @@ impl ResultStore for Away {
 
     async fn store(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
         self.answers(&self.times)?;
-        self.hold(meta, reply_to).await
-    }
-
-    async fn hold(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
         let _open = self.stall.read().await;
         if meta.result == "unfit".into() {
             return Err(Error::Encode { id: meta.id.clone(), reason: "it is unfit".to_owned() });
@@ -96,18 +92,23 @@ impl ResultStore for Away {
     async fn close(&self) {}
 }
 
-/// A late-acknowledged task waits for its result, and runs again if it cannot be stored. A task that was
-/// acknowledged before it ran leaves its result to the store.
-#[tokio::test]
+/// With a limit, the first retry comes after those that Celery makes in any case.
+fn retry(limit: Option<u32>) -> Retry {
+    let pause = Duration::from_secs(if limit.is_some() { 41 } else { 1 });
+    Retry { limit, base: pause, max: pause, ..Retry::default() }
+}
+
+/// A result waits for the store. A late-acknowledged task runs again after the last retry that the settings allow.
+#[tokio::test(start_paused = true)]
 async fn no_result_is_lost_while_the_store_is_unavailable() {
     for (acks_late, fails, limit, times, expected) in [
         (true, false, None, 5, 1),
         (true, true, None, 5, 1),
         // Each run tries twice.
-        (true, false, Some(1), 5, 3),
-        (true, true, Some(1), 5, 3),
-        (false, false, None, u32::MAX, 1),
-        (false, true, None, u32::MAX, 1),
+        (true, false, Some(1), 2, 2),
+        (true, true, Some(1), 2, 2),
+        (false, false, None, 5, 1),
+        (false, true, None, 5, 1),
     ] {
         let runs = Arc::new(AtomicU32::new(0));
         let count = runs.clone();
@@ -119,11 +120,11 @@ async fn no_result_is_lost_while_the_store_is_unavailable() {
             }
         }));
         rig.settings.task_acks_late = acks_late;
-        rig.settings.result_retry =
-            Retry { limit, base: Duration::ZERO, max: Duration::ZERO, ..Retry::default() };
+        rig.settings.result_retry = retry(limit);
         let store = Away { times: AtomicU32::new(times), ..Away::new(rig.store.clone()) };
         let worker = rig.start_storing(Arc::new(store));
         rig.send("a", Call::new("count", Vec::new())).await;
+        sleep(Duration::from_secs(600)).await;
         let meta = rig.result("a").await;
         assert_eq!(meta.state, if fails { State::Failure } else { State::Success });
         worker.end(Shutdown::Warm).await.unwrap();
@@ -133,14 +134,14 @@ async fn no_result_is_lost_while_the_store_is_unavailable() {
 }
 
 /// A part that cannot be counted runs again if possible. Otherwise, its chord fails.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_part_of_a_chord_is_lost_while_the_store_is_unavailable() {
     for (acks_late, fails, limit, parts, expected, again) in [
         (true, false, None, 2, 1, &[false, true, true][..]),
         (false, true, None, 2, 1, &[false, true, true]),
         // Each run tries twice.
-        (true, false, Some(1), 3, 2, &[false, true, true, true]),
-        (true, true, Some(1), 3, 2, &[false, true, true, true]),
+        (true, false, Some(1), 2, 2, &[false, true, true]),
+        (true, true, Some(1), 2, 2, &[false, true, true]),
         (false, false, Some(1), u32::MAX, 1, &[false, true]),
         (false, true, Some(1), u32::MAX, 1, &[false, true]),
     ] {
@@ -153,8 +154,7 @@ async fn no_part_of_a_chord_is_lost_while_the_store_is_unavailable() {
         });
         let mut rig = Rig::new().with(part).with(echo());
         rig.settings.task_acks_late = acks_late;
-        rig.settings.result_retry =
-            Retry { limit, base: Duration::ZERO, max: Duration::ZERO, ..Retry::default() };
+        rig.settings.result_retry = retry(limit);
         let store = Away { parts: AtomicU32::new(parts), ..Away::new(rig.store.clone()) };
         let told = store.again.clone();
         let worker = rig.start_storing(Arc::new(store));
@@ -169,6 +169,7 @@ async fn no_part_of_a_chord_is_lost_while_the_store_is_unavailable() {
         call.options.group_id = Some("g".to_owned());
         call.embed.chord = Some(body);
         rig.send("a", call).await;
+        sleep(Duration::from_secs(600)).await;
         let meta = rig.result("body").await;
         let case = format!("{acks_late} {fails} {limit:?}");
         if parts == u32::MAX || fails {
@@ -215,7 +216,7 @@ async fn tasks_run_on_while_results_are_written_and_a_kill_loses_none() {
         for id in ids.clone() {
             rig.send(&id, Call::new("count", Vec::new())).await;
         }
-        sleep(Duration::from_secs(5)).await;
+        sleep(Duration::from_secs(1)).await;
         assert_eq!(runs.load(Ordering::Acquire), expected, "{case}");
         if is_killed {
             worker.end(Shutdown::Now).await.unwrap();
@@ -272,6 +273,7 @@ async fn a_long_outage_holds_up_neither_other_tasks_nor_a_shutdown_and_a_chord_o
             assert_eq!(rig.store.fetch("part").await.unwrap().state.is_ready(), !ignores_result);
         }
         worker.end(Shutdown::Warm).await.unwrap();
-        assert_eq!(log.count("of echo[part] is lost"), if comes_back { 0 } else { 2 });
+        assert_eq!(log.count("ends before it can write the result of echo[part]"), usize::from(!comes_back));
+        assert_eq!(rig.len("celery").await, u64::from(!comes_back));
     }
 }

@@ -75,7 +75,7 @@ fn tagged(out: &mut Vec<u8>, tag: u8) -> &mut Vec<u8> {
 
 fn put(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(), Error> {
     if depth > MAX_DEPTH {
-        return Err(Error::NotAccepted("headers are nested too deeply".to_owned()));
+        return Err(Error::unfit("headers are nested too deeply"));
     }
     if let Some(field) = typed::write(value) {
         out.extend(field);

@@ -115,9 +115,7 @@ pub(crate) fn put_short(out: &mut Vec<u8>, what: &str, text: &str) -> Result<(),
 }
 
 pub(crate) fn check_short_string(what: &str, text: &str) -> Result<(), Error> {
-    u8::try_from(text.len())
-        .map(drop)
-        .map_err(|_| Error::NotAccepted(format!("{what} is longer than 255 bytes")))
+    u8::try_from(text.len()).map(drop).map_err(|_| Error::unfit(format!("{what} is longer than 255 bytes")))
 }
 
 /// More than 4 GiB would not fit into a frame, which the sender checks.

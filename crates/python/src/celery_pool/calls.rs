@@ -92,7 +92,7 @@ impl CeleryPool {
         if matches!(counted_as, TaskState::Failed) && is_final && self.parts.producer.keeps_failed() {
             let exception = arguments.get("exception").and_then(Value::as_str).unwrap_or_default().to_owned();
             let (parts, info) = (self.parts.clone(), held.request.info.clone());
-            self.before_idle(async move { parts.keep_failed(&info, &exception, "").await });
+            self.before_idle(async move { _ = parts.keep_failed(&info, &exception, "").await });
         }
     }
 

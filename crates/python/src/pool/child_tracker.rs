@@ -199,8 +199,9 @@ impl ChildTracker {
                 tokio::spawn(async move {
                     // All of it moves here, so that a shutdown waits for it.
                     let mut held = held;
-                    parts.keep_failed(&held.request.info, &answer.text, &answer.traceback).await;
-                    settle::answered(&parts, &mut held.request, answer, held.findings);
+                    if parts.keep_failed(&held.request.info, &answer.text, &answer.traceback).await {
+                        settle::answered(&parts, &mut held.request, answer, held.findings);
+                    }
                 });
             }
             None => settle::answered(&self.parts, &mut held.request, answer, held.findings),

@@ -90,8 +90,9 @@ impl MainSettler {
         }
         if let Some((exception, traceback)) =
             stored.as_deref().ok().and_then(|actions| final_failure(&request.info, &why, actions))
+            && !parts.keep_failed(&request.info, exception, traceback).await
         {
-            parts.keep_failed(&request.info, exception, traceback).await;
+            return;
         }
         match stored {
             Ok(actions) => match fatal.filter(|fatal| fatal.is_counted(&actions)) {

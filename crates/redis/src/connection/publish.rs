@@ -156,5 +156,5 @@ fn encode(exchange: &str, routing_key: &str, message: Message) -> Result<Vec<u8>
         redelivered: false,
         delivery_tag: Uuid::new_v4().to_string(),
     };
-    envelope.encode().map_err(|error| Error::NotAccepted(error.to_string()))
+    envelope.encode().map_err(Error::unfit)
 }

@@ -27,7 +27,6 @@ mod tables;
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use celeriac_broker::BrokerUrl;
@@ -40,14 +39,12 @@ use self::pool::Pool;
 use self::results::Results;
 use self::tables::Layout;
 use crate::chord::Claim;
-use crate::{ChordHeader, ChordPart, Error, InOutage, ReplyTo, Report, ResultStore, Settings};
+use crate::{ChordHeader, ChordPart, Error, ReplyTo, Report, ResultStore, Settings};
 
 pub(super) struct PostgresStore {
     results: Arc<Results>,
     poller: Arc<Poller>,
     chords: Chords,
-    /// The number of states that `hold` is writing again.
-    delayed: AtomicUsize,
 }
 
 impl PostgresStore {
@@ -59,7 +56,7 @@ impl PostgresStore {
         }
         let results = Arc::new(Results::new(Pool::new(options, url.to_string()), settings));
         let (poller, chords) = (Poller::new(Arc::clone(&results)), Chords::new(Arc::clone(&results)));
-        Ok(PostgresStore { results, poller, chords, delayed: AtomicUsize::new(0) })
+        Ok(PostgresStore { results, poller, chords })
     }
 
     /// Repeats an operation by the retry policy, until the store is closed.
@@ -70,17 +67,6 @@ impl PostgresStore {
         tokio::select! {
             answer = self.results.settings.retry.insist(id, operation) => answer,
             error = self.results.pool.closed() => Err(error),
-        }
-    }
-
-    /// Keeps nothing in memory: the task waits until its state is stored.
-    async fn store_patiently(&self, meta: &TaskMeta, report: Option<Report<'_>>) -> Result<(), Error> {
-        match self.results.store(meta, report, false).await {
-            Err(error) if error.is_recoverable() => {
-                let _counted = Counted::new(&self.delayed);
-                self.insist(&meta.id, || self.results.store(meta, report, true)).await
-            }
-            stored => stored,
         }
     }
 
@@ -103,11 +89,7 @@ impl ResultStore for PostgresStore {
     }
 
     async fn store(&self, meta: &TaskMeta, _reply_to: Option<&ReplyTo>) -> Result<(), Error> {
-        self.results.store(meta, None, false).await
-    }
-
-    async fn hold(&self, meta: &TaskMeta, _reply_to: Option<&ReplyTo>) -> Result<(), Error> {
-        self.store_patiently(meta, None).await
+        self.results.store(meta, None).await
     }
 
     fn report<'a>(
@@ -115,16 +97,7 @@ impl ResultStore for PostgresStore {
         meta: &'a TaskMeta,
         report: Report<'a>,
     ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send + 'a>> {
-        match report.in_outage {
-            InOutage::IsHeld => Box::pin(self.store_patiently(meta, Some(report))),
-            InOutage::Fails | InOutage::IsHeldInMemory => {
-                Box::pin(self.results.store(meta, Some(report), false))
-            }
-        }
-    }
-
-    fn is_behind(&self) -> bool {
-        self.delayed.load(Ordering::Relaxed) > 0
+        Box::pin(self.results.store(meta, Some(report)))
     }
 
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
@@ -186,21 +159,5 @@ impl ResultStore for PostgresStore {
 
     async fn close(&self) {
         self.results.pool.close();
-    }
-}
-
-/// Adds one to a counter for as long as it lives.
-struct Counted<'a>(&'a AtomicUsize);
-
-impl<'a> Counted<'a> {
-    fn new(counter: &'a AtomicUsize) -> Self {
-        counter.fetch_add(1, Ordering::Relaxed);
-        Counted(counter)
-    }
-}
-
-impl Drop for Counted<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -1,7 +1,7 @@
 //! Results in Redis, with Celery's keys, values and messages (`celery/backends/redis.py`).
 //!
 //! ```text
-//!  store, hold ──▶ WriteQueue ──▶ Writer ──┐
+//!  store ────────▶ Writer ─────────────────┐
 //!  fetch ────────▶ Fetcher ────────────────┼──▶ Connection ──▶ Redis
 //!  chords ───────▶ Chords ─────────────────┘                     │ a message for each stored result
 //!  wait ─────────▶ Waiters ◀────────── Subscriber ◀──────────────┘
@@ -11,7 +11,6 @@
 //! |---|---|
 //! | `connection` | the connection for commands, with reconnects and retries |
 //! | `writer`, `lua/store_result.lua` | stores results that may replace the current states |
-//! | `write_queue` | keeps results in memory while Redis is unavailable |
 //! | `fetcher` | reads results |
 //! | `batcher` | combines concurrent reads, or writes, into one command |
 //! | `subscriber` | receives notifications for the callers that wait |
@@ -21,7 +20,7 @@
 //! | `groups` | the results that belong to a saved group |
 //! | `keys`, `script` | the names of keys; Lua scripts by their hash |
 //!
-//! A program may use a store in several tokio runtimes, one after the other. The tasks of `write_queue`,
+//! A program may use a store in several tokio runtimes, one after the other. The tasks of
 //! `batcher` and `subscriber` end with the runtime that spawned them. The callers that depend on them notice
 //! it, and start them again.
 
@@ -36,9 +35,9 @@ mod keys;
 mod script;
 mod subscriber;
 mod transaction;
-mod write_queue;
 mod writer;
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -49,15 +48,15 @@ use celeriac_redis_client::{Dialect, Target, Urls};
 use redis::Cmd;
 use tokio::sync::watch;
 
+use self::batcher::Batcher;
 use self::chords::Chords;
 use self::connection::Connection;
 use self::fetcher::Fetcher;
 use self::keys::Keys;
 use self::subscriber::{Listen, Subscriber};
-use self::write_queue::WriteQueue;
 use self::writer::{EncodedState, Writer};
 use crate::waiters::{Notice, Waiters};
-use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings};
+use crate::{ChordHeader, ChordPart, Error, ReplyTo, Report, ResultStore, Settings, backoff};
 
 /// Results in Redis.
 pub struct RedisStore {
@@ -65,7 +64,7 @@ pub struct RedisStore {
     keys: Arc<Keys>,
     settings: Arc<Settings>,
     fetcher: Fetcher,
-    write_queue: Arc<WriteQueue>,
+    writer: Arc<Batcher<Writer>>,
     chords: Chords,
     waiters: Arc<Waiters>,
     subscriber: Subscriber,
@@ -113,7 +112,7 @@ impl RedisStore {
         let connection = Arc::new(Connection::new(target));
         Ok(RedisStore {
             fetcher: Fetcher::new(connection.clone(), keys.clone(), settings.clone()),
-            write_queue: WriteQueue::new(Writer::new(connection.clone(), keys.clone(), settings.clone())),
+            writer: Batcher::new(Writer::new(connection.clone(), keys.clone(), settings.clone())),
             chords: Chords::new(connection.clone(), keys.clone(), settings.clone()),
             closing: watch::channel(false).0,
             connection,
@@ -169,15 +168,20 @@ impl ResultStore for RedisStore {
     }
 
     async fn store(&self, meta: &TaskMeta, _reply_to: Option<&ReplyTo>) -> Result<(), Error> {
-        self.write_queue.write(EncodedState::new(meta, &self.settings)?).await
+        self.writer.write(&EncodedState::new(meta, &self.settings)?).await
     }
 
-    async fn hold(&self, meta: &TaskMeta, _reply_to: Option<&ReplyTo>) -> Result<(), Error> {
-        self.write_queue.hold(EncodedState::new(meta, &self.settings)?).await
-    }
-
-    fn is_behind(&self) -> bool {
-        !self.write_queue.is_empty()
+    fn report<'a>(
+        &'a self,
+        meta: &'a TaskMeta,
+        report: Report<'a>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send + 'a>> {
+        Box::pin(async move {
+            let mut state = EncodedState::new(meta, &self.settings)?;
+            state.may_be_outdated |= report.is_delayed && !meta.state.is_ready();
+            state.retries = backoff::WORKER_RETRIES;
+            self.writer.write(&state).await
+        })
     }
 
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
@@ -239,7 +243,6 @@ impl ResultStore for RedisStore {
 
     async fn close(&self) {
         self.closing.send_replace(true);
-        self.write_queue.close().await;
         self.subscriber.stop().await;
         self.connection.close().await;
         self.waiters.notify_all(&Notice::Failed(self.connection.closed()));

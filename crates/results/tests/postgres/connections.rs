@@ -208,16 +208,13 @@ mod long {
         assert!(error.is_recoverable(), "{error}");
         let (result, late_start) =
             (TaskMeta::success("during", 1), TaskMeta::started("before", 1, "w1@host"));
-        let restart = async {
-            while !worker.is_behind() {
-                tokio::task::yield_now().await;
-            }
-            server.restart();
-        };
-        let holding =
-            async { tokio::join!(worker.hold(&late_start, None), worker.hold(&result, None), restart) };
-        assert_eq!(timeout(DEADLINE, holding).await.unwrap(), (Ok(()), Ok(()), ()));
-        assert!(!worker.is_behind());
+        server.restart();
+        let (headers, reply_to) = (celeriac_protocol::TaskHeaders::new("task", "id"), Default::default());
+        let mut report = celeriac_results::Report::new(&headers, &reply_to);
+        report.is_delayed = true;
+        for meta in [&late_start, &result] {
+            worker.report(meta, report).await.unwrap();
+        }
         assert_eq!(waiting.await.unwrap().unwrap().result, result.result);
         assert_eq!(idle.fetch("before").await.unwrap().state, State::Revoked);
     }

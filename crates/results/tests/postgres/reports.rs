@@ -5,7 +5,7 @@ use std::time::Instant;
 use celeriac_protocol::result::Extended;
 use celeriac_protocol::{State, TaskHeaders, TaskMeta, Value};
 use celeriac_results::conformance::DEADLINE;
-use celeriac_results::{InOutage, ReplyTo, Report};
+use celeriac_results::{ReplyTo, Report};
 use celeriac_testkit::{free_port, postgres};
 use tokio::time::timeout;
 
@@ -21,7 +21,7 @@ async fn the_admin_shows_what_the_caller_has_allowed() {
     let extended = Some(Extended { args: Value::List(vec!["secret".into()]), ..Extended::default() });
     let other = [("status", "a stamp".into())].into_iter().collect();
     let meta = TaskMeta { extended, other, ..TaskMeta::success("id", "é🐉") };
-    store.report(&meta, Report::new(&headers, &ReplyTo::default(), false)).await.unwrap();
+    store.report(&meta, Report::new(&headers, &ReplyTo::default())).await.unwrap();
     let row = "SELECT task_args, periodic_task_name, result, meta FROM django_celery_results_taskresult";
     assert_eq!(postgres().sql(&database, row), r#""('***',)"|nightly|"\u00e9\ud83d\udc09"|{"children":[]}"#);
 }
@@ -30,8 +30,7 @@ async fn the_admin_shows_what_the_caller_has_allowed() {
 async fn progress_does_not_wait_for_a_server_that_is_away() {
     let store = open(&format!("db+postgresql://user@127.0.0.1:{}/none", free_port()));
     let (headers, reply_to) = (&TaskHeaders::new("report", "id"), &ReplyTo::default());
-    let mut report = Report::new(headers, reply_to, true);
-    report.in_outage = InOutage::IsHeldInMemory;
+    let report = Report::new(headers, reply_to);
     let reported = timeout(DEADLINE, store.report(&TaskMeta::pending("id"), report)).await.unwrap();
     assert!(reported.unwrap_err().is_recoverable());
 }
@@ -62,7 +61,7 @@ mod long {
                 if is_old {
                     postgres().sql(&database, &age);
                 }
-                let mut report = Report::new(&headers, &reply_to, true);
+                let mut report = Report::new(&headers, &reply_to);
                 report.first_run = first_run;
                 store.report(meta, report).await.unwrap();
                 assert_eq!(store.fetch("id").await.unwrap().state, expected);

@@ -31,8 +31,8 @@ impl EncodedMessage {
             redelivered: false,
             delivery_tag: Uuid::new_v4().to_string(),
         };
-        let payload = envelope.encode().map_err(|error| Error::NotAccepted(error.to_string()))?;
-        let payload = String::from_utf8(payload).map_err(|error| Error::NotAccepted(error.to_string()))?;
+        let payload = envelope.encode().map_err(Error::unfit)?;
+        let payload = String::from_utf8(payload).map_err(Error::unfit)?;
         Ok(EncodedMessage { address, payload, priority, expiration, eta })
     }
 }

@@ -44,6 +44,9 @@ pub(crate) trait Receipt: Send + Sync {
     fn keep(&self) -> Arc<dyn Send + Sync>;
 }
 
+/// The place of an acknowledged task in the dispatch machine, which is free when this is dropped.
+pub(crate) struct Place(Arc<Reports>, Ticket);
+
 /// A delivery of a session.
 struct Tagged {
     acks: Arc<SessionAcks>,
@@ -86,6 +89,11 @@ impl AckHandle {
     /// Has its settlement and its end reported.
     pub(crate) fn track(&mut self, ticket: Ticket, reports: &Arc<Reports>) {
         (self.ticket, self.reports) = (ticket, Some(reports.clone()));
+    }
+
+    /// Lets its end be reported before this handle is dropped. That is possible once the message is settled.
+    pub(crate) fn take_place(&mut self) -> Option<Place> {
+        self.reports.take_if(|_| self.ticket.is_settled()).map(|reports| Place(reports, self.ticket))
     }
 
     fn session(&self) -> Option<&Arc<SessionAcks>> {
@@ -221,6 +229,12 @@ impl Drop for AckHandle {
             tagged.put_back();
         }
         self.reports.iter().for_each(|reports| reports.push(self.ticket.end()));
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.0.push(self.1.end());
     }
 }
 

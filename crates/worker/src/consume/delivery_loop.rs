@@ -117,6 +117,7 @@ impl DeliveryLoop {
                 Some(change) = changes.recv() => self.change(change, &mut inbox).await,
                 Some(()) = OptionFuture::from(self.admission.as_ref().map(Admission::wait)) => Ok(()),
                 Ok(()) = boost.changed() => Ok(()),
+                () = self.consumer.pool.outbox.vacated.notified() => Ok(()),
                 () = &mut timer => match idle_since.elapsed() < watchdog::INTERVAL {
                     true => Ok(()),
                     false => {

@@ -206,6 +206,7 @@ impl Receiver {
         consumer.counters.unregistered.count();
         let (backend, producer, settings) =
             (consumer.pool.backend.clone(), consumer.producer.clone(), consumer.settings.clone());
+        let outbox = consumer.pool.outbox.clone();
         // The handle moves along, so the prefetch limit bounds the number of these tasks.
         self.discarding.spawn(async move {
             backend.unregistered(&message, &origin).await;
@@ -215,7 +216,7 @@ impl Receiver {
                 let (queue, worker) = (&*origin.queue, &*settings.hostname);
                 let had_checkpoints = (!origin.redelivered && is_original(&message.headers)).then_some(false);
                 let failed = Failed { queue, worker, exception: &exception, traceback: "", had_checkpoints };
-                keeper.keep(message, failed).await;
+                keeper.keep_patiently(&outbox, message, failed).await;
             }
             ack.refuse(false);
         });

@@ -92,6 +92,10 @@ impl Ticket {
         (std::mem::replace(&mut self.state, State::Acknowledged) != State::Acknowledged).then_some(report)
     }
 
+    pub(crate) fn is_settled(&self) -> bool {
+        self.state == State::Acknowledged
+    }
+
     /// The worker no longer has it.
     pub(crate) fn end(self) -> Report {
         Report { ticket: self, goes_on: false }

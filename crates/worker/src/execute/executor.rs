@@ -9,6 +9,7 @@ use celeriac_protocol::{Map, Value};
 use tokio::sync::watch;
 
 use super::backend::Backend;
+use crate::base::outbox::Outbox;
 use crate::base::shutdown::ShutdownHandle;
 use crate::failed::Failed;
 use crate::metrics::counters::Counters;
@@ -171,6 +172,7 @@ pub struct ExecutorContext {
     pub acknowledged: Option<Arc<File>>,
     /// Says whether the worker shuts down.
     pub shutdown: ShutdownHandle,
+    pub(crate) outbox: Arc<Outbox>,
 }
 
 /// An executor, and the backend that belongs to it.
@@ -186,12 +188,24 @@ pub(crate) type ExecutorFactory = Box<dyn FnOnce(ExecutorContext) -> HostedExecu
 
 impl ExecutorContext {
     /// Keeps the message of a task that has failed for good, if `celeriac_keep_failed` is set. Call it before a late
-    /// acknowledgement, so that the broker always has the message.
+    /// acknowledgement, so that the broker always has the message. Returns false if a shutdown has given that up, so that the
+    /// message must not be settled.
     #[doc(hidden)]
-    pub async fn keep_failed(&self, info: &RequestInfo, exception: &str, traceback: &str) {
-        if let Some(keeper) = &self.producer.keeper {
-            let failed = Failed::of(info, &self.settings.hostname, exception, traceback);
-            keeper.keep(info.message(), failed).await;
+    pub async fn keep_failed(&self, info: &Arc<RequestInfo>, exception: &str, traceback: &str) -> bool {
+        let (producer, outbox, kept) = (self.producer.clone(), self.outbox.clone(), info.clone());
+        let [worker, exception, traceback] =
+            [&self.settings.hostname, exception, traceback].map(str::to_owned);
+        let size = 3 * (info.body.data.len() + traceback.len());
+        let keep = async move {
+            if let Some(keeper) = &producer.keeper {
+                let failed = Failed::of(&kept, &worker, &exception, &traceback);
+                keeper.keep_patiently(&outbox, kept.message(), failed).await;
+            }
+        };
+        if !info.is_settled() {
+            return self.outbox.in_slot(keep).await.is_some();
         }
+        self.outbox.finish(size, keep).await;
+        true
     }
 }

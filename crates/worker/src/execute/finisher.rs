@@ -23,8 +23,8 @@ use crate::base::lock::lock;
 
 /// A longer task gains little.
 const SHORT: Duration = Duration::from_millis(20);
-/// So many tasks are finished at once, and as many wait for that. Further ones keep their slots.
-const MAX_TASKS: usize = 1_000;
+/// So many tasks are finished at once. Further ones keep their slots.
+const MAX_TASKS: usize = 2_000;
 /// The most bytes of a task's message and of its result. They are encoded on the thread that sends heartbeats.
 const SMALL: usize = 16 << 10;
 /// When no task has finished for so long, the store is in trouble, and further tasks stay with the broker.
@@ -63,18 +63,19 @@ impl Finisher {
             && let Ok(place) = self.sender.try_reserve()
             && self.enter()
         {
+            running.task.request().status.forget_delayed();
             return place.send(Box::new((running, success, self.load.add())));
         }
         running.finish(tracer, success).await;
     }
 
-    /// Counts a task, unless the others are stalled.
+    /// Counts a task, unless the others are stalled or too many.
     fn enter(&self) -> bool {
         let (now, mut flow) = (Instant::now(), lock(&self.flow));
         if flow.count == 0 {
             flow.since = now;
         }
-        let is_flowing = now < flow.since + STALL;
+        let is_flowing = now < flow.since + STALL && flow.count < MAX_TASKS;
         flow.count += usize::from(is_flowing);
         is_flowing
     }
@@ -88,6 +89,11 @@ fn may_leave_slot(tracer: &Tracer, running: &Running, success: &Success) -> bool
         running.embed.chain.is_empty() && running.embed.chord.is_none() && !running.may_be_repeated();
     let is_small = || running.info.body.data.len() <= SMALL && room_after(&success.value, SMALL).is_some();
     stores && is_safe && is_alone && success.runtime < SHORT && is_small()
+}
+
+/// Estimates the bytes of a value.
+pub(super) fn size(value: &Value) -> usize {
+    usize::MAX - room_after(value, usize::MAX).unwrap_or_default()
 }
 
 /// Estimates what is left of `room` bytes, and stops where they are used up.
@@ -108,7 +114,7 @@ async fn finish(tracer: &Tracer, flow: &Mutex<Flow>, finishing: Finishing) {
     let (mut running, success, _counted) = *finishing;
     let span = running.span.clone();
     let finished = async move { span.around(pin!(running.finish(tracer, success))).await };
-    if AssertUnwindSafe(finished).catch_unwind().await.is_err() {
+    if AssertUnwindSafe(tracer.outbox.in_slot(finished)).catch_unwind().await.is_err() {
         tracing::error!("storing a result panicked");
     }
     let (now, mut flow) = (Instant::now(), lock(flow));

@@ -38,7 +38,7 @@ pub(crate) struct NativeExecutor {
 struct Shared {
     queue: RunQueue<(Box<Request>, Loaded)>,
     load: Arc<Load>,
-    finisher: Finisher,
+    finisher: Arc<Finisher>,
     overruns: Overruns,
     /// The wanted number of runners. Surplus ones end.
     concurrency: AtomicUsize,
@@ -57,7 +57,7 @@ impl NativeExecutor {
         let shared = Arc::new(Shared {
             queue: RunQueue::new(),
             load,
-            finisher,
+            finisher: Arc::new(finisher),
             overruns: Overruns::new(concurrency),
             concurrency: AtomicUsize::new(0),
             running: AtomicUsize::new(0),
@@ -137,7 +137,6 @@ impl Executor for NativeExecutor {
             let _ = runner.await;
         }
         self.discard_waiting();
-        self.tracer.writer.overdue.finish().await;
     }
 
     /// Does nothing: native tasks have no processes to restart and no modules to reload.
@@ -183,12 +182,16 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
         let (begun, mut aftermath) = (Instant::now(), Aftermath::default());
         let running = run_or_cancel(&shared, &tracer, request, &mut cancelled, &mut aftermath);
         if !running.await {
-            tracer.announce_cancelled(&info).await;
+            let (ending, info) = (tracer.clone(), info.clone());
+            tracer.outbox.finish(0, async move { ending.announce_cancelled(&info).await }).await;
         }
         if !aftermath.was_unclaimed {
             pace.note(begun.elapsed().saturating_sub(aftermath.waited));
         }
         drop(counted);
+        if aftermath.has_left {
+            tracer.outbox.vacated.notify_one();
+        }
         if let Some(thread) = aftermath.thread {
             shared.overruns.make_room(thread, || info.label()).await;
         }
@@ -200,7 +203,7 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
 /// Runs a request to its end. Returns false if it was cancelled.
 async fn run_or_cancel(
     shared: &Shared,
-    tracer: &Tracer,
+    tracer: &Arc<Tracer>,
     request: Box<Request>,
     cancelled: &mut watch::Receiver<()>,
     aftermath: &mut Aftermath,

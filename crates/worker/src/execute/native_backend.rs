@@ -1,31 +1,46 @@
 //! Ends the native tasks that do not run here: revoked, unfit and unknown ones, and those of dead workers.
+//!
+//! Their messages are settled as soon as the outbox has their writes, because discarding a backlog makes room in a full broker.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_protocol::result::{Exception, Extended};
 use celeriac_protocol::{EncodedBody, Map, State, TaskMessage, TaskMeta, repr, time};
 use celeriac_results::{Error, Report, ResultStore};
 use chrono::Utc;
+use tokio::time::timeout;
 
 use super::backend::{Backend, Dismissal, Loss};
 use super::tracer::{Tracer, ended};
 use super::unreadable;
 use crate::base::offload;
+use crate::base::outbox::Finish;
 use crate::publish::canvas::Ended;
 use crate::request::revokes::Revocation;
 use crate::request::{Origin, Outcome, Request, RequestInfo, log_unregistered, reply_to};
 
+/// How long the verdict on a lost task waits for the store.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(25);
+
 #[async_trait]
-impl Backend for Tracer {
+impl Backend for Arc<Tracer> {
     async fn discard(&self, mut request: Box<Request>, revocation: Revocation) {
         let info = request.info.clone();
         revocation.tell(&info, &self.counters);
-        self.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
-        if info.headers.other.get(celeriac_limits::CANCELLED).is_some() {
-            self.call_errbacks_of(&info, &TaskMeta::revoked(&info.headers.id, revocation.state())).await;
+        let (size, tracer) = (info.body.data.len(), self.clone());
+        let end = async move {
+            tracer.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
+            if info.headers.other.get(celeriac_limits::CANCELLED).is_some() {
+                tracer
+                    .call_errbacks_of(&info, &TaskMeta::revoked(&info.headers.id, revocation.state()))
+                    .await;
+            }
+        };
+        if self.outbox.finish(size, end).await != Finish::GivenUp {
+            request.end(Outcome::Revoked, &self.events);
         }
-        request.end(Outcome::Revoked, &self.events);
     }
 
     async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
@@ -33,25 +48,32 @@ impl Backend for Tracer {
             && let Err(error) =
                 offload::decode(&request.info.body, &self.accept, EncodedBody::decode_lazily).await
         {
-            return unreadable::settle(self, request, &error.to_string()).await;
+            return unreadable::settle(self, request, error.to_string()).await;
         }
         let (info, text) = (request.info.clone(), why.tell(&request.info, &self.counters));
-        let RequestInfo { headers, body, .. } = &*info;
-        if let Dismissal::Duplicate(_) = why {
-            self.announce_revoked(&info, &text, None, false).await;
-            self.call_errbacks_of(&info, &TaskMeta::revoked(&headers.id, &text)).await;
-            return request.end(Outcome::Revoked, &self.events);
+        let (size, tracer) = (info.body.data.len(), self.clone());
+        let is_duplicate = matches!(why, Dismissal::Duplicate(_));
+        let end = async move {
+            let RequestInfo { headers, body, .. } = &*info;
+            if is_duplicate {
+                tracer.announce_revoked(&info, &text, None, false).await;
+                return tracer.call_errbacks_of(&info, &TaskMeta::revoked(&headers.id, &text)).await;
+            }
+            let exception = Exception::new("TypeError", "builtins", text);
+            let (shown, meta) = (exception.repr(), TaskMeta::failure(&headers.id, exception, None));
+            if info.policy.store_errors {
+                tracer.store_for(&info, meta.clone()).await;
+            }
+            tracer.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
+            tracer.call_errbacks_of(&info, &meta).await;
+            tracer
+                .events
+                .task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
+            tracer.keep(&info, &shown, "").await;
+        };
+        if self.outbox.finish(size, end).await != Finish::GivenUp {
+            request.end(if is_duplicate { Outcome::Revoked } else { Outcome::Unreadable }, &self.events);
         }
-        let exception = Exception::new("TypeError", "builtins", text);
-        let (shown, meta) = (exception.repr(), TaskMeta::failure(&headers.id, exception, None));
-        if info.policy.store_errors {
-            self.store_for(&info, meta.clone()).await;
-        }
-        self.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
-        self.call_errbacks_of(&info, &meta).await;
-        self.events.task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
-        self.keep(&info, &shown, "").await;
-        request.end(Outcome::Unreadable, &self.events);
     }
 
     /// `celery/worker/consumer/consumer.py`, `on_unknown_task`.
@@ -64,14 +86,20 @@ impl Backend for Tracer {
         self.events.send("task-failed", Map::from_iter(fields));
         let exception = Exception::new("NotRegistered", "celery.exceptions", name);
         let meta = TaskMeta::failure(&headers.id, exception, None);
-        let stores_errors = !headers.ignore_result;
-        if stores_errors {
-            self.store(meta.clone(), Report::new(headers, &reply_to(headers, &message.properties), true))
+        let (tracer, message, again) = (self.clone(), message.clone(), origin.redelivered);
+        let size = message.body.data.len();
+        let end = async move {
+            let TaskMessage { headers, properties, body } = &message;
+            let stores_errors = !headers.ignore_result;
+            if stores_errors {
+                tracer.store(meta.clone(), Report::new(headers, &reply_to(headers, properties))).await;
+            }
+            let reply_to = properties.reply_to.as_deref();
+            tracer
+                .end_workflow(Ended { headers, reply_to, again, settled: true, stores_errors }, body, &meta)
                 .await;
-        }
-        let reply_to = message.properties.reply_to.as_deref();
-        let ended = Ended { headers, reply_to, again: origin.redelivered, settled: true, stores_errors };
-        self.end_workflow(ended, &message.body, &meta).await;
+        };
+        self.outbox.finish(size, end).await;
     }
 
     async fn has_ended(&self, _task: &str, id: &str) -> Option<bool> {
@@ -85,8 +113,7 @@ impl Backend for Tracer {
     async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
         let Loss { origin, worker, reason } = loss;
         let TaskMessage { headers, properties, body } = message;
-        let (stores_errors, reply) = (!headers.ignore_result, properties.reply_to.as_deref());
-        let ended = Ended { headers, reply_to: reply, again: true, settled: false, stores_errors };
+        let stores_errors = !headers.ignore_result;
         let exception = Exception::new("WorkerLostError", "billiard.exceptions", reason);
         let stored = match self.stored(&headers.id).await {
             // Only a final state has a value that may be unreadable here.
@@ -103,19 +130,29 @@ impl Backend for Tracer {
         let extended = extended.map(|extended| Extended { worker: Some(worker.to_owned()), ..extended });
         let stored = TaskMeta { extended, ..meta.clone() };
         let reply_to = reply_to(headers, properties);
-        let report = Report::new(headers, &reply_to, false);
-        if stores_errors && self.store(stored, report).await.is_some_and(|error| error.is_recoverable()) {
+        let report = Report::new(headers, &reply_to);
+        // The record of the task stays in the log meanwhile, and other verdicts must go on.
+        let is_stored =
+            async { !self.store(stored, report).await.is_some_and(|error| error.is_recoverable()) };
+        if stores_errors && timeout(VERDICT_TIMEOUT, is_stored).await != Ok(true) {
             return Err("the result store is unavailable".to_owned());
         }
-        self.end_workflow(ended, body, &meta).await;
-        let errbacks = self.decode(body).await.map(|body| body.embed.errbacks).unwrap_or_default();
-        self.call_errbacks(headers, origin, body, &meta, errbacks).await;
+        let (tracer, message, origin) = (self.clone(), message.clone(), origin.clone());
+        let end = async move {
+            let TaskMessage { headers, properties, body } = &message;
+            let reply_to = properties.reply_to.as_deref();
+            let ended = Ended { headers, reply_to, again: true, settled: false, stores_errors };
+            tracer.end_workflow(ended, body, &meta).await;
+            let errbacks = tracer.decode(body).await.map(|body| body.embed.errbacks).unwrap_or_default();
+            tracer.call_errbacks(headers, &origin, body, &meta, errbacks).await;
+        };
+        self.outbox.finish(body.data.len(), end).await;
         self.events.send_for(worker, "task-failed", Map::from_iter(fields));
         Ok(true)
     }
 
     fn has_outage(&self) -> bool {
-        self.writer.has_outage()
+        self.outbox.writes.waiting().for_store > 0
     }
 }
 

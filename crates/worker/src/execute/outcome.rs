@@ -94,7 +94,7 @@ impl Running {
                 Some(Success { value, children, runtime })
             }
             Err(error) => {
-                self.fail(tracer, Failure::from_error(&error), Outcome::Failed).await;
+                Box::pin(self.fail(tracer, Failure::from_error(&error), Outcome::Failed)).await;
                 None
             }
         }
@@ -119,7 +119,7 @@ impl Running {
         }
         // Boxed, so that the futures of all other tasks stay small.
         if let Some(meta) = part
-            && !Box::pin(tracer.writer.end_part(ended(&self.info), self.embed.chord.take(), &meta)).await
+            && !Box::pin(tracer.end_part(ended(&self.info), self.embed.chord.take(), &meta)).await
         {
             return self.request.end(Outcome::Unstored, &tracer.events);
         }
@@ -174,8 +174,8 @@ impl Running {
         }
         let Embed { errbacks, chain, chord, .. } = std::mem::take(&mut self.embed);
         let ended = ended(&self.info);
-        self.is_unstored = !(tracer.writer.end_part(ended, chord, &meta).await
-            && tracer.writer.abandon(ended, chain, &meta).await);
+        self.is_unstored = !(tracer.end_part(ended, chord, &meta).await
+            && (chain.is_empty() || tracer.chords.abandon(ended, chain, &meta).await));
         if self.is_unstored {
             return self.request.end(Outcome::Unstored, &tracer.events);
         }
@@ -216,9 +216,10 @@ impl Running {
     /// Stores a state. Afterwards it `is_unstored` if the task must run again because that failed.
     pub(super) async fn store(&mut self, tracer: &Tracer, mut meta: TaskMeta) -> Option<Error> {
         let status = &self.task.request().status;
+        status.forget_delayed();
         meta.extended = status.extended.as_deref().cloned();
         let (reply_to, settled) = (self.info.reply_to(), self.info.is_settled());
-        let mut report = Report::new(self.headers(), &reply_to, settled);
+        let mut report = Report::new(self.headers(), &reply_to);
         report.first_run = status.first_run;
         let error = tracer.store(meta, report).await;
         self.is_unstored = !settled && error.as_ref().is_some_and(Error::is_recoverable);

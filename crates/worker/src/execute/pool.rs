@@ -1,10 +1,18 @@
 //! The executor of a worker with what belongs to it.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
 
 use super::autoscaler::Autoscaler;
 use super::backend::Backend;
 use super::executor::Executor;
+use crate::base::outbox::Outbox;
+
+/// How long the writes of cancelled tasks may take.
+const LAST_WRITES: Duration = Duration::from_secs(5);
 
 /// The executor of a worker with what belongs to it.
 pub(crate) struct Pool {
@@ -13,6 +21,8 @@ pub(crate) struct Pool {
     pub(crate) autoscaler: Option<Arc<Autoscaler>>,
     /// Stores the state of tasks that the executor does not run.
     pub(crate) backend: Arc<dyn Backend>,
+    /// Keeps what the ends of tasks write until its server takes it.
+    pub(crate) outbox: Arc<Outbox>,
     /// Whether the prefetch count may follow the durations of the tasks.
     pub(crate) prefetches_by_time: bool,
     /// Whether its tasks are written in Rust.
@@ -29,7 +39,13 @@ impl Pool {
     /// Stops resizing the executor, and [cancels](Executor::cancel) its tasks.
     pub(crate) async fn cancel(&self) {
         self.autoscaler.iter().for_each(|autoscaler| autoscaler.stop());
-        self.executor.cancel().await;
+        // The tasks that it cancels may still have to be kept.
+        let mut cancel = pin!(self.executor.cancel());
+        let is_cancelled = timeout(LAST_WRITES, &mut cancel).await.is_ok();
+        self.outbox.close().await;
+        if !is_cancelled {
+            cancel.await;
+        }
     }
 
     /// The most tasks that can run at once, also after the pool has grown.

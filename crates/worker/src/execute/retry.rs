@@ -9,8 +9,9 @@ use chrono::{DateTime, Utc};
 use super::outcome::{Running, traceback};
 use super::time_limits::seconds;
 use super::tracer::Tracer;
+use crate::base::outbox::Write;
 use crate::metrics::counters::TaskState;
-use crate::publish::{Resend, expiration, resend};
+use crate::publish::expiration;
 use crate::request::{Outcome, forget_delay};
 use crate::task::{Failure, RetryOptions};
 
@@ -49,7 +50,10 @@ impl Running {
         message.properties.expiration = left.and_then(expiration);
         self.info.note_retry();
         self.info.note_retry_eta(eta);
-        let sent = resend(&tracer.producer, Resend::Retry(&self.info.origin, &message)).await;
+        let (origin, write) =
+            (&self.info.origin, Write::to_queue(&self.info.origin.queue, "retry", self.headers()));
+        let sent =
+            tracer.outbox.writes.insist(write, |_| tracer.producer.forward(origin, message.clone())).await;
         if let Err(error) = sent {
             // As in Celery, a task whose retry cannot be sent is rejected (`celery/app/task.py`, `retry`).
             return self.fail(tracer, Failure::from_error(&error), Outcome::Unrunnable).await;

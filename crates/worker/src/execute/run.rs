@@ -12,13 +12,14 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::backend::Backend;
-use super::finisher::Finisher;
+use super::finisher::{self, Finisher};
 use super::outcome::Running;
 use super::overruns::ThreadEnd;
 use super::time_limits::{self, Exit};
 use super::tracer::Tracer;
 use super::{repeats, unreadable};
 use crate::base::offload::{decode, may_be_large};
+use crate::base::outbox::Finish;
 use crate::base::spool::{IS_TASK_THREAD, OUTPUT};
 use crate::error::SendError;
 use crate::metrics::counters::TaskState;
@@ -41,13 +42,22 @@ pub(super) struct Aftermath {
     pub(super) waited: Duration,
     /// It was dropped before its start, so its time says nothing about its task.
     pub(super) was_unclaimed: bool,
+    /// Its end waits for a server outside its slot.
+    pub(super) has_left: bool,
     pub(super) thread: Option<ThreadEnd>,
+}
+
+/// Why a task ends.
+enum End {
+    Exit(Exit),
+    /// Its arguments do not fit.
+    Unrunnable(Failure),
 }
 
 /// Runs a request and settles it.
 pub(super) async fn run(
-    tracer: &Tracer,
-    finisher: &Finisher,
+    tracer: &Arc<Tracer>,
+    finisher: &Arc<Finisher>,
     request: Box<Request>,
     aftermath: &mut Aftermath,
 ) {
@@ -69,8 +79,8 @@ pub(super) async fn run(
 /// The way of a native task, from its message to its settlement.
 async fn run_steps(
     span: OptionalSpan,
-    tracer: &Tracer,
-    finisher: &Finisher,
+    tracer: &Arc<Tracer>,
+    finisher: &Arc<Finisher>,
     request: Box<Request>,
     aftermath: &mut Aftermath,
 ) {
@@ -80,14 +90,13 @@ async fn run_steps(
     };
     let (mut running, code, soft_limit) = match body {
         Ok(body) => match_arguments(span, tracer, request, body),
-        Err(error) => return unreadable::settle(tracer, request, &error.to_string()).await,
+        Err(error) => return unreadable::settle(tracer, request, error.to_string()).await,
     };
     let (code, blocks) = match code {
         Ok(code) => running.add_middleware(code, aftermath),
         Err(error) => {
-            return running
-                .fail(tracer, Failure::new("TypeError", error.to_string()), Outcome::Unrunnable)
-                .await;
+            let failure = Failure::new("TypeError", error.to_string());
+            return Box::pin(running.end(tracer, finisher, End::Unrunnable(failure), aftermath)).await;
         }
     };
     if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.request, &running.embed).await {
@@ -123,12 +132,17 @@ async fn run_steps(
         drop(go);
     }
     if let Some(_reserved) = reserved {
-        running.store_started(tracer).await;
+        Box::pin(running.store_started(tracer)).await;
     }
     running.started = code.since();
     let exit = {
         let run = pin!(time_limits::run(&running.task, code, blocks, &running.info, soft_limit));
-        running.task.request().status.during(run, |exit| matches!(exit, Exit::Returned(_))).await
+        running
+            .task
+            .request()
+            .status
+            .during(running.headers(), run, |exit| matches!(exit, Exit::Returned(_)))
+            .await
     };
     if let Some(checkpoints) = running.checkpoints()
         && let Some(stop) = Box::pin(checkpoints.end()).await
@@ -136,29 +150,7 @@ async fn run_steps(
     {
         return Box::pin(running.stop(tracer, stop)).await;
     }
-    if let Some(steps) = running.replacement(&exit) {
-        running.on_return();
-        return Box::pin(running.replace(tracer, steps)).await;
-    }
-    match exit {
-        Exit::Returned(Ok(value)) => {
-            running.on_return();
-            if let Some(success) = running.succeed(tracer, value).await {
-                finisher.finish(tracer, running, success).await;
-            }
-        }
-        Exit::Returned(Err(TaskError::Failure(failure))) => running.fail_or_retry(tracer, failure).await,
-        Exit::Returned(Err(TaskError::Retry(options))) => running.retry(tracer, *options).await,
-        Exit::Returned(Err(TaskError::Reject { requeue, reason })) => {
-            running.decline(tracer, requeue, &reason).await;
-        }
-        Exit::Returned(Err(TaskError::Ignore)) => {
-            running.on_return();
-            running.ignore(tracer).await;
-        }
-        Exit::TimedOut(limit) => running.time_out(tracer, limit).await,
-        Exit::Terminated(signal) => running.terminate(tracer, signal).await,
-    }
+    running.end(tracer, finisher, End::Exit(exit), aftermath).await;
 }
 
 /// Passes the arguments to the task. Also returns its code, and the sender that notifies it of its soft time limit.
@@ -184,6 +176,7 @@ fn match_arguments(
         soft_limit,
         status: Status::new(
             tracer.store.clone(),
+            tracer.outbox.clone(),
             info.properties.reply_to.clone(),
             extended,
             info.origin.redelivered,
@@ -226,6 +219,62 @@ fn checkpoints_of(tracer: &Tracer, info: &Arc<RequestInfo>) -> Checkpoints {
 }
 
 impl Running {
+    /// Makes all writes of its end, and settles its message. That may go on after this has freed its slot.
+    async fn end(
+        mut self,
+        tracer: &Arc<Tracer>,
+        finisher: &Arc<Finisher>,
+        end: End,
+        aftermath: &mut Aftermath,
+    ) {
+        let result = if let End::Exit(Exit::Returned(Ok(value))) = &end { finisher::size(value) } else { 0 };
+        // Both are also in the messages and the states that wait.
+        let size = (self.info.body.data.len() + result).saturating_mul(3);
+        let _place = self.request.ack.take_place();
+        let (ending, finisher) = (tracer.clone(), finisher.clone());
+        let end = async move {
+            let (span, task) = (self.span.clone(), self.task.clone());
+            span.around(pin!(self.conclude(&ending, &finisher, end))).await;
+            task.request().status.catch_up(&task.request().headers).await;
+        };
+        aftermath.has_left = tracer.outbox.finish(size, end).await == Finish::Later;
+    }
+
+    async fn conclude(mut self, tracer: &Tracer, finisher: &Finisher, end: End) {
+        let exit = match end {
+            End::Exit(exit) => exit,
+            End::Unrunnable(failure) => {
+                return Box::pin(self.fail(tracer, failure, Outcome::Unrunnable)).await;
+            }
+        };
+        if let Some(steps) = self.replacement(&exit) {
+            self.on_return();
+            return Box::pin(self.replace(tracer, steps)).await;
+        }
+        // The rare ends are boxed, so that the future of a success stays small.
+        match exit {
+            Exit::Returned(Ok(value)) => {
+                self.on_return();
+                if let Some(success) = self.succeed(tracer, value).await {
+                    finisher.finish(tracer, self, success).await;
+                }
+            }
+            Exit::Returned(Err(TaskError::Failure(failure))) => {
+                Box::pin(self.fail_or_retry(tracer, failure)).await
+            }
+            Exit::Returned(Err(TaskError::Retry(options))) => Box::pin(self.retry(tracer, *options)).await,
+            Exit::Returned(Err(TaskError::Reject { requeue, reason })) => {
+                self.decline(tracer, requeue, &reason).await;
+            }
+            Exit::Returned(Err(TaskError::Ignore)) => {
+                self.on_return();
+                self.ignore(tracer).await;
+            }
+            Exit::TimedOut(limit) => Box::pin(self.time_out(tracer, limit)).await,
+            Exit::Terminated(signal) => Box::pin(self.terminate(tracer, signal)).await,
+        }
+    }
+
     /// Puts the span and the middleware around the code. Also returns whether the task's own code blocks.
     fn add_middleware(&self, code: Run, aftermath: &mut Aftermath) -> (Run, bool) {
         let code = match self.span.around_blocking(code) {
@@ -256,9 +305,13 @@ impl Running {
         tracer.events.task("task-started", &self.info, |_| {});
     }
 
-    async fn store_started(&mut self, tracer: &Tracer) {
-        let meta = TaskMeta::started(self.task.id(), tracer.pid, &*tracer.hostname);
-        self.store(tracer, meta).await;
+    async fn store_started(&self, tracer: &Tracer) {
+        let mut meta = TaskMeta::started(self.task.id(), tracer.pid, &*tracer.hostname);
+        meta.extended = self.task.request().status.extended.as_deref().cloned();
+        tracer.complete(&mut meta, self.headers());
+        if let Err(error) = self.task.request().status.store_or_delay(meta, self.headers()).await {
+            tracing::error!("Cannot store the result of {}: {error}", self.label());
+        }
     }
 
     /// The steps that the task has put in its place, if any.
@@ -274,7 +327,7 @@ impl Running {
     }
 
     /// Handles a task that has stopped at a checkpoint.
-    async fn stop(mut self, tracer: &Tracer, stop: Stop) {
+    async fn stop(mut self, tracer: &Arc<Tracer>, stop: Stop) {
         match stop {
             Stop::Handover => self.request.hand_over(&tracer.producer, &tracer.events).await,
             Stop::Revoked => {

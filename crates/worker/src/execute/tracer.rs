@@ -7,8 +7,8 @@ use celeriac_protocol::result::{Exception, Extended};
 use celeriac_protocol::{Body, EncodedBody, Map, Signature, State, TaskHeaders, TaskMeta, Value, time};
 use celeriac_results::{Error, Report, ResultStore};
 
-use super::writer::Writer;
 use crate::base::offload;
+use crate::base::outbox::{Outbox, Write};
 use crate::failed::Failed;
 use crate::metrics::counters::Counters;
 use crate::observe::events::Dispatcher;
@@ -25,7 +25,7 @@ pub(crate) struct Tracer {
     pub(crate) pid: u32,
     pub(crate) accept: Accept,
     pub(crate) result_extended: bool,
-    pub(crate) writer: Writer,
+    pub(crate) outbox: Arc<Outbox>,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) chords: Chords,
     pub(crate) producer: Arc<Producer>,
@@ -63,14 +63,25 @@ impl Tracer {
     /// Passes the end of a task that has no outcome of its own to its chord and to the rest of its chain.
     pub(super) async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
         if let Ok(body) = self.decode(body).await {
-            self.writer.end_part(ended, body.embed.chord, meta).await;
+            self.end_part(ended, body.embed.chord, meta).await;
             // An earlier delivery that has succeeded has sent the next step.
             let has_succeeded =
                 async || self.store.fetch(&meta.id).await.is_ok_and(|meta| meta.state == State::Success);
             if !(body.embed.chain.is_empty() || ended.again && has_succeeded().await) {
-                self.writer.abandon(ended, body.embed.chain, meta).await;
+                self.chords.abandon(ended, body.embed.chain, meta).await;
             }
         }
+    }
+
+    /// Counts a task in the chord with this body. Returns false if it should run again for that.
+    pub(super) async fn end_part(
+        &self,
+        ended: Ended<'_>,
+        body: Option<Signature>,
+        outcome: &TaskMeta,
+    ) -> bool {
+        let Some(body) = body else { return true };
+        self.chords.end_task(ended, &body, outcome).await
     }
 
     pub(super) async fn call_errbacks(
@@ -106,10 +117,22 @@ impl Tracer {
 
     /// Stores the state of a task. Returns an error that it has logged.
     ///
-    /// If its message is settled already, the store may keep the result and write it later. Otherwise this waits for
-    /// the store, and the message should go back to its queue after a recoverable error.
+    /// That is recoverable only if the settings limit the retries. An unsettled message should then go back to its queue.
     pub(super) async fn store(&self, mut meta: TaskMeta, report: Report<'_>) -> Option<Error> {
         let headers = report.headers;
+        self.complete(&mut meta, headers);
+        let attempt = |is_delayed| {
+            let mut report = report;
+            report.is_delayed = is_delayed;
+            self.store.report(&meta, report)
+        };
+        let error = self.outbox.writes.insist(Write::to_store("result", headers), attempt).await.err()?;
+        tracing::error!("Cannot store the result of {}[{}]: {error}", headers.task, headers.id);
+        Some(error)
+    }
+
+    /// Adds what the message of a task says to its state.
+    pub(super) fn complete(&self, meta: &mut TaskMeta, headers: &TaskHeaders) {
         meta.date_done = meta.state.is_ready().then(|| time::iso(self.producer.now()));
         meta.group_id = headers.group.clone();
         meta.parent_id = headers.parent_id.clone();
@@ -117,15 +140,12 @@ impl Tracer {
             meta.other = headers.stamps.clone();
             meta.other.insert("stamped_headers", stamped_headers(headers));
         }
-        let error = self.writer.write(&meta, report).await.err()?;
-        tracing::error!("Cannot store the result of {}[{}]: {error}", headers.task, headers.id);
-        Some(error)
     }
 
     /// Stores a state that a request has not reached by its own code.
     pub(super) async fn store_for(&self, info: &RequestInfo, meta: TaskMeta) {
         let extended = self.extended_by_body(&info.headers, &info.origin, &info.body).await;
-        self.store(TaskMeta { extended, ..meta }, Report::new(&info.headers, &info.reply_to(), true)).await;
+        self.store(TaskMeta { extended, ..meta }, Report::new(&info.headers, &info.reply_to())).await;
     }
 
     /// Keeps the message of a task that has failed for good, if `celeriac_keep_failed` is set.
@@ -133,7 +153,7 @@ impl Tracer {
         if let Some(keeper) = &self.producer.keeper {
             let failed = Failed::of(info, &self.hostname, exception, traceback);
             // Boxed, so that the futures of all other tasks stay small.
-            Box::pin(keeper.keep(info.message(), failed)).await;
+            Box::pin(keeper.keep_patiently(&self.outbox, info.message(), failed)).await;
         }
     }
 

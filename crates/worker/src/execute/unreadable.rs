@@ -1,6 +1,8 @@
 //! Settles a message whose body Rust cannot decode, such as a pickle. Its errbacks and its next steps are in that body, so
 //! only Python can go on with its workflow.
 
+use std::sync::Arc;
+
 use celeriac_protocol::codec::check_included;
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{EncodedBody, TaskMeta};
@@ -8,13 +10,18 @@ use celeriac_results::Report;
 
 use super::tracer::Tracer;
 use crate::base::arguments::without_values;
-use crate::publish::{Resend, resend};
+use crate::base::outbox::Write;
 use crate::request::{Outcome, Request, RequestInfo};
 
 /// Marks a message that was passed on, so that it does not go round.
 const PASSED_ON: &str = "celeriac_passed_on";
 
-pub(super) async fn settle(tracer: &Tracer, mut request: Box<Request>, reason: &str) {
+pub(super) async fn settle(tracer: &Arc<Tracer>, request: Box<Request>, reason: String) {
+    let (size, ending) = (request.info.body.data.len(), tracer.clone());
+    tracer.outbox.finish(size, async move { end(&ending, request, &reason).await }).await;
+}
+
+async fn end(tracer: &Tracer, mut request: Box<Request>, reason: &str) {
     let (info, logged) = (request.info.clone(), without_values(reason));
     if let Some(queue) = Box::pin(pass_on(tracer, &info)).await {
         tracing::warn!("Task {} goes to the Python workers of the queue {queue}: {logged}", info.label());
@@ -26,7 +33,7 @@ pub(super) async fn settle(tracer: &Tracer, mut request: Box<Request>, reason: &
     let shown = exception.repr();
     if info.policy.store_errors {
         let meta = TaskMeta::failure(&info.headers.id, exception, None);
-        tracer.store(meta, Report::new(&info.headers, &info.reply_to(), true)).await;
+        tracer.store(meta, Report::new(&info.headers, &info.reply_to())).await;
     }
     // Like a task that is not registered, it may run in another program.
     if is_left_out(&info.body) {
@@ -47,7 +54,8 @@ async fn pass_on<'a>(tracer: &'a Tracer, info: &RequestInfo) -> Option<&'a str> 
     if message.headers.other.insert(PASSED_ON, true).is_some() {
         return None;
     }
-    let sent = resend(&tracer.producer, Resend::ToPython(queue, &message)).await;
+    let write = Write::to_queue(queue, "message", &info.headers);
+    let sent = tracer.outbox.writes.insist(write, |_| tracer.producer.move_to(queue, message.clone())).await;
     sent.inspect_err(|error| tracing::error!("Cannot send {} to {queue}: {error}", info.label()))
         .ok()
         .map(|()| queue)

@@ -12,11 +12,12 @@ use super::reader::Reader;
 use super::store::FailedStore;
 use super::task::{FailedTask, QUEUE, true_exception};
 use crate::base::backoff::random;
+use crate::base::outbox::{Outbox, Write};
 use crate::base::wall::now;
-use crate::request::RequestInfo;
+use crate::request::{RequestInfo, label};
 use crate::settings::ExtraConfig;
 
-/// How long a failed task waits for the broker before it is settled without a copy.
+/// How long a single attempt waits for the broker.
 const KEEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a worker may wait for other readers and delete.
 const TRIM_TIMEOUT: Duration = Duration::from_secs(60);
@@ -76,44 +77,71 @@ impl Keeper {
         size <= self.max_size
     }
 
-    /// Returns when the broker has the copy, or it is logged why not. Returns false if another attempt may succeed.
+    /// Returns when the broker has the copy, or it is logged why it never will.
+    pub(crate) async fn keep_patiently(&self, outbox: &Outbox, message: TaskMessage, failed: Failed<'_>) {
+        if !outbox.writes.holds {
+            self.keep(message, failed).await;
+        } else if let Some(task) = self.record(message, failed) {
+            // This may be the second broker, whose outage must not hold up the messages for the first.
+            let as_refusal = |error| match error {
+                Error::NotAccepted(_) => error,
+                _ if error.is_recoverable() => Error::NotAccepted(error.to_string()),
+                _ => error,
+            };
+            let add = |_| async { self.store.add(task.clone()).await.map_err(as_refusal) };
+            let write = Write::to_queue(QUEUE, "kept message", &task.message.headers);
+            self.note(&label(&task.message.headers), &outbox.writes.insist(write, add).await);
+        }
+    }
+
+    /// Makes one attempt to keep a task, and logs a failure. Returns false if another attempt may succeed.
     pub(crate) async fn keep(&self, message: TaskMessage, failed: Failed<'_>) -> bool {
+        let label = label(&message.headers);
+        let Some(task) = self.record(message, failed) else { return true };
+        let Some(added) = self.store.add_within(KEEP_TIMEOUT, task).await else {
+            tracing::error!("Task {label} may not be kept: no answer from the broker in {KEEP_TIMEOUT:?}");
+            return false;
+        };
+        self.note(&label, &added);
+        !added.is_err_and(|error| error.is_recoverable())
+    }
+
+    /// `None` for a task that is too large.
+    fn record(&self, message: TaskMessage, failed: Failed<'_>) -> Option<FailedTask> {
         let Failed { queue, worker, exception, traceback, had_checkpoints } = failed;
-        let label = format!("{}[{}]", message.headers.name(), message.headers.id);
         let size = message.body.data.len();
         if !self.accepts(size) {
-            let limit = self.max_size;
+            let (label, limit) = (label(&message.headers), self.max_size);
             tracing::warn!(
                 "Task {label} is not kept: it has {size} bytes, and celeriac_failed_max_size is {limit}"
             );
-            return true;
+            return None;
         }
         let exception = true_exception(exception, traceback);
         let [queue, worker, exception, traceback] = [queue, worker, exception, traceback].map(str::to_owned);
         let (failed, expires) = (now(), now() + self.max_age.as_secs_f64());
-        let task = FailedTask {
+        let app = self.app.clone();
+        Some(FailedTask {
             message,
             queue,
-            app: self.app.clone(),
+            app,
             worker,
             exception,
             traceback,
             failed,
             expires,
             had_checkpoints,
-        };
-        let added = self.store.add_within(KEEP_TIMEOUT, task).await;
-        match &added {
-            Some(Ok(())) => {
+        })
+    }
+
+    fn note(&self, label: &str, added: &Result<(), Error>) {
+        match added {
+            Ok(()) => {
                 self.uncounted.fetch_add(1, Ordering::Relaxed);
                 self.added.notify_one();
             }
-            Some(Err(error)) => tracing::error!("Task {label} is not kept: {error}"),
-            None => {
-                tracing::error!("Task {label} may not be kept: no answer from the broker in {KEEP_TIMEOUT:?}")
-            }
+            Err(error) => tracing::error!("Task {label} is not kept: {error}"),
         }
-        added.is_some_and(|added| !added.is_err_and(|error| error.is_recoverable()))
     }
 
     /// Deletes the app's oldest tasks whenever it has too many, and expired ones from time to time.

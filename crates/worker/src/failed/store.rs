@@ -62,7 +62,7 @@ impl FailedStore {
         self.0.within(limit, self.add(task)).await
     }
 
-    async fn add(&self, task: FailedTask) -> Result<(), Error> {
+    pub(super) async fn add(&self, task: FailedTask) -> Result<(), Error> {
         let (expires, address) = (task.expires - now(), Address::queue(QUEUE));
         let mut message = task.into_message();
         // Under a policy, RabbitMQ would put an expired task among the app's dead letters. Readers delete it instead.

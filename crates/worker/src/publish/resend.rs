@@ -1,12 +1,10 @@
-//! Sends the message of a received task again.
+//! Sends the message of a task again that has not ended. What the end of a task sends waits in the outbox instead.
 //!
 //! An attempt that fails without an answer may still have left a copy, so each further attempt risks a second run. Giving
 //! up risks a loss, unless the worker still holds the delivery and can requeue that.
 //!
 //! | message | further attempts | after a failure, the caller |
 //! |---|---|---|
-//! | [`Resend::Retry`] | until the broker is back | fails the task |
-//! | [`Resend::ToPython`] | until the broker is back | rejects the delivery |
 //! | [`Resend::FromStore`] | until the broker is back | logs the loss |
 //! | [`Resend::Counted`] | as many as for any call | requeues the delivery |
 //! | [`Resend::Continuation`] | only after a refusal, and if the task can expire | requeues the delivery |
@@ -20,7 +18,6 @@ use celeriac_protocol::{Message, TaskMessage};
 use tokio::time::sleep;
 
 use super::producer::Producer;
-use super::retry::retry_until_sent;
 use crate::base::backoff::Backoff;
 use crate::error::SendError;
 use crate::request::{Origin, RequestInfo};
@@ -31,10 +28,6 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 
 /// What is sent again, and where to.
 pub(crate) enum Resend<'a> {
-    /// The next try of a task, by the route on which it came.
-    Retry(&'a Origin, &'a TaskMessage),
-    /// A call that Rust cannot decode, to this queue of the Python workers.
-    ToPython(&'a str, &'a TaskMessage),
     /// A message from the limit store, to this queue. It is not announced as a new call.
     FromStore(&'a str, &'a Message),
     /// A copy that counts the deaths of its task, to the end of its queue.
@@ -46,12 +39,6 @@ pub(crate) enum Resend<'a> {
 /// Sends a message with the attempts that its kind allows. After an error, the broker may or may not have it.
 pub(crate) async fn resend(producer: &Producer, what: Resend<'_>) -> Result<(), SendError> {
     match what {
-        Resend::Retry(origin, message) => {
-            retry_until_sent(|| producer.forward(origin, message.clone())).await
-        }
-        Resend::ToPython(queue, message) => {
-            retry_until_sent(|| producer.move_to(queue, message.clone())).await
-        }
         Resend::FromStore(queue, message) => send_from_store(producer, queue, message).await,
         Resend::Counted(origin, message) => {
             // Its own exchange may route to other queues as well.

@@ -147,12 +147,20 @@ pub(crate) async fn fail_lost(
         Ok(false) => tracing::info!("Task {label} had ended before its worker did"),
         Ok(true) => {
             tracing::error!("Task {label} is lost: {reason}");
-            if let Some(keeper) = consumer.producer.keeper.as_ref().filter(|_| is_whole) {
-                let exception = &format!("WorkerLostError({})", repr::value(&reason.into()));
+            if is_whole && consumer.producer.keeps_failed() {
+                let exception = format!("WorkerLostError({})", repr::value(&reason.into()));
                 let had_checkpoints = consumer.tasks.is_resumable(&message.headers.task);
-                let failed =
-                    Failed { queue: &origin.queue, worker, exception, traceback: "", had_checkpoints };
-                keeper.keep(message, failed).await;
+                let (producer, outbox) = (consumer.producer.clone(), consumer.pool.outbox.clone());
+                let (queue, worker, size) =
+                    (origin.queue.clone(), worker.to_owned(), message.body.data.len());
+                let keep = async move {
+                    let (queue, worker, exception) = (&*queue, &*worker, &*exception);
+                    let failed = Failed { queue, worker, exception, traceback: "", had_checkpoints };
+                    if let Some(keeper) = &producer.keeper {
+                        keeper.keep_patiently(&outbox, message, failed).await;
+                    }
+                };
+                consumer.pool.outbox.finish(size, keep).await;
             }
         }
         Err(error) => {

@@ -91,8 +91,7 @@ impl Policy {
         let guards_against_poison = recovers && has_backoff && !backoff.is_zero();
 
         let unset = if has_preset { CureMode::Off } else { CureMode::Default };
-        let held_results =
-            python.map_or(CureMode::Off, |python| python.celeriac_hold_results.unwrap_or(unset));
+        let held_results = python.and_then(|python| python.celeriac_hold_results).unwrap_or(unset);
         let fast_paths = python.map_or(CureMode::Off, |python| python.celeriac_fast_paths.unwrap_or(unset));
         Policy {
             has_preset,

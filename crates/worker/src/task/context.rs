@@ -253,7 +253,8 @@ impl Task {
     /// It does nothing without a result store, and after the task has ended or was terminated.
     ///
     /// # Errors
-    /// When `meta` cannot be serialized, or the store is unavailable. Redis gets the state when it is back instead.
+    /// When `meta` cannot be serialized, or the store cannot hold it. A store that is unavailable gets the latest state
+    /// when it is back, unless `celeriac_delivery` is `celery`.
     pub async fn update_state(
         &self,
         state: &str,

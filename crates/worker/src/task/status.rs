@@ -4,16 +4,24 @@ use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use celeriac_protocol::result::Extended;
 use celeriac_protocol::{TaskHeaders, TaskMeta};
-use celeriac_results::{Error, InOutage, ReplyTo, Report, ResultStore};
+use celeriac_results::{Error, ReplyTo, Report, ResultStore};
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, Notify};
+use tokio::time::timeout;
+
+use crate::base::lock::lock;
+use crate::base::outbox::{Outbox, Write};
+
+/// How long a task that runs waits for the store. An outage must not use up its time limit.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Status {
     store: Arc<dyn ResultStore>,
+    outbox: Arc<Outbox>,
     reply_to: Option<String>,
     pub(super) runtime: Handle,
     /// The additional fields of results with `result_extended`.
@@ -23,6 +31,9 @@ pub(crate) struct Status {
     is_terminated: AtomicBool,
     /// False once the worker has stored the outcome, or is about to. It is locked while the task stores a state.
     may_store: Mutex<bool>,
+    /// The latest state of the run, while it waits for the store.
+    delayed: std::sync::Mutex<Option<Arc<TaskMeta>>>,
+    has_delayed: Notify,
 }
 
 // A panic leaves nothing of it half changed.
@@ -32,6 +43,7 @@ impl UnwindSafe for Status {}
 impl Status {
     pub(crate) fn new(
         store: Arc<dyn ResultStore>,
+        outbox: Arc<Outbox>,
         reply_to: Option<String>,
         extended: Option<Extended>,
         is_redelivered: bool,
@@ -39,27 +51,84 @@ impl Status {
         let (extended, is_terminated) = (extended.map(Box::new), AtomicBool::new(false));
         Status {
             store,
+            outbox,
             reply_to,
             runtime: Handle::current(),
             extended,
             first_run: (!is_redelivered).then(Instant::now),
             is_terminated,
             may_store: Mutex::new(true),
+            delayed: std::sync::Mutex::default(),
+            has_delayed: Notify::new(),
         }
     }
 
-    pub(super) async fn store(&self, mut meta: TaskMeta, headers: &TaskHeaders) -> Result<(), Error> {
+    pub(super) async fn store(&self, meta: TaskMeta, headers: &TaskHeaders) -> Result<(), Error> {
         let may_store = self.may_store.lock().await;
         if !*may_store || self.is_terminated() {
             return Ok(());
         }
+        self.store_or_delay(meta, headers).await
+    }
+
+    /// Stores a state of the run now, or when the store is back.
+    pub(crate) async fn store_or_delay(
+        &self,
+        mut meta: TaskMeta,
+        headers: &TaskHeaders,
+    ) -> Result<(), Error> {
         meta.extended = self.extended.as_deref().cloned();
+        let writes = &self.outbox.writes;
+        if !writes.holds {
+            return writes
+                .insist(Write::to_store("state", headers), |_| self.report(&meta, headers, false))
+                .await;
+        }
+        if lock(&self.delayed).is_none() && writes.waiting().for_store == 0 {
+            match timeout(PATIENCE, self.report(&meta, headers, false)).await {
+                Ok(Err(error)) if error.is_recoverable() => {}
+                Ok(stored) => return stored,
+                Err(_) => {}
+            }
+        }
+        *lock(&self.delayed) = Some(Arc::new(meta));
+        self.has_delayed.notify_one();
+        Ok(())
+    }
+
+    /// Waits until the latest state of the run is stored.
+    pub(crate) async fn catch_up(&self, headers: &TaskHeaders) {
+        let latest = || lock(&self.delayed).clone();
+        while latest().is_some() {
+            let attempt = |_| async {
+                let Some(meta) = latest() else { return Ok(()) };
+                let stored = self.report(&meta, headers, true).await;
+                if !stored.as_ref().is_err_and(Error::is_recoverable) {
+                    lock(&self.delayed).take_if(|latest| Arc::ptr_eq(latest, &meta));
+                }
+                stored
+            };
+            // Boxed, so that the futures of all other tasks stay small.
+            if let Err(error) =
+                Box::pin(self.outbox.writes.insist(Write::to_store("state", headers), attempt)).await
+            {
+                tracing::error!("Cannot store the state of {}[{}]: {error}", headers.task, headers.id);
+                self.forget_delayed();
+            }
+        }
+    }
+
+    /// Drops the state that waits, because the outcome replaces it.
+    pub(crate) fn forget_delayed(&self) {
+        *lock(&self.delayed) = None;
+    }
+
+    async fn report(&self, meta: &TaskMeta, headers: &TaskHeaders, is_delayed: bool) -> Result<(), Error> {
         let reply_to =
             ReplyTo { queue: self.reply_to.clone().unwrap_or_default(), correlation_id: meta.id.clone() };
-        // This does not wait for the end of an outage, which would hold up a time limit too.
-        let mut report = Report::new(headers, &reply_to, true);
-        (report.in_outage, report.first_run) = (InOutage::IsHeldInMemory, self.first_run);
-        match self.store.report(&meta, report).await {
+        let mut report = Report::new(headers, &reply_to);
+        (report.is_delayed, report.first_run) = (is_delayed, self.first_run);
+        match self.store.report(meta, report).await {
             Err(Error::Disabled) => Ok(()),
             stored => stored,
         }
@@ -78,11 +147,22 @@ impl Status {
     /// future is dropped. Afterwards no state of the task's own can replace its outcome.
     pub(crate) async fn during<T>(
         &self,
+        headers: &TaskHeaders,
         run: impl Future<Output = T>,
         has_returned: impl Fn(&T) -> bool,
     ) -> T {
         let mut guard = Terminate(Some(&self.is_terminated));
-        let outcome = run.await;
+        let catch_up = async {
+            loop {
+                self.has_delayed.notified().await;
+                self.catch_up(headers).await;
+            }
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = run => outcome,
+            never = catch_up => never,
+        };
         guard.0.take_if(|_| has_returned(&outcome));
         drop(guard);
         *self.may_store.lock().await = false;

@@ -9,12 +9,12 @@ use celeriac_results::ResultStore;
 use chrono::Utc;
 
 use crate::acks::AckHistory;
+use crate::base::outbox::Outbox;
 use crate::base::shutdown::ShutdownHandle;
 use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::{ClusterExchange, Codec, ControlSettings};
 use crate::execute::{
     Autoscaler, ExecutorContext, ExecutorFactory, HostedExecutor, NativeExecutor, Pool, Threads, Tracer,
-    Writer,
 };
 use crate::metrics::counters::Counters;
 use crate::metrics::traffic::ClusterTraffic;
@@ -97,6 +97,7 @@ impl Assembly {
             producer: self.producer.clone(),
             acknowledged: acknowledged.file(),
             shutdown: self.shutdown.clone(),
+            outbox: Arc::new(Outbox::new(self.producer.policy().holds_results, settings.result_retry)),
         };
         let pool = self.pool(context, &handovers);
         let connection = |transport| Arc::new(BrokerConnection::new(transport));
@@ -193,7 +194,7 @@ impl Assembly {
 
     /// Starts the program's executor or the one for native tasks.
     fn pool(&mut self, context: ExecutorContext, handovers: &Arc<Handovers>) -> Pool {
-        let is_native = self.executor.is_none();
+        let (is_native, outbox) = (self.executor.is_none(), context.outbox.clone());
         let by_time = self.prefetches_by_time && is_native;
         let HostedExecutor { executor, backend } = match self.executor.take() {
             Some(create) => create(context),
@@ -201,15 +202,15 @@ impl Assembly {
         };
         let prefetches_by_time = by_time || executor.prefetches_by_time();
         let autoscaler = self.settings.autoscale.map(|bounds| Autoscaler::new(executor.clone(), bounds));
-        Pool { executor, autoscaler, backend, prefetches_by_time, is_native }
+        Pool { executor, autoscaler, backend, outbox, prefetches_by_time, is_native }
     }
 
     fn native_executor(&mut self, context: ExecutorContext, handovers: Arc<Handovers>) -> HostedExecutor {
-        let ExecutorContext { settings, events, revokes, counters, producer, .. } = context;
+        let ExecutorContext { settings, events, revokes, counters, producer, outbox, .. } = context;
         let chords = Chords {
             producer: producer.clone(),
             store: self.store.clone(),
-            retry: settings.result_retry,
+            outbox: outbox.clone(),
             join_timeout: settings.result_chord_join_timeout,
         };
         self.registry.add_maps();
@@ -225,7 +226,7 @@ impl Assembly {
             hostname: settings.hostname.as_str().into(),
             accept: settings.accept.with_foreign(Foreign::Keep),
             result_extended: settings.result_extended,
-            writer: Writer::new(chords.clone()),
+            outbox,
             store: self.store.clone(),
             environment: Arc::new(self.registry.environment.clone()),
             chords,
@@ -238,6 +239,6 @@ impl Assembly {
         let most = settings.autoscale.map_or(settings.concurrency, |bounds| bounds.max);
         let threads = Threads::new(self.tasks_apart.then_some(most));
         let executor = NativeExecutor::new(settings.concurrency, &tracer, threads);
-        HostedExecutor { executor: Arc::new(executor), backend: tracer }
+        HostedExecutor { executor: Arc::new(executor), backend: Arc::new(tracer) }
     }
 }

@@ -45,6 +45,14 @@ impl Step for Connect {
             true => broker.transport.connect().await?,
             false => broker.transport.connect_for_tasks(lease_terms(consumer)).await?,
         };
+        // A task must not start before it is known that it can send.
+        if !self.is_for_control
+            && consumer.pool.is_native
+            && let Err(error) = consumer.producer.publisher().connection().await
+        {
+            connection.close().await;
+            return Err(error);
+        }
         tracing::info!("Connected to {}", broker.transport.display_url());
         if !self.is_for_control {
             consumer.requests.acknowledged.reconnected();

@@ -188,24 +188,32 @@ async fn drain_and_stop(
     was_connected: bool,
 ) {
     let executor: &dyn Executor = &*consumer.pool.executor;
-    let returned = &consumer.requests.returned;
+    let (returned, outbox) = (&consumer.requests.returned, &consumer.pool.outbox);
     returned.begin();
     blueprint.quiet().await;
     executor.discard_waiting();
     returned.log();
+    // Other executors only wait for kept messages, whose tasks have their outcomes.
+    let abandon_stuck = || {
+        if consumer.pool.is_native {
+            abandon_early(consumer);
+        }
+    };
     let may_end_early = async {
         executor.idle().await;
+        outbox.empty().await;
         !waits_on_idle || consumer.shutdown.current() < Shutdown::Cold
     };
     tokio::select! {
         biased;
         true = may_end_early => {}
         () = deadline(consumer, waits_on_idle) => {}
+        never = outbox.give_up_when_stuck(|| executor.load(), abandon_stuck) => match never {},
     }
-    if executor.load() > 0 {
+    outbox.last_chance().await;
+    if executor.load() > 0 || !outbox.is_empty() {
         executor.poll_started();
-        let early = consumer.requests.at(Stage::Active).into_iter().filter(|info| !info.policy.acks_late);
-        early.for_each(|info| info.progress.abandon());
+        abandon_early(consumer);
     }
     consumer.pool.cancel().await;
     if let Some(log) = &consumer.recovery {
@@ -220,6 +228,12 @@ async fn drain_and_stop(
     }
     returned.log();
     wait_for_revoked_results(consumer).await;
+}
+
+/// Leaves it to other workers to fail the tasks that have started and never return to their queues.
+fn abandon_early(consumer: &Consumer) {
+    let early = consumer.requests.at(Stage::Active).into_iter().filter(|info| !info.policy.acks_late);
+    early.for_each(|info| info.progress.abandon());
 }
 
 async fn wait_for_revoked_results(consumer: &Consumer) {
@@ -238,7 +252,9 @@ async fn deadline(consumer: &Consumer, waits_on_idle: bool) {
     let shutdown = &consumer.shutdown;
     shutdown.reached(Shutdown::Cold).await;
     let timeout = consumer.settings.soft_shutdown_timeout;
-    if !timeout.is_zero() && (waits_on_idle || consumer.pool.executor.load() > 0) {
+    if !timeout.is_zero()
+        && (waits_on_idle || consumer.pool.executor.load() > 0 || !consumer.pool.outbox.is_empty())
+    {
         tracing::warn!("Initiating Soft Shutdown, terminating in {} seconds", timeout.as_secs_f64());
         tokio::select! {
             () = tokio::time::sleep(timeout) => {}

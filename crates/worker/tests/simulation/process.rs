@@ -196,14 +196,6 @@ impl ResultStore for Results {
         self.inner.store(meta, reply_to).await
     }
 
-    /// Like a real store whose memory for held states is full.
-    async fn hold(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error> {
-        while self.store(meta, reply_to).await.is_err() {
-            sleep(Duration::from_millis(500)).await;
-        }
-        Ok(())
-    }
-
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
         self.reach()?;
         self.inner.fetch(id).await

@@ -21,14 +21,14 @@ fn results_wait_for_a_redis_that_is_away() {
     let script = "print(*[app.send_task('tasks.add', (n, n), queue=queue).id for queue in ('celery', 'late') for n in range(60)])";
     let ids = sender.client(script);
     let done = |log: String| log.matches("succeeded").count();
-    eventually(DEADLINE, "the early ones go on", || (done(early.log()) == 61).then_some(()));
+    eventually(DEADLINE, "the early ones go on", || early.log().contains("(60 waiting)").then_some(()));
     eventually(DEADLINE, "the late ones wait", || {
-        late.log().contains("Connection to Redis lost").then_some(())
+        late.log().contains("Cannot write the result").then_some(())
     });
     assert_eq!(done(late.log()), 1, "{}", late.log());
     server.restart();
     eventually(DEADLINE, "all are done", || (done(late.log()) == 61).then_some(()));
-    eventually(DEADLINE, "all are stored", || early.log().contains("waiting results").then_some(()));
+    eventually(DEADLINE, "all are stored", || (done(early.log()) == 61).then_some(()));
     let ids = ids.trim();
     let script = format!(
         "print([app.AsyncResult(id).result for id in '{ids}'.split()] == [2 * n for n in range(60)] * 2)"

@@ -40,13 +40,8 @@ impl Results {
         Results { pool, settings, expired, sweep: Sweep::default() }
     }
 
-    /// A state that `is_delayed` replaces a final one only if it is final itself.
-    pub(super) async fn store(
-        &self,
-        meta: &TaskMeta,
-        report: Option<Report<'_>>,
-        is_delayed: bool,
-    ) -> Result<(), Error> {
+    pub(super) async fn store(&self, meta: &TaskMeta, report: Option<Report<'_>>) -> Result<(), Error> {
+        let is_delayed = report.is_some_and(|report| report.is_delayed);
         let spared = || match report {
             _ if meta.state == State::Retry || is_delayed && !meta.state.is_ready() => Spared::Final,
             Some(_) if meta.state == State::Success => Spared::SuccessWithin(Duration::ZERO),

@@ -1,11 +1,14 @@
 //! Counts the parts of chords with Celery's keys (`celery/backends/redis.py`, `on_chord_part_return`).
 
 use std::collections::HashSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use celeriac_protocol::TaskMeta;
 use redis::{Cmd, Value};
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::connection::Connection;
@@ -13,12 +16,18 @@ use super::keys::Keys;
 use super::script::Script;
 use super::transaction::{self, LARGE};
 use super::{chord_part, denial, groups};
+use crate::backoff::WORKER_RETRIES;
 use crate::chord::{CHORD_CLAIM, Claim};
 use crate::{ChordHeader, ChordPart, Error, Settings};
 
 const COUNT_PART: &str = include_str!("lua/count_part.lua");
 const FINISH_CHORD: &str = include_str!("lua/finish_chord.lua");
 const RENEW_CLAIM: &str = include_str!("lua/renew_claim.lua");
+const SHORTEN_CLAIM: &str = include_str!("lua/shorten_claim.lua");
+
+/// The claim of a Python run lasts for all the retries of `task_publish_retry_policy`, which may be hours, even if that run
+/// is dead. A part that has waited this long shortens it, as `python/celeriac/guards/chords.py` does.
+const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) struct Chords {
     connection: Arc<Connection>,
@@ -56,10 +65,23 @@ impl Chords {
         claimant: &str,
     ) -> Result<Option<ChordHeader>, Error> {
         let mut again = part.again;
-        Claim::wait(|| {
+        let claimed = Claim::wait(|| {
             self.count(ChordPart { again: std::mem::replace(&mut again, true), ..*part }, claimant)
-        })
-        .await
+        });
+        tokio::select! {
+            biased;
+            claimed = claimed => claimed,
+            never = self.shorten_claim(part.group) => match never {},
+        }
+    }
+
+    /// Does that only once, or several parts would keep the claim alive.
+    async fn shorten_claim(&self, group: &str) -> Infallible {
+        let mut call = redis::cmd("EVAL");
+        sleep(PATIENCE).await;
+        call.arg(SHORTEN_CLAIM).arg(1).arg(self.keys.group(group, ".c")).arg(CHORD_CLAIM.as_secs());
+        drop(self.connection.run(&call).await);
+        std::future::pending().await
     }
 
     async fn count(&self, part: ChordPart<'_>, claimant: &str) -> Result<Claim<ChordHeader>, Error> {
@@ -109,12 +131,14 @@ impl Chords {
             }
         };
         if data.len() > LARGE
-            && let Some(answer) = transaction::run(&self.connection, attempt).await?.flatten()
+            && let Some(answer) = transaction::run(&self.connection, WORKER_RETRIES, attempt).await?.flatten()
         {
             return Ok(answer);
         }
         self.count_part
-            .run(&self.connection, |call, may_have_run| add_arguments(call, "all", &data, may_have_run))
+            .run(&self.connection, WORKER_RETRIES, |call, may_have_run| {
+                add_arguments(call, "all", &data, may_have_run)
+            })
             .await
     }
 
@@ -123,7 +147,7 @@ impl Chords {
             call.arg(1).arg(self.keys.group(group, ".c")).arg(claimant).arg(CHORD_CLAIM.as_secs());
         };
         let ask = || async {
-            Ok(match self.renew_claim.run(&self.connection, add_arguments).await? {
+            Ok(match self.renew_claim.run(&self.connection, WORKER_RETRIES, add_arguments).await? {
                 Value::Nil => Claim::Needless,
                 Value::Int(_) => Claim::Taken,
                 _ => Claim::Granted(()),
@@ -174,7 +198,7 @@ impl Chords {
         let add_arguments = |call: &mut Cmd, _| {
             call.arg(keys.len()).arg(&keys[..]).arg(self.settings.chord_done_expires().as_secs());
         };
-        self.finish_chord.run(&self.connection, add_arguments).await.map(drop)
+        self.finish_chord.run(&self.connection, WORKER_RETRIES, add_arguments).await.map(drop)
     }
 }
 

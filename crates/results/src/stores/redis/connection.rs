@@ -71,7 +71,7 @@ impl Connection {
     /// Sends a command, and retries while Redis is unavailable. The inner error is an answer of Redis that
     /// would be the same after a retry.
     pub(super) async fn query(&self, command: &Cmd) -> Result<RedisResult<redis::Value>, Error> {
-        self.query_with(|_| command).await
+        self.query_with(backoff::MAX_RETRIES, |_| command).await
     }
 
     /// Like [`query`](Self::query), but makes a new command for each attempt. The argument of `command` is
@@ -79,9 +79,10 @@ impl Connection {
     /// arrived.
     pub(super) async fn query_with<C: Borrow<Cmd>>(
         &self,
+        retries: u32,
         command: impl Fn(bool) -> C,
     ) -> Result<RedisResult<redis::Value>, Error> {
-        self.exchange(|mut socket, was_sent| {
+        self.exchange(retries, |mut socket, was_sent| {
             let command = command(was_sent);
             async move { socket.send_packed_command(command.borrow()).await?.extract_error() }
         })
@@ -91,6 +92,7 @@ impl Connection {
     /// Like [`query_with`](Self::query_with), for several commands that must use the same socket.
     pub(super) async fn exchange<T, F: Future<Output = RedisResult<T>>>(
         &self,
+        retries: u32,
         attempt: impl Fn(Socket, bool) -> F,
     ) -> Result<RedisResult<T>, Error> {
         let (mut retry, mut was_sent) = (0, false);
@@ -111,18 +113,17 @@ impl Connection {
                 Err(Failure::Connect(error)) => error,
                 Err(Failure::Closed) => return Err(self.closed()),
             };
-            if retry >= backoff::MAX_RETRIES
-                || !may_recover(&error, self.has_connected.load(Ordering::Relaxed))
-            {
+            if retry >= retries || !may_recover(&error, self.has_connected.load(Ordering::Relaxed)) {
                 return Err(self.unavailable(&error));
             }
             let delay = backoff::delay(retry);
             retry += 1;
-            tracing::warn!(
-                "Connection to Redis lost: retry ({retry}/{}) in {:.2}s: {error}",
-                backoff::MAX_RETRIES,
-                delay.as_secs_f64(),
-            );
+            if retries > backoff::WORKER_RETRIES {
+                let seconds = delay.as_secs_f64();
+                tracing::warn!(
+                    "Connection to Redis lost: retry ({retry}/{retries}) in {seconds:.2}s: {error}"
+                );
+            }
             tokio::time::sleep(delay).await;
         }
     }

@@ -32,6 +32,7 @@ impl Script {
     pub(super) async fn run(
         &self,
         connection: &Connection,
+        retries: u32,
         add_arguments: impl Fn(&mut Cmd, bool),
     ) -> Result<Value, Error> {
         let call = |command: &str, script: &str, may_have_run| {
@@ -45,11 +46,11 @@ impl Script {
             may_have_run.fetch_or(is_retry, Relaxed);
             call("EVALSHA", &self.hash, is_retry)
         };
-        match connection.query_with(by_hash).await? {
+        match connection.query_with(retries, by_hash).await? {
             // Redis may have run the script before it forgot it in a restart.
             Err(error) if error.code() == Some("NOSCRIPT") => {
                 let by_code = |is_retry| call("EVAL", self.code, is_retry || may_have_run.load(Relaxed));
-                connection.query_with(by_code).await?
+                connection.query_with(retries, by_code).await?
             }
             answer => answer,
         }

@@ -15,6 +15,7 @@ pub(super) const LARGE: usize = 1 << 20;
 /// Returns `None` if Redis refuses a command. The caller then uses its script, which needs fewer rights.
 pub(super) async fn run<T, F: Future<Output = RedisResult<T>>>(
     connection: &Connection,
+    retries: u32,
     attempt: impl Fn(Socket, bool) -> F,
 ) -> Result<Option<T>, Error> {
     let _alone = connection.transaction.lock().await;
@@ -24,7 +25,7 @@ pub(super) async fn run<T, F: Future<Output = RedisResult<T>>>(
         commit(&mut socket, []).await?;
         attempt(socket, may_have_run).await
     };
-    let answer = connection.exchange(checked).await?;
+    let answer = connection.exchange(retries, checked).await?;
     Ok(answer.inspect_err(|error| tracing::debug!("Redis refuses a transaction: {error}")).ok())
 }
 

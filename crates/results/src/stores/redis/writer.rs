@@ -11,7 +11,7 @@ use super::connection::Connection;
 use super::keys::Keys;
 use super::script::Script;
 use super::transaction::{self, LARGE};
-use crate::{Error, Settings, compression};
+use crate::{Error, Settings, backoff, compression};
 
 const STORE_RESULT: &str = include_str!("lua/store_result.lua");
 /// The script's answer if the current state is too large for it.
@@ -25,9 +25,10 @@ const SMALL: usize = 16 << 10;
 pub(super) struct EncodedState {
     pub(super) id: String,
     pub(super) data: Bytes,
-    pub(super) is_final: bool,
     /// Whether another worker may have written a later state already.
     pub(super) may_be_outdated: bool,
+    /// How often it is sent again while Redis is unavailable.
+    pub(super) retries: u32,
 }
 
 impl EncodedState {
@@ -40,15 +41,20 @@ impl EncodedState {
         }
         // The message of a retry is sent before its state is stored, so another worker may have ended the
         // task.
-        Ok(EncodedState { id, data, is_final, may_be_outdated: meta.state == State::Retry })
+        Ok(EncodedState {
+            id,
+            data,
+            may_be_outdated: meta.state == State::Retry,
+            retries: backoff::MAX_RETRIES,
+        })
     }
 }
 
 /// Writes states to Redis, usually with one script in one round trip.
 pub(super) struct Writer {
-    pub(super) connection: Arc<Connection>,
+    connection: Arc<Connection>,
     keys: Arc<Keys>,
-    pub(super) settings: Arc<Settings>,
+    settings: Arc<Settings>,
     store_result: Script,
 }
 
@@ -88,7 +94,7 @@ impl Writer {
             return Ok(());
         }
         let attempt = |socket, _| self.write_by_transaction(socket, state);
-        if transaction::run(&self.connection, attempt).await? != Some(true) {
+        if transaction::run(&self.connection, state.retries, attempt).await? != Some(true) {
             self.write_by_script(state, None).await?;
         }
         Ok(())
@@ -120,7 +126,7 @@ impl Writer {
         loop {
             let add_arguments =
                 |call: &mut Cmd, _| self.add_arguments(call, slice::from_ref(state), &replaceable, limit);
-            let answers = self.store_result.run(&self.connection, add_arguments).await?;
+            let answers = self.store_result.run(&self.connection, state.retries, add_arguments).await?;
             let Ok(Some(answer)) = answers.into_sequence().map(|mut all| all.pop()) else { return Ok(true) };
             // The answer is an array only if the current state is compressed.
             let Value::Array(answer) = answer else { return Ok(answer != TOO_LARGE) };

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use celeriac_broker::{Address, Error as BrokerError, PublisherConnection};
+use celeriac_broker::{Address, PublisherConnection};
 use celeriac_protocol::Message;
 
 use super::error::unavailable;
@@ -17,10 +17,10 @@ pub(super) async fn publish(
     let address = Address::queue(queue);
     let mut retry = 0;
     while let Err(error) = publisher.publish(&address, message.clone()).await {
-        if matches!(error, BrokerError::TooLarge { .. }) {
+        if !error.is_recoverable() {
             return Err(Error::Encode { id: id.to_owned(), reason: error.to_string() });
         }
-        if retry >= backoff::MAX_RETRIES || !error.is_recoverable() {
+        if retry >= backoff::WORKER_RETRIES {
             return Err(unavailable(error));
         }
         tokio::time::sleep(backoff::delay(retry)).await;

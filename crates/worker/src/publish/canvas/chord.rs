@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use celeriac_protocol::result::Exception;
 use celeriac_protocol::{Embed, Signature, TaskHeaders, TaskMeta, Value, time};
-use celeriac_results::{CHORD_CLAIM, ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Retry};
+use celeriac_results::{CHORD_CLAIM, ChordHeader, ChordPart, Error, ReplyTo, ResultStore};
 use tokio::time::{sleep, timeout};
 
 use self::join::{Reason, join};
@@ -24,6 +24,7 @@ use super::send::SignatureSender;
 use super::signatures::{is, new_id, signatures, tasks, text};
 use crate::base::arguments::log_values;
 use crate::base::log_target;
+use crate::base::outbox::{Outbox, Write};
 use crate::publish::Producer;
 
 /// The interval between two renewals of a claim, and how long one may take.
@@ -37,7 +38,7 @@ const MAX_SUSPENSION: Duration = Duration::from_secs(30);
 pub(crate) struct Chords {
     pub(crate) producer: Arc<Producer>,
     pub(crate) store: Arc<dyn ResultStore>,
-    pub(crate) retry: Retry,
+    pub(crate) outbox: Arc<Outbox>,
     /// `result_chord_join_timeout`: how long the last part waits for missing results.
     pub(crate) join_timeout: Duration,
 }
@@ -100,7 +101,7 @@ impl Chords {
     pub(super) async fn unlock(&self, chord: Chord<'_>, header: &ChordHeader) -> bool {
         let Chord { ended, group, .. } = chord;
         let claimant = &new_id();
-        match self.retry.insist(group, || self.store.renew_chord_claim(group, claimant)).await {
+        match self.insist(ended, || self.store.renew_chord_claim(group, claimant)).await {
             Ok(true) => {}
             Ok(false) => return true,
             Err(_) => return false,
@@ -127,7 +128,7 @@ impl Chords {
         while let Some(Abandoned { tasks, failure, stores_errors, chord }) = stack.last_mut() {
             let Some(Signature { task, mut options, .. }) = tasks.next() else {
                 if let Some(group) = chord {
-                    self.done(group).await;
+                    self.done(ended, group).await;
                 }
                 stack.pop();
                 continue;
@@ -171,7 +172,7 @@ impl Chords {
                 ChordPart { group, index, id, state, result, again: std::mem::replace(&mut again, true) };
             async move { self.store.claim_chord(&part, claimant).await }
         };
-        match self.retry.insist(id, count).await {
+        match self.insist(ended, count).await {
             Ok(Some(header)) => self.call_with_claim(chord, &header, claimant).await,
             Ok(None) => Next::Nothing,
             Err(error) => {
@@ -203,7 +204,7 @@ impl Chords {
             }
             // The claim may expire now, and a second delivery of a part may take it. The call is suspended, not dropped:
             // a broker that only stalls still takes the message that is on its way.
-            let mut renewal = pin!(self.retry.insist(group, renew));
+            let mut renewal = pin!(self.insist(ended, renew));
             let renewed = match timeout(MAX_SUSPENSION, &mut renewal).await {
                 Ok(renewed) => renewed,
                 Err(_) => {
@@ -220,7 +221,7 @@ impl Chords {
             }
         };
         match called {
-            Ok(()) => self.done(group).await,
+            Ok(()) => self.done(ended, group).await,
             Err(abandoned) => {
                 return Next::Abandon(Box::new(Abandoned { chord: Some(group.to_owned()), ..abandoned }));
             }
@@ -267,8 +268,8 @@ impl Chords {
         Abandoned { tasks: Unreached::new(steps), failure, stores_errors: true, chord: None }
     }
 
-    async fn done(&self, group: &str) {
-        if let Err(error) = self.retry.insist(group, || self.store.chord_done(group)).await {
+    async fn done(&self, ended: Ended<'_>, group: &str) {
+        if let Err(error) = self.insist(ended, || self.store.chord_done(group)).await {
             tracing::error!(target: log_target::CHORD, "Cannot delete the parts of the chord {group}: {error}");
         }
     }
@@ -277,19 +278,23 @@ impl Chords {
         meta.date_done = Some(time::iso(self.producer.now()));
         let reply_to =
             ReplyTo { queue: ended.reply_to.unwrap_or_default().to_owned(), correlation_id: meta.id.clone() };
-        let stored = if ended.settled {
-            self.store.hold(&meta, Some(&reply_to)).await
-        } else {
-            self.retry.insist(&meta.id, || self.store.store(&meta, Some(&reply_to))).await
-        };
+        let stored = self.insist(ended, || self.store.store(&meta, Some(&reply_to))).await;
         let Err(error) = stored else { return true };
         tracing::error!(target: log_target::CHORD, "Cannot store the result of {task}[{}]: {error}", meta.id);
         !runs_again(ended, &error)
     }
 
+    async fn insist<T, F>(&self, ended: Ended<'_>, mut attempt: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        self.outbox.writes.insist(Write::to_store("workflow", ended.headers), |_| attempt()).await
+    }
+
     /// Sends signatures on behalf of a task.
     pub(crate) fn sender<'a>(&'a self, parent: &'a TaskHeaders) -> SignatureSender<'a> {
-        SignatureSender { producer: &self.producer, store: &*self.store, parent: Some(parent), kept: None }
+        let parent = Some((parent, &*self.outbox));
+        SignatureSender { producer: &self.producer, store: &*self.store, parent, kept: None }
     }
 }
 

@@ -11,8 +11,9 @@ use super::accumulate::accumulate;
 use super::open::{Opened, end_id, open};
 use super::signatures::{UNLOCK, fill, new_id, prepend, text};
 use crate::base::lock::lock;
+use crate::base::outbox::{Outbox, Write};
 use crate::error::SendError;
-use crate::publish::{Call, Producer, retry_until_sent};
+use crate::publish::{Call, Producer};
 
 /// How many members of a group wait for the broker's confirmation at once.
 const IN_FLIGHT: usize = 256;
@@ -51,8 +52,8 @@ pub(crate) struct SignatureSender<'a> {
     pub(crate) producer: &'a Producer,
     /// Stores the sizes of chords.
     pub(crate) store: &'a dyn ResultStore,
-    /// The task that has ended; `None` for a client.
-    pub(crate) parent: Option<&'a TaskHeaders>,
+    /// The task that has ended, and where its writes wait; `None` for a client.
+    pub(crate) parent: Option<(&'a TaskHeaders, &'a Outbox)>,
     /// Gets the calls in place of the broker.
     pub(crate) kept: Option<&'a Mutex<Vec<(String, Call)>>>,
 }
@@ -97,21 +98,18 @@ impl SignatureSender<'_> {
     ) -> Result<(), SendError> {
         if !self.store.needs_chord_members() {
             let size = members.len();
-            return self.deliver(|| async { Ok(self.store.set_chord_size(group, size).await?) }).await;
+            return self.deliver(None, || async { Ok(self.store.set_chord_size(group, size).await?) }).await;
         }
         let ids = members.iter_mut().map(|member| end_id(member, depth)).collect::<Result<Vec<_>, _>>()?;
-        self.deliver(|| async {
-            if self.store.set_chord_members(group, &ids).await? {
-                return Ok(());
-            }
-            let mut unlock = Signature::new(UNLOCK, vec![group.into(), body.clone().into_value()]);
-            unlock.kwargs.insert("result", ids.iter().map(|id| Saved::result(id)).collect::<Vec<_>>());
-            // It goes where the body goes, because no worker may consume the default queue.
-            unlock.options = accumulate(Some(body)).options;
-            unlock.options.insert("countdown", 1);
-            self.task(unlock).await.map(drop)
-        })
-        .await
+        if self.deliver(None, || async { Ok(self.store.set_chord_members(group, &ids).await?) }).await? {
+            return Ok(());
+        }
+        let mut unlock = Signature::new(UNLOCK, vec![group.into(), body.clone().into_value()]);
+        unlock.kwargs.insert("result", ids.iter().map(|id| Saved::result(id)).collect::<Vec<_>>());
+        // It goes where the body goes, because no worker may consume the default queue.
+        unlock.options = accumulate(Some(body)).options;
+        unlock.options.insert("countdown", 1);
+        self.task(unlock).await.map(drop)
     }
 
     async fn task(&self, signature: Signature) -> Result<String, SendError> {
@@ -121,7 +119,7 @@ impl SignatureSender<'_> {
         let route_name = text(&signature.options, "route_name");
         let mut call = Call::from_signature(signature, None);
         route_name.iter().for_each(|task| self.producer.router.follow(task, &mut call.options));
-        if let Some(parent) = self.parent {
+        if let Some((parent, _)) = self.parent {
             if call.options.serializer.take_if(|name| name == "pickle").is_some() {
                 tracing::warn!("Rust writes no pickle, so {} is sent with the usual serializer", call.task);
             }
@@ -131,7 +129,10 @@ impl SignatureSender<'_> {
         let id = call.options.task_id.take().unwrap_or_else(new_id);
         match self.kept {
             Some(calls) => lock(calls).push((id.clone(), call)),
-            None => self.deliver(|| self.producer.send(id.clone(), call.clone())).await?,
+            None => {
+                let queue = call.options.queue.as_deref().unwrap_or(&call.task);
+                self.deliver(Some(queue), || self.producer.send(id.clone(), call.clone())).await?;
+            }
         }
         Ok(id)
     }
@@ -159,12 +160,15 @@ impl SignatureSender<'_> {
         Ok(ids)
     }
 
-    /// A worker tries until it succeeds. A client gets the error.
-    async fn deliver<F>(&self, mut attempt: impl FnMut() -> F) -> Result<(), SendError>
+    /// Writes to a queue, or else to the store. A worker waits until that succeeds, and a client gets the error.
+    async fn deliver<T, F>(&self, queue: Option<&str>, mut attempt: impl FnMut() -> F) -> Result<T, SendError>
     where
-        F: Future<Output = Result<(), SendError>>,
+        F: Future<Output = Result<T, SendError>>,
     {
-        if self.parent.is_some() { retry_until_sent(attempt).await } else { attempt().await }
+        let Some((parent, outbox)) = self.parent else { return attempt().await };
+        let write = queue
+            .map_or(Write::to_store("chord", parent), |queue| Write::to_queue(queue, "next task", parent));
+        outbox.writes.insist(write, |_| attempt()).await
     }
 }
 

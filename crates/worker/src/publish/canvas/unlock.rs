@@ -9,7 +9,7 @@ use celeriac_results::{ChordHeader, Error, Saved};
 
 use super::chord::{Chord, Chords, Ended};
 use super::signatures::UNLOCK;
-use crate::task::{ArgumentError, NativeTask, RetryOptions, Run, Task, TaskOptions};
+use crate::task::{ArgumentError, NativeTask, RetryOptions, Run, Task, TaskError, TaskOptions};
 
 /// The default of `result_chord_retry_interval`.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -52,7 +52,14 @@ impl NativeTask for Unlock {
             let headers = &*task.request().headers;
             let ended = Ended { headers, reply_to: None, again: true, settled: false, stores_errors: true };
             let is_done = match header(&chords, &group, members).await {
-                Ok(Some(header)) => chords.unlock(Chord { ended, group: &group, body: &body }, &header).await,
+                Ok(Some(header)) => {
+                    let unlocked = chords.unlock(Chord { ended, group: &group, body: &body }, &header);
+                    // Its message returns to the queue if a shutdown gives up.
+                    let Some(is_done) = chords.outbox.in_slot(unlocked).await else {
+                        return Err(TaskError::Reject { requeue: true, reason: "the worker ends".into() });
+                    };
+                    is_done
+                }
                 Ok(None) => false,
                 Err(error) => {
                     tracing::warn!("Cannot read the results of the chord {group}: {error}");

@@ -1,0 +1,189 @@
+//! Keeps all that the end of a task writes until its server takes it.
+//!
+//! The end of a task is one future that makes its writes in their order, and settles the message last. A write that fails
+//! only delays that future.
+//!
+//! | file | job |
+//! |---|---|
+//! | this one | lets an end that waits leave its slot, bounds these ends, and gives them up at a shutdown |
+//! | `writes` | repeats one write |
+//! | `lane` | lets writes take turns |
+//! | `write` | names a write, and sorts its errors |
+
+mod lane;
+mod write;
+mod writes;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
+use std::time::Duration;
+
+use celeriac_results::Retry;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use self::write::{Obstacle, Write, WriteError};
+use self::writes::Writes;
+
+/// The most bytes of the ends that have left their slots. Further ones keep them, so the worker takes no more tasks.
+const ROOM: u32 = 128 << 20;
+/// The memory of an end besides its future and its data.
+const OVERHEAD: usize = 4 << 10;
+/// How long a warm shutdown waits for writes of which none succeeds. Kubernetes kills a worker after 30 s.
+const GRACE: Duration = Duration::from_secs(20);
+/// The same for a cold shutdown.
+const LAST_CHANCE: Duration = Duration::from_secs(2);
+const CHECK: Duration = Duration::from_millis(500);
+
+pub(crate) struct Outbox {
+    pub(crate) writes: Writes,
+    room: Arc<Semaphore>,
+    /// The number of ends that the executor counts as its load.
+    in_slots: AtomicUsize,
+    /// Notified when an end has left its slot.
+    pub(crate) vacated: Notify,
+    given_up: Notify,
+    is_closed: AtomicBool,
+}
+
+/// What has become of an end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Finish {
+    Done,
+    /// It goes on outside its slot.
+    Later,
+    /// A shutdown has dropped it.
+    GivenUp,
+}
+
+struct InSlot<'a>(&'a AtomicUsize);
+
+impl Outbox {
+    pub(crate) fn new(holds: bool, retry: Retry) -> Self {
+        Outbox {
+            writes: Writes::new(holds, retry),
+            room: Arc::new(Semaphore::new(ROOM as usize)),
+            in_slots: AtomicUsize::new(0),
+            vacated: Notify::new(),
+            given_up: Notify::new(),
+            is_closed: AtomicBool::new(false),
+        }
+    }
+
+    /// Runs the end of a task, whose data has `size` bytes.
+    ///
+    /// It leaves while writes wait for the result store, which other tasks may not need, or for room, which consuming makes.
+    /// While the broker takes no message at all, more tasks would only put more at stake.
+    pub(crate) async fn finish(
+        self: &Arc<Self>,
+        size: usize,
+        end: impl Future<Output = ()> + Send + 'static,
+    ) -> Finish {
+        let size = u32::try_from(size + size_of_val(&end) + OVERHEAD).map_or(ROOM, |size| size.min(ROOM));
+        let mut end = Box::pin(end);
+        let room = async {
+            let mut waiting = self.writes.waiting.subscribe();
+            drop(
+                waiting
+                    .wait_for(|waiting| self.writes.holds && waiting.for_store + waiting.for_room > 0)
+                    .await,
+            );
+            self.room.clone().acquire_many_owned(size).await.ok()
+        };
+        let room = self.in_slot(async {
+            tokio::select! {
+                biased;
+                () = &mut end => None,
+                room = room => room,
+            }
+        });
+        let room = match room.await {
+            Some(Some(room)) => room,
+            Some(None) => return Finish::Done,
+            None => return Finish::GivenUp,
+        };
+        let outbox = self.clone();
+        tokio::spawn(async move {
+            outbox.unless_given_up(end).await;
+            drop(room);
+        });
+        Finish::Later
+    }
+
+    /// Runs an end that cannot leave its slot. Returns `None` if a shutdown has given it up.
+    pub(crate) async fn in_slot<T>(&self, end: impl Future<Output = T>) -> Option<T> {
+        self.in_slots.fetch_add(1, Relaxed);
+        let _counted = InSlot(&self.in_slots);
+        self.unless_given_up(end).await
+    }
+
+    /// Whether all ends that have left their slots are over.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.room.available_permits() == ROOM as usize
+    }
+
+    /// Waits for that. No end leaves its slot meanwhile.
+    pub(crate) async fn empty(&self) {
+        drop(self.room.acquire_many(ROOM).await);
+    }
+
+    /// During a shutdown, gives up the ends once they are all that the executor has, and their writes make no progress.
+    pub(crate) async fn give_up_when_stuck(&self, load: impl Fn() -> usize, before: impl Fn()) -> Infallible {
+        self.writes.advance();
+        let (mut progress, mut since) = (0, Instant::now());
+        loop {
+            sleep(CHECK).await;
+            let before_check = std::mem::replace(&mut progress, self.writes.progress.load(Relaxed));
+            if progress != before_check
+                || self.writes.waiting().total() == 0
+                || load() > self.in_slots.load(Relaxed)
+            {
+                since = Instant::now();
+            } else if since.elapsed() >= GRACE {
+                before();
+                self.give_up();
+                since = Instant::now();
+            }
+        }
+    }
+
+    /// Waits a moment for the ends that have left their slots. Each write that is dropped from now on is logged.
+    pub(crate) async fn last_chance(&self) {
+        self.writes.advance();
+        drop(timeout(LAST_CHANCE, self.empty()).await);
+        self.writes.is_giving_up.store(true, Relaxed);
+    }
+
+    /// Gives up all ends, also those that are yet to come. Their unsettled messages return to their queues.
+    pub(crate) async fn close(&self) {
+        self.is_closed.store(true, SeqCst);
+        self.give_up();
+        drop(timeout(LAST_CHANCE, self.empty()).await);
+    }
+
+    fn give_up(&self) {
+        self.writes.is_giving_up.store(true, Relaxed);
+        self.given_up.notify_waiters();
+    }
+
+    async fn unless_given_up<T>(&self, end: impl Future<Output = T>) -> Option<T> {
+        let given_up = self.given_up.notified();
+        let given_up = async {
+            if !self.is_closed.load(SeqCst) {
+                given_up.await;
+            }
+        };
+        tokio::select! {
+            biased;
+            outcome = end => Some(outcome),
+            () = given_up => None,
+        }
+    }
+}
+
+impl Drop for InSlot<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}

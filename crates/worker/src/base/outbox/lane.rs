@@ -1,0 +1,45 @@
+//! Lets the writes that wait for the same thing take turns.
+//!
+//! One of them goes after each pause, and each success lets two more go. So a server that refuses gets one attempt for each
+//! pause, however many writes wait, and one that has little room gets few attempts in vain.
+
+use std::sync::Mutex;
+
+use tokio::sync::Notify;
+
+use crate::base::backoff::Backoff;
+use crate::base::lock::lock;
+
+pub(super) struct Lane {
+    pauses: Mutex<Backoff>,
+    /// Held by the write that goes after the next pause.
+    next: tokio::sync::Mutex<()>,
+    woken: Notify,
+}
+
+impl Lane {
+    pub(super) fn new(pauses: Backoff) -> Self {
+        Lane { pauses: Mutex::new(pauses), next: tokio::sync::Mutex::new(()), woken: Notify::new() }
+    }
+
+    /// Waits until the caller may make an attempt.
+    pub(super) async fn turn(&self) {
+        let after_pause = async {
+            let _next = self.next.lock().await;
+            let pause = lock(&self.pauses).next();
+            tokio::time::sleep(pause).await;
+        };
+        tokio::select! {
+            biased;
+            () = self.woken.notified() => {}
+            () = after_pause => {}
+        }
+    }
+
+    /// Lets two writes go at once.
+    pub(super) fn advance(&self) {
+        lock(&self.pauses).reset();
+        self.woken.notify_one();
+        self.woken.notify_one();
+    }
+}

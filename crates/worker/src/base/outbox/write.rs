@@ -1,0 +1,58 @@
+//! What a write is, and why it has failed.
+
+use std::fmt;
+
+use celeriac_protocol::TaskHeaders;
+
+/// Something that the end of a task sends or stores.
+#[derive(Clone, Copy)]
+pub(crate) struct Write<'a> {
+    what: &'static str,
+    task: &'a TaskHeaders,
+    /// The name of a message's queue, or of what chooses that. `None` for the result store.
+    pub(super) queue: Option<&'a str>,
+}
+
+impl<'a> Write<'a> {
+    pub(crate) fn to_store(what: &'static str, task: &'a TaskHeaders) -> Self {
+        Write { what, task, queue: None }
+    }
+
+    pub(crate) fn to_queue(queue: &'a str, what: &'static str, task: &'a TaskHeaders) -> Self {
+        Write { what, task, queue: Some(queue) }
+    }
+}
+
+impl fmt::Display for Write<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the {} of {}[{}]", self.what, self.task.name(), self.task.id)
+    }
+}
+
+/// Why a write may succeed later.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// The server may take no write at all.
+    Outage,
+    /// The broker has no room for it, but may have some in other queues.
+    Full,
+}
+
+/// The error of a write.
+pub(crate) trait WriteError: fmt::Display {
+    /// `None` if the write can never succeed.
+    fn obstacle(&self) -> Option<Obstacle>;
+}
+
+impl WriteError for celeriac_results::Error {
+    fn obstacle(&self) -> Option<Obstacle> {
+        self.is_recoverable().then_some(Obstacle::Outage)
+    }
+}
+
+impl WriteError for celeriac_broker::Error {
+    fn obstacle(&self) -> Option<Obstacle> {
+        let is_full = matches!(self, Self::NotAccepted(_) | Self::Storage(_));
+        self.is_recoverable().then_some(if is_full { Obstacle::Full } else { Obstacle::Outage })
+    }
+}

@@ -1,0 +1,226 @@
+//! Repeats a write until its server takes it.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use celeriac_results::Retry;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::lane::Lane;
+use super::write::{Obstacle, Write, WriteError};
+use crate::base::backoff::Backoff;
+use crate::base::lock::lock;
+
+/// A write waits if it has no answer after this time.
+const SLOW: Duration = Duration::from_secs(2);
+/// The first and the longest pause between two attempts for the broker.
+const PAUSE: Duration = Duration::from_millis(250);
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// Late tasks fill the prefetch count during an outage, so each pause after it leaves the worker idle.
+const LONGEST_STORE_PAUSE: Duration = Duration::from_secs(2);
+/// How long Celery's client for Redis tries, before `result_backend_max_retries` applies.
+const CELERY_RETRIES: Duration = Duration::from_secs(20);
+
+/// The number of writes that wait.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Waiting {
+    pub(crate) for_store: usize,
+    pub(crate) for_broker: usize,
+    /// For room in the broker.
+    pub(crate) for_room: usize,
+}
+
+impl Waiting {
+    pub(crate) fn total(&self) -> usize {
+        self.for_store + self.for_broker + self.for_room
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Server {
+    Store,
+    Broker,
+}
+
+/// Writes that fail for reasons of their own must not hold up others, so each kind has a lane.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Kind {
+    Untried(Server),
+    Failed(Server),
+    Refused(String),
+}
+
+pub(crate) struct Writes {
+    /// Without it, a write fails when Celery's would.
+    pub(crate) holds: bool,
+    retry: Retry,
+    /// For each server, whether a first attempt has found an outage, and nothing has succeeded since.
+    has_outage: [AtomicBool; 2],
+    lanes: Mutex<HashMap<Kind, Weak<Lane>>>,
+    pub(super) waiting: watch::Sender<Waiting>,
+    /// The number of writes that have ended after a wait.
+    pub(super) progress: AtomicU64,
+    /// Whether a shutdown is the reason why writes are dropped.
+    pub(super) is_giving_up: AtomicBool,
+}
+
+/// A write from its first attempt to its end.
+struct Pending<'a> {
+    writes: &'a Writes,
+    write: Write<'a>,
+    counted_as: Option<Obstacle>,
+    has_ended: bool,
+}
+
+impl Writes {
+    pub(super) fn new(holds: bool, retry: Retry) -> Self {
+        Writes {
+            holds,
+            retry,
+            has_outage: Default::default(),
+            lanes: Mutex::default(),
+            waiting: watch::Sender::default(),
+            progress: AtomicU64::new(0),
+            is_giving_up: AtomicBool::new(false),
+        }
+    }
+
+    /// Makes attempts until one succeeds. Their argument is whether the write has waited.
+    ///
+    /// # Errors
+    /// When the write can never succeed, or the settings allow no further attempt.
+    pub(crate) async fn insist<T, E: WriteError, F: Future<Output = Result<T, E>>>(
+        &self,
+        write: Write<'_>,
+        mut attempt: impl FnMut(bool) -> F,
+    ) -> Result<T, E> {
+        let server = if write.queue.is_some() { Server::Broker } else { Server::Store };
+        let (has_outage, limit) = (&self.has_outage[server as usize], self.limit(server));
+        let mut pending = Pending { writes: self, write, counted_as: None, has_ended: false };
+        let (mut lane, mut retries, mut deadline) = (None, 0u32, None);
+        if self.holds && has_outage.load(Relaxed) {
+            pending.count_as(Some(Obstacle::Outage));
+            lane.insert(self.lane(Kind::Untried(server))).turn().await;
+        }
+        let answer = loop {
+            let mut asking = pin!(attempt(lane.is_some()));
+            let answer = match timeout(SLOW, &mut asking).await {
+                Ok(answer) => answer,
+                Err(_) => {
+                    pending.count_as(pending.counted_as.or(Some(Obstacle::Outage)));
+                    asking.await
+                }
+            };
+            let obstacle = answer.as_ref().err().and_then(E::obstacle);
+            if obstacle == Some(Obstacle::Outage) {
+                has_outage.fetch_or(retries == 0, Relaxed);
+            } else if has_outage.load(Relaxed) && has_outage.swap(false, Relaxed) {
+                self.advance();
+            }
+            let (Err(error), Some(obstacle)) = (&answer, obstacle) else { break answer };
+            let patience = if server == Server::Store { CELERY_RETRIES } else { Duration::ZERO };
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + patience);
+            let is_last = limit.is_some_and(|limit| retries >= limit);
+            if is_last && Instant::now() >= deadline {
+                break answer;
+            }
+            pending.count_as(Some(obstacle));
+            // A first attempt comes with each task, but a retry only after a pause or a success.
+            let count = self.waiting().total();
+            if retries > 0 || count == 1 {
+                tracing::warn!("Cannot write {write} yet ({count} waiting): {error}");
+            }
+            retries = retries.saturating_add(1);
+            let kind = match write.queue {
+                Some(queue) if obstacle == Obstacle::Full => Kind::Refused(queue.to_owned()),
+                _ => Kind::Failed(server),
+            };
+            let joined = self.lane(kind);
+            if let Some(left) = lane.replace(joined.clone())
+                && obstacle == Obstacle::Full
+                && !Arc::ptr_eq(&left, &joined)
+            {
+                // The broker answers, which is what the others there wait for.
+                left.advance();
+            }
+            match is_last {
+                true => drop(timeout_at(deadline, joined.turn()).await),
+                false => joined.turn().await,
+            }
+        };
+        lane.iter()
+            .filter(|_| answer.as_ref().err().and_then(E::obstacle).is_none())
+            .for_each(|lane| lane.advance());
+        pending.has_ended = true;
+        answer
+    }
+
+    pub(crate) fn waiting(&self) -> Waiting {
+        *self.waiting.borrow()
+    }
+
+    /// Lets some writes of each lane go at once.
+    pub(super) fn advance(&self) {
+        lock(&self.lanes).values().filter_map(Weak::upgrade).for_each(|lane| lane.advance());
+    }
+
+    /// The most retries. A producer makes those of Celery by itself.
+    fn limit(&self, server: Server) -> Option<u32> {
+        match server {
+            Server::Store if self.holds || self.retry.always => self.retry.limit,
+            _ => (!self.holds).then_some(0),
+        }
+    }
+
+    fn lane(&self, kind: Kind) -> Arc<Lane> {
+        let mut lanes = lock(&self.lanes);
+        lanes.get(&kind).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let lane = Arc::new(Lane::new(match kind {
+                Kind::Untried(Server::Store) | Kind::Failed(Server::Store) => {
+                    let first = self.retry.base.max(Duration::from_millis(1));
+                    Backoff::new(first, self.retry.max.min(LONGEST_STORE_PAUSE).max(first))
+                }
+                _ => Backoff::new(PAUSE, LONGEST_PAUSE),
+            }));
+            lanes.retain(|_, lane| lane.strong_count() > 0);
+            lanes.insert(kind, Arc::downgrade(&lane));
+            lane
+        })
+    }
+}
+
+impl Pending<'_> {
+    fn count_as(&mut self, new: Option<Obstacle>) {
+        let old = std::mem::replace(&mut self.counted_as, new);
+        if old == new {
+            return;
+        }
+        self.writes.waiting.send_modify(|waiting| {
+            for (obstacle, change) in [(old, -1), (new, 1)] {
+                let count = match obstacle {
+                    None => continue,
+                    Some(_) if self.write.queue.is_none() => &mut waiting.for_store,
+                    Some(Obstacle::Outage) => &mut waiting.for_broker,
+                    Some(Obstacle::Full) => &mut waiting.for_room,
+                };
+                *count = count.saturating_add_signed(change);
+            }
+        });
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if !self.has_ended && self.writes.is_giving_up.load(Relaxed) {
+            tracing::error!("The worker ends before it can write {}", self.write);
+        }
+        if self.has_ended && self.counted_as.is_some() {
+            self.writes.progress.fetch_add(1, Relaxed);
+        }
+        self.count_as(None);
+    }
+}
