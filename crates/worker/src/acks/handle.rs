@@ -13,7 +13,7 @@ use super::rerun::RerunReason;
 use super::session::{SEND_TIMEOUT, SessionAcks};
 use super::tags::DeliveryTags;
 use super::withheld::Withheld;
-use crate::dispatch::Ticket;
+use crate::dispatch::{Report, Ticket};
 
 /// The right to settle one delivery once. If it is dropped before that, the delivery goes back to its queue.
 pub(crate) struct AckHandle {
@@ -23,6 +23,8 @@ pub(crate) struct AckHandle {
     reports: Option<Arc<Reports>>,
     /// Closes when its acknowledgement is no longer [`Withheld`].
     released: Option<watch::Receiver<()>>,
+    /// The name of its queue, once its task has left its slot.
+    queue: Option<Arc<str>>,
 }
 
 enum Kind {
@@ -83,7 +85,7 @@ impl AckHandle {
     }
 
     fn new(kind: Kind) -> Self {
-        AckHandle { kind, ticket: Ticket::default(), reports: None, released: None }
+        AckHandle { kind, ticket: Ticket::default(), reports: None, released: None, queue: None }
     }
 
     /// Has its settlement and its end reported.
@@ -215,10 +217,23 @@ impl AckHandle {
         self.refuse(true);
     }
 
+    /// Frees the slot of its task, and its place in the prefetch count of this queue.
+    pub(crate) fn leave_slot(&mut self, queue: &Arc<str>) {
+        self.queue = Some(queue.clone());
+        let report = self.ticket.leave_slot();
+        self.report(report);
+    }
+
     fn report_settlement(&mut self) {
-        if let Some((reports, report)) = self.reports.as_ref().zip(self.ticket.settle()) {
-            reports.push(report);
-            self.reports.take_if(|_| !report.goes_on);
+        let report = self.ticket.settle();
+        self.report(report);
+    }
+
+    fn report(&mut self, report: Option<Report>) {
+        if let Some((reports, report)) = self.reports.as_ref().zip(report) {
+            let is_last = report.next.is_none();
+            reports.push(Report { queue: self.queue.clone(), ..report });
+            self.reports.take_if(|_| is_last);
         }
     }
 }
@@ -228,7 +243,7 @@ impl Drop for AckHandle {
         if let Kind::Session(tagged) = &mut self.kind {
             tagged.put_back();
         }
-        self.reports.iter().for_each(|reports| reports.push(self.ticket.end()));
+        self.report(Some(self.ticket.end()));
     }
 }
 

@@ -129,6 +129,8 @@ pub(crate) struct Facts {
     pub counts_deliveries: bool,
     /// Whether the app hears of each task that the executor gets, so that none of these may return.
     pub is_observed: bool,
+    /// Whether waiting writes keep further tasks from starting.
+    pub is_held_back: bool,
 }
 
 impl Facts {
@@ -150,6 +152,7 @@ impl Facts {
             exempts: true,
             counts_deliveries: false,
             is_observed: false,
+            is_held_back: false,
         }
     }
 }

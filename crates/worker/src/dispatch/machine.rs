@@ -205,15 +205,7 @@ impl<T: Task> Machine<T> {
             Input::Unsubscribed(id) => self.unsubscribed(id),
             Input::Received(task, eta) => self.receive(task, eta),
             Input::Repeated => self.pace.note_repeat(self.facts.now),
-            Input::Left(Report { ticket, goes_on }) => {
-                self.count(&ticket, -1);
-                self.link.settled += usize::from(goes_on && ticket.consumer >= self.link.first_consumer);
-                if goes_on {
-                    self.count(&Ticket { state: State::Acknowledged, ..ticket }, 1);
-                } else if ticket.state.is_with_executor() {
-                    self.progress = self.facts.now;
-                }
-            }
+            Input::Left(report) => self.left(report),
             Input::RateChanged(name, Some(rate)) => self.throttled.change(&name, &rate, self.facts.now),
             Input::RateChanged(name, None) => self.lift_rate(&name),
             Input::Joined => self.link.rotation.joined = Some(self.facts.now),
@@ -250,7 +242,8 @@ impl<T: Task> Machine<T> {
             let least = if has_claim { Duration::ZERO } else { TICK };
             now + (*eta - wall).to_std().unwrap_or_default().clamp(least, CLOCK_CHECK)
         });
-        let tick = (!self.is_idle() || self.pace.is_active()).then_some(now + TICK);
+        let tick =
+            (!self.is_idle() || self.facts.is_held_back || self.pace.is_active()).then_some(now + TICK);
         [eta, self.throttled.next_turn().filter(|_| self.room_for_turns() > 0), refill, poll, tick]
             .into_iter()
             .flatten()
@@ -280,6 +273,23 @@ impl<T: Task> Machine<T> {
         self.count(task.ticket(), 1);
         self.exempt(task.queue(), isize::from(state.is_exempt()) - isize::from(before.state.is_exempt()));
         task.show(state);
+    }
+
+    fn left(&mut self, Report { ticket, next, queue }: Report) {
+        let is_of_session = ticket.consumer >= self.link.first_consumer;
+        self.count(&ticket, -1);
+        self.link.settled += usize::from(next.is_some() && is_of_session);
+        if let Some(state) = next {
+            self.count(&Ticket { state, ..ticket }, 1);
+        }
+        if ticket.state.is_with_executor() && next != Some(State::Acknowledged) {
+            self.progress = self.facts.now;
+        }
+        if let Some(queue) = queue.filter(|_| is_of_session) {
+            let change =
+                isize::from(next == Some(State::Writing)) - isize::from(ticket.state == State::Writing);
+            self.exempt(&queue, change);
+        }
     }
 
     fn count(&mut self, ticket: &Ticket, change: isize) {

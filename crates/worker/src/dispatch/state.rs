@@ -1,7 +1,7 @@
 //! The states of a task, and how they are counted.
 
 use std::ops::Index;
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 /// Identifies a queue within a connection.
 pub(crate) type QueueId = u32;
@@ -36,14 +36,19 @@ pub(crate) enum State {
     Starting,
     /// The executor has it, and acknowledges it at its end.
     Running,
+    /// It has ended and left its slot. It is acknowledged when its writes are made.
+    Writing,
     /// It runs, and its message is settled.
     Acknowledged,
 }
 
+const EXEMPT: [State; 6] =
+    [State::Scheduled, State::Due, State::Unstored, State::Backlogged, State::Elsewhere, State::Writing];
+
 impl State {
     /// Whether it takes nothing from the prefetch count.
     pub(super) fn is_exempt(self) -> bool {
-        matches!(self, State::Scheduled | State::Due | State::Unstored | State::Backlogged | State::Elsewhere)
+        EXEMPT.contains(&self)
     }
 
     pub(super) fn is_with_executor(self) -> bool {
@@ -78,17 +83,20 @@ pub(crate) struct Ticket {
 }
 
 /// A task has left the state of this ticket.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Report {
-    pub(super) ticket: Ticket,
-    /// Whether the executor still has it.
-    pub goes_on: bool,
+    pub ticket: Ticket,
+    /// Its new state, if it still counts.
+    pub next: Option<State>,
+    /// The name of its queue, if either state is [`State::Writing`].
+    pub queue: Option<Arc<str>>,
 }
 
 impl Ticket {
     /// Its message is settled.
     pub(crate) fn settle(&mut self) -> Option<Report> {
-        let report = Report { ticket: *self, goes_on: self.state.is_with_executor() };
+        let report =
+            Report { next: self.state.is_with_executor().then_some(State::Acknowledged), ..self.end() };
         (std::mem::replace(&mut self.state, State::Acknowledged) != State::Acknowledged).then_some(report)
     }
 
@@ -96,9 +104,17 @@ impl Ticket {
         self.state == State::Acknowledged
     }
 
+    /// It has ended, but its writes wait. Only a message that is not settled still counts.
+    pub(crate) fn leave_slot(&mut self) -> Option<Report> {
+        let next = (self.state != State::Acknowledged).then_some(State::Writing);
+        let report = self.state.is_with_executor().then(|| Report { next, ..self.end() })?;
+        self.state = next.unwrap_or(self.state);
+        Some(report)
+    }
+
     /// The worker no longer has it.
     pub(crate) fn end(self) -> Report {
-        Report { ticket: self, goes_on: false }
+        Report { ticket: self, next: None, queue: None }
     }
 }
 
@@ -139,11 +155,7 @@ impl Tally {
     }
 
     pub(super) fn exempt(&self) -> usize {
-        self[State::Scheduled]
-            + self[State::Due]
-            + self[State::Unstored]
-            + self[State::Backlogged]
-            + self[State::Elsewhere]
+        EXEMPT.into_iter().map(|state| self[state]).sum()
     }
 
     /// Those that the prefetch count limits.

@@ -70,6 +70,11 @@ pub trait Executor: Send + Sync {
         info.policy.first_limit(true, true)
     }
 
+    /// Whether it must get no further request, because too many writes wait.
+    fn is_held_back(&self) -> bool {
+        false
+    }
+
     /// The number of requests that wait or run.
     fn load(&self) -> usize;
 

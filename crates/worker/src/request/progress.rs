@@ -103,7 +103,7 @@ impl Progress {
             State::Checking => "a check of its earlier runs",
             State::Elsewhere => "its end on another worker",
             State::Due | State::Ready | State::Starting | State::Running => "a free slot",
-            State::Acknowledged => return None,
+            State::Writing | State::Acknowledged => return None,
         })
     }
 

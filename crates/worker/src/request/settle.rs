@@ -23,6 +23,12 @@ impl Request {
         self.settle(Settlement::refusal(requeue))
     }
 
+    /// Says that its task has ended, and waits only for its writes. Other tasks get its slot and its place in the prefetch
+    /// count.
+    pub fn leave_slot(&mut self) {
+        self.ack.leave_slot(&self.info.origin.queue);
+    }
+
     /// Says that its message comes again like a new one. That is neither an end nor a sign of a death.
     pub(crate) fn forget(&mut self) {
         self.info.progress.acknowledged.store(true, Ordering::Relaxed);

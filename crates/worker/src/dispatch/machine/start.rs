@@ -40,7 +40,11 @@ impl<T: Task> Machine<T> {
     pub(super) fn slots(&self) -> usize {
         let waits_to_be_alone =
             self.waiting.checking.as_ref().is_some_and(|check| check.task.ticket().runs_alone);
-        if waits_to_be_alone || self.alone_until.is_some() { 0 } else { self.facts.slots }
+        if waits_to_be_alone || self.alone_until.is_some() || self.facts.is_held_back {
+            0
+        } else {
+            self.facts.slots
+        }
     }
 
     pub(super) fn free(&self) -> usize {
@@ -74,6 +78,7 @@ impl<T: Task> Machine<T> {
         let most = if self.facts.is_observed { depth.kept } else { depth.most };
         let is_store_next = self.link.store_is_due && self.link.is_stores_turn;
         while self.is_open()
+            && !self.facts.is_held_back
             && let Some((source, ticket)) = self.next(is_store_next)
         {
             let may_ask = || self.asked_until < now + QUESTION * (16 + 2 * self.facts.slots as u32);
