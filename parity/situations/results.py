@@ -24,7 +24,7 @@ WAITS = "celeriac waits until the backend is back; Celery gives up, and the resu
 def comes_back(site: Site) -> None:
     """The outage lasts longer than Celery's retries: it ends only for a worker that still waits then."""
     if site.kind == "celeriac":
-        logs("results wait for it")(site)
+        logs("Cannot write the result")(site)
         listener = socket.socket(socket.AF_UNIX)
         listener.bind(str(site.files / "redis.sock"))
         listener.listen()

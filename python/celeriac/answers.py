@@ -44,9 +44,9 @@ def doubt(since: int) -> tuple[bool, ...]:
     return (sends.may_be_lost(since),) if sends.last > since else ()
 
 
-def sent(answer: tuple[Any, ...]) -> tuple[Any, ...]:
-    """The same answer for a job whose result is not confirmed yet (`fast/deferred.py`)."""
-    return (*answer[:4], "sent", *answer[5:]) if answer[1] == "ok" else answer
+def sent(answer: tuple[Any, ...], value: bytes) -> tuple[Any, ...]:
+    """The same answer for a job whose result is not confirmed yet (`fast/deferred.py`). Its value outlasts this process."""
+    return (*answer[:4], "sent", answer[5], value, *answer[6:]) if answer[1] == "ok" else answer
 
 
 def stored(token: int) -> tuple[Any, ...]:

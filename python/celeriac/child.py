@@ -12,6 +12,7 @@ from celery.concurrency import prefork
 
 from . import fast, guards, limits, process, wire
 from .fast import tracers
+from .guards import confirms
 from .jobs import PAGE, Jobs
 from .messenger.live_stacks import REPORTER
 from .compat import policy
@@ -60,6 +61,7 @@ class Worker(billiard_pool.Worker):
 
     def on_loop_start(self, pid):
         guards.install(self.app, self.jobs.packets, self.jobs.page)
+        confirms.may_trail = True
         paths = fast.install(self.app, self.jobs.packets)
         self.jobs.deferred = fast.defer_results(self.app, paths, self.jobs.page)
         self.jobs.trim_when_idle(fast.find_heap(self.app))
@@ -72,7 +74,6 @@ class Worker(billiard_pool.Worker):
             exitcode = billiard_pool.EX_FAILURE if exc else billiard_pool.EX_OK
         try:
             self.say_goodbye(exitcode, exc)
-            guards.finish()
             self.on_exit(pid, exitcode)
             for stream in (sys.__stdout__, sys.__stderr__):
                 stream.flush()
@@ -88,6 +89,7 @@ class Worker(billiard_pool.Worker):
         try:
             jobs.flush()
             if not terminated:
+                confirms.catch_up(lambda: True)
                 jobs.confirm(wait=True)
                 jobs.flush()
             if not terminated and exc is None:

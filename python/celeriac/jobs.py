@@ -14,6 +14,7 @@ from billiard.compat import mem_rss
 from billiard.pool import EX_RECYCLE, READY, TASK
 
 from . import answers, guards, wire
+from .guards import confirms
 from .limits import BEGUN, HELD, MEASURES, RECALLED, RUNNING, SINCE, UNACKNOWLEDGED
 from .messenger.growth import Growth
 from .request import completed
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 HOLD = 5_000_000
 #: The longest wait for an acknowledgement, in nanoseconds. Only a messenger that is frozen or gone takes so long.
 ACK_TIMEOUT = 2_000_000_000
+#: After so many milliseconds without a job, the process waits for RabbitMQ's confirms.
+IDLE = 5
 #: Marks a job on the page that is too short to wait for its acknowledgement.
 NO_WAIT = 1 << 63
 #: The size of the page, and where the copy of the held answers starts.
@@ -99,7 +102,9 @@ class Jobs:
         if answer[1] != "ok":
             error = answers.exception(value[1] if returned else value)
             self.memory_error = error if isinstance(error, MemoryError) else None
-        self.answers.append(answers.sent(answer) if self.deferred and self.deferred.token == token else answer)
+        if self.deferred and self.deferred.token == token:
+            answer = answers.sent(answer, self.deferred.value)
+        self.answers.append(answer)
 
     def put(self, message: tuple[int, Any]) -> None:
         kind, arguments = message
@@ -113,6 +118,8 @@ class Jobs:
         is_due = self.confirm()
         while not (self.waiting and (job := self.take())):
             self.flush()
+            if confirms.trailing:
+                confirms.catch_up(lambda: not self.poll.poll(IDLE))
             if is_due and self.deferred:
                 try:
                     self.receive(wait=False)

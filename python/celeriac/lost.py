@@ -11,12 +11,11 @@ from types import SimpleNamespace
 
 from billiard.einfo import ExceptionInfo
 from celery import states
-from celery.app.task import Context, Task
+from celery.app.task import Task
 from celery.app.trace import task_has_custom
 from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
 from celery.utils.serialization import create_exception_cls
-from celery.utils.threads import LocalStack
 from celery.worker.request import Request
 from kombu.message import Message
 from kombu.serialization import prepare_accept_content
@@ -98,8 +97,8 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
     actions = Actions()
     given = request, body, content_type, content_encoding
     if kind == "unregistered":
-        task = SimpleNamespace(name=name, backend=worker.app.backend, request=Context(id=id), request_stack=LocalStack())
-        with guards.storing(task, task.request):
+        task = SimpleNamespace(name=name, backend=worker.app.backend)
+        with guards.storing(task, id):
             unregistered(worker, actions, name, *given)
         return actions.wanted
     # A broker that flags revoked tasks has any worker discard them.
@@ -109,7 +108,7 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
     is_recovered = kind == "lost" and not lost.task.acks_late and has_recovery(worker)
     holds = not (is_recovered or str(arguments.get("reason")).startswith("duplicate of "))
     try:
-        with guards.storing(lost.task, lost._context, holds), last_delivery(lost.task) if arguments.pop("is_last", False) else nullcontext():
+        with guards.storing(lost.task, id, holds), last_delivery(lost.task) if arguments.pop("is_last", False) else nullcontext():
             KINDS[kind](lost, **arguments)
     except Exception:
         # Celery acknowledges before it stores a failure: that stands when the result backend is away.

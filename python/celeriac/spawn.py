@@ -49,6 +49,7 @@ def known(worker, given, index, number):
         "parent": os.getpid(),
         "stacks": REPORTER.address,
         "checkpoints": worker.app.celeriac_checkpoints,
+        "writes": worker.app.celeriac_writes,
         "policy": policy.of(worker.app)._asdict(),
     }
     os.write(fd, wire.dumps(facts))
@@ -107,7 +108,7 @@ def main(sock, fd, *fds):
     REPORTER.address = facts["stacks"]
     app = application.of(facts["given"])
     sys.path.extend(entry for entry in facts["path"] if entry not in sys.path)
-    app.celeriac_checkpoints = facts["checkpoints"]
+    app.celeriac_checkpoints, app.celeriac_writes = facts["checkpoints"], facts["writes"]
     app.conf.update(facts["changes"])
     policy.adopt(app, facts["policy"])
     preloaded.before_steps()

@@ -2,132 +2,88 @@
 
 import threading
 import unittest
-from contextlib import ExitStack
-from functools import partial
+from collections import defaultdict
 from types import SimpleNamespace
 from unittest import mock
 from uuid import uuid4
 
-from celeriac import lost
-from celeriac.guards import backend, chords, drops, held, outage, reachability, repeats
+from celeriac.guards import backend, chords, ending, repeats
+from celeriac.main import writer
 from celery import Celery
-from celery.exceptions import BackendStoreError, WorkerLostError
-from celery.utils.serialization import get_pickleable_exception
-from redis import ReadOnlyError
+from celery.app.task import Context
+from celery.backends.cache import CacheBackend
+from celery.exceptions import WorkerLostError
+from redis import ResponseError
 
 
 class OperationalError(Exception):
     pass
 
 
-class Outage(unittest.TestCase):
+class Store(CacheBackend):
+    """It raises `fault` for each write."""
+
+    fault = None
+
+    def set(self, key, value, *args, **kwargs):
+        if Store.fault:
+            raise Store.fault
+        return super().set(key, value, *args, **kwargs)
+
+
+class Writes(unittest.TestCase):
     def setUp(self):
-        self.outage, self.logger, self.stored, self.is_up = outage.Outage(), mock.Mock(), {}, threading.Event()
-        self.outage.reset(mock.Mock())
-        self.backend = SimpleNamespace(get_task_meta=self.read)
-        task = mock.Mock(request=SimpleNamespace(id="id", args=(), kwargs={}))
-        context = ExitStack()
-        self.addCleanup(context.close)
-        context.enter_context(mock.patch.multiple(held, PAUSE=0, EXIT_TIMEOUT=100, get_logger=lambda _: self.logger))
-        context.enter_context(mock.patch.multiple(outage, OUTAGE=self.outage, MAX_WAIT=100, get_logger=mock.Mock()))
-        context.enter_context(mock.patch.object(backend, "OUTAGE", self.outage))
-        context.enter_context(held.as_current(task, task.request))
-        self.addCleanup(self.recover)
+        self.app = Celery(set_as_current=False)
+        self.app._get_backend = lambda: Store(self.app, backend="memory://")
+        self.store, self.id = self.app.backend, str(uuid4())
+        self.writer = writer.Writer(SimpleNamespace(app=self.app, runner=SimpleNamespace(name="prefork")), 0, 0)
+        backend.install(self.store)
+        self.addCleanup(setattr, Store, "fault", None)
 
-    def read(self, task_id, cache=False):
-        if not self.is_up.is_set():
-            raise ConnectionError
-        return {"status": self.stored.get(task_id, "PENDING")}
+    def end(self, fault, call):
+        """Returns the writes that wait."""
+        Store.fault = fault
+        with mock.patch.object(ending, "hand_over") as told, ending.of(self.app, "task", self.id):
+            call()
+        Store.fault = None
+        return told.call_args.args[-1] if told.called else []
 
-    def store(self, task_id, state):
-        def write(_, task_id, result, state):
-            self.read(task_id)
-            self.stored[task_id] = state
+    def test_a_result_waits_for_a_store_that_is_away_full_or_refuses_the_login(self):
+        texts = ("FATAL: password authentication failed", "sorry, too many clients already", "database is locked")
+        for fault in (ConnectionError(), ResponseError("used memory > 'maxmemory'"), *map(OperationalError, texts)):
+            self.id = str(uuid4())
+            (write,) = self.end(fault, lambda: self.store.mark_as_done(self.id, 5))
+            self.assertEqual(self.writer.answer(write)[::3], ("left", []))
+            self.assertEqual(self.store.get_result(self.id), 5)
 
-        backend.store_result(self.backend, partial(write, self.backend, task_id, None, state))
+    def test_a_write_that_can_never_succeed_fails_at_once(self):
+        for fault in (KeyError(), OperationalError("no such table: celery_taskmeta")):
+            self.assertRaises(type(fault), self.end, fault, lambda: self.store.mark_as_done(self.id, 5))
 
-    def recover(self):
-        self.is_up.set()
-        self.outage.held.finish()
+    def test_a_task_gets_the_error_of_its_own_state_but_not_that_of_its_start(self):
+        self.assertEqual(self.end(ConnectionError(), lambda: self.store.mark_as_started(self.id)), [])
+        with self.assertRaises(ConnectionError):
+            self.end(ConnectionError(), lambda: self.store.store_result(self.id, None, "PROGRESS"))
 
-    def test_a_call_is_repeated_while_the_store_is_away(self):
-        self.outage.lets_tasks_wait = True
-        wrapped = BackendStoreError("no retries are left")
-        wrapped.__cause__ = ConnectionError()
-        call = mock.Mock(side_effect=[wrapped, *[ConnectionError] * 50, "stored"])
-        self.assertEqual(self.outage.ask(self.backend, call), "stored")
+    def test_a_result_and_a_request_need_not_be_picklable(self):
+        result, request = defaultdict(lambda: 0, words=3), Context(id=self.id, span=threading.Lock(), parent_id="p")
+        (write,) = self.end(ConnectionError(), lambda: self.store.mark_as_done(self.id, result, request))
+        self.writer.answer(write)
+        meta = self.store.get_task_meta(self.id)
+        self.assertEqual((meta["result"], meta["parent_id"]), ({"words": 3}, "p"))
 
-    def test_tasks_wait_only_at_the_start_of_an_outage(self):
-        self.outage.lets_tasks_wait = True
-        call = mock.Mock(side_effect=ConnectionError)
-        with mock.patch.object(outage, "time", mock.Mock(monotonic=lambda: 50 * call.call_count)):
-            self.assertRaises(ConnectionError, self.outage.ask, self.backend, call)
-            self.assertEqual(call.call_count, 3)
-            self.assertRaises(ConnectionError, self.outage.ask, self.backend, call)
-            self.assertEqual(call.call_count, 4)
+    def test_a_waiting_retry_replaces_no_outcome(self):
+        (write,) = self.end(ConnectionError(), lambda: self.store.mark_as_retry(self.id, KeyError()))
+        self.store.mark_as_failure(self.id, ValueError())
+        self.writer.answer(write)
+        self.assertEqual(self.store.get_state(self.id), "FAILURE")
 
-    def test_a_task_gets_the_error_of_its_own_update_state(self):
-        with mock.patch.object(outage.time, "sleep", side_effect=AssertionError):
-            self.assertRaises(ConnectionError, self.store, "id", "PROGRESS")
-
-    def test_a_write_is_held_only_after_as_many_attempts_as_celery_makes(self):
-        call = mock.Mock(side_effect=[ConnectionError, ConnectionError, "stored"])
-        self.assertEqual(self.outage.write(self.backend, call, None), "stored")
-
-    def test_nothing_is_held_for_a_task_whose_message_would_be_dead_lettered(self):
-        outage.current()[0].configure_mock(acks_late=True, acks_on_failure=None, acks_on_failure_or_timeout=False)
-        self.assertRaises(ConnectionError, self.store, "id", "SUCCESS")
-
-    def test_held_states_are_stored_in_order_and_replace_no_final_one(self):
-        self.stored["retried"], counted = "FAILURE", []
-        for task_id, state in [("id", "STARTED"), ("id", "SUCCESS"), ("retried", "RETRY"), ("long", "STARTED")]:
-            self.store(task_id, state)
-        self.outage.write_once(self.backend, lambda: counted.append(self.stored.get("id")))
-        self.recover()
-        self.assertEqual(self.stored, {"id": "SUCCESS", "retried": "FAILURE", "long": "STARTED"})
-        self.assertEqual((counted, self.outage.held.bytes, self.outage.waiting), (["SUCCESS"], 0, 0))
-
-    def test_a_write_beyond_the_limit_fails_and_the_exit_names_lost_ones(self):
-        with mock.patch.multiple(held, MAX_WRITES=2, EXIT_TIMEOUT=0):
-            for state in ["STARTED"] * 5 + ["SUCCESS"]:
-                self.store("id", state)
-            self.assertRaises(ConnectionError, self.store, "other", "SUCCESS")
-            self.outage.held.finish()
-        self.logger.error.assert_called_once()
-
-    def test_a_write_that_a_readable_store_refuses_is_given_up(self):
-        self.is_up.set()
-        self.outage.write(self.backend, mock.Mock(side_effect=[*[ConnectionError] * 50, "stored"]), None)
-        self.recover()
-        self.logger.exception.assert_called_once()
-
-    def test_other_errors_and_those_in_a_transaction_fail_at_once(self):
-        self.outage.lets_tasks_wait = True
-        permanent = map(OperationalError, ("no such table: celery_taskmeta", "FATAL: password authentication failed"))
-        cases = [(error, None) for error in (KeyError(), *permanent)]
-        for error, connection in [*cases, (ConnectionError(), mock.Mock(in_atomic_block=True))]:
-            with mock.patch.object(reachability, "django_connection", return_value=connection):
-                call = mock.Mock(side_effect=[error, error, "stored"])
-                self.assertRaises(type(error), self.outage.ask, self.backend, call)
-                self.assertRaises(type(error), self.outage.write, self.backend, call, None)
-
-
-class Replica(unittest.TestCase):
-    def test_its_refusal_of_a_success_is_not_stored_as_a_failure(self):
-        refusal, healed = ReadOnlyError("You can't write against a read only replica."), mock.Mock()
-        self.assertRaises(ReadOnlyError, drops.store, None, mock.Mock(side_effect=refusal), "id", "SUCCESS", 1)
-        with self.assertRaises(drops.SuccessRefused) as in_child:
-            drops.store(None, healed, "id", "FAILURE", get_pickleable_exception(refusal))
-        in_main = lost.rebuilt(repr(in_child.exception))
-        self.assertRaises(drops.SuccessRefused, drops.store, None, healed, "id", "FAILURE", in_main)
-        healed.assert_not_called()
-
-    def test_the_same_error_of_a_task_is_stored(self):
-        class SuccessRefused(Exception):
-            pass
-
-        for error in (ReadOnlyError(), SuccessRefused()):
-            self.assertEqual(drops.store(None, lambda: "stored", "id", "FAILURE", error), "stored")
+    def test_only_a_write_that_a_working_store_keeps_dropping_is_given_up(self):
+        (write,) = self.end(ConnectionError(), lambda: self.store.mark_as_done(self.id, 5))
+        for fault, answer in ((ConnectionError(), "failed"), (OperationalError("disk is full"), "left")):
+            Store.fault = fault
+            with mock.patch.object(writer, "PAUSE", 0):
+                self.assertEqual(self.writer.answer(write)[0], answer)
 
 
 class Counter(unittest.TestCase):

@@ -5,6 +5,7 @@
 //! [`Message`]s. [`Events`] tells which processes have ended. Linux only, since it needs memfds and `/proc`.
 
 mod async_fd;
+mod batch;
 mod call;
 mod checkpoints;
 mod child;
@@ -26,6 +27,7 @@ pub(crate) mod stacks;
 mod start;
 pub(crate) mod stream;
 mod worker_page;
+pub(crate) mod writer;
 
 pub use call::{Body, Call, Job};
 pub use child::{Cancel, Child};

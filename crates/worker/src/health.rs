@@ -8,7 +8,7 @@
 //! | has a broker that cannot deliver (`broker_check.rs`) | yes | yes | no |
 //! | has writes that wait for the result store or the broker | yes | yes | no |
 //! | keeps dropping results | yes | yes | no |
-//! | has had its results refused for the liveness timeout, and a restart would lose nothing | yes | no | no |
+//! | has had its results refused for the liveness timeout, and runs no long task | yes | no | no |
 //! | consumes, however long its tasks take | yes | yes | yes |
 //! | has processes that do not respond (`pool_check.rs`) | yes | no | no |
 //! | shuts down | yes | yes | no |
@@ -143,15 +143,14 @@ impl Monitor {
         self.children.get()?.dropping_results()
     }
 
-    /// A restart reads a changed password, for example. Celery's worker would go on, so that restart must neither lose
-    /// the results that wait in memory nor kill a task.
+    /// A restart reads a changed password, for example, without which the waiting results only become more. Celery's worker
+    /// would go on, so that restart must kill no task.
     fn needs_restart(&self, consumer: &Consumer) -> bool {
         let has_long_task = || {
             let running = consumer.requests.at(Stage::Active);
             running.iter().filter_map(|info| info.progress.started()).any(|at| wall::now() - at >= LONG_TASK)
         };
         self.dropping_results().is_some_and(|refused_for| refused_for > self.liveness_timeout)
-            && !consumer.pool.backend.has_outage()
             && !has_long_task()
     }
 

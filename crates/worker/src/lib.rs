@@ -67,6 +67,7 @@ pub mod task;
 mod worker;
 
 pub use base::backoff::{Backoff, Reconnect};
+pub use base::outbox::{Obstacle, Outbox, Write, WriteError};
 pub use base::shutdown::{Shutdown, ShutdownHandle};
 pub use base::wall;
 #[doc(hidden)]

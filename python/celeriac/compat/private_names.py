@@ -25,16 +25,19 @@ WORKER = Feature("a worker", ("",), {
     "billiard.pool": "_do_exit _make_child_methods",
     "billiard.process": "_bootstrap",
     "celery._state": "_get_active_apps _get_current_app _set_task_join_will_block _task_stack",
-    "celery.app.base": "_tasks",
+    "celery.app.base": "_fixups _tasks",
     "celery.app.task": "_backend",
     "celery.app.trace": "__trace__ _loc _localized",
     "celery.apps.worker": "_custom_logging _isatty",
     "celery.backends.base": "__header__",
     "celery.bootsteps": "_debug _finalize_steps",
+    "celery.canvas": "_chain _chord",
     "celery.local": "_get_current_object",
     "celery.utils.dispatch.signal": "_connect_signal",
     "celery.worker.request": "_announce_cancelled _announce_revoked _context",
     "celery.worker.worker": "_conninfo",
+    "kombu.messaging": "_publish",
+    "kombu.resource": "_dirty",
     "kombu.serialization": "_decoders",
     "threading": "_is_owned _register_atexit",
 })  # fmt: skip
@@ -115,9 +118,6 @@ TESTING = Feature("a worker in a test", ("testing/",), {
 
 # A worker warns, and goes on without these.
 
-HELD_RESULTS = Feature("held results", ("guards/backend.py",), {
-    "celery.backends.base": "on_chord_part_return on_task_call save_group set_chord_size store_result",
-})  # fmt: skip
 CHORD_GUARD = Feature("the guard of chords", ("guards/backend.py", "guards/chords.py"), {
     "celery.backends.base": "chord_error_from_stack mark_as_done mark_as_failure",
     "celery.backends.redis": "_chord_zset",

@@ -13,7 +13,6 @@ from .. import limits, versions
 from ..compat import policy
 from ..compat.receivers import has_receivers_of_app
 from ..guards import repeats
-from ..guards.outage import OUTAGE
 from . import redis_states, sentry
 from .path import FastPath
 
@@ -45,7 +44,6 @@ class Rules:
             self.page[limits.MAY_DEFER]
             and self.paused_until < monotonic() < self.trusted_until
             and 0 <= monotonic_ns() - self.page[limits.SINCE] < MAX_RUN_TIME
-            and not OUTAGE.held.writes  # the result would overtake them
             and is_first_write(request)
             and not self.may_be_read_next(task)
             and redis_states.is_stock(self.backend, self.path)

@@ -7,14 +7,13 @@
 4. If the reply is lost or leaves work undone, `finish` first does that work in Celery's way.
 
 While the next task runs for long, or after it has crashed, the main process looks the result up instead
-(`crates/python/src/pool/look_up.rs`).
+(`crates/python/src/pool/look_up.rs`). The messenger has the value too, and stores it if the child dies.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator
-from functools import partial
 from time import monotonic, monotonic_ns
 from typing import Any, NamedTuple
 
@@ -26,9 +25,8 @@ from celery.app import trace
 
 from .. import answers, limits, wire
 from ..compat.patch import require_stock
-from ..guards import drops
-from ..guards.held import as_current
-from ..guards.outage import OUTAGE
+from ..guards import drops, ending
+from ..guards.ending import as_current
 from . import redis_chords, redis_script, redis_states, redis_values
 from .deferral_rules import Rules
 from .path import FastPath
@@ -64,8 +62,8 @@ class Deferred:
         self.pipeline: Pipeline[Write] = Pipeline(backend.client.connection_pool, self.on_reply)
         #: The writes that await their answers, each with the script's outcome, an error, or `None` for a lost reply.
         self.replied: deque[tuple[Write, Any]] = deque()
-        #: The job whose result was sent last.
-        self.token = 0
+        #: The job whose result was sent last, and its value.
+        self.token, self.value = 0, b""
         self.last_poll = 0.0
 
     def send(self, value: bytes, result: Any, request: Any) -> bool:
@@ -80,7 +78,7 @@ class Deferred:
         write = Write(self.page[limits.RUNNING], _task_stack.top, request, result, key)
         command = redis_script.command(key, value, backend.expires, REPLACES_NO_SUCCESS, part)
         if is_sent := self.pipeline.send(command, write):
-            self.token = write.token
+            self.token, self.value = write.token, value
         return is_sent
 
     def trust_connection(self) -> None:
@@ -147,7 +145,7 @@ class Deferred:
     def finish(self, write: Write, outcome: Any) -> Any:
         """Returns the job's second answer. An error of the store fails the task, as it would in the tracer."""
         try:
-            with as_current(write.task, write.request):
+            with ending.of(self.backend.app, write.task.name, write.request.id), as_current(write.task, write.request):
                 try:
                     self.do_the_rest(write, outcome)
                 except Exception as error:
@@ -160,7 +158,7 @@ class Deferred:
     def do_the_rest(self, write: Write, outcome: Any) -> None:
         request, result = write.request, write.result
         if outcome == STORED:  # the last part of a chord, which the script leaves uncounted
-            OUTAGE.write(self.backend, partial(self.complete_chord, request, result), result)
+            self.complete_chord(request, result)
         elif outcome is None and request.chord:  # the script may have counted it
             redis_chords.finish_unanswered_part(self.backend, request, result)
         else:
@@ -168,8 +166,11 @@ class Deferred:
 
     def complete_chord(self, request: Any, result: Any) -> None:
         """The main process may be doing the same."""
-        while not redis_chords.complete_chord(self.backend, request, result):
-            wire.sleep(0.01)
+        try:
+            while not redis_chords.complete_chord(self.backend, request, result):
+                wire.sleep(0.01)
+        except redis.RedisError:  # the guards keep the count for later
+            self.backend.on_chord_part_return(request, states.SUCCESS, result)
 
 
 def store_failure(task: Any, request: Any, error: Exception) -> Any:

@@ -14,7 +14,6 @@ from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
 from ..guards import drops, repeats
-from ..guards.outage import OUTAGE
 from . import redis_states
 from .local_lock import try_lock
 from .path import FastPath
@@ -51,14 +50,13 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, value: bytes, result
 
 
 def finish_unanswered_part(backend: Any, request: Any, result: Any) -> None:
-    def count() -> None:
-        part = part_of(backend, request, result)
-        # Counted again beside the last part, it would send the body a second time.
-        if part is None or backend.client.zscore(part.keys[0], part.value) is None:
-            backend.on_chord_part_return(request, SUCCESS, result)
-
     backend.store_result(request.id, result, SUCCESS, request=request)
-    OUTAGE.write(backend, count, None)
+    part = part_of(backend, request, result)
+    with suppress(redis.RedisError):  # the guards keep the count for later
+        # Counted again beside the last part, it would send the body a second time.
+        if part and backend.client.zscore(part.keys[0], part.value) is not None:
+            return
+    backend.on_chord_part_return(request, SUCCESS, result)
 
 
 def last_part_key(backend: Any, request: Any) -> bytes:

@@ -13,8 +13,7 @@ from celery.backends.redis import RedisBackend
 from celery.states import SUCCESS
 
 from ..compat.patch import replace
-from ..guards import drops
-from ..guards.outage import OUTAGE
+from ..guards import drops, ending
 from . import redis_chords, redis_states, redis_values
 from .deferred import Deferred
 from .path import FastPath
@@ -32,6 +31,9 @@ def install(backend: Any, path: FastPath) -> None:
         backend: Any, task_id: Any, result: Any, request: Any = None, store_result: Any = True, state: str = SUCCESS
     ) -> None:
         is_result = store_result and state == SUCCESS and type(request) is Context and not request.ignore_result
+        if (end := ending.CURRENT.get()) and (end.is_doubtful or end.writes):
+            end.confirm()
+            is_result = is_result and not end.writes  # it would overtake them
         # A task that calls this itself may read the result next. The frame in between is that of `replace`.
         is_of_tracer = is_result and sys._getframe(2).f_code.co_name == "trace_task"
         pending = deferred if is_of_tracer and deferred and deferred.backend is backend else None
@@ -57,8 +59,7 @@ def store_success(backend: Any, path: FastPath, task_id: Any, result: Any, reque
 
     An encoder may use the result up, so a `value` that exists is passed on.
     """
-    is_calm = not (OUTAGE.held.writes or OUTAGE.deadline)
-    if not (is_calm and BYPASSED.isdisjoint(backend.__dict__) and redis_states.may_use_script(backend, path)):
+    if not (BYPASSED.isdisjoint(backend.__dict__) and redis_states.may_use_script(backend, path)):
         return False
     if (value := value or redis_values.of_success(backend, task_id, result, request)) is None:
         return False

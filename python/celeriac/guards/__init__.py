@@ -4,22 +4,26 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
+from functools import wraps
 from typing import Any
 
 from celery.app import trace
 from celery.utils.log import worker_logger
 
 from .. import wire
-from ..compat import installed, policy
-from ..compat.private_names import HELD_RESULTS
-from . import backend, chords, errbacks, full, memory, outage, publishing, reachability, repeats
+from ..compat import policy
+from . import backend, chords, ending, errbacks, memory, publishing, reachability, repeats
+
+#: The app whose tasks this process runs. A later worker of the same process replaces it.
+served: Any = None
 
 
-def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
-    """Guards a process that runs tasks. With a `page`, a task's time limits pause during an outage."""
+def install(app: Any, messenger: wire.Packets | None, page: Any = None) -> None:
+    """Guards a process that runs tasks. With a `page`, the writes of a task's end do not count for its time limits."""
+    global served
+    served, ending.page = app, page
     publishing.install(messenger)
-    outage.OUTAGE.reset(messenger, page, holds=False)
     repeats.is_on = policy.of(app).skips_repeats
     follow_sentinel(app)
     follow_failover(app)
@@ -28,26 +32,35 @@ def install(app: Any, messenger: wire.Packets, page: Any = None) -> None:
     except Exception:  # the first task reports it
         return
     try:
-        full.install(app)
-        outage.OUTAGE.holds = guard_store(store)
+        guard_store(store)
     except Exception as error:  # a backend that is none of Celery's classes
         worker_logger.warning("Results are neither held during an outage nor counted only once: %r", error)
 
 
 def install_for_celery_pool(app: Any) -> None:
-    """Celery's own pool gets only the guards that are no cure. Its children have no messenger."""
+    """Celery's own pool calls the tracers by itself, and gets only the guards of writes."""
     publishing.install(None)
     backend.install(app.backend)
-    full.install(app)
+
+    def build_tracer(name: str, task: Any, *args: Any, **options: Any) -> Any:
+        tracer = build(name, task, *args, **options)
+
+        def trace_task(task_id: Any, *call: Any, **keywords: Any) -> Any:
+            with ending.of(task.app, name, task_id):
+                return tracer(task_id, *call, **keywords)
+
+        return tracer if options.get("eager") else trace_task
+
+    build = trace.build_tracer
+    if not hasattr(build, "celeriac_guards_writes"):
+        trace.build_tracer = wraps(build)(build_tracer)
+        trace.build_tracer.celeriac_guards_writes = True
 
 
-def guard_store(store: Any) -> bool:
-    """Wraps a result backend, and has its guards follow the policy. Returns whether they hold results for it."""
-    rules = policy.of(store.app)
+def guard_store(store: Any) -> None:
+    """Wraps a result backend, and has its guards follow the policy."""
     backend.install(store)
-    chords.follow(store.app, rules)
-    outage.OUTAGE.lets_tasks_wait = rules.tasks_wait_for_store
-    return rules.holds_results and reachability.can_be_asked(store) and not installed.lacks(HELD_RESULTS)
+    chords.follow(policy.of(store.app))
 
 
 def follow_sentinel(app: Any) -> None:
@@ -72,19 +85,13 @@ def has_server(app: Any, kind: str) -> bool:
 
 
 @contextmanager
-def storing(task: Any, request: Any, holds: bool = True) -> Iterator[None]:
+def storing(task: Any, task_id: Any, may_wait: bool = True) -> Iterator[None]:
     """Guards the main process while it stores the outcome of a task."""
     reachability.drop_closed_connections()
-    token = outage.SETTLED.set((task, request) if guard_store(task.backend) and holds else None)
-    try:
+    publishing.install(publishing.messenger)
+    guard_store(task.backend)
+    with ending.of(task.backend.app, task.name, task_id) if may_wait else nullcontext():
         yield
-    finally:
-        outage.SETTLED.reset(token)
-
-
-def finish() -> None:
-    """The process is about to exit."""
-    outage.OUTAGE.held.finish()
 
 
 def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
@@ -99,7 +106,15 @@ def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> A
     if errbacks.HEADER in request:
         body = repeats.decoded(*body)
         options = errbacks.tracer_options(name, request, *body[0][:2])
-    outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
+    # This is `ending.of`, without its calls.
+    token = ending.CURRENT.set(end := ending.Ending(served, name, task_id))
+    try:
+        outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
+    finally:
+        ending.CURRENT.reset(token)
+        if end.writes or end.channels:
+            end.finish()
+        end.is_over = True
     if outcome[0]:
         memory.release(outcome[1])
     return outcome

@@ -1,102 +1,123 @@
-"""The one wrapper around each method by which a task writes to the result store.
+"""The one wrapper around each method by which a task writes to the result store (`ending.py`).
 
-A write passes up to three guards, from the outside in. Each makes the call first, and acts only on its error.
-
-| guard | acts when |
-|---|---|
-| `outage.py` | the store is unreachable |
-| `full.py` | the store is the broker too, and is full |
-| `drops.py` | a replica refuses a state, or a result is not stored |
-
-A plain success in Redis needs none of them, unless its first attempt fails (`fast/redis_results.py`).
+A plain success in Redis does not pass it, unless its first attempt fails (`fast/redis_results.py`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import time
 from functools import partial
 from typing import Any
 
 from celery import states
-from kombu.exceptions import EncodeError
+from kombu.utils.url import parse_url
 
+from .. import versions
+from ..compat import policy
 from ..compat.patch import replace_once
-from . import chords, drops, full
-from .outage import OUTAGE, Call, has_current
-from .reachability import can_be_asked
+from ..messenger import writes
+from . import chords, drops, ending, publishing, reachability
+from .ending import Ending
 
-#: The states that the tracer stores. Any other comes from the task's own `update_state`.
-TRACERS_STATES = states.READY_STATES | {states.STARTED, states.RETRY}
+#: The states with which a run ends. Any other is `STARTED`, or comes from the task's own `update_state`.
+ENDS = states.READY_STATES | {states.RETRY}
+#: The methods that write, with the names of their arguments. The last four prepare a chord that a task sends.
+METHODS = {
+    "store_result": ("task_id", "result", "state", "traceback", "request"),
+    "on_chord_part_return": ("request", "state", "result"),
+    "add_to_chord": ("group_id", "result"),
+    "apply_chord": ("header_result_args", "body"),
+    "save_group": ("group_id", "result"),
+    "set_chord_size": ("group_id", "chord_size"),
+}
+#: With `celeriac_hold_results = True`, a task's own calls wait during so many seconds of an outage.
+MAX_WAIT = 10.0
+
+outage_began: float | None = None
 
 
 def install(backend: Any) -> None:
     chords.install(backend)  # it mends the library's own methods, so it lies beneath the guards
-    for name, guard in GUARDS.items():
-        if hasattr(backend, name):
-            wrap(type(backend), name, guard)
+    for name in filter(partial(hasattr, backend), METHODS):
+        guard(type(backend), name)
+    publishing.guard_end(type(backend), "mark_as_failure")
+
+    def on_task_call(*args: Any, **kwargs: Any) -> None:
+        """A green pool subscribes to the result of each call. Nobody waits for those of a task's end."""
+        if not ((end := ending.current()) and end.is_writing):
+            original(*args, **kwargs)
+
+    original = replace_once(type(backend), on_task_call)
 
 
-def wrap(cls: type, name: str, guard: Callable[[Any, partial[Any]], Any]) -> None:
-    """The guard gets the backend and the original call."""
-
+def guard(cls: type, name: str) -> None:
     def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
-        return guard(backend, partial(original, backend, *args, **kwargs))
+        arguments = dict(zip(METHODS[name], args), **kwargs)
+        call, state = partial(original, backend, *args, **kwargs), arguments.get("state")
+        if name == "store_result":
+            call = partial(drops.store, backend, call, arguments.get("task_id"), state)
+        if (end := ending.current()) is None:
+            return call()
+        if not (end.is_writing or state in ENDS):
+            return make_own(end, backend, call, state)
+        if end.is_doubtful:
+            end.confirm()
+        if not reachability.can_be_asked(backend):  # a result of `rpc://` is a message
+            return ending.writing(call)
+        arguments.pop("encoded", None)
+        return ending.writing(make_or_keep, end, backend, call, name, arguments)
 
     method.__name__ = name
     original = replace_once(cls, method)
 
 
-def store_result(backend: Any, call: partial[Any]) -> Any:
-    given: dict[str, Any] = dict(zip(("self", "task_id", "result", "state"), call.args), **call.keywords)
-    task_id, result, state = given.get("task_id"), given.get("result"), given.get("state")
-    write = partial(full.wait_for_room, backend, partial(drops.store, backend, call, task_id, state, result))
-    if not is_for_task(backend):
-        return write()
-    if state not in TRACERS_STATES:
-        # The task may retry on the error, which is safer than a result in memory.
-        return OUTAGE.ask(backend, write)
-    # Of a task's states that are not final, only the last one is held.
-    key = None if state in states.READY_STATES else str(task_id)
-    return OUTAGE.write(backend, write, result, partial(store_later, backend, write, given), key)
+def make_or_keep(end: Ending, backend: Any, call: partial[Any], name: str, arguments: dict[str, Any]) -> Any:
+    error = None
+    if not end.writes or reachability.is_in_transaction(backend):
+        try:
+            return ending.unhurried(call)
+        except Exception as failure:
+            # An ordered list would have the part twice if its first count has arrived.
+            is_listed = name == "on_chord_part_return" and not getattr(backend, "_chord_zset", True)
+            if not may_wait(end, backend, failure) or (is_listed and not versions.IS_5_7):
+                raise
+            error = failure
+    return end.add(writes.store_call(backend, end.name, name, arguments), error)
 
 
-def store_later(backend: Any, write: Call, given: dict[str, Any]) -> None:
-    """Stores a held state. Its tracer has ended, so this also fails a task whose result cannot be encoded."""
-    task_id, state = given.get("task_id"), given["state"]
-    is_final = state in states.READY_STATES
-    if not is_final and backend.get_task_meta(task_id, cache=False)["status"] in states.READY_STATES:
-        return  # a retry has ended on another worker meanwhile
-    try:
-        write()
-    except EncodeError as error:
-        if state != states.SUCCESS:
-            raise
-        backend.mark_as_failure(task_id, error, request=given.get("request"))
+def make_own(end: Ending, backend: Any, call: partial[Any], state: Any) -> Any:
+    """The task's end replaces `STARTED`. The task may retry on any other error, which is safer than a later write."""
+    global outage_began
+    while True:
+        try:
+            answer, outage_began = call(), None
+            return answer
+        except Exception as error:
+            if not may_wait(end, backend, error):
+                raise
+            if state == states.STARTED:
+                return None
+            outage_began = outage_began or time.monotonic()
+            if not policy.of(end.app).tasks_wait_for_store or time.monotonic() > outage_began + MAX_WAIT:
+                if reachability.is_full(error) and is_broker(backend):
+                    publishing.report_refusal(end, error)
+                raise
+        ending.unhurried(time.sleep, 1)
+        reachability.drop_closed_connections()
 
 
-def count_part(backend: Any, call: Call) -> Any:
-    write = partial(full.wait_for_room, backend, call)
-    if not is_for_task(backend):
-        return write()
-    # Only Redis counts the parts of a chord in a way that can be repeated.
-    is_repeatable = getattr(backend, "_chord_zset", False)
-    return OUTAGE.write(backend, write, None) if is_repeatable else OUTAGE.write_once(backend, write)
+def may_wait(end: Ending, backend: Any, error: Exception) -> bool:
+    """Without the cure, a write waits where Celery's worker would exit and lose no further task.
+
+    A transaction has ended with its connection, and only the task can leave it.
+    """
+    if reachability.is_in_transaction(backend):
+        return False
+    if end.holds():
+        return reachability.is_unreachable(error) or reachability.is_refused_for_now(error)
+    return reachability.is_from_replica(error) or (reachability.is_full(error) and is_broker(backend))
 
 
-def prepare_call(backend: Any, call: Call) -> Any:
-    """A task sends others, and cannot go on without this write."""
-    write = partial(full.wait_for_room, backend, call)
-    return OUTAGE.ask(backend, write) if OUTAGE.lets_tasks_wait and is_for_task(backend) else write()
-
-
-def is_for_task(backend: Any) -> bool:
-    return has_current() and can_be_asked(backend)
-
-
-GUARDS: dict[str, Callable[[Any, partial[Any]], Any]] = {
-    "store_result": store_result,
-    "on_chord_part_return": count_part,
-    "save_group": prepare_call,
-    "set_chord_size": prepare_call,
-    "on_task_call": prepare_call,
-}
+def is_broker(backend: Any) -> bool:
+    urls = (str(url).partition(";")[0] for url in (backend.url, backend.app.conf.broker_read_url))
+    return len({(parts["hostname"], parts["port"] or 6379) for parts in map(parse_url, urls)}) == 1

@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 import sys
 import time
+from contextlib import suppress
 from typing import Any
 
 from celery import states
@@ -26,7 +27,7 @@ from ..compat import installed
 from ..compat.patch import replace_once
 from ..compat.policy import Policy
 from ..compat.private_names import CHORD_GUARD
-from .outage import OUTAGE
+from . import ending
 from .repeats import is_random, mark_body
 
 #: The seconds between two looks at a claim.
@@ -53,12 +54,10 @@ def install(backend: Any) -> None:
             guard_django(django.DatabaseBackend, django.ChordCounter)
 
 
-def follow(app: Any, rules: Policy) -> None:
+def follow(rules: Policy) -> None:
     global counts_once, waits_for_claims
     counts_once = (rules.skips_repeats or rules.recovers) and not installed.lacks(CHORD_GUARD)
-    # With Celery's worker, a part returns after the visibility timeout, by which a usual claim has expired.
-    has_leases = any(kind in str(app.conf.broker_read_url) for kind in ("postgres", "redis", "sentinel", "sqs"))
-    waits_for_claims = has_leases and rules.returns_early
+    waits_for_claims = rules.returns_early or rules.recovers
 
 
 def guard_claims(cls: type) -> None:
@@ -67,13 +66,33 @@ def guard_claims(cls: type) -> None:
     def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
         # The main process counts a killed part, and must not wait.
         is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
-        if waits_for_claims and request.group and (request.delivery_info or {}).get("redelivered") and not is_killed:
-            has_waited = wait_for_claim(self.client, self.get_key_for_group(request.group, ".c"))
-            if has_waited:
-                mark_body(request, self.app)
+        is_back = waits_for_claims and (request.delivery_info or {}).get("redelivered") and not is_killed
+        end = ending.current()
+        if not (request.id and request.group):
+            return None
+        claim = self.get_key_for_group(request.group, ".c")
+        if (is_back or (end and end.is_repeated)) and wait_for_claim(self.client, claim):
+            mark_body(request, self.app)
+        if end and getattr(_task_stack.top, "acks_late", False):
+            request.chord = release_unless_sent(maybe_signature(request.chord, app=self.app), end, self.client, claim)
         return original(self, request, state, result, *args, **kwargs)
 
     original = replace_once(cls, on_chord_part_return)
+
+
+def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes) -> Any:
+    """Celery leaves the chord open without its claim, so a part that runs again sends a body that was still waiting."""
+
+    def delay(results: Any) -> None:
+        del body.delay
+        body.delay(results)
+        end.confirm()
+        if end.writes:
+            with suppress(Exception):  # Celery would fail the chord
+                client.delete(claim)
+
+    body.delay = delay
+    return body
 
 
 def wait_for_claim(client: Any, key: bytes) -> bool:
@@ -85,8 +104,7 @@ def wait_for_claim(client: Any, key: bytes) -> bool:
         elif time.monotonic() >= shortens_at:
             client.expire(key, SHORTENED_CLAIM)
             shortens_at = math.inf  # or several parts would keep it alive
-        with OUTAGE.pausing_time_limits():
-            time.sleep(PAUSE)
+        ending.unhurried(time.sleep, PAUSE)
     return holder is not None
 
 

@@ -1,4 +1,4 @@
-"""The one wrapper around the sending of a message. It notes whether the broker has confirmed it."""
+"""The one wrapper around the sending of a message. One that belongs to a task's end waits if it fails (`ending.py`)."""
 
 from __future__ import annotations
 
@@ -6,12 +6,22 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from amqp.exceptions import FrameError, FrameSyntaxError
+from celery import canvas
+from celery.app.task import Task
+from celery.exceptions import Reject
 from kombu import Producer
 
-from .. import wire
+from .. import versions, wire
 from ..compat.patch import replace_once
-from ..messenger import sends
-from . import full
+from ..messenger import sends, writes
+from . import confirms, ending, reachability
+from .ending import Ending
+
+#: The places of the headers and of the properties among the arguments of `Producer._publish`.
+HEADERS, PROPERTIES = 4, 5
+#: The arguments after so many ask kombu for further attempts.
+ONE_ATTEMPT = 13
 
 #: Where this process reports. A later worker of the same process replaces it.
 messenger: wire.Packets | None = None
@@ -22,29 +32,116 @@ def install(packets: wire.Packets | None) -> None:
     messenger = packets
 
     def publish(producer: Any, *args: Any, **kwargs: Any) -> Any:
-        fields = fields_of_task(args, kwargs)
-        if fields.get("retries"):
-            announce_retry(fields["id"], fields.get("eta"))
-        return full.wait_for_room(producer, partial(send, producer, args, kwargs, fields))
+        for fields in (kwargs.get("headers"), *args[:1]):  # protocol 1 has them in the body
+            if isinstance(fields, dict) and fields.get("retries") and "task" in fields:
+                announce_retry(fields.get("id"), fields.get("eta"))
+        return original_publish(producer, *args, **kwargs)
 
-    def send(producer: Any, args: tuple[Any, ...], kwargs: dict[str, Any], fields: dict[str, Any]) -> Any:
+    def _publish(producer: Any, *arguments: Any) -> Any:
+        end = ending.current()
         try:
-            answer = original(producer, *args, **kwargs)
-            sends.note((connection := producer.connection) is not None and sends.are_confirmed(connection), fields)
-        except BaseException:
-            sends.note_failure(fields)
+            if end and end.is_writing:
+                return send_or_keep(end, producer, partial(original, producer), arguments[:ONE_ATTEMPT])
+            return send(end, producer, partial(original, producer), arguments)
+        except BaseException as error:
+            sends.note_failure(arguments[HEADERS])
+            if end and not end.is_writing and reachability.is_refused_for_now(error):
+                report_refusal(end, error)
             raise
-        return answer
 
-    original = replace_once(Producer, publish)
+    original_publish, original = replace_once(Producer, publish), replace_once(Producer, _publish)
+    for name in ("retry", "replace"):
+        guard_end(Task, name)
+    for cls in (canvas.Signature, canvas._chain, canvas.group, canvas._chord):
+        guard_links(cls)
 
 
-def fields_of_task(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-    """The headers, or the body in protocol 1. Other messages have none."""
-    for fields in (kwargs.get("headers"), *args[:1]):
-        if isinstance(fields, dict) and "id" in fields and "task" in fields:
-            return fields
-    return {}
+def guard_end(cls: type, name: str) -> None:
+    """All that this method writes belongs to the end of the current task."""
+
+    def method(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return ending.writing(original, *args, **kwargs)
+        except Reject as reject:
+            # Before 5.7, Celery stores nothing about a task whose retry can never be sent.
+            end = ending.current()
+            if name == "retry" and isinstance(reject.reason, Exception) and end and end.holds() and not versions.IS_5_7:
+                raise reject.reason from None
+            raise
+
+    method.__name__ = name
+    original = replace_once(cls, method)
+
+
+def guard_links(cls: type) -> None:
+    """The tracer passes the parent's id when it calls a link or the next step. `chord_unlock` calls only a body."""
+
+    def apply_async(*args: Any, **options: Any) -> Any:
+        end = ending.current()
+        if end and (options.get("parent_id") == end.id or end.name == "celery.chord_unlock"):
+            return ending.writing(original, *args, **options)
+        return original(*args, **options)
+
+    original = replace_once(cls, apply_async)
+
+
+def send(end: Ending | None, producer: Any, publish: Any, arguments: tuple[Any, ...]) -> Any:
+    # Events and commands have no such id, and nobody sends them again.
+    if "correlation_id" in arguments[PROPERTIES] and (channel := confirms.of(end, producer, arguments)):
+        answer, is_confirmed = channel.send(end, publish, arguments[:ONE_ATTEMPT]), True
+    else:
+        answer = publish(*arguments)
+        is_confirmed = (connection := producer.connection) is not None and sends.are_confirmed(connection)
+    sends.note(is_confirmed, arguments[HEADERS])
+    return answer
+
+
+def send_or_keep(end: Ending, producer: Any, publish: Any, arguments: tuple[Any, ...]) -> Any:
+    error, connection = None, producer.connection
+    if connection is None or not is_of_app(end.app, connection):
+        return send(end, producer, publish, arguments)
+    if not end.writes:
+        has_connected = False
+        try:
+            if end.holds() and not connection.connected:  # kombu's own attempts would keep the slot
+                ending.unhurried(reachability.connect, connection)
+            has_connected = bool(producer.channel)
+            return ending.unhurried(send, end, producer, publish, arguments)
+        except Exception as failure:
+            if not may_wait(end, connection, failure, has_connected):
+                raise
+            error = failure
+        if not isinstance(error, confirms.Blocked):
+            with suppress(Exception):
+                connection.collect()
+            producer.revive(connection)
+    sends.note(True, arguments[HEADERS])  # its task is not settled before it is
+    return end.add(writes.message(arguments), error)
+
+
+def is_of_app(app: Any, connection: Any) -> bool:
+    """A call may name a connection to another broker."""
+    own = app.pool.connection
+    return connection in app.pool._dirty or (connection.alt, connection.as_uri()) == (own.alt, own.as_uri())
+
+
+def may_wait(end: Ending, connection: Any, error: Exception, has_connected: bool) -> bool:
+    """Without the cure, a message waits where Celery's worker would exit and lose no further task."""
+    if reachability.is_full(error) or reachability.is_from_replica(error):
+        return True
+    is_lost = isinstance(error, connection.connection_errors) and not isinstance(error, (FrameError, FrameSyntaxError))
+    is_refused = reachability.is_refused_for_now(error) or reachability.is_moved(error)
+    return end.holds() and (is_lost or is_refused or not has_connected)
+
+
+def report_refusal(end: Ending, error: Any) -> None:
+    """The task gets the error, and the worker is not ready until the broker takes messages again.
+
+    Celery's worker exits when Redis is full, so its other tasks stay queued. Here none starts meanwhile.
+    """
+    if (is_full := reachability.is_full(error)) or end.holds():
+        probe = writes.Write(writes.BLOCKING_PROBE if is_full else writes.PROBE)
+        writes.hand_over(end.app, end.name, end.id, [probe])
 
 
 def announce_retry(task_id: Any, eta: Any) -> None:

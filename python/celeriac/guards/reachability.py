@@ -1,9 +1,10 @@
-"""Tells an outage of the result store from its other errors."""
+"""Tells the outage of a server from its other errors."""
 
 from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from operator import attrgetter
 from typing import Any
@@ -34,8 +35,17 @@ REPLICA = re.compile(
 )
 #: How a node of a Redis Cluster refuses a key. It may have been the primary, or may never have had the key.
 MOVED = re.compile(r"^MovedError|^(ResponseError|ExecAbortError): .*\bMOVED ")
-#: How Redis says that it takes no writes from anybody at the moment.
-OVERLOADED = re.compile(r"maxmemory|\b(MISCONF|NOREPLICAS|BUSY) ")
+#: How a server says that it has no room for a write or a connection, or takes no writes from anybody at the moment.
+OVERLOADED = re.compile(
+    r"maxmemory|\b(MISCONF|NOREPLICAS|BUSY) |^MessageNacked|(?i:too many (clients|connections)|connection limit)"
+    r"|remaining connection slots|max number of clients|database is locked|(disk|') is full|No space left"
+    r"|^(DiskFull|OutOfMemory|ResourceExhausted|ServiceUnavailable)|\((RequestThrottled|Throttling)"
+)
+#: How it refuses a login: Redis, RabbitMQ, PostgreSQL, MySQL and the clouds.
+LOGIN = re.compile(
+    r"^AuthenticationError|WRONGPASS|NOAUTH|Login was refused|authentication failed|no password supplied|pg_hba"
+    r"|not permitted to log in|Access denied for user .*using password|^Unauthenticated|\(ExpiredToken"
+)
 
 
 def can_be_asked(backend: Any) -> bool:
@@ -69,15 +79,20 @@ def is_overloaded(error: BaseException) -> bool:
     return any(map(OVERLOADED.search, answers_in(error)))
 
 
+def is_full(error: BaseException) -> bool:
+    """Only Redis refuses its consumers too when it is full."""
+    return any("maxmemory" in answer for answer in answers_in(error))
+
+
+def is_refused_for_now(error: BaseException) -> bool:
+    """The refusal is not about the write, so the same one may succeed later."""
+    return is_overloaded(error) or any(map(LOGIN.search, answers_in(error)))
+
+
 def answers_in(error: BaseException) -> list[str]:
     """Each is a class and the server's words, without the data that SQLAlchemy and redis-py's pipelines quote."""
     errors = [getattr(one, "orig", one) for one in (error, error.__cause__) if one is not None]
     return [f"{type(one).__name__}: {str(one).rpartition('of pipeline caused error: ')[2]}" for one in errors]
-
-
-def is_outage(backend: Any, error: BaseException) -> bool:
-    """A transaction has ended with its connection, and only the task can leave it."""
-    return is_unreachable(error) and not is_in_transaction(backend)
 
 
 def is_in_transaction(backend: Any) -> bool:
@@ -100,13 +115,19 @@ def drop_closed_connections() -> None:
                     connection.close()
 
 
-def leave_database(backend: Any) -> None:
-    """Closes the connections that an SQL backend keeps. `failover.py` replaces those to Redis."""
+def on_primary(backend: Any, call: Callable[[], Any]) -> Any:
+    """Repeats a write that a replica has refused, on a new connection. `failover.py` replaces those to Redis."""
+    try:
+        return call()
+    except Exception as error:
+        if not (is_from_replica(error) or is_moved(error)) or is_in_transaction(backend):
+            raise
     with suppress(Exception):  # the next write reports it
         if connection := django_connection(backend):
             connection.close()
         elif hasattr(backend, "ResultSession"):
             backend.ResultSession().get_bind().dispose()
+    return call()
 
 
 def can_read(backend: Any) -> bool:
@@ -118,3 +139,22 @@ def can_read(backend: Any) -> bool:
     except Exception as error:
         return is_moved(error) or not is_unreachable(error)
     return True
+
+
+def connect(connection: Any) -> None:
+    """Tries each of the broker's URLs once."""
+    connection.ensure_connection(max_retries=max(len(connection.alt) - 1, 0), interval_start=0, interval_step=0)
+
+
+def broker_fault(app: Any, writes: bool = False) -> Exception | None:
+    """Why the app cannot connect as its tasks do. With `writes`, a full Redis counts too."""
+    try:
+        with app.connection_for_write() as connection:
+            connect(connection)
+            channel = connection.default_channel
+            if writes and connection.transport.driver_type == "redis":
+                with channel.conn_or_acquire() as client:  # it changes nothing, and every user of a worker may do it
+                    client.zadd(channel.unacked_index_key, {"": 0}, xx=True)
+    except Exception as error:
+        return error
+    return None

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from functools import partial
 from typing import Any
 from uuid import UUID
 
@@ -16,9 +15,8 @@ from celery.canvas import maybe_signature
 from celery.utils.saferepr import saferepr
 
 from ..answers import StoredAsRevoked
-from ..messenger import sends
+from ..messenger import sends, worker_page
 from ..versions import ignores_result
-from .outage import OUTAGE
 from .reachability import can_be_asked
 
 #: The header of a chain's step or a chord's body that may have been sent before.
@@ -54,12 +52,11 @@ def is_random(task_id: Any) -> bool:
 
 
 def stored(task: Any, task_id: Any) -> dict[str, Any]:
-    """What the store has, or nothing if it cannot say. A task that stores results waits for a short outage."""
+    """What the store has, or nothing if it cannot say."""
     try:
-        if not can_be_asked(task.backend) or (task.ignore_result and OUTAGE.held.is_store_down):
+        if not can_be_asked(task.backend) or (task.ignore_result and worker_page.fields[worker_page.DROPS]):
             return {}
-        read = partial(task.backend.get_task_meta, task_id, cache=False)
-        meta: dict[str, Any] = read() if task.ignore_result else OUTAGE.ask(task.backend, read)
+        meta: dict[str, Any] = task.backend.get_task_meta(task_id, cache=False)
     except Exception:
         return {}
     return meta

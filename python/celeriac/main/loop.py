@@ -37,6 +37,7 @@ class Loop:
         shows_stacks = own_flag(worker.app, "celeriac_live_stacks", True)
         REPORTER.stop()  # it serves the newest worker
         REPORTER.address = self.link.options.get("stacks") if shows_stacks else None
+        worker.app.celeriac_writes = self.link.options.get("writes")
         worker.app.celeriac_checkpoints = self.link.options.get("checkpoints")
         self.requests.hooks.callback(setattr, worker.app, "celeriac_checkpoints", None)
 
@@ -46,7 +47,6 @@ class Loop:
             with coroutines.serving(self.worker.runner.wait_for):
                 end = self.serve() if self.set_up() else Exit(self.worker.exitcode)
         finally:
-            guards.finish()
             self.worker.runner.close()
             self.requests.processes.kill_all()
             REPORTER.stop()
@@ -69,15 +69,16 @@ class Loop:
             preloaded.before_pool()
             if worker.runner.uses_celery_pool:  # it forks at once, and its children inherit the handlers
                 self.take_process()
+                fetch_policy(worker.app, self.link)
             worker.runner.prepare_coroutines()
             thread_notes.log(worker)
             guards.follow_failover(worker.app)
             worker.runner.start(self.requests.processes)
             worker.consumer.update_strategies()
-            fetch_policy(worker.app, self.link)
-            guards.follow_sentinel(worker.app)
             if not worker.runner.uses_celery_pool:
+                fetch_policy(worker.app, self.link)
                 self.take_process()
+            guards.follow_sentinel(worker.app)
             self.link.send(("ready", self.report()))
         except Exception as error:
             worker_logger.critical("Unrecoverable error: %r", error, exc_info=True)

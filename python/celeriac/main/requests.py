@@ -8,15 +8,17 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Any, NamedTuple
 
+from billiard.context import ForkProcess
 from celery import signals
 from celery.utils.collections import AttributeDict
 from celery.utils.log import worker_logger
 from celery.worker.control import Panel
 
-from .. import logs, lost, messenger, statedb
+from .. import logs, lost, messenger, process, statedb, wire
 from ..beat.embedded import Beat
 from ..compat import policy
 from ..compat.own_settings import own_setting
+from ..guards.reachability import broker_fault
 from ..messenger import calls
 from ..messenger.carried import pack, unpack
 from ..messenger.link import Link
@@ -27,6 +29,7 @@ from ..report.worker import listened
 from ..steps.phases import Phases
 from ..system.processes import Processes
 from . import process_signals, revokes, serializer, state, verdict
+from .writer import Writer
 
 #: These have no number and get no answer.
 NOTIFICATIONS = ("log", "signal", "quiet", "task")
@@ -196,7 +199,26 @@ class Requests:
         return plain(ask_provider(provider))
 
     def on_serializer(self, fd: int) -> None:
-        serializer.start(self.worker, self.processes, fd)
+        self.serve(serializer.Serializer, fd)
+
+    def on_writer(self, fd: int) -> None:
+        self.serve(Writer, fd)
+
+    def serve(self, cls: Any, fd: int) -> None:
+        """Forks a process that serves the socket `fd` until it is closed."""
+        try:
+            target = cls(self.worker, fd, os.getpid())
+            pid = process.forked(ForkProcess(target=target, name=cls.__name__), self.processes.let_go)
+        finally:
+            wire.close(fd)
+        self.processes.watch(pid, lambda pid, status: None)
+
+    def on_connect(self) -> None:
+        """Celery's worker takes no task either before the app's own libraries have reached the broker."""
+        conf = self.worker.app.conf
+        is_needed = policy.of(self.worker.app).holds_results or conf.broker_write_url == conf.broker_read_url
+        if is_needed and (error := broker_fault(self.worker.app)):
+            raise error
 
     def on_revoked(self, path: str, ids: list[str]) -> None:
         statedb.keep(path, ids)

@@ -15,12 +15,14 @@ from celery.worker import state
 
 from .. import versions
 from ..compat.patch import require_stock
-from ..guards import held, reachability
+from ..guards import reachability
 
 #: The seconds after which the messenger's other requests get their turn.
 TURN = 0.1
 #: A store that can be read may refuse so many writes in a row. A replica may refuse any number.
 MAX_REFUSALS = 120
+#: The seconds between two questions to a store that is away.
+PAUSE = 1.0
 #: Celery 5.7 overwrites only these.
 NOT_BEGUN = (states.PENDING, states.RECEIVED, states.RETRY, states.REJECTED)
 
@@ -65,9 +67,9 @@ class Revokes:
         return True
 
     def wait_for_store(self) -> None:
-        sleep(held.PAUSE)
+        sleep(PAUSE)
         while not reachability.can_read(self.app.backend):
-            sleep(held.PAUSE)
+            sleep(PAUSE)
         if connection := reachability.django_connection(self.app.backend):
             connection.close()
 

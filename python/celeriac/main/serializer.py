@@ -1,7 +1,7 @@
 """The process that translates between the messenger's JSON and the app's serializers, such as `auth` and `pickle`.
 
 It handles remote control, events and gossip, checks the signatures of tasks, and reads arguments for keys.
-`crates/python/src/host/main_process/serializer.rs` is its other end.
+`crates/python/src/host/main_process/recode.rs` is its other end.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from decimal import Decimal
 from typing import Any, NoReturn
 from uuid import UUID
 
-from billiard.context import ForkProcess
 from celery.utils.saferepr import saferepr
 from kombu import compression
 from kombu.serialization import registry
@@ -26,7 +25,6 @@ from ..messenger import carried
 from ..messenger.bodies import Encoded, as_json, bounded, encoded, load
 from ..report.controls import own_commands
 from ..system import green
-from ..system.processes import Processes
 
 #: How many seconds a serializer may take for one message: further ones wait.
 LIMIT = 5.0
@@ -41,16 +39,6 @@ FOREIGN = "celeriac_foreign"
 #: Marks an argument that Rust cannot read (`crates/limits/src/keys/text.rs`).
 OBJECT = "__celeriac_object__"
 SCALARS = (type(None), bool, int, float, str, bytes, date, datetime, time, Decimal, UUID)
-
-
-def start(worker: Any, processes: Processes, fd: int) -> None:
-    """Forks the process, which serves the socket `fd` until it is closed."""
-    try:
-        target = Serializer(worker, fd, os.getpid())
-        pid = process.forked(ForkProcess(target=target, name="Serializer"), processes.let_go)
-    finally:
-        wire.close(fd)
-    processes.watch(pid, lambda pid, status: None)
 
 
 class TooSlow(BaseException):

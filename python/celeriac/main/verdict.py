@@ -17,7 +17,7 @@ from celery.utils.log import get_logger
 from kombu.exceptions import KombuError, OperationalError
 
 from .. import lost, versions
-from ..guards import guard_store, held, reachability
+from ..guards import ending, guard_store, reachability
 
 #: The action that says that the task has failed now.
 FAILED = ("ack",)
@@ -84,7 +84,7 @@ def confirm(worker: Any, name: str, task_id: str, call: tuple[Any, ...]) -> bool
     # The child may have a connection that this process cannot open now, and Celery would fail the chord.
     with worker.app.producer_or_acquire() as producer:
         producer.connection.default_channel  # noqa: B018
-    with held.as_current(task, context):
+    with ending.as_current(task, context):
         if not redis_chords.complete_chord(backend, context, backend.decode(last_part)[3]):
             raise BlockingIOError("the child is counting this part")
     return True

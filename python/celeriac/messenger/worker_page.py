@@ -17,8 +17,6 @@ DOUBTED = 0
 DROPS, DROPPED, DROPPED_TASK, REFUSED = 1, 2, 3, 4
 #: Whether the store has taken any result of this worker.
 HAS_STORED = 5
-#: When the broker was first and last found full, and whether tasks run all the same (`guards/full.py`).
-FULL_SINCE, FULL_SEEN, IS_DRAINING = 6, 7, 8
 
 #: Without a messenger, they are this process's own.
 fields = memoryview(bytearray(SIZE)).cast("Q")

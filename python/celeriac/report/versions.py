@@ -35,8 +35,6 @@ def optional_features(app: Any) -> Iterator[features.Feature]:
     yield from (features.LIVE_STACKS, features.TITLES)
     yield features.AIO  # a task may import it later
     rules = policy.of(app)
-    if rules.holds_results:
-        yield features.HELD_RESULTS
     if rules.skips_repeats or rules.recovers:
         yield features.CHORD_GUARD
     if rules.skips_repeats:

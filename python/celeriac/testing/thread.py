@@ -22,7 +22,6 @@ from kombu.asynchronous import hub
 from kombu.serialization import prepare_accept_content
 
 from ..compat import installed, private_names
-from ..guards.outage import OUTAGE
 from ..messenger import sockets
 from ..pools import ALIASES
 from . import memory
@@ -78,7 +77,7 @@ def tracing(worker: Any) -> Iterator[None]:
         # A suite may forbid `socket.socket`, which Celery's worker does not need for a broker in memory.
         for module in filter(None, (hub, sys.modules.get("celeriac.resumable.workers"))):
             _shared.enter_context(patch.object(module, "socket", _socket, create=True))
-        for undo in (memory.forget_tasks, OUTAGE.reset, gc.unfreeze):
+        for undo in (memory.forget_tasks, gc.unfreeze):
             _shared.callback(undo)
     WORKERS.append(worker)
     trace._localized[:] = tracer_state(worker)

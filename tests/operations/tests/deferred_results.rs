@@ -255,6 +255,24 @@ mod ci {
     use super::*;
 
     #[test]
+    fn a_result_that_redis_has_not_got_outlasts_the_crash_of_the_next_task() {
+        let project = project(false);
+        project.in_app("quick.delay(0)\nquick.apply_async([1], task_id='dropped')\ncrashing.delay()");
+        let mut is_dropped = false;
+        let drop_once = move |bytes: &[u8]| {
+            let has_result = String::from_utf8_lossy(bytes).contains(r#""task_id": "dropped""#);
+            Some(if has_result && !std::mem::replace(&mut is_dropped, true) {
+                Vec::new()
+            } else {
+                bytes.to_vec()
+            })
+        };
+        let (_worker, _network) =
+            worker(&project, Duration::ZERO, |network| network.edit_requests(drop_once));
+        assert_eq!(project.in_app("print(app.AsyncResult('dropped').get(timeout=100))"), "1");
+    }
+
+    #[test]
     fn results_and_parts_count_once_although_replies_are_lost() {
         let project = project(false);
         let ids = project.in_app(

@@ -64,3 +64,4 @@ mod titles;
 mod tls;
 mod unknown_tasks;
 mod values;
+mod waiting_writes;

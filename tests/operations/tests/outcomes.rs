@@ -91,16 +91,6 @@ fn the_outcomes_of_the_main_process_outlast_an_outage() {
 }
 
 #[test]
-fn a_process_that_is_killed_with_held_results_says_so() {
-    let (store, mut project) = (Redis::start(), Project::on_redis(APP));
-    project.backend = store.url(0);
-    let worker = project.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
-    store.kill();
-    project.in_app("send_without_store('proj.echo', args=[1])\nsend_without_store('hang', time_limit=1)");
-    worker.wait_for_line("the results that it held are lost", DEADLINE);
-}
-
-#[test]
 fn a_connection_that_djangos_database_has_closed_is_replaced() {
     let server = postgres();
     let database = server.fresh_django_database();

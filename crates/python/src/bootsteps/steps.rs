@@ -1,14 +1,15 @@
 //! The two steps of the worker that stand for the app's blueprints.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::Error;
 use celeriac_protocol::{Map, Value};
-use celeriac_worker::{Consumer, Shutdown, Step};
+use celeriac_worker::{Backoff, Consumer, Shutdown, Step};
 
 use super::calls::Calls;
-use crate::host::MainProcess;
+use crate::host::{HostError, MainProcess};
 
 /// `app.steps['worker']`. These steps start once and outlive connections.
 pub struct WorkerSteps {
@@ -113,6 +114,7 @@ impl Step for ConsumerSteps {
             // A task of the pool `solo` may block the main process, but must not delay the heartbeats.
             drop(self.main.steps("connected", &Map::new()));
         } else {
+            until_tasks_can_send(&self.main).await;
             start(&self.main, consumer, "connected", &Map::new()).await;
             self.was_ready = true;
             start(&self.main, consumer, "ready", &Map::new()).await;
@@ -124,6 +126,20 @@ impl Step for ConsumerSteps {
         if std::mem::take(&mut self.is_connected) {
             drop(self.main.steps("disconnected", &Map::new()));
         }
+    }
+}
+
+/// The app's libraries may refuse what this process accepts, such as a certificate.
+async fn until_tasks_can_send(main: &MainProcess) {
+    let mut pauses = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+    main.set_starting(true);
+    while let Err(HostError::Refused(error)) = main.connect().await {
+        let pause = pauses.next();
+        tracing::error!(
+            "Tasks cannot send, so the worker takes none: {error}. Trying again in {:.2} seconds...",
+            pause.as_secs_f64()
+        );
+        tokio::time::sleep(pause).await;
     }
 }
 

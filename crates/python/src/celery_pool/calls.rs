@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value};
-use celeriac_worker::{Outcome, Revocation, Settlement, Stage, TaskState};
+use celeriac_worker::{Outcome, RequestInfo, Revocation, Settlement, Stage, TaskState};
 
 use super::{CeleryPool, State};
 use crate::pool::{Token, Unfinished};
@@ -52,7 +52,12 @@ impl CeleryPool {
 
     fn acknowledged(&self, state: &mut State, token: Token, _: &Map) {
         let info = state.requests.info(token);
-        if info.is_some_and(|info| info.policy.is_ack_postponed && info.progress.stage() == Stage::Active) {
+        let waits = |info: &RequestInfo| {
+            let may_write =
+                self.parts.producer.keeps_failed() || self.main.writer().has_writes_of(&info.headers.id);
+            info.policy.is_ack_postponed || info.policy.acks_late && may_write
+        };
+        if info.is_some_and(|info| waits(&info) && info.progress.stage() == Stage::Active) {
             state.postponed.insert(token);
         } else {
             self.settle(state, token, Settlement::AckNow);
@@ -69,10 +74,7 @@ impl CeleryPool {
 
     fn finished(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
-        if state.postponed.remove(&token) {
-            self.settle(state, token, Settlement::AckNow);
-        }
-        let is_final = !state.requeued.remove(&token);
+        let (is_acknowledged, is_final) = (state.postponed.remove(&token), !state.requeued.remove(&token));
         let Some(held) = state.requests.remove(token) else { return };
         if held.request.info.progress.stage() != Stage::Active {
             return; // it goes back to its queue
@@ -84,16 +86,27 @@ impl CeleryPool {
             Some("revoked") => TaskState::Revoked,
             _ => TaskState::Failed,
         };
-        // Celery rejects a task whose retry it cannot send.
-        if matches!(counted_as, TaskState::Rejected) {
-            held.request.info.progress.doubt();
-        }
-        held.request.info.count(counted_as, &self.parts.counters);
-        if matches!(counted_as, TaskState::Failed) && is_final && self.parts.producer.keeps_failed() {
-            let exception = arguments.get("exception").and_then(Value::as_str).unwrap_or_default().to_owned();
-            let (parts, info) = (self.parts.clone(), held.request.info.clone());
-            self.before_idle(async move { _ = parts.keep_failed(&info, &exception, "").await });
-        }
+        let has_failed = matches!(counted_as, TaskState::Failed);
+        let exception = arguments.get("exception").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let (parts, settler) = (self.parts.clone(), self.settler.clone());
+        let writes = settler.writes_of(&held);
+        self.before_idle(async move {
+            let mut held = match writes {
+                Some(writes) => settler.after_writes(held, writes, has_failed).await?,
+                None => held,
+            };
+            let info = held.request.info.clone();
+            // Celery rejects a task whose retry it cannot send.
+            if matches!(counted_as, TaskState::Rejected) {
+                info.progress.doubt();
+            }
+            info.count(counted_as, &parts.counters);
+            let is_kept = !(has_failed && is_final) || parts.keep_failed(&info, &exception, "").await;
+            if is_acknowledged && is_kept {
+                held.request.end(Outcome::DecidedByCelery(Settlement::AckNow), &parts.events);
+            }
+            Some(())
+        });
     }
 
     /// Celery frees the slot then, and holds the message of a late task until the worker ends. With `solo` it reconnects

@@ -8,14 +8,14 @@
 //! | `calls` | answers what the main process asks |
 //! | `health` | answers the health checks |
 //! | `recode` | has the app's own serializers decode, encode, check and decompress messages |
-//! | `serializer` | talks to the process that runs the app's own serializers |
+//! | `subprocess` | talks to a process that runs the app's own serializers, or makes waiting writes |
 
 mod calls;
 mod driver;
 mod health;
 mod messages;
 mod recode;
-mod serializer;
+mod subprocess;
 
 use std::fs::File;
 use std::io::PipeWriter;
@@ -32,7 +32,7 @@ pub use self::calls::CallHandler;
 use self::calls::Handlers;
 use self::driver::Driver;
 pub use self::messages::{About, Action, Lost};
-use self::serializer::Serializer;
+pub(super) use self::subprocess::Subprocess;
 use super::call::Call;
 use super::checkpoints::Checkpoints;
 use super::child::{Child, PendingChild};
@@ -45,6 +45,7 @@ use super::process::{Owned, Process};
 use super::stacks::Stacks;
 use super::stream::{Receiver, Sender};
 use super::worker_page::WorkerPage;
+use super::writer;
 
 /// A handle of the main process. When the last one is dropped, the process is killed with its children.
 ///
@@ -69,6 +70,7 @@ pub(super) struct Connection {
     pub lifeline: PipeWriter,
     pub stacks: Stacks,
     pub checkpoints: Checkpoints,
+    pub writer: Arc<writer::Writer>,
     pub page: WorkerPage,
 }
 
@@ -88,8 +90,8 @@ pub(crate) trait PoolView: Send + Sync {
 
 struct Shared {
     link: Arc<Link>,
-    serializer: Serializer,
-    bulk_serializer: Serializer,
+    serializer: Subprocess,
+    bulk_serializer: Subprocess,
     process: Arc<Process>,
     handlers: Arc<Handlers>,
     has_ended: watch::Receiver<bool>,
@@ -100,15 +102,27 @@ struct Shared {
     keeps_unknown_tasks: AtomicBool,
     stacks: Stacks,
     checkpoints: Checkpoints,
+    writer: Arc<writer::Writer>,
     page: WorkerPage,
     _lifeline: PipeWriter,
 }
 
 impl MainProcess {
     pub(super) fn connected(connection: Connection, report: &Value) -> (Self, Events) {
-        let Connection { process, child, sender, receiver, calls, lifeline, stacks, checkpoints, page } =
-            connection;
+        let Connection {
+            process,
+            child,
+            sender,
+            receiver,
+            calls,
+            lifeline,
+            stacks,
+            checkpoints,
+            writer,
+            page,
+        } = connection;
         let (link, process) = (Arc::new(Link::new(sender)), Arc::new(process));
+        writer.connect(link.clone());
         let handlers = Arc::<Handlers>::default();
         let (reporter, events) = mpsc::unbounded_channel();
         let (ends, has_ended) = watch::channel(false);
@@ -120,8 +134,8 @@ impl MainProcess {
         });
         let pool = ["worker", "pool"].into_iter().try_fold(report, |value, key| value.as_map()?.get(key));
         let shared = Shared {
-            serializer: Serializer::new(link.clone()),
-            bulk_serializer: Serializer::new(link.clone()),
+            serializer: Subprocess::new(link.clone(), "serializer"),
+            bulk_serializer: Subprocess::new(link.clone(), "serializer"),
             link,
             process,
             handlers,
@@ -133,6 +147,7 @@ impl MainProcess {
             keeps_unknown_tasks: false.into(),
             stacks,
             checkpoints,
+            writer,
             page,
             _lifeline: lifeline,
         };
@@ -145,6 +160,10 @@ impl MainProcess {
 
     pub(crate) fn checkpoints(&self) -> &Checkpoints {
         &self.0.checkpoints
+    }
+
+    pub(crate) fn writer(&self) -> &Arc<writer::Writer> {
+        &self.0.writer
     }
 
     pub(crate) fn page(&self) -> &WorkerPage {
@@ -264,6 +283,11 @@ impl MainProcess {
         Ok(self.ask(|seq| messages::ended(seq, name, id)).await?.is_true())
     }
 
+    /// Connects to the broker as the app's tasks do.
+    pub(crate) async fn connect(&self) -> Result<(), HostError> {
+        self.ask(|seq| messages::plain("connect", seq)).await.map(drop)
+    }
+
     /// Stores tasks as revoked, and returns those that are left.
     pub(crate) async fn mark_revoked(&self, ids: &[String], is_late: bool) -> Result<Vec<String>, HostError> {
         let left = self.ask(|seq| messages::mark_revoked(seq, ids, is_late)).await?;
@@ -343,7 +367,7 @@ impl MainProcess {
 
     /// Like [`ping`](Self::ping), but the request is queued before the future is polled.
     pub(crate) fn barrier(&self) -> impl Future<Output = Result<(), HostError>> + use<> {
-        let answer = self.0.link.request(messages::ping);
+        let answer = self.0.link.request(|seq| messages::plain("ping", seq));
         async { answer.await.map(drop) }
     }
 

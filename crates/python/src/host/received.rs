@@ -27,6 +27,8 @@ pub(crate) struct Reply {
     pub answer: Answer,
     pub stage: Stage,
     pub sends: Sends,
+    /// The encoded result, while that is on its way to the store.
+    pub value: Option<Vec<u8>>,
 }
 
 /// A child replies twice if it does not wait for the result store (`python/celeriac/fast/deferred.py`).
@@ -117,7 +119,8 @@ impl Reply {
             traceback: traceback.to_owned(),
             rss: unsigned(rss)?,
         };
-        Some(Reply { answer, stage, sends })
+        let value = if let Some(Value::Bytes(value)) = rest.first() { Some(value.clone()) } else { None };
+        Some(Reply { answer, stage, sends, value })
     }
 }
 

@@ -23,6 +23,7 @@ use super::script::python_as_celery;
 use super::stacks::Stacks;
 use super::stream::{Receiver, split};
 use super::worker_page::WorkerPage;
+use super::writer;
 use crate::report::settings::policy;
 
 /// A main process that has set up its worker.
@@ -137,6 +138,8 @@ async fn greet(
     options.insert("stacks", address);
     let (checkpoints, address) = Checkpoints::listen();
     options.insert("checkpoints", address);
+    let (writer, address) = writer::Writer::listen().map_err(HostError::from)?;
+    options.insert("writes", address);
     let mut message = Writer::new();
     message.tuple(2).str("start").map(&options);
     let fds: [BorrowedFd<'_>; 3] = [their_calls.as_fd(), their_lifeline.as_fd(), page.as_fd()];
@@ -155,8 +158,18 @@ async fn greet(
     }
     let text = match answer.as_ref().map(|answer| (answer, parts(answer))) {
         Some((_, Some(("ready", [report])))) => {
-            let connection =
-                Connection { process, child, sender, receiver, calls, lifeline, stacks, checkpoints, page };
+            let connection = Connection {
+                process,
+                child,
+                sender,
+                receiver,
+                calls,
+                lifeline,
+                stacks,
+                checkpoints,
+                writer,
+                page,
+            };
             let (zygote, events) = MainProcess::connected(connection, report);
             return Ok(Started { zygote, events, report: report.clone() });
         }

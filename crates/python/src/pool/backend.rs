@@ -128,6 +128,6 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
     }
 
     fn has_outage(&self) -> bool {
-        self.main.children().iter().any(|(_, child)| child.reported().has_outage)
+        self.parts.outbox.waits_for_store()
     }
 }

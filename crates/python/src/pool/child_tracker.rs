@@ -115,12 +115,6 @@ impl ChildTracker {
                 child.pid()
             );
         }
-        if child.reported().has_outage {
-            let name = self.kind.process_name(id);
-            tracing::error!(
-                "Process '{name}' has ended before the result store is back: the results that it held are lost"
-            );
-        }
         for token in unreported {
             let Some(held) = state.requests.get(token) else { continue };
             let info = &held.request.info;
@@ -136,12 +130,18 @@ impl ChildTracker {
             }
         }
         if !state.is_closed {
+            for (_, (_, info, value)) in state.unconfirmed.values.extract_if(|_, (child, ..)| *child == id) {
+                self.settler.restore(&info, value);
+            }
             self.lost(state, lost, status);
         }
     }
 
     fn answered(&self, state: &mut State, id: ChildId, reply: Reply) {
-        let Reply { answer, stage, sends } = reply;
+        let Reply { answer, stage, sends, value } = reply;
+        if stage != Stage::ResultSent && !state.unconfirmed.values.is_empty() {
+            state.unconfirmed.values.remove(&answer.token);
+        }
         if state.unconfirmed.contains(answer.token) || stage == Stage::ResultStored {
             if let Some((held, answer)) = state.unconfirmed.answered(answer, stage) {
                 if sends == Sends::Unconfirmed {
@@ -176,6 +176,7 @@ impl ChildTracker {
             Sends::Nothing if stage == Stage::ResultSent && held.request.info.headers.group.is_some() => {}
             Sends::Nothing => held.request.info.progress.sent_nothing(),
         }
+        state.unconfirmed.values.extend(value.map(|value| (token, (id, held.request.info.clone(), value))));
         match stage {
             Stage::ResultSent => state.unconfirmed.insert(id, held, answer),
             Stage::Final | Stage::ResultStored => self.settle(held, answer),
@@ -183,7 +184,18 @@ impl ChildTracker {
     }
 
     /// Settles a request by the last answer of its child.
-    pub fn settle(&self, mut held: HeldRequest, answer: Answer) {
+    pub fn settle(&self, held: HeldRequest, answer: Answer) {
+        let Some(writes) = self.settler.writes_of(&held) else { return self.settle_written(held, answer) };
+        let tracker = self.clone();
+        tokio::spawn(async move {
+            let has_failed = answer.state == AnswerState::Failure;
+            if let Some(held) = tracker.settler.after_writes(held, writes, has_failed).await {
+                tracker.settle_written(held, answer);
+            }
+        });
+    }
+
+    fn settle_written(&self, mut held: HeldRequest, answer: Answer) {
         match self.interrupts.interrupted(&held, &answer).or_else(|| Unfinished::of(&answer)) {
             Some(why) => {
                 if let Unfinished::Revoked(revocation) = &why {

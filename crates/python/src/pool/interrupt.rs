@@ -92,8 +92,6 @@ use crate::report::FloatLimits;
 const RETRY: Duration = Duration::from_millis(5);
 /// How long a greenlet has to answer before each signal. An exception where it waits is safer than one at any line.
 const GRACE: Duration = Duration::from_millis(500);
-/// The start of a job that waits for the result store (`python/celeriac/guards/outage.py`).
-const PAUSED: u64 = 1 << 63;
 /// The finding that says where a job was.
 const STACK: &str = "stack";
 
@@ -305,11 +303,8 @@ fn cancel_coroutine(
     is_sent
 }
 
-/// How long a job may still run, if it has not reached its limit.
+/// How long a job may still run, if it has not reached its limit. Its start lies ahead while it makes the writes of its end.
 fn remaining(limit: Duration, running: Running) -> Option<Duration> {
-    if running.since == PAUSED {
-        return Some(RETRY);
-    }
     let now = clock_gettime(ClockId::Monotonic);
     let now = Duration::new(now.tv_sec.unsigned_abs(), u32::try_from(now.tv_nsec).unwrap_or_default());
     let age = now.saturating_sub(Duration::from_nanos(running.since));

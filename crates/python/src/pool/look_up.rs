@@ -4,7 +4,7 @@
 //! |---|---|
 //! | is idle, or runs short jobs | its second answer |
 //! | runs a long job | the main process finds the result in the store, or else the second answer after that job |
-//! | has died | the main process finds the result |
+//! | has died | the main process finds the result, which the messenger stores once more |
 //!
 //! A missing result proves nothing, because its caller may have forgotten it, so the task counts as succeeded. Only a chord
 //! shows that a write has not arrived. Its part is then lost with the child, or the chord would wait for ever.
@@ -59,11 +59,7 @@ pub async fn look_up_overdue(
 /// A child that runs no job waits for the store itself, and the main process would only wait with it.
 fn next_overdue(state: &mut State) -> Option<(Token, HeldRequest)> {
     let (State { unconfirmed, processes, .. }, now) = (state, Instant::now());
-    let cannot_answer = |id| {
-        processes
-            .get(id)
-            .is_none_or(|child| !child.reported().has_outage && !processes.running(id).is_empty())
-    };
+    let cannot_answer = |id| processes.get(id).is_none() || !processes.running(id).is_empty();
     let overdue =
         unconfirmed.tasks.iter_mut().filter(|(_, task)| task.due <= now && cannot_answer(task.child));
     let (token, task) = overdue.min_by_key(|(token, task)| (task.due, **token))?;
@@ -79,6 +75,9 @@ fn conclude(
 ) {
     let Some(mut task) = state.unconfirmed.tasks.remove(&token) else { return };
     let has_died = state.processes.get(task.child).is_none();
+    if matches!(is_stored, Ok(Some(true))) {
+        state.unconfirmed.values.remove(&token);
+    }
     match is_stored {
         _ if task.is_final => tracker.settle(held, task.answer),
         Ok(Some(true)) => tracker.settle(held, task.answer),

@@ -11,6 +11,7 @@ use super::kind::Kind;
 use super::requests::HeldRequest;
 use super::settle;
 use super::unfinished::Unfinished;
+use crate::host::writer::{Failure, Writes};
 use crate::host::{About, Action, Answer, HostError, Lost, MainProcess};
 use crate::task_call::{CallError, TaskCall};
 
@@ -24,6 +25,7 @@ pub struct MainSettler {
 
 impl MainSettler {
     pub fn new(kind: Option<Kind>, parts: Arc<ExecutorContext>, main: Arc<MainProcess>) -> Self {
+        main.writer().bind(&parts.outbox, &parts.shutdown);
         MainSettler { kind, parts, main }
     }
 
@@ -59,8 +61,40 @@ impl MainSettler {
         })
     }
 
+    /// A child has died before the store has confirmed this result.
+    pub fn restore(&self, info: &RequestInfo, value: Vec<u8>) {
+        self.main.writer().restore(&info.headers, value);
+    }
+
+    /// The writes that a task has left at its end.
+    pub fn writes_of(&self, held: &HeldRequest) -> Option<Writes> {
+        self.main.writer().claim(&held.request.info.headers.id)
+    }
+
+    /// Returns the request when its writes are made. One that can never succeed fails it instead, unless it `has_failed`.
+    pub async fn after_writes(
+        &self,
+        mut held: HeldRequest,
+        writes: Writes,
+        has_failed: bool,
+    ) -> Option<HeldRequest> {
+        match wait(&self.parts, &mut held.request, writes).await? {
+            Err((exception, traceback)) if !has_failed => {
+                self.settle(held, Unfinished::Internal(exception, traceback)).await;
+                None
+            }
+            _ => Some(held),
+        }
+    }
+
     /// Settles a request.
     pub async fn settle(&self, mut held: HeldRequest, why: Unfinished) {
+        // Its child may have died after it has handed its writes over.
+        if let Some(writes) = self.writes_of(&held)
+            && wait(&self.parts, &mut held.request, writes).await.is_none()
+        {
+            return;
+        }
         self.count(&held.request.info, &why);
         let (parts, request) = (&self.parts, &mut held.request);
         // Of several tasks in one process, nobody knows which has killed it.
@@ -82,6 +116,11 @@ impl MainSettler {
         let mut stored = self.store(&call, &why, is_last).await;
         if matches!(&stored, Err(HostError::Refused(exception)) if is_too_deep(exception)) {
             stored = self.store(&call.bare(), &why, is_last).await;
+        }
+        if let Some(writes) = self.main.writer().claim(&request.info.headers.id)
+            && wait(parts, request, writes).await.is_none()
+        {
+            return;
         }
         for action in stored.iter_mut().flatten() {
             if let Action::Event { fields, .. } = action {
@@ -192,6 +231,18 @@ impl MainSettler {
         let why = why.as_lost();
         self.main.lost(&call.as_call(), if is_last { Lost::Last(&why) } else { why }).await
     }
+}
+
+/// Returns `None` if a shutdown has given the writes up. A late task then returns to its queue, and another worker fails an
+/// early one whose workflow would hang.
+async fn wait(parts: &ExecutorContext, request: &mut Request, writes: Writes) -> Option<Result<(), Failure>> {
+    request.leave_slot();
+    let outcome = parts.outbox.in_slot(writes.outcome).await.and_then(Result::ok);
+    let RequestInfo { policy, headers, progress, .. } = &*request.info;
+    if outcome.is_none() && !policy.acks_late && (writes.has_messages || headers.group.is_some()) {
+        progress.abandon();
+    }
+    outcome
 }
 
 /// Carries out what Celery's request has decided, unless this worker has a rule of its own. Only the first settlement counts.

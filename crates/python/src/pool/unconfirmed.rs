@@ -1,7 +1,10 @@
 //! Tasks that have succeeded while their results are on the way to the store (`python/celeriac/fast/deferred.py`).
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use celeriac_worker::RequestInfo;
 
 use super::job::{ChildId, Token};
 use super::requests::HeldRequest;
@@ -14,6 +17,8 @@ pub const LOOK_UP_AFTER: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub struct Unconfirmed {
     pub tasks: HashMap<Token, Task>,
+    /// The results that neither a child nor the store has confirmed. Their tasks may be settled.
+    pub values: HashMap<Token, (ChildId, Arc<RequestInfo>, Vec<u8>)>,
     /// Whether `look_up.rs` runs.
     pub is_watched: bool,
 }

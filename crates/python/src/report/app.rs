@@ -184,20 +184,25 @@ impl Report {
         InstalledCelery {
             exists: true,
             is_5_7: self.is_celery_5_7(),
+            retries_forever: self
+                .conf
+                .get("task_publish_retry_policy")
+                .and_then(Value::as_map)
+                .is_some_and(|policy| policy.get("max_retries") == Some(&Value::Null)),
             broadcasts: self.broadcasts.clone(),
             aliases: self.aliases.clone(),
         }
     }
 
-    /// Whether a send by a task returns only when this broker has the message, and the worker learns so (`sends.py`).
+    /// Whether a task ends only when this broker has its messages, and the worker learns so (`sends.py`).
     #[doc(hidden)]
-    pub fn confirms_sends(&self, broker: &dyn Transport) -> bool {
+    pub fn confirms_sends(&self, broker: &dyn Transport, holds_writes: bool) -> bool {
         let options = self.conf.get("broker_transport_options").and_then(Value::as_map);
         match broker.quirks() {
             quirks if self.uses_celery_pool() => quirks.celery_confirms_sends,
-            quirks if quirks.speaks_amqp => {
-                options.and_then(|options| options.get("confirm_publish")).is_some_and(Value::is_true)
-            }
+            quirks if quirks.speaks_amqp => options
+                .and_then(|options| options.get("confirm_publish"))
+                .map_or(holds_writes, Value::is_true),
             quirks => !quirks.kombu_sends_in_background,
         }
     }

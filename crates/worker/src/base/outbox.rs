@@ -23,20 +23,24 @@ use celeriac_results::Retry;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
-pub(crate) use self::write::{Obstacle, Write, WriteError};
+pub use self::write::{Obstacle, Write, WriteError};
 use self::writes::Writes;
 
 /// The most bytes of the ends that have left their slots. Further ones keep them, so the worker takes no more tasks.
 const ROOM: u32 = 128 << 20;
+/// With so many messages that wait for the broker itself, the worker takes no more tasks. A restart for a new password would
+/// lose those of early tasks.
+const MAX_AT_STAKE: usize = 100;
 /// The memory of an end besides its future and its data.
 const OVERHEAD: usize = 4 << 10;
 /// How long a warm shutdown waits for writes of which none succeeds. Kubernetes kills a worker after 30 s.
-const GRACE: Duration = Duration::from_secs(20);
+const GRACE: Duration = Duration::from_secs(15);
 /// The same for a cold shutdown.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
 const CHECK: Duration = Duration::from_millis(500);
 
-pub(crate) struct Outbox {
+/// The ends of tasks whose writes wait.
+pub struct Outbox {
     pub(crate) writes: Writes,
     room: Arc<Semaphore>,
     /// The number of ends that the executor counts as its load.
@@ -80,7 +84,7 @@ impl Outbox {
         size: usize,
         end: impl Future<Output = ()> + Send + 'static,
     ) -> Finish {
-        let size = u32::try_from(size + size_of_val(&end) + OVERHEAD).map_or(ROOM, |size| size.min(ROOM));
+        let size = share_of_room(size, &end);
         let mut end = Box::pin(end);
         let room = async {
             let mut waiting = self.writes.waiting.subscribe();
@@ -111,8 +115,42 @@ impl Outbox {
         Finish::Later
     }
 
-    /// Runs an end that cannot leave its slot. Returns `None` if a shutdown has given it up.
-    pub(crate) async fn in_slot<T>(&self, end: impl Future<Output = T>) -> Option<T> {
+    /// Runs an end that has no slot, once there is room for it.
+    pub fn detach(self: Arc<Self>, size: usize, end: impl Future<Output = ()> + Send + 'static) {
+        let room = self.room.clone().acquire_many_owned(share_of_room(size, &end));
+        tokio::spawn(async move {
+            let _room = room.await;
+            self.unless_given_up(end).await;
+        });
+    }
+
+    /// Makes attempts until one succeeds. Their argument is whether the write has waited.
+    ///
+    /// # Errors
+    /// When the write can never succeed, or the settings allow no further attempt.
+    pub async fn insist<T, E: WriteError, F: Future<Output = Result<T, E>>>(
+        &self,
+        write: Write<'_>,
+        attempt: impl FnMut(bool) -> F,
+    ) -> Result<T, E> {
+        self.writes.insist(write, attempt).await
+    }
+
+    /// Whether a write waits for the result store.
+    pub fn waits_for_store(&self) -> bool {
+        self.writes.waiting().for_store > 0
+    }
+
+    /// Whether no further task may start.
+    pub(crate) fn is_full(&self) -> bool {
+        match self.room.available_permits() {
+            0 => true,
+            room => room < ROOM as usize && self.writes.waiting().for_broker >= MAX_AT_STAKE,
+        }
+    }
+
+    /// Runs an end that the executor counts as its load. Returns `None` if a shutdown has given it up.
+    pub async fn in_slot<T>(&self, end: impl Future<Output = T>) -> Option<T> {
         self.in_slots.fetch_add(1, Relaxed);
         let _counted = InSlot(&self.in_slots);
         self.unless_given_up(end).await
@@ -129,18 +167,24 @@ impl Outbox {
     }
 
     /// During a shutdown, gives up the ends once they are all that the executor has, and their writes make no progress.
-    pub(crate) async fn give_up_when_stuck(&self, load: impl Fn() -> usize, before: impl Fn()) -> Infallible {
+    ///
+    /// Celery's shutdown waits for all `retries` of a message, so each counts for a second here.
+    pub(crate) async fn give_up_when_stuck(
+        &self,
+        retries: u32,
+        load: impl Fn() -> usize,
+        before: impl Fn(),
+    ) -> Infallible {
         self.writes.advance();
         let (mut progress, mut since) = (0, Instant::now());
         loop {
             sleep(CHECK).await;
             let before_check = std::mem::replace(&mut progress, self.writes.progress.load(Relaxed));
-            if progress != before_check
-                || self.writes.waiting().total() == 0
-                || load() > self.in_slots.load(Relaxed)
-            {
+            let waiting = self.writes.waiting();
+            let patience = Duration::from_secs(if waiting.for_broker > 0 { retries.into() } else { 0 });
+            if progress != before_check || waiting.total() == 0 || load() > self.in_slots.load(Relaxed) {
                 since = Instant::now();
-            } else if since.elapsed() >= GRACE {
+            } else if since.elapsed() >= GRACE.max(patience) {
                 before();
                 self.give_up();
                 since = Instant::now();
@@ -180,6 +224,10 @@ impl Outbox {
             () = given_up => None,
         }
     }
+}
+
+fn share_of_room(size: usize, end: &impl Future) -> u32 {
+    u32::try_from(size.saturating_add(size_of_val(end) + OVERHEAD)).map_or(ROOM, |size| size.min(ROOM))
 }
 
 impl Drop for InSlot<'_> {

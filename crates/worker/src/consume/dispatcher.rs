@@ -148,7 +148,7 @@ impl Dispatcher {
             ended: consumer.requests.ended.count(),
             mean: consumer.requests.ended.mean(),
             is_observed: consumer.observer.as_ref().is_some_and(|observer| observer.minds_received()),
-            is_held_back: consumer.pool.executor.is_held_back(),
+            is_held_back: consumer.pool.outbox.is_full(),
             visibility_timeout: consumer.broker.transport.visibility_timeout(),
             ..self.machine.facts
         };

@@ -70,11 +70,6 @@ pub trait Executor: Send + Sync {
         info.policy.first_limit(true, true)
     }
 
-    /// Whether it must get no further request, because too many writes wait.
-    fn is_held_back(&self) -> bool {
-        false
-    }
-
     /// The number of requests that wait or run.
     fn load(&self) -> usize;
 
@@ -177,7 +172,8 @@ pub struct ExecutorContext {
     pub acknowledged: Option<Arc<File>>,
     /// Says whether the worker shuts down.
     pub shutdown: ShutdownHandle,
-    pub(crate) outbox: Arc<Outbox>,
+    /// Keeps the writes that a server has not taken.
+    pub outbox: Arc<Outbox>,
 }
 
 /// An executor, and the backend that belongs to it.

@@ -98,9 +98,11 @@ pub const CURES: &[Cure] = &[
         name: "held results",
         switch: "celeriac_hold_results",
         is_on: |policy| policy.holds_results,
-        scope: Scope::OwnPools,
-        cures: "A result is kept in memory during an outage of the result store, and is stored afterwards.",
-        hurts: "A late-acknowledged task runs again if its worker ends before the result is stored.",
+        scope: Scope::All,
+        cures: "A result or a message that a server refuses at the end of a task waits in the worker, and \
+                RabbitMQ confirms what tasks send.",
+        hurts: "A late-acknowledged task runs again if its worker ends before its writes are made. A \
+                message runs twice if only its confirm is lost.",
     },
     Cure {
         name: "fast paths",
@@ -108,7 +110,7 @@ pub const CURES: &[Cure] = &[
         is_on: |policy| policy.has_fast_paths,
         scope: Scope::OwnPools,
         cures: "Short tasks cost less, and do not wait until the store confirms their results.",
-        hurts: "A result that the store refuses is lost if the next task kills the process.",
+        hurts: "If the store refuses a result, it is stored only after the next task.",
     },
     Cure {
         name: "following Sentinel",

@@ -80,9 +80,9 @@ settings! {
         /// Replace slow functions of Celery in the processes that run tasks; none follows `celeriac_delivery`, and true
         /// defers more results than default.
         celeriac_fast_paths: Option<CureMode> = None, Celeriac "see [fast paths](fast-paths.md)";
-        /// Hold results in memory while the result store is unreachable; none follows `celeriac_delivery`, and true, unlike
+        /// Let the writes of a task's end wait for their server; none follows `celeriac_delivery`, and true, unlike
         /// default, also lets tasks wait for the store.
-        celeriac_hold_results: Option<CureMode> = None, Celeriac "see [results](results.md#when-the-store-is-unavailable)";
+        celeriac_hold_results: Option<CureMode> = None, Celeriac "see [writes](writes.md)";
         /// Keep a SIGTERM that goes to all processes from the tasks; none follows `celeriac_delivery`.
         celeriac_shield_tasks: Option<bool> = None, Celeriac "see [pools](pools.md#child-processes)";
         /// Close the app's connections to a silent master that Sentinel has replaced; none follows `celeriac_delivery`.

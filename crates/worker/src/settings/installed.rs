@@ -9,6 +9,8 @@ pub struct InstalledCelery {
     pub exists: bool,
     /// Whether it is 5.7 or newer.
     pub is_5_7: bool,
+    /// Whether `task_publish_retry_policy` has no limit.
+    pub retries_forever: bool,
     /// The names of the queues that are a `kombu.common.Broadcast`.
     pub broadcasts: HashSet<String>,
     /// The names of queues, by their aliases.

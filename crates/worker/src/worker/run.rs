@@ -193,12 +193,14 @@ async fn drain_and_stop(
     blueprint.quiet().await;
     executor.discard_waiting();
     returned.log();
-    // Other executors only wait for kept messages, whose tasks have their outcomes.
+    // Other executors know which of their tasks need that.
     let abandon_stuck = || {
         if consumer.pool.is_native {
             abandon_early(consumer);
         }
     };
+    let retries =
+        if consumer.installed.retries_forever { u32::MAX } else { consumer.producer.settings().max_retries };
     let may_end_early = async {
         executor.idle().await;
         outbox.empty().await;
@@ -208,7 +210,7 @@ async fn drain_and_stop(
         biased;
         true = may_end_early => {}
         () = deadline(consumer, waits_on_idle) => {}
-        never = outbox.give_up_when_stuck(|| executor.load(), abandon_stuck) => match never {},
+        never = outbox.give_up_when_stuck(retries, || executor.load(), abandon_stuck) => match never {},
     }
     outbox.last_chance().await;
     if executor.load() > 0 || !outbox.is_empty() {

@@ -44,7 +44,7 @@ fn a_chord_outlasts_an_outage_and_a_shutdown_does_not_wait_for_one() {
         project.in_app("send_without_store('echo', 'last')");
         worker.wait_for_line("echo[last] succeeded", DEADLINE);
         stop(&worker);
-        assert!(worker.log().contains("The result of echo[last] is lost"), "{}", worker.log());
+        assert!(worker.log().contains("before it can write the result of echo[last]"), "{}", worker.log());
     }
 }
 

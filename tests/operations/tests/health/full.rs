@@ -13,12 +13,12 @@ fn tasks_wait_for_room(delivery: &str, pool: &str) {
     let worker = Monitored::start(&project, Language::Python, &["-P", pool]);
     for name in ["result", "chain", "retry"] {
         project.in_app(&format!("send('{name}')"));
-        worker.wait_for("/readyz", 503, "result store");
+        worker.wait_for("/readyz", 503, "");
         server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
         assert_eq!(project.in_app(&format!("print(outcome('{name}'))")), "filled", "{pool}: {name}");
         worker.wait_for("/readyz", 200, "ok");
     }
-    worker.process.wait_for_line("Redis is full, so tasks wait", DEADLINE);
+    worker.process.wait_for_line("Cannot write the", DEADLINE);
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_redis_that_is_full_of_tasks_is_drained() {
     let server = Redis::start();
     let project = Project::at(APP, server.url(0), server.url(1));
     project.in_app("overfill()");
-    let _worker = start(&worker_command(&project, Language::Python, &[]), "Queued tasks may be what fills");
+    let _worker = start(&worker_command(&project, Language::Python, &[]), "Cannot write the");
     assert_eq!(project.in_app("print(outcome('last'))"), "0");
 }
 

@@ -48,15 +48,13 @@ fn refused_results_count_in_every_kind_of_pool() {
 }
 
 #[test]
-fn a_full_store_and_a_replica_are_no_reason_for_a_restart() {
-    for fault in [["CONFIG", "SET", "maxmemory", "1"].as_slice(), &["REPLICAOF", "127.0.0.1", "0"]] {
-        let store = Redis::start();
-        let (project, worker) = start(&store, &[("CELERIAC_DELIVERY", "celery")], "prefork");
-        project.in_app("outcome(report.delay())");
-        store.cli(fault);
-        (0..3).for_each(|_| drop_results(&project, &worker, "/readyz"));
-        assert_eq!(worker.get("/livez").unwrap().0, 200);
-    }
+fn a_full_store_is_no_reason_for_a_restart() {
+    let store = Redis::start();
+    let (project, worker) = start(&store, &[("CELERIAC_DELIVERY", "celery")], "prefork");
+    project.in_app("outcome(report.delay())");
+    store.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+    (0..3).for_each(|_| drop_results(&project, &worker, "/readyz"));
+    assert_eq!(worker.get("/livez").unwrap().0, 200);
 }
 
 #[test]

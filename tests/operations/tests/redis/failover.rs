@@ -182,7 +182,7 @@ fn a_connection_to_a_read_only_database_is_replaced() {
     server.crash();
     server.restart();
     let id = project.in_app("print(count.delay())");
-    worker.wait_for_line("results wait for it", DEADLINE);
+    worker.wait_for_line("Cannot write the result", DEADLINE);
     server.sql("postgres", &set("off"));
     assert_eq!(project.in_app(&format!("print(outcome(app.AsyncResult('{id}')))")), "SUCCESS");
 }

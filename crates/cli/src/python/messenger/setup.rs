@@ -173,9 +173,9 @@ fn producer_on(transport: Arc<dyn Transport>, report: &Report) -> anyhow::Result
         producer = producer.control_broker(celeriac::connect::control_transport(&url)?);
     }
     let extra = report.extra_config()?;
-    let recovery =
-        RecoverySettings::new(&report.app_id(), report.text("result_backend"), &extra, report.policy()?)
-            .confirming_sends(report.confirms_sends(&**producer.publisher().transport()))
-            .hiding_retries(report.uses_celery_pool());
+    let policy = report.policy()?;
+    let recovery = RecoverySettings::new(&report.app_id(), report.text("result_backend"), &extra, policy)
+        .confirming_sends(report.confirms_sends(&**producer.publisher().transport(), policy.holds_results))
+        .hiding_retries(report.uses_celery_pool());
     producer.for_workers(extra.clone(), recovery).keep_failed(&extra).context("celeriac_keep_failed")
 }

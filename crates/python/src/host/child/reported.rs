@@ -15,8 +15,6 @@ const MAX_GROWN: usize = 256;
 pub struct Reported {
     /// For each fast path `on`, or `off` with the reason (`python/celeriac/fast`).
     pub fast_paths: Map,
-    /// Whether one of its tasks or results waits for the result store (`python/celeriac/guards/outage.py`).
-    pub has_outage: bool,
     pub event_loop: EventLoop,
     /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/messenger/growth.py`).
     pub is_measuring: bool,
@@ -28,7 +26,6 @@ impl Reported {
     pub fn take_in(&mut self, message: &Value) -> bool {
         match parts(message) {
             Some(("paths", [Value::Map(states)])) => self.fast_paths.clone_from(states),
-            Some(("outage", [Value::Bool(has_outage)])) => self.has_outage = *has_outage,
             Some(("loop", [])) => self.event_loop.moved(Instant::now()),
             Some(("loop", [reason, stack])) => {
                 self.event_loop

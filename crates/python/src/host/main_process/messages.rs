@@ -109,9 +109,10 @@ pub fn named(kind: &str, seq: u64, name: &str, arguments: &Map) -> Writer {
     writer
 }
 
-pub fn ping(seq: u64) -> Writer {
+/// A request without arguments.
+pub fn plain(kind: &str, seq: u64) -> Writer {
     let mut writer = Writer::new();
-    writer.tuple(2).str("ping").uint(seq);
+    writer.tuple(2).str(kind).uint(seq);
     writer
 }
 
@@ -142,12 +143,6 @@ pub fn exit(code: u8, restart: bool) -> Writer {
 pub fn credentials(seq: u64, provider: &str) -> Writer {
     let mut writer = Writer::new();
     writer.tuple(3).str("credentials").uint(seq).str(provider);
-    writer
-}
-
-pub fn serializer(seq: u64) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(2).str("serializer").uint(seq);
     writer
 }
 

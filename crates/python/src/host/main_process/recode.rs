@@ -2,7 +2,7 @@
 
 use celeriac_protocol::EncodedBody;
 
-use super::serializer::Serializer;
+use super::subprocess::Subprocess;
 use super::{MainProcess, messages};
 use crate::host::error::HostError;
 
@@ -60,7 +60,7 @@ impl MainProcess {
         self.0.serializer.recode(messages::encode(&json.data, setting)).await
     }
 
-    fn serializer_of_task(&self, body: &EncodedBody) -> &Serializer {
+    fn serializer_of_task(&self, body: &EncodedBody) -> &Subprocess {
         if body.data.len() > BULK { &self.0.bulk_serializer } else { &self.0.serializer }
     }
 }

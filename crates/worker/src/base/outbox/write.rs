@@ -6,32 +6,38 @@ use celeriac_protocol::TaskHeaders;
 
 /// Something that the end of a task sends or stores.
 #[derive(Clone, Copy)]
-pub(crate) struct Write<'a> {
-    what: &'static str,
-    task: &'a TaskHeaders,
+pub struct Write<'a> {
+    /// What the log calls it.
+    pub what: &'static str,
+    /// The name of its task.
+    pub name: &'a str,
+    /// The id of its task.
+    pub id: &'a str,
     /// The name of a message's queue, or of what chooses that. `None` for the result store.
-    pub(super) queue: Option<&'a str>,
+    pub queue: Option<&'a str>,
+    /// Whether it waits whatever the settings say.
+    pub is_patient: bool,
 }
 
 impl<'a> Write<'a> {
     pub(crate) fn to_store(what: &'static str, task: &'a TaskHeaders) -> Self {
-        Write { what, task, queue: None }
+        Write { what, name: task.name(), id: &task.id, queue: None, is_patient: false }
     }
 
     pub(crate) fn to_queue(queue: &'a str, what: &'static str, task: &'a TaskHeaders) -> Self {
-        Write { what, task, queue: Some(queue) }
+        Write { queue: Some(queue), ..Write::to_store(what, task) }
     }
 }
 
 impl fmt::Display for Write<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the {} of {}[{}]", self.what, self.task.name(), self.task.id)
+        write!(f, "the {} of {}[{}]", self.what, self.name, self.id)
     }
 }
 
 /// Why a write may succeed later.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
     /// The server may take no write at all.
     Outage,
     /// The broker has no room for it, but may have some in other queues.
@@ -39,7 +45,7 @@ pub(crate) enum Obstacle {
 }
 
 /// The error of a write.
-pub(crate) trait WriteError: fmt::Display {
+pub trait WriteError: fmt::Display {
     /// `None` if the write can never succeed.
     fn obstacle(&self) -> Option<Obstacle>;
 }

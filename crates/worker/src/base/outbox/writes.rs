@@ -99,7 +99,8 @@ impl Writes {
         mut attempt: impl FnMut(bool) -> F,
     ) -> Result<T, E> {
         let server = if write.queue.is_some() { Server::Broker } else { Server::Store };
-        let (has_outage, limit) = (&self.has_outage[server as usize], self.limit(server));
+        let (has_outage, limit) =
+            (&self.has_outage[server as usize], self.limit(server).filter(|_| !write.is_patient));
         let mut pending = Pending { writes: self, write, counted_as: None, has_ended: false };
         let (mut lane, mut retries, mut deadline) = (None, 0u32, None);
         if self.holds && has_outage.load(Relaxed) {

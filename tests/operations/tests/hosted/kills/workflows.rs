@@ -14,11 +14,6 @@ const SETS: u64 = 40;
 /// The sets that one client sends. All sets of 100 kills would outlast its deadline.
 const BATCH: u64 = 400;
 const PROCESSES: u64 = 4;
-const CLAIMS: &str = "local count = 0
-for _, key in ipairs(redis.call('KEYS', 'celery-taskset-meta-*.c')) do
-    if redis.call('GET', key) ~= 'done' then count = count + 1 end
-end
-return count";
 
 fn kill_again_and_again(project: &Project) {
     // Each round adds results that the client has to read.
@@ -44,12 +39,6 @@ fn kill_again_and_again(project: &Project) {
         let worker = start();
         eventually(DEADLINE, "more results", || (stored() >= enough).then_some(()));
         worker.kill();
-        // On RabbitMQ, Celery 5.7 never calls a body if its last part returns while the killed run has a claim on it.
-        if project.broker.starts_with("amqp") {
-            eventually(DEADLINE, "the end of the claims", || {
-                (redis_cli(&project.backend, &["EVAL", CLAIMS, "0"]).trim() == "0").then_some(())
-            });
-        }
     }
     let worker = start();
     eventually(DEADLINE * 5, "the results of late tasks, chains and chords", || {

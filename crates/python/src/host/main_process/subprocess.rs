@@ -1,7 +1,6 @@
-//! The process that runs the app's own serializers (`python/celeriac/main/serializer.py`).
+//! A process that answers requests with the app's code, and never waits for a task or a receiver that blocks the main process.
 //!
-//! The main process forks it when it is first needed, and again after its end. Heartbeats, gossip and remote control
-//! of an app that signs them would otherwise wait whenever a task or a receiver blocks the main process.
+//! The main process forks it when it is first needed, and again after its end. It ends when its handle is dropped.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -23,21 +22,31 @@ const WAITING: usize = 256;
 type Answer = Result<Value, HostError>;
 
 /// Sends requests to the process, and answers them in order.
-pub struct Serializer(mpsc::Sender<(Vec<u8>, oneshot::Sender<Answer>)>);
+pub struct Subprocess(mpsc::Sender<(Vec<u8>, oneshot::Sender<Answer>)>);
 
-impl Serializer {
-    pub fn new(link: Arc<Link>) -> Self {
+impl Subprocess {
+    /// Its `role` is `serializer` or `writer`, as its module in `python/celeriac/main`.
+    pub fn new(link: Arc<Link>, role: &'static str) -> Self {
+        Self::with(link, role, false)
+    }
+
+    /// The same, but it is forked at once.
+    pub fn started(link: Arc<Link>, role: &'static str) -> Self {
+        Self::with(link, role, true)
+    }
+
+    fn with(link: Arc<Link>, role: &'static str, starts: bool) -> Self {
         let (requests, mut waiting) = mpsc::channel::<(Vec<u8>, oneshot::Sender<Answer>)>(WAITING);
         // A task of its own, because a caller that gives up must not leave half a request on the socket.
         tokio::spawn(async move {
-            let mut process = None;
+            let mut process = if starts { fork(&link, role).await.ok() } else { None };
             while let Some((request, reply)) = waiting.recv().await {
                 if !reply.is_closed() {
-                    let _ = reply.send(exchange(&link, &mut process, request).await);
+                    let _ = reply.send(exchange(&link, role, &mut process, request).await);
                 }
             }
         });
-        Serializer(requests)
+        Subprocess(requests)
     }
 
     /// Asks for a body in another serializer.
@@ -46,7 +55,7 @@ impl Serializer {
         messages::encoded(&answer).ok_or_else(|| unexpected(&answer))
     }
 
-    /// [`HostError::Refused`] is an exception of the app's serializer.
+    /// [`HostError::Refused`] is an exception of the app's code.
     pub async fn ask(&self, request: Writer) -> Answer {
         let (reply, answer) = oneshot::channel();
         self.0.send((request.finish()?, reply)).await.map_err(|_| HostError::Gone)?;
@@ -54,7 +63,12 @@ impl Serializer {
     }
 }
 
-async fn exchange(link: &Link, process: &mut Option<(Sender, Receiver)>, request: Vec<u8>) -> Answer {
+async fn exchange(
+    link: &Link,
+    role: &str,
+    process: &mut Option<(Sender, Receiver)>,
+    request: Vec<u8>,
+) -> Answer {
     let mut running = process.take();
     if let Some((sender, _)) = &running
         && sender.send(&request, &[]).await.is_err()
@@ -64,7 +78,7 @@ async fn exchange(link: &Link, process: &mut Option<(Sender, Receiver)>, request
     let (sender, mut receiver) = match running {
         Some(running) => running,
         None => {
-            let (sender, receiver) = fork(link).await?;
+            let (sender, receiver) = fork(link, role).await?;
             sender.send(&request, &[]).await?;
             (sender, receiver)
         }
@@ -79,9 +93,10 @@ async fn exchange(link: &Link, process: &mut Option<(Sender, Receiver)>, request
     }
 }
 
-async fn fork(link: &Link) -> Result<(Sender, Receiver), HostError> {
+async fn fork(link: &Link, role: &str) -> Result<(Sender, Receiver), HostError> {
     let (ours, theirs) = UnixStream::pair()?;
-    let forked = link.request_with(messages::serializer, vec![OwnedFd::from(theirs.into_std()?)]).await;
+    let forked =
+        link.request_with(|seq| messages::plain(role, seq), vec![OwnedFd::from(theirs.into_std()?)]).await;
     forked.map_err(std::io::Error::other)?;
     Ok(split(ours))
 }

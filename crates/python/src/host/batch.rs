@@ -1,0 +1,91 @@
+//! The writes of one task, as Python hands them over (`python/celeriac/messenger/writes.py`).
+
+use std::collections::VecDeque;
+
+use celeriac_protocol::Value;
+
+pub struct Batch {
+    /// The name and the id of the task.
+    pub name: String,
+    pub id: String,
+    pub writes: VecDeque<Write>,
+}
+
+pub struct Write {
+    pub kind: Kind,
+    /// Only Python reads it.
+    pub data: Vec<u8>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Message,
+    State,
+    /// A state that says that its task has succeeded or retries. It is wrong once an earlier write has failed.
+    Outcome,
+    /// The encoded result of a child that has died before Redis has confirmed it.
+    Deferred,
+    /// Asks whether the broker takes messages again, after a task has got its refusal.
+    Probe,
+    /// The same, and no task starts meanwhile.
+    BlockingProbe,
+}
+
+const KINDS: [(Kind, &str); 6] = [
+    (Kind::Message, "message"),
+    (Kind::State, "state"),
+    (Kind::Outcome, "outcome"),
+    (Kind::Deferred, "deferred"),
+    (Kind::Probe, "probe"),
+    (Kind::BlockingProbe, "blocking probe"),
+];
+
+impl Batch {
+    pub fn read(message: &Value) -> Option<Self> {
+        let [Value::String(name), Value::String(id), writes] = message.as_list()? else { return None };
+        Some(Batch { name: name.clone(), id: id.clone(), writes: Write::read_all(writes)?.into() })
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.writes.iter().map(|write| write.data.len()).sum()
+    }
+
+    /// Its kind, if it is only a probe.
+    pub fn probe(&self) -> Option<Kind> {
+        self.writes
+            .front()
+            .map(|write| write.kind)
+            .filter(|kind| matches!(kind, Kind::Probe | Kind::BlockingProbe))
+    }
+}
+
+impl Write {
+    pub fn read_all(writes: &Value) -> Option<Vec<Self>> {
+        let read = |write: &Value| {
+            let [Value::String(name), Value::Bytes(data)] = write.as_list()? else { return None };
+            let (kind, _) = KINDS.into_iter().find(|(_, known)| known == name)?;
+            Some(Write { kind, data: data.to_vec() })
+        };
+        writes.as_list()?.iter().map(read).collect()
+    }
+}
+
+impl Kind {
+    pub fn is_for_store(self) -> bool {
+        matches!(self, Kind::State | Kind::Outcome | Kind::Deferred)
+    }
+
+    /// Python has decided that it waits, so no setting limits its attempts.
+    pub fn of_task<'a>(self, name: &'a str, id: &'a str) -> celeriac_worker::Write<'a> {
+        let (what, queue) = match self {
+            Kind::Message => ("message", Some("")),
+            Kind::State | Kind::Outcome | Kind::Deferred => ("result", None),
+            Kind::Probe | Kind::BlockingProbe => ("calls", Some("")),
+        };
+        celeriac_worker::Write { what, name, id, queue, is_patient: true }
+    }
+
+    pub fn name(self) -> &'static str {
+        KINDS.into_iter().find(|(kind, _)| *kind == self).map_or("", |(_, name)| name)
+    }
+}

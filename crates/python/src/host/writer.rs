@@ -1,0 +1,217 @@
+//! Takes the writes that the end of a task could not make (`python/celeriac/guards/ending.py`), and has the worker's outbox
+//! repeat them.
+//!
+//! A process of the app makes each attempt (`python/celeriac/main/writer.py`). The broker and the result store have one
+//! each, so that a silent store delays no message.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use celeriac_protocol::{TaskHeaders, Value};
+use celeriac_worker::{Obstacle, Outbox, Shutdown, ShutdownHandle, WriteError};
+use tokio::net::UnixStream;
+use tokio::sync::oneshot;
+
+use super::batch::{Batch, Kind, Write};
+use super::link::Link;
+use super::listener::Listener;
+use super::main_process::Subprocess;
+use super::marshal::{self, dumps};
+use super::message::parts;
+use super::stream::split;
+
+/// The outcome of a task follows its writes within this time, unless the task was settled before.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The exception and the traceback of a write that can never succeed.
+pub type Failure = (String, String);
+
+/// The writes of one task.
+pub struct Writes {
+    pub has_messages: bool,
+    /// Its sender is dropped if a shutdown gives them up.
+    pub outcome: oneshot::Receiver<Result<(), Failure>>,
+}
+
+#[derive(Default)]
+pub struct Writer {
+    link: OnceLock<Arc<Link>>,
+    worker: OnceLock<(Arc<Outbox>, ShutdownHandle)>,
+    listener: OnceLock<Listener>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By the ids of their tasks, until the pool learns that these have ended.
+    unclaimed: Vec<(String, Writes)>,
+    /// Those for the broker and for the store. Each ends with the last batch that needs it.
+    processes: [Weak<Subprocess>; 2],
+    probes: Vec<Kind>,
+}
+
+enum Error {
+    Waits(Obstacle, String),
+    Failed(Failure),
+}
+
+impl Writer {
+    /// Returns the address for the start message too.
+    pub(super) fn listen() -> std::io::Result<(Arc<Self>, Value)> {
+        let writer = Arc::<Writer>::default();
+        let weak = Arc::downgrade(&writer);
+        let listener = Listener::bind("writes", move |socket| receive(socket, weak.upgrade()))?;
+        let address = writer.listener.get_or_init(|| listener).address.as_str().into();
+        Ok((writer, address))
+    }
+
+    /// The main process has reported its app, and can fork.
+    pub(super) fn connect(&self, link: Arc<Link>) {
+        self.link.get_or_init(|| link);
+    }
+
+    /// The worker has started.
+    pub(crate) fn bind(&self, outbox: &Arc<Outbox>, shutdown: &ShutdownHandle) {
+        self.worker.get_or_init(|| (outbox.clone(), shutdown.clone()));
+    }
+
+    /// The writes of a task that has just ended, if it has left any.
+    pub(crate) fn claim(&self, id: &str) -> Option<Writes> {
+        let unclaimed = &mut self.lock().unclaimed;
+        let place = unclaimed.iter().position(|(task, _)| task == id)?;
+        Some(unclaimed.remove(place).1)
+    }
+
+    pub(crate) fn has_writes_of(&self, id: &str) -> bool {
+        self.lock().unclaimed.iter().any(|(task, _)| task == id)
+    }
+
+    /// Stores the value that a dead child has sent to Redis, unless that has arrived.
+    pub(crate) fn restore(self: &Arc<Self>, task: &TaskHeaders, value: Vec<u8>) {
+        let writes = [Write { kind: Kind::Deferred, data: value }].into();
+        self.clone().add(Batch { name: task.task.clone(), id: task.id.clone(), writes });
+    }
+
+    fn add(self: Arc<Self>, batch: Batch) -> Option<()> {
+        let (outbox, shutdown) = self.worker.get()?.clone();
+        if let Some(kind) = batch.probe() {
+            return self.probe(batch, kind, outbox, &shutdown);
+        }
+        // A process takes a moment to start, and a task's result should follow its messages closely.
+        let processes = Vec::from_iter(batch.writes.iter().filter_map(|write| self.process_for(write.kind)));
+        let (sender, outcome) = oneshot::channel();
+        let has_messages = batch.writes.iter().any(|write| write.kind == Kind::Message);
+        self.lock().unclaimed.push((batch.id.clone(), Writes { has_messages, outcome }));
+        outbox.clone().detach(batch.bytes(), async move {
+            let id = batch.id.clone();
+            let _ = sender.send(self.make(batch, &outbox).await); // its task may be settled
+            drop(processes);
+            tokio::spawn(async move {
+                tokio::time::sleep(CLAIM_TIMEOUT).await;
+                self.lock().unclaimed.retain(|(task, writes)| *task != id || writes.outcome.is_empty());
+            });
+        });
+        Some(())
+    }
+
+    /// One probe of each kind is enough, and nothing is lost with it. One that takes all the room lets no task start.
+    fn probe(
+        self: Arc<Self>,
+        batch: Batch,
+        kind: Kind,
+        outbox: Arc<Outbox>,
+        shutdown: &ShutdownHandle,
+    ) -> Option<()> {
+        let probes = &mut self.lock().probes;
+        if !probes.contains(&kind) {
+            probes.push(kind);
+            let (writer, ends) = (self.clone(), shutdown.reached(Shutdown::Warm));
+            outbox.clone().detach(if kind == Kind::BlockingProbe { usize::MAX } else { 0 }, async move {
+                tokio::select! {
+                    () = ends => {}
+                    _ = writer.make(batch, &outbox) => {}
+                }
+                writer.lock().probes.retain(|other| *other != kind);
+            });
+        }
+        Some(())
+    }
+
+    async fn make(&self, batch: Batch, outbox: &Outbox) -> Result<(), Failure> {
+        let (Batch { name, id, writes }, mut outcome) = (batch, Ok(()));
+        let writes = Mutex::new(writes);
+        let left = || writes.lock().unwrap_or_else(PoisonError::into_inner);
+        loop {
+            let Some(kind) = left().front().map(|write| write.kind) else { return outcome };
+            let _process = self.process_for(kind);
+            let attempt = |_| async {
+                let Some(write) = left().pop_front() else { return Ok(()) };
+                let (rest, answer) = self.attempt(write).await;
+                rest.into_iter().rev().for_each(|write| left().push_front(write));
+                answer
+            };
+            if let Err(Error::Failed(failure)) = outbox.insist(kind.of_task(&name, &id), attempt).await {
+                tracing::error!("Cannot write {}: {}", kind.of_task(&name, &id), failure.0);
+                left().retain(|write| write.kind != Kind::Outcome);
+                outcome = outcome.and(Err(failure));
+            }
+        }
+    }
+
+    /// Also returns the writes that are left of it. The count of a chord's last part can leave the body, for example.
+    async fn attempt(&self, write: Write) -> (Vec<Write>, Result<(), Error>) {
+        let mut request = marshal::Writer::new();
+        request.tuple(2).str(write.kind.name()).bytes(&write.data);
+        let answer = match self.process_for(write.kind) {
+            Some(process) => process.ask(request).await.map_err(|error| error.to_string()),
+            None => Err("the main process has not started".to_owned()),
+        };
+        match answer.as_ref().ok().and_then(parts) {
+            Some(("left", [Value::String(reason), is_full, rest])) => {
+                let rest = Write::read_all(rest).unwrap_or_default();
+                let waits =
+                    rest.first().is_some_and(|next| next.kind.is_for_store() == write.kind.is_for_store());
+                let obstacle = if is_full.is_true() { Obstacle::Full } else { Obstacle::Outage };
+                (rest, if waits { Err(Error::Waits(obstacle, reason.clone())) } else { Ok(()) })
+            }
+            Some(("failed", [Value::String(exception), Value::String(traceback)])) => {
+                (Vec::new(), Err(Error::Failed((exception.clone(), traceback.clone()))))
+            }
+            _ => (vec![write], Err(Error::Waits(Obstacle::Outage, answer.err().unwrap_or_default()))),
+        }
+    }
+
+    fn process_for(&self, kind: Kind) -> Option<Arc<Subprocess>> {
+        let (link, mut state) = (self.link.get()?, self.lock());
+        let known = &mut state.processes[usize::from(kind.is_for_store())];
+        let process =
+            known.upgrade().unwrap_or_else(|| Arc::new(Subprocess::started(link.clone(), "writer")));
+        *known = Arc::downgrade(&process);
+        Some(process)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl WriteError for Error {
+    fn obstacle(&self) -> Option<Obstacle> {
+        if let Error::Waits(obstacle, _) = self { Some(*obstacle) } else { None }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Error::Waits(_, text) | Error::Failed((text, _))) = self;
+        f.write_str(text)
+    }
+}
+
+/// Each batch has a connection of its own, so that any process, thread or greenlet can hand one over.
+async fn receive(socket: UnixStream, writer: Option<Arc<Writer>>) -> Option<()> {
+    let (sender, mut receiver) = split(socket);
+    writer?.add(Batch::read(&receiver.receive().await.ok()?)?)?;
+    sender.send(&dumps(&Value::Null).ok()?, &[]).await.ok()
+}

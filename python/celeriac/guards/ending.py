@@ -1,0 +1,126 @@
+"""The writes of a task's end that a server has not taken. They wait in the messenger, and outlast this process.
+
+1. A write is tried where Celery makes it: `publishing.py` guards messages, and `backend.py` the result store.
+2. If the server refuses it or is away, it joins its task's `Ending`. So do all later ones, which keeps their order.
+3. When the tracer returns, they go to the messenger, which settles the task after them
+   (`crates/python/src/host/writer.rs`).
+4. The messenger has `main/writer.py` try each again, by the same guards.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from time import monotonic_ns
+from typing import Any
+
+from celery._state import _task_stack
+
+from .. import limits
+from ..compat import policy
+from ..messenger.writes import Write, hand_over
+
+#: For so many nanoseconds a write does not count towards its task's time limits. Celery's own timeouts are shorter.
+GRACE = 150 * 10**9
+
+CURRENT: ContextVar[Ending | None] = ContextVar("ending", default=None)
+#: The page of a process that runs one task at a time.
+page: Any = None
+
+
+class Ending:
+    """What one run of a task has left to write."""
+
+    #: Whether the running code belongs to the task's end. The task's own calls get their errors.
+    is_writing = False
+    #: Whether it stands for a write that has waited, and that may have arrived in part.
+    is_repeated = False
+    is_over = False
+    #: Why the first write waits.
+    error: Exception | None = None
+    #: The channels of RabbitMQ that may still have to confirm its messages (`confirms.py`).
+    channels: tuple[Any, ...] = ()
+    #: Whether its result has to wait for these confirms, because a message may yet fail the task.
+    is_doubtful = False
+
+    def __init__(self, app: Any, name: str, task_id: Any) -> None:
+        self.app, self.name, self.id = app, name, task_id
+        self.writes: deque[Write] = deque()
+
+    def holds(self) -> bool:
+        """`celeriac_hold_results`."""
+        return policy.of(self.app).holds_results
+
+    def add(self, write: Write, error: Exception | None = None) -> None:
+        """Any thread may call it, also after the task's end."""
+        self.error = self.error or error
+        self.writes.append(write)
+        if self.is_over:
+            self.finish()
+
+    def confirm(self) -> None:
+        """Waits for RabbitMQ's confirms. A message that gets none joins the writes."""
+        channels, self.channels = self.channels, ()
+        for channel in channels:
+            unhurried(channel.wait_for, self)
+
+    def finish(self) -> None:
+        self.confirm()
+        self.is_over = True
+        writes = [self.writes.popleft() for _ in range(len(self.writes))]
+        if writes:
+            hand_over(self.app, self.name, self.id, writes)
+
+
+def current() -> Ending | None:
+    """A coroutine that a task has left behind still has its context."""
+    ending = CURRENT.get()
+    return None if ending is None or ending.is_over else ending
+
+
+@contextmanager
+def of(app: Any, name: str, task_id: Any) -> Iterator[Ending]:
+    """Guards the writes that this thread makes for a task."""
+    token = CURRENT.set(ending := Ending(app, name, task_id))
+    try:
+        yield ending
+    finally:
+        CURRENT.reset(token)
+        ending.finish()
+
+
+def writing(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Calls a function of Celery's whose writes belong to the end of the current task."""
+    if (ending := current()) is None or ending.is_writing:
+        return function(*args, **kwargs)
+    ending.is_writing = True
+    try:
+        return function(*args, **kwargs)
+    finally:
+        ending.is_writing = False
+
+
+def unhurried(function: Callable[..., Any], /, *args: Any) -> Any:
+    """A task that has ended must not exceed its time limits. The messenger measures from the start on the page."""
+    if page is None or not page[limits.RUNNING]:
+        return function(*args)
+    since, begun = page[limits.SINCE], monotonic_ns()
+    page[limits.SINCE] = since + GRACE
+    try:
+        return function(*args)
+    finally:
+        page[limits.SINCE] = since + monotonic_ns() - begun
+
+
+@contextmanager
+def as_current(task: Any, request: Any) -> Iterator[None]:
+    """A chord's body gets its parent, root and priority from the current task."""
+    _task_stack.push(task)
+    task.request_stack.push(request)
+    try:
+        yield
+    finally:
+        task.request_stack.pop()
+        _task_stack.pop()

@@ -1,0 +1,120 @@
+"""The process that makes the writes which have waited. `crates/python/src/host/writer.rs` is its other end.
+
+It lives only while writes wait. A silent server would block the main process, and a thread would be unsafe to fork.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import nullcontext, suppress
+from traceback import format_exc
+from typing import Any
+
+from amqp.exceptions import MessageNacked
+from celery import states
+
+from .. import answers, guards, process, wire
+from ..guards import ending, publishing, reachability
+from ..guards.backend import may_wait
+from ..guards.ending import Ending
+from ..messenger import writes
+from ..messenger.writes import Write
+from ..system import green
+
+#: A server that works may drop the connection of one write so often in a row. Then it is the write that is wrong.
+MAX_DROPS = 5
+#: The seconds between these attempts.
+PAUSE = 0.5
+
+
+class Writer:
+    def __init__(self, worker: Any, fd: int, parent: int) -> None:
+        self.app, self.pool, self.fd, self.parent = worker.app, worker.runner.name, fd, parent
+
+    def __call__(self) -> None:
+        process.die_with(self.parent)
+        green.leave_greenlets(self.pool)
+        for fixup in filter(None, self.app._fixups):  # Django's connections belong to the main process
+            if hasattr(fixup, "worker_fixup"):
+                fixup.worker_fixup.on_worker_process_init()
+        guards.install(self.app, None)
+        stream = wire.Stream(self.fd)
+        while request := stream.receive():
+            stream.send(self.answer(Write(*request[0])))
+
+    def answer(self, write: Write) -> tuple[Any, ...]:
+        """The writes that still wait and why, or the exception and the traceback of one that can never succeed."""
+        try:
+            for drops_left in reversed(range(MAX_DROPS)):
+                end = self.attempt(write)
+                is_same = [left.kind for left in end.writes] == [write.kind]
+                if not (is_same and end.error and self.is_unexplained(write, end.error)):
+                    break
+                if not drops_left:
+                    raise end.error
+                time.sleep(PAUSE)
+            is_full = isinstance(end.error, MessageNacked) or bool(end.error and reachability.is_full(end.error))
+            return "left", answers.cut(repr(end.error)), is_full, [tuple(left) for left in end.writes]
+        except Exception as failure:
+            return "failed", answers.cut(repr(failure)), answers.cut(format_exc())
+
+    def attempt(self, write: Write) -> Ending:
+        end = Ending(self.app, "", None)
+        end.is_writing = end.is_repeated = True
+        token = ending.CURRENT.set(end)
+        try:
+            if write.kind == writes.MESSAGE:
+                self.send(write.load(self.app))
+            elif write.kind in (writes.STATE, writes.OUTCOME):
+                self.call_store(end, *write.load(self.app))
+            elif write.kind == writes.DEFERRED:
+                self.restore(end, write)
+            elif error := reachability.broker_fault(self.app, writes=True):
+                end.add(write, error)
+        finally:
+            ending.CURRENT.reset(token)
+        return end
+
+    def send(self, arguments: tuple[Any, ...]) -> None:
+        try:
+            with self.app.producer_or_acquire() as producer:
+                producer._publish(*arguments)
+        except Exception as error:
+            headers = arguments[publishing.HEADERS]
+            if "task" in headers and not (headers.get("retries") or headers.get("ignore_result")):
+                with suppress(Exception):  # its caller waits for it, or for the chord whose body it is
+                    self.app.backend.store_result(headers["id"], error, states.FAILURE)
+            raise
+
+    def call_store(self, end: Ending, name: str, is_own: bool, request: Any, method: str, arguments: Any) -> None:
+        end.name, task = name, self.app.tasks.get(name)
+        backend = self.backend = task.backend if task and is_own else self.app.backend
+        guards.guard_store(backend)
+        reachability.drop_closed_connections()
+        if method == "store_result" and arguments["state"] == states.RETRY:
+            with suppress(Exception):  # the write meets it too
+                if backend.get_task_meta(arguments["task_id"], cache=False)["status"] in states.READY_STATES:
+                    return  # the retry has ended meanwhile
+        with ending.as_current(task, request) if task and request else nullcontext():
+            getattr(backend, method)(**arguments)
+
+    def restore(self, end: Ending, write: Write) -> None:
+        """Stores the value of a deferred result as it is, unless its task has an outcome."""
+        backend = self.app.backend
+        try:
+            task_id = backend.decode(write.data)["task_id"]
+            if backend.get_state(task_id) not in states.READY_STATES:
+                backend.set(backend.get_key_for_task(task_id), write.data)
+        except Exception as error:
+            if not may_wait(end, backend, error):
+                raise
+            end.add(write, error)
+
+    def is_unexplained(self, write: Write, error: Exception) -> bool:
+        """MySQL and RabbitMQ drop the connection of a write that exceeds one of their limits."""
+        if reachability.is_refused_for_now(error) or reachability.is_from_replica(error):
+            return False
+        if write.kind == writes.MESSAGE:
+            is_amqp = self.app.pool.connection.transport.driver_type == "amqp"
+            return is_amqp and isinstance(error, ConnectionError) and not reachability.broker_fault(self.app)
+        return write.kind in (writes.STATE, writes.OUTCOME) and reachability.can_read(self.backend)

@@ -1,0 +1,101 @@
+"""A write as data, which the messenger holds until another process of the app has made it (`guards/ending.py`)."""
+
+from __future__ import annotations
+
+import io
+import pickle
+from _socket import AF_UNIX, SOCK_STREAM, socket
+from contextlib import closing
+from typing import Any, NamedTuple
+
+from celery import Celery, states
+from celery._state import _task_stack
+from celery.app.task import Context
+from celery.backends.base import Backend
+from celery.utils.log import get_logger
+from celery.utils.serialization import get_pickleable_exception
+from kombu import serialization
+
+from .. import wire
+
+#: The kinds of writes, which `crates/python/src/host/batch.rs` explains.
+MESSAGE, STATE, OUTCOME, DEFERRED = "message", "state", "outcome", "deferred"
+PROBE, BLOCKING_PROBE = "probe", "blocking probe"
+
+
+class Write(NamedTuple):
+    kind: str
+    data: bytes = b""
+
+    def load(self, app: Any) -> Any:
+        return Unpickler(self.data, app).load()
+
+
+def message(arguments: tuple[Any, ...]) -> Write:
+    """The arguments of kombu's `Producer._publish`, which has the body in its final form."""
+    return Write(MESSAGE, dumps(arguments))
+
+
+def store_call(backend: Any, name: str, method: str, arguments: dict[str, Any]) -> Write:
+    """A call of the backend of the task with this name."""
+    task = _task_stack.top
+    if "result" in arguments:
+        arguments = {**arguments, "result": portable(arguments["result"], backend.serializer)}
+    kind = OUTCOME if arguments.get("state") in (states.SUCCESS, states.RETRY) else STATE
+    request = arguments.get("request") if task is None else task.request
+    return Write(kind, dumps((name, backend is not backend.app.backend, request, method, arguments)))
+
+
+def hand_over(app: Any, name: str, task_id: Any, writes: list[Write]) -> None:
+    """The messenger has them when this returns, and so before it learns the outcome of their task."""
+    try:
+        with closing(wire.Stream(socket(AF_UNIX, SOCK_STREAM).detach())) as stream:
+            stream.socket.connect(f"\0{app.celeriac_writes}")
+            stream.send((name, str(task_id), [tuple(write) for write in writes]))
+            if stream.receive() is None:
+                raise ConnectionResetError
+    except OSError as error:
+        get_logger("celery.worker").error("The worker has ended without the writes of %s[%s]: %r", name, task_id, error)
+
+
+def portable(result: Any, serializer: str) -> Any:
+    """The app's serializer can encode values that `pickle` cannot, such as a `defaultdict` with a lambda."""
+    if isinstance(result, BaseException):
+        return get_pickleable_exception(result)
+    if can_pickle(result):
+        return result
+    content_type, encoding, data = serialization.dumps(result, serializer)
+    return serialization.loads(data, content_type, encoding, force=True)
+
+
+def dumps(value: Any) -> bytes:
+    Pickler(file := io.BytesIO()).dump(value)
+    return file.getvalue()
+
+
+def can_pickle(value: Any) -> bool:
+    try:
+        dumps(value)
+    except Exception:
+        return False
+    return True
+
+
+class Pickler(pickle.Pickler):
+    def persistent_id(self, value: Any) -> str | None:
+        return "app" if isinstance(value, Celery) else "backend" if isinstance(value, Backend) else None
+
+    def reducer_override(self, value: Any) -> Any:
+        """Libraries attach anything to a request."""
+        if not isinstance(value, Context):
+            return NotImplemented
+        return Context, (), {name: field for name, field in vars(value).items() if can_pickle(field)}
+
+
+class Unpickler(pickle.Unpickler):
+    def __init__(self, data: bytes, app: Any) -> None:
+        super().__init__(io.BytesIO(data))
+        self.app = app
+
+    def persistent_load(self, name: Any) -> Any:
+        return self.app if name == "app" else self.app.backend
