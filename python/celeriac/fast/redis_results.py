@@ -31,7 +31,7 @@ def install(backend: Any, path: FastPath) -> None:
         backend: Any, task_id: Any, result: Any, request: Any = None, store_result: Any = True, state: str = SUCCESS
     ) -> None:
         is_result = store_result and state == SUCCESS and type(request) is Context and not request.ignore_result
-        if (end := ending.CURRENT.get()) and (end.is_doubtful or end.writes):
+        if (end := ending.CURRENT.get()) and (end.confirms_first or end.writes):
             end.confirm()
             is_result = is_result and not end.writes  # it would overtake them
         # A task that calls this itself may read the result next. The frame in between is that of `replace`.

@@ -40,14 +40,29 @@ def install(backend: Any) -> None:
     chords.install(backend)  # it mends the library's own methods, so it lies beneath the guards
     for name in filter(partial(hasattr, backend), METHODS):
         guard(type(backend), name)
-    publishing.guard_end(type(backend), "mark_as_failure")
+    for name in filter(partial(hasattr, backend), ("add_pending_result", "on_task_call")):
+        mute(type(backend), name)
 
-    def on_task_call(*args: Any, **kwargs: Any) -> None:
-        """A green pool subscribes to the result of each call. Nobody waits for those of a task's end."""
-        if not ((end := ending.current()) and end.is_writing):
-            original(*args, **kwargs)
+    def get_state(store: Any, *args: Any, **kwargs: Any) -> Any:
+        """Celery 5.7 reads a state while it fails the rest of a chain, and an error there would leave that undone."""
+        try:
+            return original(store, *args, **kwargs)
+        except Exception as error:
+            if not ((end := ending.current()) and end.writes and may_wait(end, store, error)):
+                raise
+            return states.PENDING
 
-    original = replace_once(type(backend), on_task_call)
+    original = replace_once(type(backend), get_state)
+
+
+def mute(cls: type, name: str) -> None:
+    """Celery subscribes to the results of what it sends, which fails during an outage. Nobody reads those of an end."""
+
+    def method(*args: Any, **kwargs: Any) -> Any:
+        return None if (end := ending.current()) and end.is_calling else original(*args, **kwargs)
+
+    method.__name__ = name
+    original = replace_once(cls, method)
 
 
 def guard(cls: type, name: str) -> None:
@@ -60,7 +75,7 @@ def guard(cls: type, name: str) -> None:
             return call()
         if not (end.is_writing or state in ENDS):
             return make_own(end, backend, call, state)
-        if end.is_doubtful:
+        if end.confirms_first and state:  # Celery prepares a chord while it holds the connection
             end.confirm()
         if not reachability.can_be_asked(backend):  # a result of `rpc://` is a message
             return ending.writing(call)

@@ -81,7 +81,7 @@ def guard_claims(cls: type) -> None:
 
 
 def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes) -> Any:
-    """Celery leaves the chord open without its claim, so a part that runs again sends a body that was still waiting."""
+    """Without its claim, Celery leaves the chord's keys to expire. A part that runs again then sends the body."""
 
     def delay(results: Any) -> None:
         del body.delay

@@ -99,7 +99,24 @@ class Confirms:
         channel.connection.on_unblocked = lambda: setattr(self, "is_blocked", False)
 
     def send(self, end: Ending | None, publish: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
-        global trailing
+        self.prepare(end)
+        answer = publish(*arguments)
+        tag, was_trusted, self.last_send = self.tag or 0, self.is_trusted(), time.monotonic()
+        if end is None or end.is_repeated or len(arguments[0]) >= LARGE or self.connection not in self.pool._dirty:
+            self.pending[tag] = None, arguments
+            self.read_while(lambda: tag in self.pending, end)
+            is_confirmed = self.pending.pop(tag, None) is None  # otherwise an alarm has ended the wait
+            if is_confirmed:
+                return answer
+        if end and len(self.pending) < MAX_PENDING:
+            self.pending[tag] = end, arguments
+            self.schedule_wait(end, is_routine=was_trusted and end.is_writing)
+        else:
+            sends.note(is_confirmed=False)
+        return answer
+
+    def prepare(self, end: Ending | None) -> None:
+        """During an alarm, the messages of an end are safer in the messenger than in a socket."""
         if self.is_blocked and end and end.is_writing:
             with suppress(socket.timeout):
                 self.channel.connection.drain_events(timeout=0)
@@ -109,24 +126,15 @@ class Confirms:
         if self.tag is None:
             self.channel.confirm_select(nowait=True)
             self.tag = 0
-        answer = publish(*arguments)
-        tag, is_trusted, self.last_send = self.tag, self.is_trusted(), time.monotonic()
-        if end is None or end.is_repeated or len(arguments[0]) >= LARGE or self.connection not in self.pool._dirty:
-            self.pending[tag] = None, arguments
-            self.read_while(lambda: tag in self.pending, end)
-            if self.pending.pop(tag, None) is None:
-                return answer
-        if end is None or len(self.pending) >= MAX_PENDING:
-            sends.note(is_confirmed=False)
-            return answer
-        self.pending[tag] = end, arguments
-        is_safe = is_trusted and end.is_writing
-        if is_safe and may_trail and trailing in (None, self) and not getattr(_task_stack.top, "acks_late", True):
+
+    def schedule_wait(self, end: Ending, is_routine: bool) -> None:
+        """The last three rows of the table."""
+        global trailing
+        if is_routine and may_trail and trailing in (None, self) and not getattr(_task_stack.top, "acks_late", True):
             trailing = self
         else:
             end.channels = end.channels if self in end.channels else (*end.channels, self)
-            end.is_doubtful |= not is_safe
-        return answer
+            end.confirms_first |= not is_routine
 
     def is_trusted(self) -> bool:
         return time.monotonic() < min(self.last_send, self.last_confirm) + TRUST

@@ -35,6 +35,8 @@ class Ending:
 
     #: Whether the running code belongs to the task's end. The task's own calls get their errors.
     is_writing = False
+    #: Whether that code calls a signature.
+    is_calling = False
     #: Whether it stands for a write that has waited, and that may have arrived in part.
     is_repeated = False
     is_over = False
@@ -43,7 +45,7 @@ class Ending:
     #: The channels of RabbitMQ that may still have to confirm its messages (`confirms.py`).
     channels: tuple[Any, ...] = ()
     #: Whether its result has to wait for these confirms, because a message may yet fail the task.
-    is_doubtful = False
+    confirms_first = False
 
     def __init__(self, app: Any, name: str, task_id: Any) -> None:
         self.app, self.name, self.id = app, name, task_id
@@ -62,7 +64,7 @@ class Ending:
 
     def confirm(self) -> None:
         """Waits for RabbitMQ's confirms. A message that gets none joins the writes."""
-        channels, self.channels = self.channels, ()
+        channels, self.channels, self.confirms_first = self.channels, (), False
         for channel in channels:
             unhurried(channel.wait_for, self)
 

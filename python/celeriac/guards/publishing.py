@@ -51,13 +51,13 @@ def install(packets: wire.Packets | None) -> None:
 
     original_publish, original = replace_once(Producer, publish), replace_once(Producer, _publish)
     for name in ("retry", "replace"):
-        guard_end(Task, name)
+        guard_end(name)
     for cls in (canvas.Signature, canvas._chain, canvas.group, canvas._chord):
         guard_links(cls)
 
 
-def guard_end(cls: type, name: str) -> None:
-    """All that this method writes belongs to the end of the current task."""
+def guard_end(name: str) -> None:
+    """All that this method of a task writes belongs to the end of the current task."""
 
     def method(*args: Any, **kwargs: Any) -> Any:
         try:
@@ -70,17 +70,22 @@ def guard_end(cls: type, name: str) -> None:
             raise
 
     method.__name__ = name
-    original = replace_once(cls, method)
+    original = replace_once(Task, method)
 
 
 def guard_links(cls: type) -> None:
-    """The tracer passes the parent's id when it calls a link or the next step. `chord_unlock` calls only a body."""
+    """Celery passes the parent's id when it calls a link, an errback or the next step. `chord_unlock` calls a body."""
 
     def apply_async(*args: Any, **options: Any) -> Any:
         end = ending.current()
-        if end and (options.get("parent_id") == end.id or end.name == "celery.chord_unlock"):
+        is_of_end = end and (end.is_writing or options.get("parent_id") == end.id or end.name == "celery.chord_unlock")
+        if not (end and is_of_end) or end.is_calling:
+            return original(*args, **options)
+        end.is_calling = True
+        try:
             return ending.writing(original, *args, **options)
-        return original(*args, **options)
+        finally:
+            end.is_calling = False
 
     original = replace_once(cls, apply_async)
 

@@ -65,7 +65,7 @@ class Writer:
         try:
             if write.kind == writes.MESSAGE:
                 self.send(write.load(self.app))
-            elif write.kind in (writes.STATE, writes.OUTCOME):
+            elif write.kind in (writes.STATE, writes.FAILURE):
                 self.call_store(end, *write.load(self.app))
             elif write.kind == writes.DEFERRED:
                 self.restore(end, write)
@@ -117,4 +117,4 @@ class Writer:
         if write.kind == writes.MESSAGE:
             is_amqp = self.app.pool.connection.transport.driver_type == "amqp"
             return is_amqp and isinstance(error, ConnectionError) and not reachability.broker_fault(self.app)
-        return write.kind in (writes.STATE, writes.OUTCOME) and reachability.can_read(self.backend)
+        return write.kind in (writes.STATE, writes.FAILURE) and reachability.can_read(self.backend)

@@ -19,7 +19,7 @@ from kombu import serialization
 from .. import wire
 
 #: The kinds of writes, which `crates/python/src/host/batch.rs` explains.
-MESSAGE, STATE, OUTCOME, DEFERRED = "message", "state", "outcome", "deferred"
+MESSAGE, STATE, FAILURE, DEFERRED = "message", "state", "failure", "deferred"
 PROBE, BLOCKING_PROBE = "probe", "blocking probe"
 
 
@@ -41,7 +41,7 @@ def store_call(backend: Any, name: str, method: str, arguments: dict[str, Any]) 
     task = _task_stack.top
     if "result" in arguments:
         arguments = {**arguments, "result": portable(arguments["result"], backend.serializer)}
-    kind = OUTCOME if arguments.get("state") in (states.SUCCESS, states.RETRY) else STATE
+    kind = FAILURE if arguments.get("state") in states.PROPAGATE_STATES else STATE
     request = arguments.get("request") if task is None else task.request
     return Write(kind, dumps((name, backend is not backend.app.backend, request, method, arguments)))
 

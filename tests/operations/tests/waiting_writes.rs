@@ -175,6 +175,19 @@ mod ci {
     }
 
     #[test]
+    fn a_chord_follows_a_task_that_ends_while_the_store_is_away() {
+        let (store, mut project) = (Redis::start(), Project::on_redis(APP));
+        project.backend = store.url(0);
+        let worker = project.worker(Program::Celeriac, &["-c", "1", "--without-mingle"]);
+        project.in_app("fan_out()");
+        store.stop();
+        project.release("go");
+        worker.wait_for_line("Cannot write the result", DEADLINE);
+        store.restart();
+        wait_until_sent(&project, &["a", "b", "c", "d"]);
+    }
+
+    #[test]
     fn a_next_step_that_rabbitmq_has_not_confirmed_is_sent_again() {
         a_dropped_message_is_sent_again("step", "prefork");
     }

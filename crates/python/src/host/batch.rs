@@ -21,8 +21,8 @@ pub struct Write {
 pub enum Kind {
     Message,
     State,
-    /// A state that says that its task has succeeded or retries. It is wrong once an earlier write has failed.
-    Outcome,
+    /// A state that says that a task has failed or is revoked.
+    Failure,
     /// The encoded result of a child that has died before Redis has confirmed it.
     Deferred,
     /// Asks whether the broker takes messages again, after a task has got its refusal.
@@ -34,7 +34,7 @@ pub enum Kind {
 const KINDS: [(Kind, &str); 6] = [
     (Kind::Message, "message"),
     (Kind::State, "state"),
-    (Kind::Outcome, "outcome"),
+    (Kind::Failure, "failure"),
     (Kind::Deferred, "deferred"),
     (Kind::Probe, "probe"),
     (Kind::BlockingProbe, "blocking probe"),
@@ -72,14 +72,14 @@ impl Write {
 
 impl Kind {
     pub fn is_for_store(self) -> bool {
-        matches!(self, Kind::State | Kind::Outcome | Kind::Deferred)
+        matches!(self, Kind::State | Kind::Failure | Kind::Deferred)
     }
 
     /// Python has decided that it waits, so no setting limits its attempts.
     pub fn of_task<'a>(self, name: &'a str, id: &'a str) -> celeriac_worker::Write<'a> {
         let (what, queue) = match self {
             Kind::Message => ("message", Some("")),
-            Kind::State | Kind::Outcome | Kind::Deferred => ("result", None),
+            Kind::State | Kind::Failure | Kind::Deferred => ("result", None),
             Kind::Probe | Kind::BlockingProbe => ("calls", Some("")),
         };
         celeriac_worker::Write { what, name, id, queue, is_patient: true }

@@ -153,7 +153,11 @@ impl Writer {
             };
             if let Err(Error::Failed(failure)) = outbox.insist(kind.of_task(&name, &id), attempt).await {
                 tracing::error!("Cannot write {}: {}", kind.of_task(&name, &id), failure.0);
-                left().retain(|write| write.kind != Kind::Outcome);
+                // The task fails now, so its next step must not run. One that had failed still needs all its writes.
+                let mut left = left();
+                if !left.iter().any(|write| write.kind == Kind::Failure) {
+                    left.clear();
+                }
                 outcome = outcome.and(Err(failure));
             }
         }

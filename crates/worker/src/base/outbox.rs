@@ -145,7 +145,11 @@ impl Outbox {
     pub(crate) fn is_full(&self) -> bool {
         match self.room.available_permits() {
             0 => true,
-            room => room < ROOM as usize && self.writes.waiting().for_broker >= MAX_AT_STAKE,
+            room => {
+                let has_many = room < ROOM as usize && self.writes.waiting().for_broker >= MAX_AT_STAKE;
+                // A broker that is only slow may have an alarm, which consuming ends.
+                has_many && self.writes.is_broker_away()
+            }
         }
     }
 

@@ -4,7 +4,7 @@ import os
 import time
 from pathlib import Path
 
-from celery import Celery, chord
+from celery import Celery, chord, group
 from celery.worker.request import Request
 
 app = Celery("proj")
@@ -48,6 +48,11 @@ def first(self, way):
 @app.task(name="second")
 def second(way):
     note("sent", way)
+
+
+def fan_out():
+    """The first task ends when `go` exists, and its store is away by then."""
+    (first.s("group") | group(second.si(letter) for letter in "abc") | second.si("d")).delay()
 
 
 @app.task(name="quiet", ignore_result=True)

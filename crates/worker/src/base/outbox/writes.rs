@@ -1,4 +1,12 @@
 //! Repeats a write until its server takes it.
+//!
+//! | a write | waits in the lane |
+//! |---|---|
+//! | is new, and the last first attempt has found its server away | `Untried`, so that a busy worker makes no attempt for each task |
+//! | has found its server away | `Failed` |
+//! | has found its queue full | `Refused`, of that queue |
+//!
+//! Any answer of a server ends its outage, and lets all lanes advance.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -158,6 +166,10 @@ impl Writes {
             .for_each(|lane| lane.advance());
         pending.has_ended = true;
         answer
+    }
+
+    pub(super) fn is_broker_away(&self) -> bool {
+        self.has_outage[Server::Broker as usize].load(Relaxed)
     }
 
     pub(crate) fn waiting(&self) -> Waiting {
