@@ -38,6 +38,7 @@ pub fn broken(plan: &Plan, events: &[(Time, Event)]) -> Vec<String> {
             (
                 previous.is_some_and(|first| {
                     !play.may_come_again(first)
+                        && !play.has_missed_its_return(run)
                         && !play.is_disturbed(run.process, &(run.start - play.in_flight..=run.start))
                 }),
                 "runs twice without a fault",
@@ -271,6 +272,15 @@ impl<'a> Play<'a> {
         let unsettled =
             run.start.saturating_sub(self.in_flight)..=acknowledged.saturating_add(self.in_flight);
         self.is_disturbed(run.process, &unsettled) || self.is_sent_twice(run)
+    }
+
+    /// The broker has taken its worker's messages back, and has then lost its data with all signs of that.
+    fn has_missed_its_return(&self, run: &Run) -> bool {
+        let was_taken_back = |loss| {
+            self.times(Event::TimedOut { process: run.process }).any(|at| at < loss)
+                && self.is_disturbed(run.process, &(loss - 1..=loss - 1))
+        };
+        self.times(Event::BrokerForgot).any(|loss| loss < run.start && was_taken_back(loss))
     }
 
     /// When its result can be stored.
