@@ -56,6 +56,11 @@ class Writes(unittest.TestCase):
             self.assertEqual(self.writer.answer(write)[::3], ("left", []))
             self.assertEqual(self.store.get_result(self.id), 5)
 
+    def test_an_aborted_transaction_does_not_hide_a_lock_timeout(self):
+        aborted = type("InFailedSqlTransaction", (Exception,), {})()
+        aborted.__context__ = OperationalError("canceling statement due to lock timeout")
+        self.assertEqual(len(self.end(aborted, lambda: self.store.mark_as_done(self.id, 5))), 1)
+
     def test_a_write_that_can_never_succeed_fails_at_once(self):
         for fault in (KeyError(), OperationalError("no such table: celery_taskmeta")):
             self.assertRaises(type(fault), self.end, fault, lambda: self.store.mark_as_done(self.id, 5))

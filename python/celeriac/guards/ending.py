@@ -35,7 +35,7 @@ class Ending:
 
     #: Whether the running code belongs to the task's end. The task's own calls get their errors.
     is_writing = False
-    #: Whether that code calls a signature.
+    #: Whether that code only sends tasks.
     is_calling = False
     #: Whether it stands for a write that has waited, and that may have arrived in part.
     is_repeated = False
@@ -102,6 +102,17 @@ def writing(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         return function(*args, **kwargs)
     finally:
         ending.is_writing = False
+
+
+def calling(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """The same for one that only sends tasks, and reads none of their results."""
+    if (ending := current()) is None or ending.is_calling:
+        return function(*args, **kwargs)
+    ending.is_calling = True
+    try:
+        return writing(function, *args, **kwargs)
+    finally:
+        ending.is_calling = False
 
 
 def unhurried(function: Callable[..., Any], /, *args: Any) -> Any:

@@ -61,7 +61,7 @@ def guard_end(name: str) -> None:
 
     def method(*args: Any, **kwargs: Any) -> Any:
         try:
-            return ending.writing(original, *args, **kwargs)
+            return ending.calling(original, *args, **kwargs)
         except Reject as reject:
             # Before 5.7, Celery stores nothing about a task whose retry can never be sent.
             end = ending.current()
@@ -78,14 +78,9 @@ def guard_links(cls: type) -> None:
 
     def apply_async(*args: Any, **options: Any) -> Any:
         end = ending.current()
-        is_of_end = end and (end.is_writing or options.get("parent_id") == end.id or end.name == "celery.chord_unlock")
-        if not (end and is_of_end) or end.is_calling:
-            return original(*args, **options)
-        end.is_calling = True
-        try:
-            return ending.writing(original, *args, **options)
-        finally:
-            end.is_calling = False
+        if end and (end.is_writing or options.get("parent_id") == end.id or end.name == "celery.chord_unlock"):
+            return ending.calling(original, *args, **options)
+        return original(*args, **options)
 
     original = replace_once(cls, apply_async)
 

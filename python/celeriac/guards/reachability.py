@@ -35,10 +35,11 @@ REPLICA = re.compile(
 )
 #: How a node of a Redis Cluster refuses a key. It may have been the primary, or may never have had the key.
 MOVED = re.compile(r"^MovedError|^(ResponseError|ExecAbortError): .*\bMOVED ")
-#: How a server says that it has no room for a write or a connection, or takes no writes from anybody at the moment.
+#: How a server says that it has no room for a write or a connection, or cannot take the write at the moment.
 OVERLOADED = re.compile(
     r"maxmemory|\b(MISCONF|NOREPLICAS|BUSY) |^MessageNacked|(?i:too many (clients|connections)|connection limit)"
     r"|remaining connection slots|max number of clients|database is locked|(disk|') is full|No space left"
+    r"|due to (lock|statement) timeout|Lock wait timeout|(?i:deadlock (detected|found))"
     r"|^(DiskFull|OutOfMemory|ResourceExhausted|ServiceUnavailable)|\((RequestThrottled|Throttling)"
 )
 #: How it refuses a login: Redis, RabbitMQ, PostgreSQL, MySQL and the clouds.
@@ -57,7 +58,7 @@ def is_unreachable(error: BaseException) -> bool:
     """Celery wraps the error when its own retries are over."""
     if is_from_replica(error) or is_moved(error):
         return True
-    errors = (error, error.__cause__)
+    errors = causes(error)
     names = {cls.__name__ for one in errors for cls in type(one).__mro__}
     if UNREACHABLE.isdisjoint(names) or "AuthenticationError" in names:
         return False
@@ -91,8 +92,16 @@ def is_refused_for_now(error: BaseException) -> bool:
 
 def answers_in(error: BaseException) -> list[str]:
     """Each is a class and the server's words, without the data that SQLAlchemy and redis-py's pipelines quote."""
-    errors = [getattr(one, "orig", one) for one in (error, error.__cause__) if one is not None]
+    errors = [getattr(one, "orig", one) for one in causes(error)]
     return [f"{type(one).__name__}: {str(one).rpartition('of pipeline caused error: ')[2]}" for one in errors]
+
+
+def causes(error: BaseException) -> list[BaseException]:
+    """Celery 5.7 repeats a query that has failed, and PostgreSQL then only says that the transaction is aborted."""
+    errors = [one for one in (error, error.__cause__) if one is not None]
+    origins = [getattr(one, "orig", one) for one in errors]
+    aborted = next((one for one in origins if type(one).__name__ == "InFailedSqlTransaction"), None)
+    return causes(aborted.__context__) if aborted and aborted.__context__ else errors
 
 
 def is_in_transaction(backend: Any) -> bool:

@@ -182,9 +182,10 @@ mod ci {
         project.in_app("fan_out()");
         store.stop();
         project.release("go");
-        worker.wait_for_line("Cannot write the result", DEADLINE);
+        project.wait_for_notes("ended", 2);
+        worker.wait_for_line("succeeded in", DEADLINE);
         store.restart();
-        wait_until_sent(&project, &["a", "b", "c", "d"]);
+        wait_until_sent(&project, &["a", "b", "c", "d", "e", "f"]);
     }
 
     #[test]

@@ -38,6 +38,8 @@ def first(self, way):
         raise self.retry(countdown=0)
     if way == "replacement":
         return self.replace(second.si(way))
+    if way == "members":
+        return self.replace(group(second.si(letter) for letter in "ef"))
     if way == "errback":
         raise KeyError(way)
     if way == "own":
@@ -51,7 +53,8 @@ def second(way):
 
 
 def fan_out():
-    """The first task ends when `go` exists, and its store is away by then."""
+    """The first tasks end when `go` exists, and their store is away by then."""
+    first.delay("members")
     (first.s("group") | group(second.si(letter) for letter in "abc") | second.si("d")).delay()
 
 
