@@ -1,7 +1,7 @@
 //! Has a fault happen.
 
 use anyhow::{Context, Result, bail, ensure};
-use celeriac_testkit::Signal;
+use celeriac_testkit::{Proxy, Signal};
 
 use super::servers::fail_over;
 use super::site::{Site, finish};
@@ -22,7 +22,7 @@ pub fn inject(site: &Site, fault: Fault) -> Result<()> {
     match fault.target {
         Target::Worker(worker) => on_worker(site, fault, worker)?,
         Target::Node(node) => on_node(site, fault, node)?,
-        _ if fault.is_refusal() || fault.kind == Kind::LockOut => refusals::refuse(site, fault)?,
+        _ if fault.is_refusal() || fault.kind == Kind::LockOut => refuse(site, fault)?,
         Target::Broker | Target::Store | Target::Limits => on_server(site, fault)?,
     }
     site.history()?.faults.push((fault, Span(begun, now())));
@@ -162,4 +162,19 @@ fn on_server(site: &Site, fault @ Fault { kind, target, seconds }: Fault) -> Res
         _ => bail!("{kind:?} is no fault of this server"),
     }
     Ok(())
+}
+
+fn refuse(site: &Site, fault: Fault) -> Result<()> {
+    // Otherwise the number of exits would only say how fast a worker starts.
+    let _paused = site.pause_supervisor();
+    refusals::refuse(&site.servers, fault, || {
+        if fault.kind == Kind::LockOut {
+            site.networks.iter().flat_map(|network| &network.broker).for_each(Proxy::cut);
+        } else {
+            // No task has ended yet, so the processes that send have no connection.
+            site.open_gate()?;
+        }
+        sleep(fault.seconds);
+        Ok(())
+    })
 }

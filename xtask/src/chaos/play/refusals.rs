@@ -4,16 +4,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
 use anyhow::{Context, Result, bail, ensure};
-use celeriac_testkit::Proxy;
 use serde_json::json;
 
-use super::servers::Servers;
-use super::site::Site;
+use super::servers::{PASSWORD, Servers};
 use crate::broker::Broker;
-use crate::chaos::history::sleep;
 use crate::chaos::plan::{Deployment, Fault, Kind, Target};
 
-pub const PASSWORD: &str = "secret";
 /// A length that no queue reaches.
 const ROOM: usize = 1_000_000;
 
@@ -29,19 +25,11 @@ pub fn prepare(servers: &Servers, deployment: &Deployment) {
 }
 
 /// Returns when the server accepts all again.
-pub fn refuse(site: &Site, Fault { kind, target, seconds }: Fault) -> Result<()> {
-    // Otherwise the number of exits would only say how fast a worker starts.
-    let (_paused, servers) = (site.pause_supervisor(), &site.servers);
-    let meanwhile = || {
-        if kind == Kind::LockOut {
-            site.networks.iter().flat_map(|network| &network.broker).for_each(Proxy::cut);
-        } else {
-            // No task has ended yet, so the processes that send have no connection.
-            site.open_gate()?;
-        }
-        sleep(seconds);
-        Ok(())
-    };
+pub fn refuse(
+    servers: &Servers,
+    Fault { kind, target, .. }: Fault,
+    meanwhile: impl Fn() -> Result<()>,
+) -> Result<()> {
     match (kind, servers.user(target)) {
         (Kind::RefuseLogins | Kind::LockOut, Some(user)) => {
             set_password(servers, target, user, "rotated");

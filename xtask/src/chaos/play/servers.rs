@@ -10,10 +10,12 @@ use celeriac_testkit::{
 use serde_json::json;
 
 use super::names::LIVE;
-use super::refusals::{self, PASSWORD};
 use crate::broker::Broker;
 use crate::chaos::history::sleep;
 use crate::chaos::plan::{Deployment, Kind, LimitStore, Store, Target};
+
+/// That of a user whose login a fault refuses.
+pub const PASSWORD: &str = "secret";
 
 /// Nodes notice a partition within 10 s instead of 75 s, and the one that is alone closes its connections.
 const CLUSTER: &str = "net_ticktime = 8\ncluster_partition_handling = pause_minority\n";
@@ -77,7 +79,7 @@ impl Servers {
             neighbours.extend(deployment.has_catch_all.then(|| server.listen_to_all()));
             neighbours.extend(deployment.has_cache.then(|| server.start_busy_cache()));
         }
-        let servers = Servers {
+        Servers {
             _neighbours: neighbours,
             demoted: Mutex::default(),
             spare: Mutex::default(),
@@ -108,9 +110,7 @@ impl Servers {
                 .map(|fault| (fault.target, format!("app_{}", unique_name()))),
             limit_store: deployment.limits,
             has_sql_store: deployment.store == Store::Sql,
-        };
-        refusals::prepare(&servers, deployment);
-        servers
+        }
     }
 
     /// The app's own user on a server.

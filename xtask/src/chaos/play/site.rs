@@ -14,6 +14,7 @@ use super::files::{self, queue_name, store_of};
 use super::log_pipe::LogPipe;
 use super::names::NameServer;
 use super::network::Network;
+use super::refusals;
 use super::servers::Servers;
 use crate::bench::cpu;
 use crate::chaos::history::{History, Life, NEVER, now, sleep};
@@ -69,6 +70,7 @@ pub struct Site<'a> {
 impl<'a> Site<'a> {
     pub fn start(deployment: &'a Deployment, programs: &'a Programs) -> Result<Self> {
         let (launcher, servers) = (Launcher::new(&programs.python), Servers::start(deployment));
+        refusals::prepare(&servers, deployment);
         let files = &launcher.files;
         files::write(deployment, files);
         let workers = 0..deployment.workers.len();
