@@ -77,11 +77,16 @@ class Writes(unittest.TestCase):
         meta = self.store.get_task_meta(self.id)
         self.assertEqual((meta["result"], meta["parent_id"]), ({"words": 3}, "p"))
 
-    def test_a_waiting_retry_replaces_no_outcome(self):
-        (write,) = self.end(ConnectionError(), lambda: self.store.mark_as_retry(self.id, KeyError()))
-        self.store.mark_as_failure(self.id, ValueError())
-        self.writer.answer(write)
-        self.assertEqual(self.store.get_state(self.id), "FAILURE")
+    def test_the_state_retry_does_not_wait_and_so_replaces_no_outcome(self):
+        self.assertEqual(self.end(ConnectionError(), lambda: self.store.mark_as_retry(self.id, KeyError())), [])
+
+    def test_the_state_retry_precedes_a_retry_that_waits(self):
+        def retry():
+            ending.current().add("message")
+            self.store.mark_as_retry(self.id, KeyError())
+
+        self.assertEqual(self.end(None, retry), ["message"])
+        self.assertEqual(self.store.get_state(self.id), "RETRY")
 
     def test_only_a_write_that_a_working_store_keeps_dropping_is_given_up(self):
         (write,) = self.end(ConnectionError(), lambda: self.store.mark_as_done(self.id, 5))

@@ -87,8 +87,9 @@ def guard(cls: type, name: str) -> None:
 
 
 def make_or_keep(end: Ending, backend: Any, call: partial[Any], name: str, arguments: dict[str, Any]) -> Any:
-    error = None
-    if not end.writes or reachability.is_in_transaction(backend):
+    """`RETRY` is dropped, because a late one could replace a newer state of the retry."""
+    error, is_retry = None, name == "store_result" and arguments.get("state") == states.RETRY
+    if is_retry or not end.writes or reachability.is_in_transaction(backend):
         try:
             return ending.unhurried(call)
         except Exception as failure:
@@ -97,7 +98,7 @@ def make_or_keep(end: Ending, backend: Any, call: partial[Any], name: str, argum
             if not may_wait(end, backend, failure) or (is_listed and not versions.IS_5_7):
                 raise
             error = failure
-    return end.add(writes.store_call(backend, end.name, name, arguments), error)
+    return None if is_retry else end.add(writes.store_call(backend, end.name, name, arguments), error)
 
 
 def make_own(end: Ending, backend: Any, call: partial[Any], state: Any) -> Any:
