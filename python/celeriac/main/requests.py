@@ -6,6 +6,7 @@ import logging
 import os
 from contextlib import ExitStack
 from functools import partial
+from threading import Thread
 from typing import Any, NamedTuple
 
 from billiard.context import ForkProcess
@@ -28,8 +29,7 @@ from ..report.credentials import ask_provider
 from ..report.worker import listened
 from ..steps.phases import Phases
 from ..system.processes import Processes
-from . import process_signals, revokes, serializer, state, verdict
-from .writer import Writer
+from . import process_signals, revokes, serializer, state, verdict, writer
 
 #: These have no number and get no answer.
 NOTIFICATIONS = ("log", "signal", "quiet", "task")
@@ -202,7 +202,10 @@ class Requests:
         self.serve(serializer.Serializer, fd)
 
     def on_writer(self, fd: int) -> None:
-        self.serve(Writer, fd)
+        if writer.is_thread(self.worker):
+            Thread(target=writer.Writer(self.worker, fd, os.getpid()).serve, name="Writer", daemon=True).start()
+        else:
+            self.serve(writer.Writer, fd)
 
     def serve(self, cls: Any, fd: int) -> None:
         """Forks a process that serves the socket `fd` until it is closed."""

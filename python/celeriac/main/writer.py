@@ -1,17 +1,19 @@
-"""The process that makes the writes which have waited. `crates/python/src/host/writer.rs` is its other end.
+"""Makes the writes that have waited. `crates/python/src/host/writer.rs` is its other end.
 
-It lives only while writes wait. A silent server would block the main process, and a thread would be unsafe to fork.
+It lives only while writes wait. A silent server would block the main thread, so it is a process or a thread of its own.
+A fork copies the locks that other threads hold, so it is a thread only where the tasks run in threads too.
 """
 
 from __future__ import annotations
 
 import time
-from contextlib import nullcontext, suppress
+from contextlib import closing, nullcontext, suppress
 from traceback import format_exc
 from typing import Any
 
 from amqp.exceptions import MessageNacked
 from celery import states
+from kombu.utils.compat import detect_environment
 
 from .. import answers, guards, process, wire
 from ..guards import ending, publishing, reachability
@@ -27,20 +29,29 @@ MAX_DROPS = 5
 PAUSE = 0.5
 
 
+def is_thread(worker: Any) -> bool:
+    """With the patches of gevent or eventlet, all threads are greenlets."""
+    return worker.runner.name in ("threads", "asyncio") and detect_environment() == "default"
+
+
 class Writer:
     def __init__(self, worker: Any, fd: int, parent: int) -> None:
         self.app, self.pool, self.fd, self.parent = worker.app, worker.runner.name, fd, parent
 
     def __call__(self) -> None:
+        """Serves in a new process."""
         process.die_with(self.parent)
         green.leave_greenlets(self.pool)
         for fixup in filter(None, self.app._fixups):  # Django's connections belong to the main process
             if hasattr(fixup, "worker_fixup"):
                 fixup.worker_fixup.on_worker_process_init()
         guards.install(self.app, None)
-        stream = wire.Stream(self.fd)
-        while request := stream.receive():
-            stream.send(self.answer(Write(*request[0])))
+        self.serve()
+
+    def serve(self) -> None:
+        with closing(wire.Stream(self.fd)) as stream, suppress(BrokenPipeError):  # a shutdown gives writes up
+            while request := stream.receive():
+                stream.send(self.answer(Write(*request[0])))
 
     def answer(self, write: Write) -> tuple[Any, ...]:
         """The writes that still wait and why, or the exception and the traceback of one that can never succeed."""
@@ -91,10 +102,6 @@ class Writer:
         backend = self.backend = task.backend if task and is_own else self.app.backend
         guards.guard_store(backend)
         reachability.drop_closed_connections()
-        if method == "store_result" and arguments["state"] == states.RETRY:
-            with suppress(Exception):  # the write meets it too
-                if backend.get_task_meta(arguments["task_id"], cache=False)["status"] in states.READY_STATES:
-                    return  # the retry has ended meanwhile
         with ending.as_current(task, request) if task and request else nullcontext():
             getattr(backend, method)(**arguments)
 
