@@ -23,7 +23,6 @@ async fn a_worker_answers_each_command_and_each_question() -> Result<()> {
         reply: true,
         timeout: DEADLINE,
         limit: None,
-        ..BroadcastOptions::default()
     };
     tell(&app.control().options(options)).await?;
     ask(&app.control().destination([NODE]).timeout(DEADLINE).inspect()).await?;
@@ -44,7 +43,6 @@ async fn tell(control: &Control) -> Result<()> {
         exchange_type: Some("direct".to_owned()),
         routing_key: Some("extra".to_owned()),
         options: Map::new(),
-        ..AddConsumer::default()
     };
     let replies = [
         ("revoke", control.revoke(["id-1"]).await?),

@@ -22,7 +22,7 @@ async fn the_events_of_a_worker_make_a_picture_of_it_and_of_its_task() -> Result
     assert!(matches!(connected, Received::Connected), "{connected:?}");
     let worker = Running::start(&app, NODE).await?;
     let sum = app.send(add::new(1, 2)).await?;
-    let mut state = State::new(Limits { tasks: 10, workers: 10, text: 10_000, ..Limits::default() });
+    let mut state = State::new(Limits { tasks: 10, workers: 10, text: 10_000 });
     timeout(DEADLINE, watch(&mut receiver, &mut state, sum.id())).await.context("the end of the task")??;
     assert_eq!(receiver.skipped(), 0);
     worker.stop().await?;
@@ -45,7 +45,6 @@ fn event(app: &App) -> Result<()> {
         clock: None,
         timestamp: 1.5,
         fields: Map::from_iter([("text", Value::from("hello"))]),
-        ..Event::default()
     };
     event.synchronize(app.clock());
     assert_eq!(event.clock, Some(app.clock().value()));

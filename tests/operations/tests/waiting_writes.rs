@@ -199,7 +199,7 @@ mod ci {
         project.in_app("quiet.delay()");
         set_password(&server, "new");
         let url = server.url(0).replace("//", "//shop:old@");
-        project.dir.write("proj.py", &format!("{APP}\napp.conf.broker_write_url = '{url}'"));
+        project.dir.write("proj.py", format!("{APP}\napp.conf.broker_write_url = '{url}'"));
         project.variables.insert("CELERY_BROKER_WRITE_URL", url);
         let worker = Process::start(&project.line(Program::Celeriac, "worker -l info -c 1 --without-mingle"));
         worker.wait_for_line("Tasks cannot send", DEADLINE);
