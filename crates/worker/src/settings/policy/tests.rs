@@ -9,7 +9,7 @@ const CASES: [(&str, &str); 13] = [
     ("delivery=celery lost_after=60", "+returns_early +restarts_early"),
     ("recovery=false", "-recovers"),
     ("recovery=true", "+fails_when_unsure +fails_despite_backlog +always_waits"),
-    ("lost_after=60", "+restarts_early +fails_when_unsure +always_waits +waits_for_silent_workers"),
+    ("lost_after=60", "+fails_when_unsure +always_waits +waits_for_silent_workers +restarts_early"),
     ("lost_after=300", ""),
     ("lost_after=600", "+always_waits +waits_for_silent_workers"),
     ("recovery_backoff=60", "+always_waits +guards_against_poison"),
