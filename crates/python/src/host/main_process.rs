@@ -4,6 +4,7 @@
 //! | file | job |
 //! |---|---|
 //! | `driver` | follows the children, and kills them when the process has ended |
+//! | `requests` | asks the process for what only Python can do, and reads its answers |
 //! | `messages` | the form of each request |
 //! | `calls` | answers what the main process asks |
 //! | `health` | answers the health checks |
@@ -15,6 +16,7 @@ mod driver;
 mod health;
 mod messages;
 mod recode;
+mod requests;
 mod subprocess;
 
 use std::fs::File;
@@ -40,7 +42,6 @@ use super::error::HostError;
 use super::event::Events;
 use super::link::{self, Link, Pending};
 use super::marshal::Writer;
-use super::message::unexpected;
 use super::process::{Owned, Process};
 use super::stacks::Stacks;
 use super::stream::{Receiver, Sender};
@@ -207,116 +208,6 @@ impl MainProcess {
     /// The children of the pool that can take jobs, with their names.
     pub fn children(&self) -> Vec<(String, Arc<Child>)> {
         self.0.pool.get().map(|pool| pool.children()).unwrap_or_default()
-    }
-
-    /// Returns when it has done everything that it was asked before.
-    ///
-    /// # Errors
-    /// [`HostError::Gone`].
-    pub async fn ping(&self) -> Result<(), HostError> {
-        self.barrier().await
-    }
-
-    /// The same as [`ping`](Self::ping).
-    ///
-    /// # Errors
-    /// [`HostError::Gone`].
-    pub async fn settled(&self) -> Result<(), HostError> {
-        self.barrier().await
-    }
-
-    /// Sends one of the app's signals. Waits while too many requests are queued, but not until the receivers have run.
-    ///
-    /// # Errors
-    /// [`HostError::Gone`]; [`HostError::Marshal`] when it is too large.
-    pub async fn signal(
-        &self,
-        name: &str,
-        arguments: &Map,
-        about: Option<About<'_>>,
-    ) -> Result<(), HostError> {
-        self.0.link.room().await;
-        self.0.link.post(messages::signal(name, arguments, about))
-    }
-
-    /// Passes a record to the app's logging. `level` is Python's number, `data` is that of Celery's own record, and
-    /// `created` is in seconds since 1970.
-    ///
-    /// # Errors
-    /// As [`signal`](Self::signal).
-    pub async fn log(
-        &self,
-        level: u8,
-        logger: &str,
-        text: &str,
-        data: &Map,
-        created: f64,
-    ) -> Result<(), HostError> {
-        self.0.link.room().await;
-        self.0.link.post(messages::log(level, logger, text, data, created))
-    }
-
-    /// Does what Celery's worker does for a task that its child could not finish. Returns what is left to do, in order.
-    ///
-    /// # Errors
-    /// [`HostError::Refused`] when it failed; [`HostError::Gone`], after which nobody knows whether it was done.
-    pub async fn lost(&self, call: &Call<'_>, why: Lost<'_>) -> Result<Vec<Action>, HostError> {
-        let actions = self.ask(|seq| messages::lost(seq, call, why)).await?;
-        messages::actions(&actions).ok_or_else(|| unexpected(&actions))
-    }
-
-    /// Fails a task of a worker that has died. The actions have an `Ack` unless the task had ended before.
-    pub(crate) async fn verdict(&self, call: &Call<'_>, reason: &str) -> Result<Vec<Action>, HostError> {
-        let actions = self.ask(|seq| messages::verdict(seq, call, reason)).await?;
-        messages::actions(&actions).ok_or_else(|| unexpected(&actions))
-    }
-
-    /// Whether the store has the success of a task whose child has not confirmed it. Its chord goes on then.
-    /// `None` if the store cannot tell.
-    pub(crate) async fn confirm(&self, call: &Call<'_>) -> Result<Option<bool>, HostError> {
-        let answer = self.ask(|seq| messages::confirm(seq, call)).await?;
-        Ok((answer != Value::Null).then(|| answer.is_true()))
-    }
-
-    /// Whether the store has a final state of a task.
-    pub(crate) async fn has_ended(&self, name: &str, id: &str) -> Result<bool, HostError> {
-        Ok(self.ask(|seq| messages::ended(seq, name, id)).await?.is_true())
-    }
-
-    /// Connects to the broker as the app's tasks do.
-    pub(crate) async fn connect(&self) -> Result<(), HostError> {
-        self.ask(|seq| messages::plain("connect", seq)).await.map(drop)
-    }
-
-    /// Stores tasks as revoked, and returns those that are left.
-    pub(crate) async fn mark_revoked(&self, ids: &[String], is_late: bool) -> Result<Vec<String>, HostError> {
-        let left = self.ask(|seq| messages::mark_revoked(seq, ids, is_late)).await?;
-        celeriac_protocol::from_value(left).map_err(|error| HostError::Refused(error.to_string()))
-    }
-
-    /// Runs a remote control command and returns its reply.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
-    pub async fn control(&self, name: &str, arguments: &Map) -> Result<Value, HostError> {
-        self.ask(|seq| messages::named("control", seq, name, arguments)).await
-    }
-
-    /// Asks the app's credential provider with this name. The answer has `user`, `password` and `renew_after`.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
-    #[doc(hidden)]
-    pub async fn credentials(&self, provider: &str) -> Result<Value, HostError> {
-        self.ask(|seq| messages::credentials(seq, provider)).await
-    }
-
-    /// Writes these revoked ids to Celery's own statedb.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
-    pub async fn keep_revoked(&self, path: &str, ids: &[String]) -> Result<(), HostError> {
-        self.ask(|seq| messages::keep_revoked(seq, path, ids)).await.map(drop)
     }
 
     /// Ends the embedded beat, so that the app begins nothing new by itself.
