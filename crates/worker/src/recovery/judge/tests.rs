@@ -1,3 +1,4 @@
+use super::worker::{KEPT, RETRIED};
 use super::*;
 use crate::shared::recovery_log::entry::Needs;
 
