@@ -25,8 +25,9 @@ from celery.app import trace
 
 from .. import answers, limits, wire
 from ..compat.patch import require_stock
-from ..guards import drops, ending
+from ..guards import ending
 from ..guards.ending import as_current
+from ..messenger import worker_page
 from . import redis_chords, redis_script, redis_states, redis_values
 from .deferral_rules import Rules
 from .path import FastPath
@@ -94,7 +95,7 @@ class Deferred:
             return
         self.rules.trusted_until = sent + TRUST
         if outcome in (STORED, COUNTED):
-            drops.note_stored()
+            worker_page.note_stored()
         else:
             self.rules.paused_until = monotonic() + PAUSE
         if isinstance(reply, redis.ResponseError):

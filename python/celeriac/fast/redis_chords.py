@@ -13,7 +13,8 @@ from kombu.exceptions import EncodeError
 from kombu.utils.encoding import str_to_bytes
 
 from .. import versions
-from ..guards import drops, repeats
+from ..guards import repeats
+from ..messenger import worker_page
 from . import redis_states
 from .local_lock import try_lock
 from .path import FastPath
@@ -41,7 +42,7 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, value: bytes, result
         return False
     outcome = redis_states.store(backend, path, task_id, value, part)
     if outcome in (STORED, COUNTED):
-        drops.note_stored()
+        worker_page.note_stored()
     if outcome == UNANSWERED:
         finish_unanswered_part(backend, request, result)
     elif outcome == STORED:

@@ -13,7 +13,8 @@ from celery.backends.redis import RedisBackend
 from celery.states import SUCCESS
 
 from ..compat.patch import replace
-from ..guards import drops, ending
+from ..guards import ending
+from ..messenger import worker_page
 from . import redis_chords, redis_states, redis_values
 from .deferred import Deferred
 from .path import FastPath
@@ -66,7 +67,7 @@ def store_success(backend: Any, path: FastPath, task_id: Any, result: Any, reque
     if request.chord and redis_chords.finish_part(backend, path, task_id, value, result, request):
         return True
     if len(value) <= LARGE and redis_states.write(backend, path, task_id, value, REPLACES_NO_SUCCESS) == STORED:
-        drops.note_stored()
+        worker_page.note_stored()
     else:
         backend.store_result(task_id, result, SUCCESS, request=request, encoded=[value])
     if request.chord:

@@ -11,9 +11,9 @@ from typing import Any
 from celery.app import trace
 from celery.utils.log import worker_logger
 
-from .. import wire
+from .. import tracebacks, wire
 from ..compat import policy
-from . import backend, chords, ending, errbacks, memory, publishing, reachability, repeats
+from . import backend, chords, ending, errbacks, publishing, reachability, repeats
 
 #: The app whose tasks this process runs. A later worker of the same process replaces it.
 served: Any = None
@@ -116,5 +116,5 @@ def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> A
             end.finish()
         end.is_over = True
     if outcome[0]:
-        memory.release(outcome[1])
+        tracebacks.release(outcome[1])
     return outcome

@@ -15,7 +15,7 @@ from kombu import Producer
 from .. import versions, wire
 from ..compat.patch import replace_once
 from ..messenger import sends, writes
-from . import confirms, ending, reachability
+from . import confirms, ending, reachability, retries
 from .ending import Ending
 
 #: The places of the headers and of the properties among the arguments of `Producer._publish`.
@@ -50,6 +50,7 @@ def install(packets: wire.Packets | None) -> None:
             raise
 
     original_publish, original = replace_once(Producer, publish), replace_once(Producer, _publish)
+    retries.install()
     for name in ("retry", "replace"):
         guard_end(name)
     for cls in (canvas.Signature, canvas._chain, canvas.group, canvas._chord):

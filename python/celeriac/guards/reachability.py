@@ -8,7 +8,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from operator import attrgetter
 from typing import Any
-from uuid import UUID
 
 #: The errors of a connection, by the names that the libraries of stores give them.
 UNREACHABLE = frozenset(
@@ -139,31 +138,6 @@ def on_primary(backend: Any, call: Callable[[], Any]) -> Any:
     return call()
 
 
-def can_read(backend: Any) -> bool:
-    try:
-        # Django replaces a broken connection only between tasks.
-        if connection := django_connection(backend):
-            connection.close_if_unusable_or_obsolete()
-        backend.get_task_meta(str(UUID(int=0)), cache=False)
-    except Exception as error:
-        return is_moved(error) or not is_unreachable(error)
-    return True
-
-
 def connect(connection: Any) -> None:
     """Tries each of the broker's URLs once."""
     connection.ensure_connection(max_retries=max(len(connection.alt) - 1, 0), interval_start=0, interval_step=0)
-
-
-def broker_fault(app: Any, writes: bool = False) -> Exception | None:
-    """Why the app cannot connect as its tasks do. With `writes`, a full Redis counts too."""
-    try:
-        with app.connection_for_write() as connection:
-            connect(connection)
-            channel = connection.default_channel
-            if writes and connection.transport.driver_type == "redis":
-                with channel.conn_or_acquire() as client:  # it changes nothing, and every user of a worker may do it
-                    client.zadd(channel.unacked_index_key, {"": 0}, xx=True)
-    except Exception as error:
-        return error
-    return None

@@ -19,7 +19,6 @@ from .. import logs, lost, messenger, process, statedb, wire
 from ..beat.embedded import Beat
 from ..compat import policy
 from ..compat.own_settings import own_setting
-from ..guards.reachability import broker_fault
 from ..messenger import calls
 from ..messenger.carried import pack, unpack
 from ..messenger.link import Link
@@ -30,6 +29,7 @@ from ..report.worker import listened
 from ..steps.phases import Phases
 from ..system.processes import Processes
 from . import process_signals, revokes, serializer, state, verdict, writer
+from .probes import broker_fault
 
 #: These have no number and get no answer.
 NOTIFICATIONS = ("log", "signal", "quiet", "task")

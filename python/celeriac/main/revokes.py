@@ -16,6 +16,7 @@ from celery.worker import state
 from .. import versions
 from ..compat.patch import require_stock
 from ..guards import reachability
+from . import probes
 
 #: The seconds after which the messenger's other requests get their turn.
 TURN = 0.1
@@ -68,7 +69,7 @@ class Revokes:
 
     def wait_for_store(self) -> None:
         sleep(PAUSE)
-        while not reachability.can_read(self.app.backend):
+        while not probes.can_read(self.app.backend):
             sleep(PAUSE)
         if connection := reachability.django_connection(self.app.backend):
             connection.close()

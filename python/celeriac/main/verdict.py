@@ -18,6 +18,7 @@ from kombu.exceptions import KombuError, OperationalError
 
 from .. import lost, versions
 from ..guards import ending, guard_store, reachability
+from . import probes
 
 #: The action that says that the task has failed now.
 FAILED = ("ack",)
@@ -35,7 +36,7 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
             raise
         if reachability.can_be_asked(backend):
             stores = not versions.ignores_result(task, call[0])
-            if not reachability.can_read(backend) or (
+            if not probes.can_read(backend) or (
                 stores and stored(backend, task_id)["status"] not in states.READY_STATES
             ):
                 raise

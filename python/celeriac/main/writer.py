@@ -22,6 +22,7 @@ from ..guards.ending import Ending
 from ..messenger import writes
 from ..messenger.writes import Write
 from ..system import green
+from . import probes
 
 #: A server that works may drop the connection of one write so often in a row. Then it is the write that is wrong.
 MAX_DROPS = 5
@@ -80,7 +81,7 @@ class Writer:
                 self.call_store(end, *write.load(self.app))
             elif write.kind == writes.DEFERRED:
                 self.restore(end, write)
-            elif error := reachability.broker_fault(self.app, writes=True):
+            elif error := probes.broker_fault(self.app, writes=True):
                 end.add(write, error)
         finally:
             ending.CURRENT.reset(token)
@@ -123,5 +124,5 @@ class Writer:
             return False
         if write.kind == writes.MESSAGE:
             is_amqp = self.app.pool.connection.transport.driver_type == "amqp"
-            return is_amqp and isinstance(error, ConnectionError) and not reachability.broker_fault(self.app)
-        return write.kind in (writes.STATE, writes.FAILURE) and reachability.can_read(self.backend)
+            return is_amqp and isinstance(error, ConnectionError) and not probes.broker_fault(self.app)
+        return write.kind in (writes.STATE, writes.FAILURE) and probes.can_read(self.backend)

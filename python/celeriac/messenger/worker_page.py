@@ -6,6 +6,9 @@ Nothing locks them. Times are in nanoseconds of the monotonic clock.
 from __future__ import annotations
 
 import mmap
+from time import monotonic_ns
+from typing import Any
+from zlib import crc32
 
 from .. import wire
 
@@ -13,7 +16,7 @@ SIZE = 4096
 #: The last sign that a server may have failed over (`guards/failover.py`).
 DOUBTED = 0
 #: The results in a row that the store has not taken, the time and the task of the last one, and since when it has
-#: refused them (`guards/drops.py`).
+#: refused them. The health checks read these.
 DROPS, DROPPED, DROPPED_TASK, REFUSED = 1, 2, 3, 4
 #: Whether the store has taken any result of this worker.
 HAS_STORED = 5
@@ -30,3 +33,22 @@ def adopt(fd: int) -> None:
     if descriptor is not None:
         wire.close(descriptor)
     fields, descriptor = memoryview(mmap.mmap(fd, SIZE)).cast("Q"), fd
+
+
+def note_stored() -> None:
+    fields[DROPS], fields[HAS_STORED] = 0, 1
+
+
+def note_drop(task_id: Any, is_refusal: bool) -> None:
+    """A task counts once, although Celery makes three attempts.
+
+    A refusal asks for a restart. A worker that has never stored a result shows that another one would not help.
+    """
+    now, task = monotonic_ns(), crc32(ascii(task_id).encode())
+    if not (is_refusal and fields[HAS_STORED]):
+        fields[REFUSED] = 0
+    elif not (fields[DROPS] and fields[REFUSED]):
+        fields[REFUSED] = now
+    is_new = not fields[DROPS] or fields[DROPPED_TASK] != task
+    fields[DROPPED], fields[DROPPED_TASK] = now, task
+    fields[DROPS] += is_new

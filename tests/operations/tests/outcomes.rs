@@ -35,6 +35,19 @@ fn a_late_task_whose_process_dies_after_its_end_runs_again_only_as_with_celery()
 }
 
 #[test]
+fn the_state_retry_does_not_replace_the_failure_of_its_retry() {
+    for pool in ["prefork", "threads"] {
+        let project = Project::on_redis(APP);
+        let worker = project.worker(Program::Celeriac, &["-P", pool, "-c", "2", "--without-mingle"]);
+        project.in_app("overtaken.apply_async(task_id='a')");
+        worker.wait_for_line("raised unexpected: KeyError", DEADLINE);
+        project.release("gate");
+        project.wait_for_notes("retries", 1);
+        assert_eq!(project.in_app("print(app.AsyncResult('a').state)"), "FAILURE", "{pool}");
+    }
+}
+
+#[test]
 fn no_command_undoes_a_later_one() {
     let mut project = Project::on_rabbitmq(APP);
     // A batch of revokes then takes longer than a reply waits for it.

@@ -4,7 +4,7 @@ import json
 import os
 import time
 
-from celery import Celery
+from celery import Celery, signals
 from celery.worker import control, state
 
 app = Celery("proj")
@@ -28,6 +28,23 @@ def gated(size):
         notes.write("began\n")
     wait_for("gate")
     return "x" * size
+
+
+@app.task(name="overtaken", autoretry_for=[KeyError], max_retries=1, default_retry_delay=0)
+def overtaken():
+    raise KeyError
+
+
+@signals.after_task_publish.connect(sender="overtaken")
+def pause_after_retry(headers, **_):
+    if headers["retries"]:
+        wait_for("gate")
+
+
+@signals.task_retry.connect
+def note_retry(**_):
+    with open("retries.notes", "a") as notes:
+        notes.write("retried\n")
 
 
 class FatalToReportError(Exception):

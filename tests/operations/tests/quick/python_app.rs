@@ -38,9 +38,10 @@ fn the_python_example_needs_no_server() {
 
 #[test]
 fn workflows_and_retries_end_as_on_celerys_worker() {
-    for program in [Program::Celeriac, Program::Celery] {
+    // With two processes, Celery's `RETRY` can replace the failure of the last retry.
+    for (program, processes) in [(Program::Celeriac, "2"), (Program::Celery, "1")] {
         let project = python_project();
-        let _worker = project.worker(program, &["-c", "2"]);
+        let _worker = project.worker(program, &["-c", processes]);
         let outcomes = project.in_app(
             "calls = [add.s(1, 2) | add.s(4), chord([add.s(1, 1), add.s(2, 2)], total.s()), fail.s('key')]\n\
              print(*map(outcome, [call.delay() for call in calls]), sep=', ')",

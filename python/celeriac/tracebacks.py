@@ -12,7 +12,7 @@ from contextlib import suppress
 from traceback import walk_tb
 from typing import Any
 
-from ..answers import exception
+from .answers import exception
 
 #: Clearing the frame of a generator or coroutine that is only suspended would close it.
 RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
