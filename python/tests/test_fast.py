@@ -3,6 +3,8 @@
 import io
 import logging
 import random
+import socket
+import struct
 import sys
 import tempfile
 import unittest
@@ -13,6 +15,7 @@ from copy import copy
 from datetime import datetime
 from decimal import Decimal
 from functools import partial, wraps
+from itertools import product
 from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
@@ -22,6 +25,7 @@ import redis
 from celeriac.compat.patch import Unavailable
 from celeriac.fast import (
     amqp_properties,
+    amqp_sends,
     log_line,
     lookups,
     plugins,
@@ -256,6 +260,7 @@ class Exchanges(unittest.TestCase):
     def install(self):
         restore_after(self, {Producer: "maybe_declare", abstract.Object: "__copy__"})
         restore_after(self, {amqp.serialization.GenericContent: "_serialize_properties"})
+        restore_after(self, {amqp.Channel: "basic_publish"})
         publishing.install(Celery(set_as_current=False), new_path())
 
     def test_a_copy_is_kombus(self):
@@ -270,6 +275,44 @@ class Exchanges(unittest.TestCase):
         self.install()
         with mock.patch.object(Exchange, "as_dict", lambda _: {"name": "patched"}):
             self.assertEqual(copy(Exchange("")).name, "patched")
+
+
+class Sends(unittest.TestCase):
+    def exchange(self, seed):
+        """Returns what py-amqp has sent, and what it has heard of a broker whose frames arrive in pieces."""
+        dice, heard, (near, far) = random.Random(seed), [], socket.socketpair()
+        connection = amqp.Connection(on_blocked=heard.append)
+        connection._transport = transport = amqp.transport.TCPTransport("127.0.0.1")
+        transport.sock = near
+        transport._setup_transport()
+        connection.frame_writer = amqp.method_framing.frame_writer(connection, transport)
+        connection.on_inbound_frame = amqp.method_framing.frame_handler(connection, connection.on_inbound_method)
+        connection.client_properties = {"capabilities": {"connection.blocked": True}}
+        channels = [amqp.Channel(connection, number) for number in (1, 2)]
+        for channel, event in product(channels, ("basic_ack", "basic_nack")):
+            channel.events[event].add(lambda *said, of=(channel.channel_id, event): heard.append((of, said)))
+        methods = [(1, 60, 80)] * 5 + [(2, 60, 80), (1, 60, 120), (0, 10, 60)]
+        frames = b"".join(
+            struct.pack(">BHIHHQ?B", 1, number, 13, *method, tag, dice.random() < 0.3, 0xCE)
+            for tag, (number, *method) in enumerate(dice.choices(methods, k=8))
+        )
+        with near, far:
+            while frames:
+                size = len(frames) % 21 + dice.choice([0, 5, 21, 21, 42])  # py-amqp waits after a whole header
+                far.sendall(frames[:size])
+                frames = frames[size:]
+                route = {"exchange": dice.choice(["", "é"]), "routing_key": "key", "mandatory": dice.random() < 0.5}
+                channels[0].basic_publish(amqp.Message("body"), **route, timeout=None)
+            with suppress(socket.timeout):
+                while True:
+                    connection.drain_events(timeout=0)
+            return far.recv(1 << 16), heard
+
+    def test_frames_and_confirms_are_py_amqps(self):
+        expected = [self.exchange(seed) for seed in range(200)]
+        restore_after(self, {amqp.Channel: "basic_publish"})
+        amqp_sends.install(new_path())
+        self.assertEqual([self.exchange(seed) for seed in range(200)], expected)
 
 
 class Patches(unittest.TestCase):

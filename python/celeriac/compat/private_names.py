@@ -161,8 +161,10 @@ FAST_PATHS = {
         "kombu.serialization": "_encoders",
         "redis.connection": "_available_connections _sock",
     }),
-    "publishing": Feature("the fast path publishing", ("fast/publishing.py",), {
+    "publishing": Feature("the fast path publishing", ("fast/amqp_sends.py", "fast/publishing.py"), {
+        "amqp.channel": "_on_basic_ack",
         "amqp.serialization": "_serialize_properties _write_item _write_table",
+        "amqp.transport": "_read_buffer",
         "kombu.common": "_maybe_declare",
     }),
     "settings": Feature("the fast path for settings", ("fast/settings.py",), {

@@ -11,6 +11,7 @@ from amqp import serialization
 from kombu import Exchange, Producer, Queue, abstract, common, messaging
 
 from ..compat.patch import Unavailable, replace, replace_directly, require_stock
+from . import amqp_sends
 from .amqp_properties import NotPlain, serialize
 from .path import FastPath
 
@@ -53,6 +54,7 @@ def install(app: Any, path: FastPath) -> None:
             return exchange
         return original_copy(self)
 
+    amqp_sends.install(path)
     original_copy = replace_directly(Exchange, __copy__)
     original_declare = replace(Producer, maybe_declare)
     original_serialize = replace(amqp.Message, _serialize_properties)
