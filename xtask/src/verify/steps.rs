@@ -24,7 +24,7 @@ pub const COMMON: &[Step] = &[
         "chaos",
         "the faults that lose most if something is wrong, with time for a slow machine",
         &[
-            "chaos --scenario worker-killed,disconnected,broker-killed --tasks 1000 --times 2 --idle 40",
+            "chaos --scenario worker-killed,early-return,disconnected,broker-killed --tasks 1000 --times 2 --idle 40",
             "chaos --scenario limits --tasks 1000 --times 1 --broker rabbitmq --idle 60",
         ],
     ),

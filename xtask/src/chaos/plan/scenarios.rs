@@ -12,6 +12,9 @@ const PATIENCE: f64 = 180.0;
 /// The seconds after which a worker gives up a silent connection to PostgreSQL, if another server answers.
 const NOTICED: f64 = 15.0;
 const SERVERS: &[&str] = &["rabbitmq", "redis", "postgresql"];
+/// The servers on which a dead worker's late tasks wait for the visibility timeout.
+const LEASING: &[&str] = &["redis", "postgresql"];
+const VISIBILITY_TIMEOUT: f64 = 20.0;
 const ANY: &[&str] = &["rabbitmq", "redis", "postgresql", "sqs", "pubsub"];
 const CLUSTER: &[&str] = &["rabbitmq-cluster"];
 
@@ -21,10 +24,11 @@ type Scenario = (&'static str, &'static [&'static str], fn(Size) -> Deployment);
 /// Emulators keep their messages in memory without a limit, and SQS has no remote control.
 pub const SCENARIOS: &[Scenario] = &[
     ("child-killed", ANY, |size| one_worker(size, |_| Fault::new(Kind::KillChild, WORKER, 0.0))),
-    ("worker-killed", ANY, |size| one_worker(size, |_| Fault::new(Kind::Kill, WORKER, 0.0))),
+    ("worker-killed", ANY, |size| with_short_leases(size, worker_killed(size))),
+    ("early-return", LEASING, |size| with_early_return(size, worker_killed(size))),
     ("kills", SERVERS, |size| {
         let kinds = [Kind::KillChild, Kind::KillMessenger, Kind::KillChild, Kind::KillMain, Kind::Kill];
-        one_worker(size, |turn| Fault::new(kinds[turn % kinds.len()], WORKER, 0.0))
+        with_short_leases(size, one_worker(size, |turn| Fault::new(kinds[turn % kinds.len()], WORKER, 0.0)))
     }),
     ("disconnected", ANY, |size| one_worker(size, |_| Fault::new(Kind::Cut, Target::Worker(0), 0.0))),
     ("stalled", ANY, |size| one_worker(size, |_| Fault::new(Kind::Stall, WORKER, 12.0))),
@@ -53,9 +57,11 @@ pub const SCENARIOS: &[Scenario] = &[
     }),
     ("node-killed", CLUSTER, |size| cluster(size, Kind::Kill)),
     ("partitioned", CLUSTER, |size| cluster(size, Kind::Stall)),
-    ("dead-workers", &["rabbitmq", "redis", "postgresql", "sqlite"], dead_workers),
+    ("dead-workers", &["rabbitmq", "redis", "postgresql", "sqlite"], |size| {
+        with_early_return(size, dead_workers(size))
+    }),
     ("live-workers", SERVERS, live_workers),
-    ("limits", SERVERS, limits),
+    ("limits", SERVERS, |size| with_early_return(size, limits(size))),
 ];
 
 /// The broker of a scenario, and what the command line changes.
@@ -68,6 +74,12 @@ pub struct Size {
     pub times: Option<usize>,
     /// The seconds for which a slot may idle.
     pub idle: Option<f64>,
+}
+
+impl Size {
+    fn has_leases(self) -> bool {
+        self.broker.is_some_and(|broker| LEASING.contains(&broker))
+    }
 }
 
 /// The deployments of a scenario on the chosen broker, or else on all that it suits but the emulators.
@@ -98,6 +110,27 @@ fn base(workers: &[(Program, usize)], demands: Demands) -> Deployment {
 
 fn strict(idle: f64) -> Demands {
     Demands { is_strict: true, idle, ..Demands::default() }
+}
+
+/// The late tasks of a killed worker have to run at a visibility timeout that ends within the scenario.
+fn with_short_leases(size: Size, mut deployment: Deployment) -> Deployment {
+    if size.has_leases() {
+        deployment.visibility_timeout = Some(VISIBILITY_TIMEOUT);
+        deployment.demands.idle += VISIBILITY_TIMEOUT;
+    }
+    deployment
+}
+
+/// They have to run at once.
+fn with_early_return(size: Size, mut deployment: Deployment) -> Deployment {
+    if size.has_leases() {
+        deployment.settings["celeriac_early_return"] = true.into();
+    }
+    deployment
+}
+
+fn worker_killed(size: Size) -> Deployment {
+    one_worker(size, |_| Fault::new(Kind::Kill, WORKER, 0.0))
 }
 
 /// Short tasks, early and late in turn, and workflows. Each fault finds a backlog.
