@@ -1,5 +1,7 @@
 """What the guards do with backends other than Redis."""
 
+import contextvars
+import tempfile
 import threading
 import unittest
 from collections import defaultdict
@@ -7,7 +9,7 @@ from types import SimpleNamespace
 from unittest import mock
 from uuid import uuid4
 
-from celeriac.guards import backend, chords, ending, repeats
+from celeriac.guards import backend, chords, ending, repeats, retries
 from celeriac.main import writer
 from celery import Celery
 from celery.app.task import Context
@@ -94,6 +96,33 @@ class Writes(unittest.TestCase):
             Store.fault = fault
             with mock.patch.object(writer, "PAUSE", 0):
                 self.assertEqual(self.writer.answer(write)[0], answer)
+
+
+class Retries(unittest.TestCase):
+    def test_sqlalchemy_spares_a_failure_that_arrives_after_it_has_read_the_row(self):
+        def update(*args, **kwargs):
+            del store._update_result
+            contextvars.Context().run(store.mark_as_failure, "late", KeyError())
+            store._update_result(*args, **kwargs)
+
+        with tempfile.TemporaryDirectory() as folder:
+            app = Celery(backend=f"db+sqlite:///{folder}/results.db", set_as_current=False)
+            backend.install(store := app.backend)
+            store.mark_as_started("late")
+            store._update_result = update
+            with ending.of(app, "task", "late"):
+                retries.note_sent("late", None)
+                store.mark_as_retry("late", KeyError())
+            self.assertEqual(store.get_state("late"), "FAILURE")
+
+    def test_it_replaces_a_failure_that_its_own_run_has_stored(self):
+        app = Celery(backend="cache+memory://", set_as_current=False)
+        backend.install(app.backend)
+        with ending.of(app, "task", "own"):
+            retries.note_sent("own", None)
+            app.backend.mark_as_failure("own", KeyError())
+            app.backend.mark_as_retry("own", KeyError())
+        self.assertEqual(app.backend.get_state("own"), "RETRY")
 
 
 class Counter(unittest.TestCase):

@@ -183,7 +183,7 @@ OPTIONAL = Feature("", ("",), {
     "asyncio.coroutines": "_is_coroutine",
     "asyncio.events": "_local _loop",
     "asyncio.taskgroups": "_is_base_error",
-    "celery.backends.database": "_create_tables",
+    "celery.backends.database": "_create_tables _update_result",
     "celery.backends.redis": "_set",
     "celery.concurrency.prefork": "_pool",
     "celery.platforms": "_set_pdeathsig",

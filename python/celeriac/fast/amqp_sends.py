@@ -59,7 +59,7 @@ def read_confirms(channel: Any) -> bool:
     for kind, number, _, method, tag, is_multiple, _ in ACK.iter_unpack(data):
         if (kind, number, method) != (1, channel.channel_id, ACK_METHOD) or not channel.events["basic_ack"]:
             return False
-        sock.recv(ACK.size)
+        sock.recv(ACK.size, MSG_DONTWAIT)
         channel.connection.bytes_recv += 1
         channel._on_basic_ack(tag, is_multiple)
     return True

@@ -40,7 +40,7 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, value: bytes, result
     part = part_of(backend, request, result) if len(value) <= LARGE else None
     if not (part and redis_states.has_connection(backend.client.connection_pool)):
         return False
-    outcome = redis_states.store(backend, path, task_id, value, part)
+    outcome = redis_states.store(backend, path, task_id, value, SUCCESS, part)
     if outcome in (STORED, COUNTED):
         worker_page.note_stored()
     if outcome == UNANSWERED:

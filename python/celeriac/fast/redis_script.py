@@ -16,8 +16,8 @@ LARGE = 1 << 20
 #: How long Redis keeps a last part that nobody counts.
 LAST_PART_SECONDS = 86400
 
-#: Which older value the script replaces: none, any, or one that is plainly no success.
-REPLACES_NOTHING, REPLACES_ANY, REPLACES_NO_SUCCESS = b"0", b"1", b"2"
+#: Which older value the script replaces: none, or one that is plainly no success. Any other bytes are that value.
+REPLACES_NOTHING, REPLACES_NO_SUCCESS = b"0", b"2"
 #: Its outcomes. A reply is the key, which shows whose reply it is, and one of these. The older value follows `OLDER`.
 STORED, COUNTED, OLDER, OLDER_IS_LARGE = b"s", b"c", b"o", b"l"
 #: The connection has failed, so the script may have run.
@@ -28,15 +28,13 @@ UNANSWERED = b"?"
 #: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
 STORE = f"""
     local key, value, call = KEYS[1], ARGV[1], redis.call
-    if ARGV[3] ~= '1' then
-        local may = not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', key)
-        local length = may and tonumber(redis.pcall('STRLEN', key))
-        if length and length > {LARGE} then return key .. 'l' end
-        local old = length ~= 0 and call('GET', key)
-        if old and old ~= '' then
-            local are_readable = ARGV[3] == '2' and value:find('SUCCESS', 1, true) and old:find('status', 1, true)
-            if not are_readable or old:find('SUCCESS', 1, true) then return key .. 'o' .. old end
-        end
+    local may = not redis.acl_check_cmd or redis.acl_check_cmd('STRLEN', key)
+    local length = may and tonumber(redis.pcall('STRLEN', key))
+    if length and length > {LARGE} then return key .. 'l' end
+    local old = length ~= 0 and call('GET', key)
+    if old and old ~= '' and old ~= ARGV[3] then
+        local are_readable = ARGV[3] == '2' and value:find('SUCCESS', 1, true) and old:find('status', 1, true)
+        if not are_readable or old:find('SUCCESS', 1, true) then return key .. 'o' .. old end
     end
     if ARGV[2] == '0' then call('SET', key, value) else call('SETEX', key, ARGV[2], value) end
     call('PUBLISH', key, value)
@@ -73,7 +71,7 @@ NO_PART = Part((), b"", 0)
 def command(key: bytes, value: bytes, expires: int | None, replaces: bytes, part: Part = NO_PART) -> bytes:
     lifetime = b"%d" % (expires or 0)
     if not part.keys:
-        return ONE_KEY % (len(key), key, len(value), value, len(lifetime), lifetime, 1, replaces)
+        return ONE_KEY % (len(key), key, len(value), value, len(lifetime), lifetime, len(replaces), replaces)
     keys, arguments = (key, *part.keys), (value, lifetime, replaces, part.value, b"%d" % part.position)
     words = (b"EVAL", FOR_PART, b"%d" % len(keys), *keys, *arguments)
     return b"*%d\r\n" % len(words) + b"".join([b"$%d\r\n%b\r\n" % (len(word), word) for word in words])

@@ -14,12 +14,13 @@ import redis
 from celery.app.utils import Settings
 from celery.backends import base
 from celery.backends.redis import RedisBackend
-from celery.states import FAILURE, SUCCESS
+from celery.states import FAILURE, READY_STATES, SUCCESS
 
 from ..compat.patch import Unavailable, replace, require_stock
+from ..guards import retries
 from . import redis_script, redis_values, sentry
 from .path import FastPath
-from .redis_script import LARGE, NO_PART, OLDER, REPLACES_ANY, REPLACES_NOTHING, STORED, Part
+from .redis_script import LARGE, NO_PART, OLDER, REPLACES_NOTHING, STORED, Part
 
 #: The methods of the backend and of its client that the script bypasses.
 BACKEND = frozenset(("_get_task_meta_for", "_set_with_state", "get", "set", "_set", "ensure", *redis_values.BYPASSED))
@@ -58,7 +59,7 @@ def install(backend: Any, path: FastPath) -> None:
             if value and LARGE < len(value) <= self._MAX_STR_VALUE_SIZE:
                 store_large(self, task_id, value, state)
                 return result
-            if value and len(value) <= LARGE and store(self, path, task_id, value) == STORED:
+            if value and len(value) <= LARGE and store(self, path, task_id, value, state) == STORED:
                 return result
         return original(self, task_id, result, state, traceback, request, **kwargs)
 
@@ -99,14 +100,14 @@ def has_connection(pool: Any) -> bool:
     return bool(pool._available_connections)
 
 
-def store(backend: Any, path: FastPath, task_id: Any, value: bytes, part: Part = NO_PART) -> bytes | None:
+def store(backend: Any, path: FastPath, task_id: Any, value: bytes, state: str, part: Part = NO_PART) -> bytes | None:
     """Returns the script's outcome. As in Celery, a stored success stays, and that counts as stored."""
-    outcome = write(backend, path, task_id, value, REPLACES_NOTHING, part)
-    if not (outcome and outcome.startswith(OLDER)):
-        return outcome
-    if backend.decode_result(outcome[1:])["status"] == SUCCESS:
-        return STORED
-    return write(backend, path, task_id, value, REPLACES_ANY, part)
+    replaces = REPLACES_NOTHING
+    while (outcome := write(backend, path, task_id, value, replaces, part)) and outcome.startswith(OLDER):
+        older = backend.decode_result(replaces := outcome[1:])["status"]
+        if older == SUCCESS or (older in READY_STATES and retries.may_be_outdated(state)):
+            return STORED
+    return outcome
 
 
 def write(

@@ -16,7 +16,7 @@ from .. import versions
 from ..compat import policy
 from ..compat.patch import replace_once
 from ..messenger import worker_page, writes
-from . import chords, ending, publishing, reachability
+from . import chords, ending, publishing, reachability, retries
 from .ending import Ending
 
 #: The states with which a run ends. Any other is `STARTED`, or comes from the task's own `update_state`.
@@ -30,9 +30,6 @@ METHODS = {
     "save_group": ("group_id", "result"),
     "set_chord_size": ("group_id", "chord_size"),
 }
-#: The methods that do nothing while an ending has this flag. Celery subscribes to the results of what it sends, which
-#: fails during an outage, although nobody reads those of an end.
-MUTED = {"add_pending_result": "is_calling", "on_task_call": "is_calling", "mark_as_retry": "has_stored_retry"}
 #: With `celeriac_hold_results = True`, a task's own calls wait during so many seconds of an outage.
 MAX_WAIT = 10.0
 
@@ -41,9 +38,10 @@ outage_began: float | None = None
 
 def install(backend: Any) -> None:
     chords.install(backend)  # it mends the library's own methods, so it lies beneath the guards
+    retries.install(backend)
     for name in filter(partial(hasattr, backend), METHODS):
         guard(type(backend), name)
-    for name in filter(partial(hasattr, backend), MUTED):
+    for name in filter(partial(hasattr, backend), ("add_pending_result", "on_task_call")):
         mute(type(backend), name)
 
     def get_state(store: Any, *args: Any, **kwargs: Any) -> Any:
@@ -59,8 +57,10 @@ def install(backend: Any) -> None:
 
 
 def mute(cls: type, name: str) -> None:
+    """Celery subscribes to the results of what it sends, which fails during an outage. Nobody reads those of an end."""
+
     def method(*args: Any, **kwargs: Any) -> Any:
-        return None if getattr(ending.current(), MUTED[name], False) else original(*args, **kwargs)
+        return None if (end := ending.current()) and end.is_calling else original(*args, **kwargs)
 
     method.__name__ = name
     original = replace_once(cls, method)
@@ -74,6 +74,7 @@ def guard(cls: type, name: str) -> None:
             call = partial(store_state, backend, call, arguments.get("task_id"), state)
         if (end := ending.current()) is None:
             return call()
+        end.has_outcome |= state in states.READY_STATES and arguments.get("task_id") == end.id
         if not (end.is_writing or state in ENDS):
             return make_own(end, backend, call, state)
         if end.confirms_first and state:  # Celery prepares a chord while it holds the connection
@@ -89,6 +90,8 @@ def guard(cls: type, name: str) -> None:
 
 def store_state(backend: Any, call: partial[Any], task_id: Any, state: Any) -> Any:
     """Counts the results that the store does not take, with any `celeriac_delivery` and in any pool."""
+    if retries.may_be_outdated(state):
+        call = partial(retries.store, backend, call, task_id)
     try:
         answer = reachability.on_primary(backend, call)
     except Exception as error:
@@ -119,7 +122,6 @@ def make_or_keep(end: Ending, backend: Any, call: partial[Any], name: str, argum
 def make_own(end: Ending, backend: Any, call: partial[Any], state: Any) -> Any:
     """The task's end replaces `STARTED`. The task may retry on any other error, which is safer than a later write."""
     global outage_began
-    end.has_stored_retry = False
     while True:
         try:
             answer, outage_began = call(), None

@@ -140,7 +140,7 @@ class Confirms:
         return time.monotonic() < min(self.last_send, self.last_confirm) + TRUST
 
     def wait_for(self, end: Ending | None) -> None:
-        """A message that is left is sent again if its connection breaks, but its task does not wait for that."""
+        """Without an ending, it waits for all. A message that is left is sent again if its connection breaks."""
 
         def is_due() -> bool:
             return any(end in (owner, None) for owner, _ in list(self.pending.values()))

@@ -39,8 +39,8 @@ class Ending:
     is_calling = False
     #: Whether it stands for a write that has waited, and that may have arrived in part.
     is_repeated = False
-    #: Whether `RETRY` has preceded its message (`retries.py`).
-    has_stored_retry = False
+    #: When the retry that it has sent is due, and whether it has stored a final state itself (`retries.py`).
+    retry_due, has_outcome = float("inf"), False
     is_over = False
     #: Why the first write waits.
     error: Exception | None = None

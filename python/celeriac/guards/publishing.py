@@ -35,6 +35,7 @@ def install(packets: wire.Packets | None) -> None:
         for fields in (kwargs.get("headers"), *args[:1]):  # protocol 1 has them in the body
             if isinstance(fields, dict) and fields.get("retries") and "task" in fields:
                 announce_retry(fields.get("id"), fields.get("eta"))
+                retries.note_sent(fields.get("id"), fields.get("eta"))
         return original_publish(producer, *args, **kwargs)
 
     def _publish(producer: Any, *arguments: Any) -> Any:
@@ -50,7 +51,6 @@ def install(packets: wire.Packets | None) -> None:
             raise
 
     original_publish, original = replace_once(Producer, publish), replace_once(Producer, _publish)
-    retries.install()
     for name in ("retry", "replace"):
         guard_end(name)
     for cls in (canvas.Signature, canvas._chain, canvas.group, canvas._chord):

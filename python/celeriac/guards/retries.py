@@ -1,51 +1,61 @@
-"""Stores `RETRY` before the retry is sent. Celery stores it afterwards, and so can replace the outcome of the retry."""
+"""Keeps `RETRY` from replacing the outcome of the retry, which is sent first and so may end first.
+
+`can_replace` in `crates/results/src/store.rs` has that rule for tasks in Rust.
+"""
 
 from __future__ import annotations
 
 import sys
+import time
+from collections.abc import Callable
 from contextlib import suppress
-from traceback import format_exception, walk_stack
-from types import TracebackType
 from typing import Any
 
-from celery._state import _task_stack
-from celery.exceptions import Retry
+from celery import states
+from celery.utils.time import maybe_iso8601
 
-from .. import versions
-from ..compat.patch import HIDDEN, replace_once
+from ..compat.patch import replace_once
 from . import ending, reachability
 
-#: A countdown of so many seconds outlasts Celery's attempts to store a state, so its retry does not wait for them.
-LATER = 60
+#: The seconds by which the clock of the retry's worker may be ahead.
+SKEW = 1.0
 
 
-def install() -> None:
-    def __init__(retry: Any, *args: Any, **kwargs: Any) -> None:
-        """`Task.retry` creates the exception just before it sends the message."""
-        original(retry, *args, **kwargs)
-        if (end := ending.current()) and end.is_calling and end.holds() and retry.sig and not retry.is_eager:
-            with suppress(Exception):  # the tracer meets it too
-                end.has_stored_retry = store(_task_stack.top, retry)
-
-    original = replace_once(Retry, __init__)
+def note_sent(task_id: Any, eta: Any) -> None:
+    if (end := ending.current()) and end.id == task_id and end.holds():
+        with suppress(TypeError, ValueError):  # the retry's worker reports it
+            end.retry_due = maybe_iso8601(eta).timestamp() if eta else 0.0
 
 
-def store(task: Any, retry: Any) -> bool:
-    """Returns false if that is left to the tracer. The exception would roll a transaction back."""
-    is_ignored = versions.ignores_result(task, task.request) and not task.store_errors_even_if_ignored
-    is_later = isinstance(retry.when, (int, float)) and retry.when >= LATER
-    if is_ignored or is_later or reachability.is_in_transaction(task.backend):
-        return False
-    task.backend.mark_as_retry(task.request.id, retry.exc, traceback_of(retry), request=task.request)
-    return True
+def may_be_outdated(state: Any) -> bool:
+    """Until the retry is due, a stored outcome is that of an earlier call with this id."""
+    end = ending.current()
+    return bool(state == states.RETRY and end and not end.has_outcome and end.retry_due <= time.time() + SKEW)
 
 
-def traceback_of(retry: Any) -> str:
-    """The one that the exception will have in the tracer."""
-    retry.__context__, frames = sys.exc_info()[1], None
-    for frame, line in walk_stack(sys._getframe()):
-        if frame.f_globals.get("__package__") not in HIDDEN:
-            frames = TracebackType(frames, frame, frame.f_lasti, line)
-        if frame.f_code.co_name == "trace_task":
-            break
-    return "".join(format_exception(Retry, retry, frames))
+def install(backend: Any) -> None:
+    def _update_result(self: Any, row: Any, result: Any, state: Any, *args: Any, **kwargs: Any) -> Any:
+        if may_be_outdated(state):
+            session = sys.modules["sqlalchemy.orm"].object_session(row)
+            # An update locks the row in SQLite too.
+            session.query(type(row)).filter_by(id=row.id).update({"task_id": row.task_id}, synchronize_session=False)
+            session.refresh(row, ["status"], with_for_update=True)
+            if row.status in states.READY_STATES:
+                return None
+        return original(self, row, result, state, *args, **kwargs)
+
+    if hasattr(backend, "ResultSession") and hasattr(backend, "_update_result"):
+        original = replace_once(type(backend), _update_result)
+
+
+def store(backend: Any, call: Callable[[], Any], task_id: Any) -> Any:
+    """SQLAlchemy's store and `fast/redis_states.py` look again while they write."""
+    if connection := reachability.django_connection(backend):
+        with sys.modules["django.db.transaction"].atomic(using=connection.alias):
+            rows = backend.TaskModel._default_manager.filter(task_id=task_id)
+            rows.update(task_id=task_id)
+            return None if rows.filter(status__in=states.READY_STATES).exists() else call()
+    with suppress(ValueError):  # a task has stored a failure that is no exception
+        if reachability.can_be_asked(backend) and backend.get_state(task_id) in states.READY_STATES:
+            return None
+    return call()

@@ -34,17 +34,26 @@ fn a_late_task_whose_process_dies_after_its_end_runs_again_only_as_with_celery()
     }
 }
 
+/// The first run pauses once it has sent its retry, until that has failed.
+fn retry_keeps_its_failure(project: &Project, pool: &str) {
+    let worker = project.worker(Program::Celeriac, &["-P", pool, "-c", "2", "--without-mingle"]);
+    project.in_app("overtaken.apply_async(task_id='a')");
+    worker.wait_for_line("raised unexpected: KeyError", DEADLINE);
+    project.release("gate");
+    project.wait_for_notes("retries", 1);
+    assert_eq!(project.in_app("print(app.AsyncResult('a').state)"), "FAILURE", "{}", worker.log());
+    // The failure of an earlier call gives way.
+    project.in_app("overtaken.apply_async((100,), task_id='a')");
+    project.wait_for_notes("retries", 2);
+    assert_eq!(project.in_app("print(app.AsyncResult('a').state)"), "RETRY", "{}", worker.log());
+}
+
 #[test]
-fn the_state_retry_does_not_replace_the_failure_of_its_retry() {
-    for pool in ["prefork", "threads"] {
-        let project = Project::on_redis(APP);
-        let worker = project.worker(Program::Celeriac, &["-P", pool, "-c", "2", "--without-mingle"]);
-        project.in_app("overtaken.apply_async(task_id='a')");
-        worker.wait_for_line("raised unexpected: KeyError", DEADLINE);
-        project.release("gate");
-        project.wait_for_notes("retries", 1);
-        assert_eq!(project.in_app("print(app.AsyncResult('a').state)"), "FAILURE", "{pool}");
-    }
+fn the_state_retry_spares_the_failure_of_its_retry_in_each_store() {
+    retry_keeps_its_failure(&Project::on_redis(APP), "threads");
+    retry_keeps_its_failure(&Project::on_redis(APP).with("CELERIAC_FAST_PATHS", "false"), "prefork");
+    retry_keeps_its_failure(&Project::on_sqlite(APP), "prefork");
+    retry_keeps_its_failure(&with_django(postgres().url(&postgres().fresh_django_database())), "prefork");
 }
 
 #[test]
@@ -103,13 +112,11 @@ fn the_outcomes_of_the_main_process_outlast_an_outage() {
     stop(&worker);
 }
 
-#[test]
-fn a_connection_that_djangos_database_has_closed_is_replaced() {
-    let server = postgres();
-    let database = server.fresh_django_database();
+/// A project whose results are in this database of django-celery-results.
+fn with_django(url: String) -> Project {
     let mut project = Project::on_redis(&format!("import django\ndjango.setup()\n{APP}"))
         .with("DJANGO_SETTINGS_MODULE", "settings")
-        .with("DATABASE", server.url(&database));
+        .with("DATABASE", url);
     project.backend = "django-db".to_owned();
     project.dir.write(
         "settings.py",
@@ -117,6 +124,14 @@ fn a_connection_that_djangos_database_has_closed_is_replaced() {
          parts = psycopg.conninfo.conninfo_to_dict(os.environ['DATABASE'])\n\
          DATABASES = {'default': {'ENGINE': 'django.db.backends.postgresql', 'NAME': parts['dbname'], 'OPTIONS': parts}}",
     );
+    project
+}
+
+#[test]
+fn a_connection_that_djangos_database_has_closed_is_replaced() {
+    let server = postgres();
+    let database = server.fresh_django_database();
+    let project = with_django(server.url(&database));
     let worker = worker(&project);
     for _ in 0..2 {
         assert_eq!(

@@ -30,9 +30,9 @@ def gated(size):
     return "x" * size
 
 
-@app.task(name="overtaken", autoretry_for=[KeyError], max_retries=1, default_retry_delay=0)
-def overtaken():
-    raise KeyError
+@app.task(name="overtaken", bind=True, max_retries=1)
+def overtaken(self, countdown=0):
+    raise self.retry(exc=KeyError(), countdown=countdown)
 
 
 @signals.after_task_publish.connect(sender="overtaken")
