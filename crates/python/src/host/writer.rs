@@ -79,7 +79,8 @@ impl Writer {
     /// The writes of a task that has just ended, if it has left any.
     pub(crate) fn claim(&self, id: &str) -> Option<Writes> {
         let unclaimed = &mut self.lock().unclaimed;
-        let place = unclaimed.iter().position(|(task, _)| task == id)?;
+        // An older batch with this id is that of an earlier run, which was settled before its confirm failed.
+        let place = unclaimed.iter().rposition(|(task, _)| task == id)?;
         Some(unclaimed.remove(place).1)
     }
 
@@ -140,6 +141,7 @@ impl Writer {
 
     async fn make(&self, batch: Batch, outbox: &Outbox) -> Result<(), Failure> {
         let (Batch { name, id, writes }, mut outcome) = (batch, Ok(()));
+        let has_failed = writes.iter().any(|write| write.kind == Kind::Failure);
         let writes = Mutex::new(writes);
         let left = || writes.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
@@ -154,9 +156,8 @@ impl Writer {
             if let Err(Error::Failed(failure)) = outbox.insist(kind.of_task(&name, &id), attempt).await {
                 tracing::error!("Cannot write {}: {}", kind.of_task(&name, &id), failure.0);
                 // The task fails now, so its next step must not run. One that had failed still needs all its writes.
-                let mut left = left();
-                if !left.iter().any(|write| write.kind == Kind::Failure) {
-                    left.clear();
+                if !has_failed {
+                    left().clear();
                 }
                 outcome = outcome.and(Err(failure));
             }

@@ -68,7 +68,9 @@ struct Recorder<'a> {
 impl Recorder<'_> {
     async fn run(mut self, consumer: &Consumer) -> Infallible {
         let starts = &consumer.requests.starts;
-        let (mut earlier, mut step_end): (Vec<Started>, Option<Instant>) = (Vec::new(), None);
+        // These are due when the step ends: the starts of the last step, and those whose acknowledgements have not left yet.
+        let mut earlier: Vec<Started> = Vec::new();
+        let mut step_end: Option<Instant> = None;
         loop {
             let (mut due, mut redelivered) = (Vec::new(), Vec::new());
             match step_end {
@@ -101,7 +103,7 @@ impl Recorder<'_> {
                 }
             }
             self.write(redelivered).await;
-            drop(waiting);
+            drop(waiting); // their acknowledgements leave now
         }
     }
 
@@ -124,8 +126,8 @@ impl Recorder<'_> {
             return;
         }
         let redelivered: Vec<String> = redelivered.iter().map(|info| call(info)).collect();
-        let (log, heartbeats, (leaving, left)) =
-            (self.log.clone(), self.heartbeats.clone(), oneshot::channel::<()>());
+        let (log, heartbeats) = (self.log.clone(), self.heartbeats.clone());
+        let (leaving, left) = oneshot::channel::<()>(); // nothing is sent: the sender lives until the entry has left
         // Only the answer shows it if a connection has to open first, or if another thread writes to a file.
         let is_first = heartbeats.need_mark() && self.writes.is_empty();
         let awaits_answer = is_first || log.broker.transport.quirks().is_file;
