@@ -86,7 +86,8 @@ while True:
 #[test]
 fn two_connections_and_five_channels_with_everything_on() {
     let vhost = rabbitmq().vhost();
-    let worker = ours(&vhost, "w1", &["-E", "result_backend=rpc://"]);
+    // Recovery records the starts of tasks by links of its own, which `bench chatter` counts.
+    let worker = ours(&vhost, "w1", &["-E", "result_backend=rpc://", "celeriac_recovery=false"]);
     // Late figures of the start may have as many channels, but not yet that of the tasks.
     eventually(DEADLINE, "the figures of both consuming channels", || {
         let channels = rabbitmq().management(&format!("vhosts/{}/channels", vhost.name()));
@@ -106,11 +107,11 @@ fn two_connections_and_five_channels_with_everything_on() {
 }
 
 #[test]
-fn one_connection_with_everything_off() {
+fn two_channels_with_everything_off() {
     let vhost = rabbitmq().vhost();
     let off =
         ["--without-mingle", "--without-gossip", "--without-heartbeat", "worker_enable_remote_control=false"];
     let _worker = ours(&vhost, "w1", &off);
-    // One channel consumes. The other one is the spare channel for declarations.
-    links(&vhost, (1, 2));
+    // One channel consumes, and one is for declarations. The second connection shows that tasks can send.
+    links(&vhost, (2, 2));
 }
