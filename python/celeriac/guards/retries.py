@@ -18,7 +18,7 @@ from ..compat.patch import replace_once
 from . import ending, reachability
 
 #: The seconds by which the clock of the retry's worker may be ahead.
-SKEW = 1.0
+SKEW = 0.5
 
 
 def note_sent(task_id: Any, eta: Any) -> None:
@@ -56,6 +56,7 @@ def store(backend: Any, call: Callable[[], Any], task_id: Any) -> Any:
             rows.update(task_id=task_id)
             return None if rows.filter(status__in=states.READY_STATES).exists() else call()
     with suppress(ValueError):  # a task has stored a failure that is no exception
-        if reachability.can_be_asked(backend) and backend.get_state(task_id) in states.READY_STATES:
+        # The caller of `rpc://` keeps the last reply, and nobody else can see that.
+        if not reachability.can_be_asked(backend) or backend.get_state(task_id) in states.READY_STATES:
             return None
     return call()

@@ -52,8 +52,18 @@ fn retry_keeps_its_failure(project: &Project, pool: &str) {
 fn the_state_retry_spares_the_failure_of_its_retry_in_each_store() {
     retry_keeps_its_failure(&Project::on_redis(APP), "threads");
     retry_keeps_its_failure(&Project::on_redis(APP).with("CELERIAC_FAST_PATHS", "false"), "prefork");
-    retry_keeps_its_failure(&Project::on_sqlite(APP), "prefork");
+    let mut project = Project::on_redis(APP);
+    project.backend = "db+sqlite:///results.db".to_owned();
+    retry_keeps_its_failure(&project, "prefork");
     retry_keeps_its_failure(&with_django(postgres().url(&postgres().fresh_django_database())), "prefork");
+}
+
+#[test]
+fn the_last_reply_is_the_failure_of_the_retry() {
+    let mut project = Project::on_rabbitmq(APP);
+    project.backend = "rpc://".to_owned();
+    let _worker = project.worker(Program::Celeriac, &["-P", "threads", "-c", "2", "--without-mingle"]);
+    assert_eq!(project.in_app("print(*replies_to_overtaken())"), "FAILURE");
 }
 
 #[test]

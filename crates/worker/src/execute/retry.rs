@@ -15,6 +15,9 @@ use crate::publish::expiration;
 use crate::request::{Outcome, forget_delay};
 use crate::task::{Failure, RetryOptions};
 
+/// By so much the clock of the retry's worker may be ahead.
+const SKEW: Duration = Duration::from_millis(500);
+
 impl Running {
     /// Handles a failure: with `autoretry`, the task runs again while a retry is left.
     pub(super) async fn fail_or_retry(&mut self, tracer: &Tracer, failure: Failure) {
@@ -70,7 +73,9 @@ impl Running {
             span.set_state(&State::Retry);
             span.set_retry_reason(&reason);
         });
-        if !self.policy().ignore_result {
+        // The caller of `rpc://` keeps the last reply, even if the retry's outcome has come before it.
+        let may_be_outdated = tracer.store.name() == "rpc" && eta <= tracer.producer.now() + SKEW;
+        if !self.policy().ignore_result && !may_be_outdated {
             let exception = Exception::new("Retry", "celery.exceptions", &reason);
             self.store(tracer, TaskMeta::retry(self.task.id(), exception, traceback.clone())).await;
         }

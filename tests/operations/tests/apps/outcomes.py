@@ -47,6 +47,16 @@ def note_retry(**_):
         notes.write("retried\n")
 
 
+def replies_to_overtaken():
+    """A later task of the same worker answers after all of them."""
+    replies = []
+    (first := overtaken.delay()).get(propagate=False, on_message=replies.append)
+    open("gate", "w").close()
+    wait_for("retries.notes")
+    echo.delay(1).get(on_message=replies.append)
+    return [reply["status"] for reply in replies if reply["task_id"] == first.id]
+
+
 class FatalToReportError(Exception):
     """Ends the process when its ended task is reported: Celery pickles the error then, and celeriac shows it."""
 
