@@ -23,8 +23,11 @@ use crate::project::{DEADLINE, Program, Project};
 const APP: &str = include_str!("apps/dead_workers.py");
 
 /// Only with confirms can a first run on RabbitMQ make a second one needless.
-fn confirming() -> String {
-    format!("{APP}\napp.conf.broker_transport_options = {{'confirm_publish': True}}")
+fn confirming(confirms: bool) -> String {
+    format!(
+        "{APP}\napp.conf.broker_transport_options = {{'confirm_publish': {}}}",
+        if confirms { "True" } else { "False" }
+    )
 }
 
 /// The app on each broker that can recover tasks, with its results in Redis.

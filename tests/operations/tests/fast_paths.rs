@@ -161,7 +161,7 @@ fn the_path_outlives_a_closed_connection_a_full_server_and_a_time_limit() {
 
     store.cli(&["CONFIG", "SET", "maxmemory", "1"]);
     run(&project, "echo.apply_async([1], task_id='full')");
-    worker.wait_for_line("Cannot store the outcome of proj.echo[full]", DEADLINE);
+    worker.wait_for_line("Cannot write the result of proj.echo[full]", DEADLINE);
     store.cli(&["CONFIG", "SET", "maxmemory", "0"]);
     works("a full server");
 

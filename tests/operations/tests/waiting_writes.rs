@@ -94,9 +94,10 @@ fn a_worker_takes_no_task_beyond_the_bound() {
 #[test]
 fn messages_wait_for_a_connection_to_postgresql() {
     let server = Postgres::start();
-    server.sql("postgres", "CREATE ROLE shop LOGIN; GRANT CREATE ON DATABASE postgres TO shop");
+    server
+        .sql("postgres", "CREATE ROLE shop LOGIN PASSWORD 'shop'; GRANT CREATE ON DATABASE postgres TO shop");
     let mut project = Project::on_postgres(APP).with("LATE", "1");
-    project.broker = format!("postgresql://shop@127.0.0.1:{}/postgres", server.port());
+    project.broker = format!("postgresql://shop:shop@127.0.0.1:{}/postgres", server.port());
     let worker = Monitored::start(&project, Language::Python, &[]);
     project.in_app(&format!("send(*{WAYS:?})"));
     server.sql("postgres", "ALTER ROLE shop CONNECTION LIMIT 0");
@@ -121,7 +122,8 @@ fn a_dropped_message_is_sent_again(way: &str, pool: &str) {
     project.broker = url;
     let mut is_dropped = false;
     proxy.edit_requests(move |bytes| {
-        let is_task = bytes.windows(8).any(|window| window == b"argsrepr");
+        // The record of a running task has that word too, but not as a header.
+        let is_task = bytes.windows(10).any(|window| window == b"\x08argsreprS");
         (!is_task || std::mem::replace(&mut is_dropped, true)).then(|| bytes.to_vec())
     });
     project.release("go");

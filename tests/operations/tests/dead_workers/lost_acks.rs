@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use celeriac_testkit::{Process, Proxy, eventually};
 
-use super::{APP, on_each_server};
+use super::{APP, confirming, on_each_server};
 use crate::project::{DEADLINE, Program, Project, behind_proxy, stop};
 
 /// Starts `sender` as the first step of a chain, or alone, when the network has begun to drop everything.
@@ -52,7 +52,7 @@ fn a_lost_step_is_sent_again_in_the_main_process() {
 fn a_task_that_still_runs_at_its_redelivery_runs_again_only_if_it_has_sent_something() {
     for (how, is_late, runs) in [("call", false, 2), ("call", true, 2), ("return", false, 1)] {
         // Without confirms, only this option lets it wait.
-        let mut project = Project::on_rabbitmq(APP).with("CELERIAC_RECOVERY", "true");
+        let mut project = Project::on_rabbitmq(&confirming(false)).with("CELERIAC_RECOVERY", "true");
         let (setting, call) = (format!("task_acks_late={is_late}"), format!("sender.s({how:?})"));
         let (worker, proxy, id) = start_unheard(&mut project, &[&setting], &call);
         proxy.cut();

@@ -119,7 +119,8 @@ mod ci {
 
     #[test]
     fn a_redelivery_does_not_wait_for_the_first_run() {
-        for project in [Project::on_rabbitmq(&crate::dead_workers::confirming()), Project::on_redis(APP)] {
+        for project in [Project::on_rabbitmq(&crate::dead_workers::confirming(true)), Project::on_redis(APP)]
+        {
             let mut project = project.with("CELERIAC_DELIVERY", "celery");
             let (_worker, proxy) = project.twin_behind_proxy("2");
             project.in_app("late.delay('task')");

@@ -26,7 +26,7 @@ fn redeliver_from_frozen_worker(project: &mut Project, options: &str) -> [Proces
 
 #[test]
 fn it_starts_long_before_a_silent_worker_counts_as_dead() {
-    let mut project = Project::on_rabbitmq(&confirming());
+    let mut project = Project::on_rabbitmq(APP);
     let [_frozen, next] = redeliver_from_frozen_worker(&mut project, "");
     next.wait_for_line(WAITS, DEADLINE);
     project.wait_for_notes("task", 2);
@@ -34,7 +34,7 @@ fn it_starts_long_before_a_silent_worker_counts_as_dead() {
 
 #[test]
 fn by_default_it_does_not_wait_if_it_can_expire_or_cannot_be_skipped() {
-    for (app, options) in [(&*confirming(), "expires=3000"), (APP, "")] {
+    for (app, options) in [(APP, "expires=3000"), (&*confirming(false), "")] {
         let mut project = Project::on_rabbitmq(app);
         let [_frozen, next] = redeliver_from_frozen_worker(&mut project, options);
         project.wait_for_notes("task", 2);
@@ -44,8 +44,7 @@ fn by_default_it_does_not_wait_if_it_can_expire_or_cannot_be_skipped() {
 
 #[test]
 fn nor_does_it_wait_then_for_its_run_on_the_same_worker() {
-    let confirming = confirming();
-    for (app, options) in [(&*confirming, "expires=3000"), (&*confirming, "task_id='chosen'"), (APP, "")] {
+    for (app, options) in [(APP, "expires=3000"), (APP, "task_id='chosen'"), (&*confirming(false), "")] {
         let mut project = Project::on_rabbitmq(app);
         let (_worker, proxy) = project.twin_behind_proxy("2");
         let id = project
