@@ -82,7 +82,9 @@ fails(TypeError, "takes 2 positional arguments but 3 were given", "tasks.add", 1
 fails(TypeError, "x", "tasks.add", "one", 2)
 fails(NotRegistered, "no.such.task", "no.such.task")
 
-assert get("tasks.flaky", 2) == 2
+replies = []
+assert send("tasks.flaky", 2).get(timeout=TIMEOUT, on_message=replies.append) == 2
+assert backend != "rpc://" or [reply["status"] for reply in replies] == ["SUCCESS"], replies
 assert get("tasks.sleep", 0.01) == 0.01
 assert get("tasks.block", 0.01) == 0.01
 assert get("tasks.noop", 1, "two", kwargs={"three": 3}) is None
