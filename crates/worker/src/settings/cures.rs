@@ -137,10 +137,7 @@ impl Policy {
                  its first run"
             }
             "celeriac_early_return" if self.restarts_early => {
-                return format!(
-                    "{} With True or a shorter celeriac_lost_after, that holds for all late tasks.",
-                    cure.hurts
-                );
+                return format!("{} With True, that holds for all late tasks.", cure.hurts);
             }
             "celeriac_hold_results" if self.tasks_wait_for_store => {
                 "a task that needs the store also blocks during the first 10 s of an outage"

@@ -108,7 +108,7 @@ impl Policy {
             returns_early: config
                 .celeriac_early_return
                 .unwrap_or(!has_preset || recovers || !lost_after.is_zero()),
-            restarts_early: config.celeriac_early_return.unwrap_or(is_shorter),
+            restarts_early: config.celeriac_early_return == Some(true),
             renews_leases: is_on(config.celeriac_renew_leases),
             skips_repeats: is_on(config.celeriac_skip_repeats),
             fetches_past_countdowns: is_on(config.celeriac_fetch_past_countdowns),
