@@ -1,7 +1,7 @@
 use super::*;
 
 /// Settings without their prefix, and the rules that the last one adds to those of the others, or removes.
-const CASES: [(&str, &str); 13] = [
+const CASES: [(&str, &str); 14] = [
     ("delivery=standard", "-is_adaptive -defers_late_results"),
     ("delivery=standard rebalance_quorum=true", "+is_adaptive +adapts_quorum_queues +defers_late_results"),
     ("delivery=standard fast_paths=true", "+defers_late_results"),
