@@ -53,7 +53,7 @@ pub const CURES: &[Cure] = &[
         is_on: |policy| policy.returns_early,
         scope: Scope::Leases,
         cures: "A dead worker's prefetched early tasks, parts of chords and resumable tasks return before the \
-                visibility timeout.",
+                visibility timeout. SQS needs an explicit True.",
         hurts: "Such a part or resumable task can meet a lock that its killed run took. It runs twice if its worker \
                 was only frozen or cut off, and so can the body of its chord.",
     },
