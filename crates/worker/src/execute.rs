@@ -16,6 +16,7 @@
 //! What happens at a time limit of a native task is in `time_limits.rs`. Python tasks have an executor of
 //! their own in the crate `celeriac-python`, which implements [`Executor`] and [`Backend`].
 
+mod ack_ahead;
 mod autoscaler;
 mod backend;
 mod end;

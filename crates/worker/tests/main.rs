@@ -7,6 +7,7 @@ mod apart;
 mod bad_input;
 mod chords;
 mod control;
+mod early;
 mod events;
 mod faults;
 mod gossip;

@@ -13,6 +13,7 @@ use futures_util::future::poll_immediate;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::ack_ahead::ack_batch;
 use super::executor::{Executor, PoolStats};
 use super::finisher::Finisher;
 use super::load::{Load, Loaded};
@@ -112,7 +113,11 @@ impl Executor for NativeExecutor {
     }
 
     fn take_waiting(&self) -> Vec<Box<Request>> {
-        std::iter::from_fn(|| self.shared.queue.try_pop()).map(|(request, _)| request).collect()
+        let taken = self.shared.queue.with_waiting(|waiting| {
+            let acknowledged = waiting.iter().take_while(|(request, _)| request.info.is_settled()).count();
+            waiting.split_off(acknowledged)
+        });
+        taken.into_iter().map(|(request, _)| request).collect()
     }
 
     async fn idle(&self) {
@@ -136,7 +141,7 @@ impl Executor for NativeExecutor {
         for runner in runners {
             let _ = runner.await;
         }
-        self.discard_waiting();
+        drop(self.shared.queue.with_waiting(std::mem::take));
     }
 
     /// Does nothing: native tasks have no processes to restart and no modules to reload.
@@ -173,7 +178,11 @@ impl Shared {
 /// A runner: runs one request after the other.
 async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::Receiver<()>) {
     let queue = &shared.queue;
-    while let Some((request, counted)) = queue.pop(|| shared.is_surplus()).await {
+    let is_adaptive = tracer.producer.policy().is_adaptive;
+    while let Some((mut request, counted)) = queue.pop(|| shared.is_surplus()).await {
+        if is_adaptive {
+            ack_batch(&mut request, queue, tracer.pid).await;
+        }
         let info = request.info.clone();
         let pace = &info.task.task.pace;
         if !pace.is_short() {

@@ -32,8 +32,8 @@ use crate::task::{
     Warnings,
 };
 
-/// A task of this length starts after its early acknowledgement has left. For a shorter one that would take longer than its run.
-const AWAITS_ACK: Duration = Duration::from_millis(2);
+/// An early task of this length is recorded before it starts. For a shorter one that would take longer than its run.
+const AWAITS_RECORD: Duration = Duration::from_millis(2);
 
 /// What a run leaves for its runner.
 #[derive(Default)]
@@ -110,19 +110,20 @@ async fn run_steps(
     // Blocking code runs at once, and its first state must follow `STARTED`.
     let tracked = running.policy().track_started.then(|| running.task.clone());
     let reserved = OptionFuture::from(tracked.as_ref().map(|task| task.request().status.reserve())).await;
-    let is_long = !running.info.task.task.pace.is_below(AWAITS_ACK);
+    let is_long = !running.info.task.task.pace.is_below(AWAITS_RECORD);
     if is_long {
         OUTPUT.catch_up();
     }
-    let awaits_ack = is_long && !running.policy().acks_late;
+    let awaits_ack = !running.policy().acks_late && !running.request.has_ack_left();
     let (go, held) = (awaits_ack && blocks).then(oneshot::channel).unzip();
     let Some(mut code) = time_limits::start(code, held, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
-    if awaits_ack {
+    if is_long {
         running.request.record_and_ack();
+    } else if awaits_ack {
+        running.request.ack_now();
     }
-    running.request.ack_early(!running.info.task.task.pace.is_short());
     running.report_started(tracer);
     if awaits_ack {
         let since = std::time::Instant::now();

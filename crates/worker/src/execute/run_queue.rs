@@ -59,9 +59,9 @@ impl<T> RunQueue<T> {
         more
     }
 
-    /// Takes the next item, without waiting.
-    pub(super) fn try_pop(&self) -> Option<T> {
-        self.state().items.pop_front()
+    /// Changes the waiting items. No runner takes one meanwhile.
+    pub(super) fn with_waiting<R>(&self, change: impl FnOnce(&mut VecDeque<T>) -> R) -> R {
+        change(&mut self.state().items)
     }
 
     /// Waits for the next item. `None` when the queue is closed, or when `is_surplus` returns true before
@@ -92,7 +92,7 @@ impl<T> RunQueue<T> {
         self.work.notify_waiters();
     }
 
-    /// Ends the runners. [`try_pop`](Self::try_pop) still returns the waiting items.
+    /// Ends the runners. The waiting items remain.
     pub(super) fn close(&self) {
         self.state().closed = true;
         self.work.notify_waiters();
@@ -142,6 +142,6 @@ mod tests {
         queue.close();
         assert_eq!(queue.push('b'), Err('b'));
         assert_eq!(waiting.await.unwrap(), None);
-        assert_eq!(queue.try_pop(), Some('a'));
+        assert_eq!(queue.with_waiting(VecDeque::pop_front), Some('a'));
     }
 }

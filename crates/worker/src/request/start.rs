@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 
 use super::Request;
 use super::revokes::{Revocation, Revokes};
+use crate::acks::Transit;
 use crate::base::wall;
 use crate::metrics::counters::{Counters, TaskState};
 
@@ -28,10 +29,10 @@ impl Request {
         revokes.check(&self.info, now).map_or(Start::Allowed, Start::Revoked)
     }
 
-    /// Whether no other worker can have its message.
+    /// Whether it is this worker's to run: it is acknowledged, or no other worker can have its message.
     #[doc(hidden)]
     pub fn may_start(&self) -> bool {
-        self.ack.is_claimed()
+        self.info.is_settled() || self.ack.is_claimed()
     }
 
     /// Acknowledges an early task. Without `at_once`, that may wait for a batch.
@@ -53,6 +54,10 @@ impl Request {
         if let Some(withheld) = withheld {
             self.listing.requests.starts.add_waiting(&self.info, withheld);
         }
+    }
+
+    pub(crate) fn has_ack_left(&self) -> bool {
+        self.info.is_settled() && self.ack.probe().is_none_or(|ack| ack.transit() >= Transit::Sent)
     }
 
     /// Waits until its acknowledgement has left for the broker, or for a second after its record.

@@ -1,0 +1,35 @@
+//! Acknowledges very short early tasks in batches.
+//!
+//! An early task starts only when its acknowledgement has left, or a kill would repeat it. For a very short one that takes
+//! much longer than its run, so the tasks behind it share that wait. From then on they count as started: they do not
+//! return to their queue, and end with their worker.
+
+use super::load::Loaded;
+use super::run_queue::RunQueue;
+use crate::base::wall;
+use crate::request::Request;
+
+/// The most tasks that a kill loses before they have run.
+const BATCH: usize = 64;
+
+/// Returns when the acknowledgement of `first` has left, if that is a very short early task.
+pub(super) async fn ack_batch(first: &mut Request, queue: &RunQueue<(Box<Request>, Loaded)>, pid: u32) {
+    if !joins_batch(first) {
+        return;
+    }
+    let now = wall::now();
+    let ack = |request: &mut Request| {
+        request.info.progress.start(now, pid);
+        request.ack();
+    };
+    queue.with_waiting(|waiting| {
+        let behind = waiting.iter_mut().map(|(request, _)| &mut **request).take(BATCH - 1);
+        std::iter::once(&mut *first).chain(behind.take_while(|request| joins_batch(request))).for_each(ack);
+    });
+    first.until_ack_is_sent().await;
+}
+
+fn joins_batch(request: &Request) -> bool {
+    let info = &request.info;
+    !info.policy.acks_late && !info.is_settled() && info.task.task.pace.is_short() && request.may_start()
+}
