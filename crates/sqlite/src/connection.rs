@@ -42,9 +42,10 @@ impl Connection for SqliteConnection {
     }
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
+        let is_persistent = message.properties.delivery_mode == Some(2);
         // Encodes the message here, to save time on the database thread.
         let encoded = EncodedMessage::new(address.clone(), message)?;
-        self.engine.run(move |tx| tx.publish(&encoded)).await
+        self.engine.store(is_persistent, move |tx| tx.publish(&encoded)).await
     }
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {

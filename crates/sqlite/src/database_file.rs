@@ -12,10 +12,23 @@ pub(crate) struct DatabaseFile {
 pub enum Synchronous {
     /// For the operating system. Commits survive the end of processes; a power failure can lose the last
     /// ones.
-    #[default]
     Normal,
+    /// For the disk if it stores a persistent message, such as a task. A power failure can undo other commits, such as
+    /// acknowledgements.
+    #[default]
+    Sends,
     /// For the disk. Commits survive a power failure, and take much longer.
     Full,
+}
+
+impl Synchronous {
+    /// The statement that comes before a transaction.
+    pub(crate) fn pragma(self, has_persistent_message: bool) -> &'static str {
+        match (self, has_persistent_message) {
+            (Synchronous::Full, _) | (Synchronous::Sends, true) => "PRAGMA synchronous = full",
+            (Synchronous::Normal, _) | (Synchronous::Sends, false) => "PRAGMA synchronous = normal",
+        }
+    }
 }
 
 impl DatabaseFile {

@@ -29,9 +29,8 @@
 //!
 //! # Durability
 //!
-//! Committed messages survive the end of every process. A power failure can lose the last commits, but never
-//! damages the file; with `?synchronous=full` each commit waits for the disk. The file must be on a local
-//! disk, as SQLite's write-ahead log requires.
+//! Committed messages survive the end of every process. Persistent ones also survive a power failure, which never
+//! damages the file; see [`Synchronous`]. The file must be on a local disk, as SQLite's write-ahead log requires.
 
 mod candidate;
 mod connection;

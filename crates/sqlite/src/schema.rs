@@ -125,11 +125,7 @@ fn try_open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Connectio
     db.busy_handler(Some(back_off))?;
     db.set_prepared_statement_cache_capacity(64);
     db.pragma_update_and_check(None, "journal_mode", "wal", |_| Ok(()))?;
-    let synchronous = match synchronous {
-        Synchronous::Normal => "normal",
-        Synchronous::Full => "full",
-    };
-    db.pragma_update(None, "synchronous", synchronous)?;
+    db.execute_batch(synchronous.pragma(false))?;
     db.pragma_update(None, "journal_size_limit", 64 << 20)?;
     // In KiB. The pages of a large batch fit in, so each is written once.
     db.pragma_update(None, "cache_size", -8192)?;

@@ -29,7 +29,7 @@ impl SqliteTransport {
     }
 
     /// Reads `sqlite:file`, `sqlite:///relative` and `sqlite:////absolute`, also with `sqla+sqlite` as in
-    /// Celery. `?synchronous=full` selects [`Synchronous::Full`].
+    /// Celery. `?synchronous=` selects a [`Synchronous`].
     ///
     /// # Errors
     /// When the URL names no file or a host, or when `synchronous` is neither `normal` nor `full`.
@@ -47,7 +47,8 @@ impl SqliteTransport {
             return Err(fail("it names no file; use memory: for an in-memory broker"));
         }
         let synchronous = match url.parameter("synchronous").map(str::to_ascii_lowercase).as_deref() {
-            None | Some("normal") => Synchronous::Normal,
+            None => Synchronous::Sends,
+            Some("normal") => Synchronous::Normal,
             Some("full") => Synchronous::Full,
             Some(_) => return Err(fail("synchronous must be normal or full")),
         };

@@ -8,7 +8,7 @@ use rusqlite::Connection;
 
 use super::command::Command;
 use super::job::Job;
-use crate::database_file::DatabaseFile;
+use crate::database_file::{DatabaseFile, Synchronous};
 use crate::owner::Owner;
 use crate::schema;
 use crate::session_state::Sessions;
@@ -25,6 +25,9 @@ const SWEEP: Duration = Duration::from_secs(1);
 pub(super) struct DatabaseThread {
     db: Connection,
     path: PathBuf,
+    synchronous: Synchronous,
+    /// Whether the last transaction had a persistent message.
+    was_persistent: bool,
     owner: Owner,
     commands: Receiver<Command>,
     sleeper: Sleeper,
@@ -52,6 +55,8 @@ impl DatabaseThread {
         let mut thread = DatabaseThread {
             db,
             path,
+            synchronous: file.synchronous,
+            was_persistent: false,
             owner,
             commands,
             sleeper,
@@ -202,6 +207,11 @@ impl DatabaseThread {
         jobs: &mut [Box<dyn Job>],
         then: impl FnOnce(&mut Transaction<'_>) -> Result<(), TransactionError>,
     ) -> rusqlite::Result<()> {
+        let is_persistent = jobs.iter().any(|job| job.is_persistent());
+        if is_persistent != self.was_persistent {
+            self.db.execute_batch(self.synchronous.pragma(is_persistent))?;
+            self.was_persistent = is_persistent;
+        }
         self.db.prepare_cached("BEGIN IMMEDIATE")?.execute([])?;
         let mut tx = Transaction::new(&self.db, &self.path, self.owner.id, &self.sessions);
         let result =

@@ -57,8 +57,17 @@ impl DatabaseHandle {
         &self,
         run: impl FnMut(&mut Transaction<'_>) -> Result<T, TransactionError> + Send + 'static,
     ) -> Result<T, Error> {
+        self.store(false, run).await
+    }
+
+    /// The same for a closure that stores a message.
+    pub async fn store<T: Send + 'static>(
+        &self,
+        is_persistent: bool,
+        run: impl FnMut(&mut Transaction<'_>) -> Result<T, TransactionError> + Send + 'static,
+    ) -> Result<T, Error> {
         let (reply, result) = oneshot::channel();
-        self.send(Command::Job(Box::new(Closure { run, result: None, reply: Some(reply) })))?;
+        self.send(Command::Job(Box::new(Closure { run, is_persistent, result: None, reply: Some(reply) })))?;
         match result.await {
             Ok(result) => result,
             Err(_) => Err(self.closed().await),
@@ -70,7 +79,12 @@ impl DatabaseHandle {
         &self,
         run: impl FnMut(&mut Transaction<'_>) -> Result<(), TransactionError> + Send + 'static,
     ) {
-        let _ = self.send(Command::Job(Box::new(Closure { run, result: None, reply: None })));
+        let _ = self.send(Command::Job(Box::new(Closure {
+            run,
+            is_persistent: false,
+            result: None,
+            reply: None,
+        })));
     }
 
     pub fn open_session(&self, prefetch: Prefetch, inbox: UnboundedSender<Event>) -> Result<u64, Error> {
@@ -109,5 +123,34 @@ impl DatabaseHandle {
         self.commands.send(command).map_err(|_| lost())?;
         self.waker.wake();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use celeriac_testkit::TempDir;
+
+    use super::*;
+    use crate::Synchronous;
+
+    #[tokio::test]
+    async fn only_the_commit_of_a_persistent_message_waits_for_the_disk_by_default() {
+        const FULL: i64 = 2;
+        let folder = TempDir::new();
+        for (synchronous, expected) in [
+            (Synchronous::default(), [false, true, false]),
+            (Synchronous::Normal, [false; 3]),
+            (Synchronous::Full, [true; 3]),
+        ] {
+            let file = DatabaseFile { path: folder.path().join("jobs.db"), synchronous };
+            let database = DatabaseHandle::open(&file).await.unwrap();
+            for (is_persistent, waits) in [false, true, false].into_iter().zip(expected) {
+                let level = database.store(is_persistent, |tx| {
+                    Ok(tx.db.pragma_query_value(None, "synchronous", |row| row.get::<_, i64>(0))?)
+                });
+                assert_eq!(level.await.unwrap() == FULL, waits, "{synchronous:?}");
+            }
+            database.close().await;
+        }
     }
 }

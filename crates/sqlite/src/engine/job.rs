@@ -10,6 +10,9 @@ pub(crate) trait Job: Send {
     /// When the database fails. A refusal is kept for the caller instead.
     fn run(&mut self, tx: &mut Transaction<'_>) -> Result<(), rusqlite::Error>;
 
+    /// Whether it stores a message that has to survive a power failure.
+    fn is_persistent(&self) -> bool;
+
     /// Sends the result to the caller.
     fn finish(self: Box<Self>, committed: Result<(), Error>);
 }
@@ -17,6 +20,7 @@ pub(crate) trait Job: Send {
 /// A closure, and the caller that waits for its result.
 pub(super) struct Closure<T, F> {
     pub run: F,
+    pub is_persistent: bool,
     pub result: Option<Result<T, Error>>,
     pub reply: Option<oneshot::Sender<Result<T, Error>>>,
 }
@@ -33,6 +37,10 @@ where
             Err(TransactionError::Database(error)) => return Err(error),
         });
         Ok(())
+    }
+
+    fn is_persistent(&self) -> bool {
+        self.is_persistent
     }
 
     fn finish(self: Box<Self>, committed: Result<(), Error>) {
