@@ -32,6 +32,8 @@ pub struct Options {
     pub holds_rejected: bool,
     pub ack_deadline: Duration,
     pub expiration: Duration,
+    /// Whether the URL sets that.
+    pub has_expiration: bool,
     /// The deadline of a pull.
     pub wait_time: Duration,
     pub retry_timeout: Duration,
@@ -66,6 +68,7 @@ impl Options {
             queue_name_prefix: "kombu-".to_owned(),
             ack_deadline: Duration::from_secs(240),
             expiration: Duration::from_secs(DAY.into()),
+            has_expiration: url.parameter("expiration_seconds").is_some(),
             wait_time: Duration::from_secs(5),
             retry_timeout: Duration::from_secs(300),
             bulk_max_messages: 32,

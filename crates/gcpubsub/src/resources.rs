@@ -59,6 +59,8 @@ impl Resources {
         check(topology)?;
         let exchanges = topology.exchanges.clone();
         self.known().exchanges.declare(&Topology { exchanges, ..Topology::default() })?;
+        let private = topology.queues.iter().filter(|queue| is_private(queue));
+        self.known().private.extend(private.map(|queue| queue.name.clone()));
         for exchange in &topology.exchanges {
             self.declare_topic(&exchange.name, exchange.kind).await?;
         }
@@ -78,11 +80,6 @@ impl Resources {
                     "Pub/Sub ignores the type, priorities and dead-letter exchange of {}",
                     queue.name
                 );
-            }
-            if is_private(queue) {
-                let mut known = self.known();
-                known.shared.remove(&queue.name);
-                known.private.insert(queue.name.clone());
             }
         }
         Ok(())
@@ -196,12 +193,14 @@ impl Resources {
                 .ok_or(unsupported("bind with a key that contains a quote or a backslash"))?
         };
         let options = &self.client.options;
+        // A shared queue has tasks, which must outlast any time without workers.
+        let expires = options.has_expiration || self.is_temporary(&binding.queue);
         let wanted = Subscription {
             name: self.path(&binding.queue),
             topic: options.topic_path(&binding.exchange),
             ack_deadline_seconds: options.ack_deadline.as_secs() as i32,
-            message_retention_duration: Some(self.retention(kind).into()),
-            expiration_policy: Some(ExpirationPolicy { ttl: Some(options.expiration.into()) }),
+            message_retention_duration: Some(if expires { self.retention(kind) } else { RETENTION.1 }.into()),
+            expiration_policy: Some(ExpirationPolicy { ttl: expires.then(|| options.expiration.into()) }),
             filter,
             dead_letter_policy: None,
             enable_exactly_once_delivery: options.exactly_once,
@@ -220,7 +219,7 @@ impl Resources {
         }
         self.update(&found, wanted).await;
         self.remember(&binding.queue, found);
-        if kind == ExchangeKind::Direct {
+        if !self.is_temporary(&binding.queue) {
             self.known().shared.insert(binding.queue.clone(), (binding.clone(), Instant::now()));
         }
         Ok(())

@@ -121,12 +121,13 @@ impl Connection for SqsConnection {
         let envelope = Envelope { message, exchange, routing_key, ..Envelope::default() };
         let names = self.routes.lock().await.queues(address)?;
         if names.is_empty() && !mandatory {
-            tracing::warn!(
-                "Dropping a message: no queue of this program is bound to the exchange {:?} with the key \
-                 {:?}",
-                address.exchange,
-                address.routing_key
-            );
+            let Address { exchange, routing_key, .. } = address;
+            let queue =
+                format!("queue of this program that is bound to {exchange:?} with the key {routing_key:?}");
+            if envelope.message.headers.get("task").is_some() {
+                return Err(Error::NotFound(queue));
+            }
+            tracing::warn!("Dropping a message, because there is no {queue}");
         }
         let mut published = if mandatory { Published::Returned } else { Published::Accepted };
         for name in names {

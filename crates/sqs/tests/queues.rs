@@ -1,6 +1,6 @@
 //! Names, attributes, FIFO queues, predefined queues and rejected messages.
 
-use celeriac_broker::{Address, Error, Settlement};
+use celeriac_broker::{Address, Error, Exchange, ExchangeKind, Settlement, Topology};
 
 use crate::support::*;
 
@@ -106,4 +106,15 @@ async fn a_rejected_message_follows_the_redrive_policy() {
     session.settle(&[Settlement::Reject(next(&mut inbox).await.tag)]).await.unwrap();
     let (_session, mut dead) = consume(&connection, "q-dead", 1).await;
     assert_eq!(next(&mut dead).await.message.body, "bad");
+}
+
+#[tokio::test]
+async fn a_task_without_a_binding_is_refused() {
+    let connection = Namespace::new("").connect().await;
+    let exchanges = vec![Exchange::new("tasks", ExchangeKind::Direct)];
+    connection.declare(&Topology { exchanges, ..Topology::default() }).await.unwrap();
+    let mut task = message("body");
+    task.headers.insert("task", "add");
+    let sent = connection.publish(&Address::exchange("tasks", "typo"), task).await;
+    assert!(matches!(sent, Err(Error::NotFound(_))), "{sent:?}");
 }
