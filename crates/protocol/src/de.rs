@@ -1,4 +1,5 @@
 mod any;
+mod envelope_key;
 
 use std::borrow::Cow;
 
@@ -9,6 +10,7 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
+use self::envelope_key::EnvelopeKey;
 use crate::codec::json::envelope;
 use crate::codec::{DecodeError, Foreign, json};
 use crate::types::marker;
@@ -161,6 +163,21 @@ impl<'de> de::Deserializer<'de> for Value {
         value.deserialize_any(visitor)
     }
 
+    /// A struct with a flattened field asks for a map too, and would take kombu's envelope for empty.
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ValueError> {
+        let value = match self.as_verbatim() {
+            Some(json) => read_foreign(json, Foreign::Dict)?,
+            None => self,
+        };
+        match value {
+            Value::Map(map) if envelope::is_envelope(&map) => {
+                let entries = map.into_iter().map(|(key, value)| (EnvelopeKey(key), value));
+                visitor.visit_map(MapDeserializer::new(entries))
+            }
+            value => value.deserialize_any(visitor),
+        }
+    }
+
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _name: &'static str,
@@ -182,7 +199,7 @@ impl<'de> de::Deserializer<'de> for Value {
 
     forward_to_deserialize_any! {
         bool i8 i16 u8 u16 char str string bytes byte_buf unit unit_struct tuple tuple_struct
-        map identifier
+        identifier
     }
 }
 

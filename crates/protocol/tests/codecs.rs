@@ -265,6 +265,7 @@ fn unsupported_types_are_errors() {
     let unsupported = |value: Value, serializer: Serializer| {
         let error = codec::encode(&value, serializer, None).unwrap_err();
         assert!(matches!(error, EncodeError::Unsupported { .. }), "{error:?}");
+        assert!(!format!("{error} {error:?}").contains("03:04"), "{error}");
     };
     for serializer in [Serializer::Msgpack, Serializer::Yaml] {
         unsupported(Value::Time("03:04:05".into()), serializer);

@@ -85,9 +85,10 @@ fn put(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(), Error> {
         _ if value.as_verbatim().is_some() => put(out, &value.approximate(), depth)?,
         Value::Null => out.push(b'V'),
         Value::Bool(flag) => out.extend([b't', u8::from(*flag)]),
-        // Workers of version 0.2.0 cannot read py-amqp's `L`.
         Value::Int(number) => match i32::try_from(*number) {
             Ok(number) => tagged(out, b'I').put_i32(number),
+            // py-amqp writes `L`, and before 5.4 reads `l` as unsigned.
+            Err(_) if *number < 0 => tagged(out, b'L').put_i64(*number),
             Err(_) => tagged(out, b'l').put_i64(*number),
         },
         Value::Float(number) => tagged(out, b'd').put_f64(*number),

@@ -76,6 +76,23 @@ async fn a_struct_gets_it_only_by_fields_of_these_names() {
     assert!(refused.get().await.unwrap_err().to_string().contains("unsupported __type__"));
 }
 
+#[derive(Serialize, Deserialize)]
+struct Query {
+    #[serde(flatten)]
+    filter: Filter,
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flattened_struct_does_not_take_it_for_empty() {
+    let app = TestApp::new(App::builder("test").task(fields)).unwrap();
+    let result = app.send(fields::new(vec![Field::Order(1)])).await.unwrap();
+    app.run_until_idle().await;
+    let error = app.result::<Vec<Query>>(result.id()).get().await.err().unwrap();
+    assert!(error.to_string().contains("unsupported __type__"), "{error}");
+    let maps = app.result::<Vec<std::collections::BTreeMap<String, Json>>>(result.id()).get().await.unwrap();
+    assert_eq!(maps[0]["__type__"], "order");
+}
+
 #[celeriac::task]
 async fn keywords(#[kwargs] all: Map) -> Vec<String> {
     all.into_iter().map(|(name, _)| name.into_owned()).collect()

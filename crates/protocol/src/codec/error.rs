@@ -64,14 +64,12 @@ impl DecodeError {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EncodeError {
     /// The serializer does not support this type, neither here nor in Python.
-    #[error("{serializer} cannot encode {type_name}: {value}")]
+    #[error("{serializer} cannot encode {type_name}")]
     Unsupported {
         /// The serializer's name.
         serializer: &'static str,
         /// Python's name of the type.
         type_name: &'static str,
-        /// Python's `repr` of the value, truncated.
-        value: String,
     },
     /// A string, list or dict is longer than the format allows.
     #[error("the value is too large for {serializer}")]
@@ -91,11 +89,7 @@ pub enum EncodeError {
 
 impl EncodeError {
     pub(super) fn unsupported(serializer: &'static str, value: &Value) -> Self {
-        EncodeError::Unsupported {
-            serializer,
-            type_name: value.type_name(),
-            value: crate::repr::value(value),
-        }
+        EncodeError::Unsupported { serializer, type_name: value.type_name() }
     }
 }
 

@@ -34,8 +34,7 @@ pub(crate) mod yaml {
     pub(crate) fn write(_: Node<'_>) -> Result<Vec<u8>, EncodeError> {
         Err(EncodeError::Unsupported {
             serializer: "yaml",
-            type_name: "anything",
-            value: LEFT_OUT.to_owned(),
+            type_name: "anything in a program that is built with `--cfg celeriac_lean`",
         })
     }
 }
