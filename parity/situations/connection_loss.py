@@ -21,6 +21,7 @@ from parity.steps import (
 
 LATE = {"acks_late": True}
 B = "broker_connection_retry"
+SKIPPED = "The redelivered task waits for its first run, and is skipped because that succeeds."
 #: Tasks run until the worker consumes again.
 AGAIN = (gets_tasks_again, lets_tasks_end)
 #: The broker delivers nothing to the lost connection any more.
@@ -31,7 +32,7 @@ def worker(name: str, *steps: Step, concurrency: int = 4, **settings: Any) -> Wo
     return Worker(name, settings=settings, concurrency=concurrency, steps=steps)
 
 
-def around(how: str, setting: str, worker: Worker, countdown: int = 8, late: str = "") -> Iterator[Situation]:
+def around(how: str, setting: str, worker: Worker, countdown: int = 8, late: str = SKIPPED) -> Iterator[Situation]:
     """What a worker has when the connection is lost. That is over when the countdown ends."""
     yield Situation(f"{how}: a task runs", setting, worker, waits, reach="running", end="quiet")
     yield Situation(

@@ -6,6 +6,7 @@ from typing import Any
 
 from parity.bodies import in_turn, raises, requeues, returns, waits
 from parity.situation import Options, Situation, Worker
+from parity.situations.connection_loss import SKIPPED
 from parity.steps import cuts, gets_tasks_again, lets_tasks_end
 
 D = "worker_deduplicate_successful_tasks"
@@ -42,6 +43,7 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
+        intended=SKIPPED,
     ),
     Situation(
         "the connection is lost while the task runs, deduplication is on",
@@ -51,6 +53,7 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
+        intended=SKIPPED,
     ),
     Situation(
         "the connection is lost while the task runs and then fails, deduplication is on",
@@ -60,6 +63,7 @@ SITUATIONS = [
         LATE,
         reach="running",
         end="settled",
+        intended="The redelivered task waits for its first run, and returns to its queue when that fails.",
     ),
     Situation(
         "deduplication is on, Reject(requeue=True) once",
