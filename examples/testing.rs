@@ -24,7 +24,7 @@ async fn sign_up(app: &App, name: &str) -> Result<(), SendError> {
 // In a test: #[tokio::test(start_paused = true)]. Both need tokio's feature `test-util`.
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> anyhow::Result<()> {
-    let app = TestApp::new(App::builder("testing").task(remind))?.strict();
+    let app = TestApp::new(App::builder("testing").task(remind))?;
     let start = Instant::now();
 
     sign_up(&app, "Ada").await?;

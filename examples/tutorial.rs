@@ -121,7 +121,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_report_waits_for_a_late_file() -> anyhow::Result<()> {
         let folder = tempfile::tempdir()?;
-        let app = TestApp::new(tasks(Library(folder.path().into())))?.strict();
+        let app = TestApp::new(tasks(Library(folder.path().into())))?;
         app.start_worker().await;
 
         let report = start_report(&app, vec!["late.txt".to_owned()]).await?;
@@ -138,7 +138,7 @@ mod tests {
     async fn a_binary_file_is_not_retried() -> anyhow::Result<()> {
         let folder = tempfile::tempdir()?;
         std::fs::write(folder.path().join("cat.jpg"), [0xff, 0xd8])?;
-        let app = TestApp::new(tasks(Library(folder.path().into())))?.strict();
+        let app = TestApp::new(tasks(Library(folder.path().into())))?;
 
         let result = app.send(count::new("cat.jpg".to_owned())).await?;
         app.run_until_idle().await;

@@ -1,4 +1,5 @@
 pub(crate) mod builder;
+mod queues;
 pub(crate) mod unused;
 mod worker;
 

@@ -1,7 +1,7 @@
 //! Tests of a program's tasks, without a broker.
 //!
 //! A [`TestApp`] is the program's app on a broker, a result store and a limit store of its own, in memory. It records what
-//! is sent, and runs it with a real worker when the test asks for that. A [strict](TestApp::strict) one fails the test if the
+//! is sent, and runs it with a real worker when the test asks for that. It fails the test if the
 //! app's real workers would not run a call, because they do not consume its queue or lack its task.
 //!
 //! Countdowns, retries, expiry, time limits, rates, periods and the schedule of [`App::beat`](crate::App::beat) follow
@@ -22,7 +22,7 @@
 //! // In a test: #[tokio::test(start_paused = true)]
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let app = TestApp::new(App::builder("hello").task(deliver))?.strict();
+//! let app = TestApp::new(App::builder("hello").task(deliver))?;
 //!
 //! let result = app.send(deliver::new("Ada".to_owned())).await?;
 //! app.assert_sent(deliver::new("Ada".to_owned()));

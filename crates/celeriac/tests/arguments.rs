@@ -50,7 +50,7 @@ async fn limited(user: Value) {
 async fn log_at(level: Level) -> String {
     let log = Log::at(level);
     let builder = App::builder("test").limits_url("sqlite:unused.db").task(take).task(paint).task(stubborn);
-    let app = TestApp::new(builder.task(limited).task(ship)).unwrap();
+    let app = TestApp::new(builder.task(limited).task(ship)).unwrap().with_worker_for(["celery"]);
     let call = |task: &str| TaskCall::<Value>::new(task);
     let user = serde_json::json!({"id": SECRET});
     for call in [

@@ -63,7 +63,8 @@ async fn queues_that_the_worker_does_not_consume_are_named() {
     let both = || with_queues(&["celery", "mail"]);
     let periodic = both().schedule("nightly", Schedule::cron("0 3 * * *"), plain::new().queue("night"));
     for (builder, expected) in [
-        (tasks(), Some("mail, so it does not run mail.")),
+        (tasks(), None),
+        (with_queues(&["celery"]), Some("mail, so it does not run mail.")),
         (with_queues(&["mail"]), Some("celery, so it does not run plain.")),
         (both().route(Route::new("pl*").queue("routed")), Some("routed, so it does not run plain.")),
         (periodic, Some("night, so it does not run plain.")),

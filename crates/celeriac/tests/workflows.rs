@@ -58,7 +58,7 @@ fn builder() -> AppBuilder {
 }
 
 async fn app() -> TestApp {
-    let app = TestApp::new(builder()).unwrap();
+    let app = TestApp::new(builder()).unwrap().with_worker_for(["other"]);
     app.start_worker().await;
     app
 }

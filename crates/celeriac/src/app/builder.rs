@@ -9,6 +9,7 @@ use celeriac_worker::settings::Policy;
 use celeriac_worker::{NativeTask, Next, Producer, Registry, Router, StateType, Task, TaskError, Worker};
 use tokio::sync::OnceCell;
 
+use super::queues::tasks_by_queue;
 use super::{App, Fitting, Inner};
 use crate::exported::Exported;
 use crate::schedule::{Declared, Schedule, resolve};
@@ -315,6 +316,11 @@ impl AppBuilder {
             exported.add_queues(&mut settings.queues);
             exported.add_queues(&mut sending.queues);
             missed_tasks = exported.choose_queues(&mut settings, &router, &registry)?;
+        } else if config.task_queues.is_empty() {
+            let named = tasks_by_queue(&registry, &router, &periodic, default_queue).into_keys();
+            for name in named.filter(|name| name != default_queue) {
+                settings.queues.known.push(settings.queues.queue(Some(&name)));
+            }
         }
         // Everything is published by this one connection.
         let publisher = Arc::new(PublisherConnection::new(transport.clone()));

@@ -3,14 +3,14 @@
 mod options;
 mod scheduler;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use celeriac_worker::{Call, Router, Settings};
+use celeriac_worker::{Router, Settings};
 
 pub(super) use self::scheduler::check_scheduler;
 pub(crate) use self::scheduler::note_scheduler;
 use super::App;
-use crate::schedule::queue;
+use super::queues::tasks_by_queue;
 
 /// Logs what a worker with these settings lacks.
 pub(super) fn warn(app: &App, settings: &Settings) {
@@ -20,7 +20,7 @@ pub(super) fn warn(app: &App, settings: &Settings) {
     lines.iter().for_each(|line| tracing::warn!("{line}"));
 }
 
-/// A line for each queue that gets tasks of this program, and that the worker does not consume.
+/// A line for each queue that gets tasks of this program, and that `task_queues` leaves out.
 fn unconsumed_queues(app: &App, settings: &Settings) -> Vec<String> {
     let consumed = settings.consumed();
     let is_chosen = !settings.consume_from.is_empty()
@@ -31,20 +31,8 @@ fn unconsumed_queues(app: &App, settings: &Settings) -> Vec<String> {
         return Vec::new();
     }
     let Ok(router) = Router::new(&app.extra_config().task_routes, app.registry()) else { return Vec::new() };
-    let routed = app.registry().names().into_iter().map(|task| {
-        let mut call = Call { task: task.to_owned(), ..Call::default() };
-        router.apply(task, &mut call.options);
-        call
-    });
-    let periodic = app.periodic().iter().map(|periodic| periodic.call.clone());
-    let mut missed = BTreeMap::<String, BTreeSet<String>>::new();
-    for call in routed.chain(periodic).filter(|call| app.registry().task(&call.task).is_some()) {
-        if let Some(queue) = queue(&call, &settings.queues.default)
-            && consumed.iter().all(|name| name != queue)
-        {
-            missed.entry(queue.to_owned()).or_default().insert(call.task.clone());
-        }
-    }
+    let mut missed = tasks_by_queue(app.registry(), &router, app.periodic(), &settings.queues.default);
+    missed.retain(|queue, _| !consumed.contains(queue));
     let line = |(queue, tasks): (String, BTreeSet<String>)| {
         format!(
             "This worker does not consume the queue {queue}, so it does not run {}. \

@@ -24,11 +24,14 @@ const FIRST_PAUSE: Duration = Duration::from_millis(1);
 
 /// An [`App`] for a test. It dereferences to the app: give `app.clone()` to the code under test. Its worker ends when it
 /// is dropped. The [module](crate::testing) has an example.
+///
+/// A test panics if the app's real workers would not run a call: they do not consume the queue of one of its tasks, or get
+/// a task that is not registered. [`start_worker`](Self::start_worker), [`run_until_idle`](Self::run_until_idle) and the
+/// end of a test with a worker check that.
 pub struct TestApp {
     app: App,
     broker: MemoryTransport,
     record: Arc<Record>,
-    is_strict: bool,
     /// The queues of real workers with other settings.
     other_queues: BTreeSet<String>,
     worker: OnceCell<JoinSet<Result<(), WorkerError>>>,
@@ -81,14 +84,7 @@ impl TestApp {
                 of_producer.add(Sent::new(message, address, now), address)
             })
         })?;
-        Ok(TestApp {
-            app,
-            broker,
-            record,
-            is_strict: false,
-            other_queues: BTreeSet::new(),
-            worker: OnceCell::new(),
-        })
+        Ok(TestApp { app, broker, record, other_queues: BTreeSet::new(), worker: OnceCell::new() })
     }
 
     /// Like [`new`](Self::new), and its worker hands resumable tasks over after each step and item.
@@ -100,16 +96,13 @@ impl TestApp {
         Self::new(app.into().extra_config(|extra| extra.celeriac_handover_after = Duration::from_nanos(1)))
     }
 
-    /// Lets the test panic if the app's real workers would not run a call: they do not consume the queue of one of its
-    /// tasks, or get a task that is not registered. [`start_worker`](Self::start_worker),
-    /// [`run_until_idle`](Self::run_until_idle) and the end of a test with a worker check that.
+    /// Changes nothing, because every test is strict.
     #[must_use]
-    pub fn strict(mut self) -> Self {
-        self.is_strict = true;
+    pub fn strict(self) -> Self {
         self
     }
 
-    /// Tells a [strict](Self::strict) test that a real worker consumes these queues, although the app's settings do not
+    /// Tells the test that a real worker consumes these queues, although the app's settings do not
     /// list them: one with `-Q`, or that of another program.
     #[must_use]
     pub fn with_worker_for(mut self, queues: impl IntoIterator<Item = impl Into<String>>) -> Self {
@@ -145,7 +138,7 @@ impl TestApp {
     /// `result.get()` or `tokio::time::sleep`.
     ///
     /// # Panics
-    /// When the worker cannot start, or a [strict](Self::strict) test fails.
+    /// When the worker cannot start, or the app's real workers would not run a call.
     pub async fn start_worker(&self) {
         self.check(Destination::unconsumed);
         let start = || async {
@@ -173,7 +166,7 @@ impl TestApp {
     /// With a task that retries forever this never returns; use `tokio::time::timeout`.
     ///
     /// # Panics
-    /// When the worker cannot start, or has ended, or a [strict](Self::strict) test fails.
+    /// When the worker cannot start, or has ended, or the app's real workers would not run a call.
     pub async fn run_until_idle(&self) {
         self.start_worker().await;
         let mut pause = FIRST_PAUSE;
@@ -193,9 +186,6 @@ impl TestApp {
     }
 
     fn check(&self, fault: fn(&Destination, &App, &BTreeSet<String>) -> Option<String>) {
-        if !self.is_strict {
-            return;
-        }
         let found =
             self.record.calls().destinations.iter().find_map(|to| fault(to, self, &self.other_queues));
         if let Some(fault) = found {

@@ -186,7 +186,8 @@ async fn a_cancelled_call_leaves_all_of_its_tasks_or_none() {
 #[tokio::test]
 async fn a_test_app_sees_and_runs_the_tasks_without_a_schema() {
     let database = Database::new();
-    let (app, mut client) = (TestApp::new(database.builder()).unwrap(), database.client().await);
+    let app = TestApp::new(database.builder()).unwrap().with_worker_for(["mail"]);
+    let mut client = database.client().await;
     let tx = client.transaction().await.unwrap();
     let summed = app.start_in(&tx, chord([add::new(1, 1), add::new(2, 2)], total::s())).await.unwrap();
     tx.commit().await.unwrap();
