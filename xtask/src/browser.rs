@@ -62,11 +62,12 @@ fn picture_of_demo(path: &Path) -> Result<()> {
     let demo = Process::start(
         demo.args(["demo", "docs", "--monitor", &format!("--port={port}")]).current_dir(workspace_root()),
     );
+    let link = demo.wait_for_line("The monitor is at", DEMO);
     sleep(DEMO);
     let mut chromium = Command::new("chromium");
     chromium.args(["--headless", "--no-sandbox", "--disable-background-networking", "--hide-scrollbars"]);
     chromium.args(["--window-size=1360,860", &format!("--screenshot={}", path.display())]);
-    let taken = run(chromium.arg(format!("http://127.0.0.1:{port}/")));
+    let taken = run(chromium.args(link.split_whitespace().last()));
     demo.signal(Signal::TERM);
     demo.wait(DEMO);
     taken

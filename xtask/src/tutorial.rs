@@ -128,10 +128,10 @@ impl Reader {
         eprint!("{block}");
         let monitor = Process::start(self.shell(&format!("exec {block}")).env("FLOWER_PORT", "0"));
         let line = monitor.wait_for_line("The monitor is at ", STOP_TIME);
-        let url = line.split_whitespace().last().unwrap_or_default();
+        let url = line.split_whitespace().last().unwrap_or_default().replace("/?", "/api/tasks?");
         let address = &self.address;
         let script = format!(
-            "curl -s {address}/reports -H 'content-type: application/json' -d '[\"a.txt\"]'; curl -s {url}api/tasks"
+            "curl -s {address}/reports -H 'content-type: application/json' -d '[\"a.txt\"]'; curl -s '{url}'"
         );
         let tasks = || output(&mut self.shell(&script)).ok().filter(|tasks| tasks.contains("SUCCESS"));
         eventually(STOP_TIME, "a task in the monitor", tasks);

@@ -87,7 +87,7 @@ async fn play(folder: &Path, dir: &Path, cluster: &mut Cluster, monitor: Option<
     print!("\n{summary}");
     if let Some(url) = url {
         cluster.add().await?;
-        println!("\nThe cluster now runs the tasks of a sample shop. Open {url}, and stop it with Ctrl+C.");
+        println!("\nThe cluster now runs the tasks of a sample shop. Open {url} and stop it with Ctrl+C.");
         match shop::run(&app).await? {}
     }
     app.close().await;

@@ -41,6 +41,7 @@ mod server;
 mod show;
 mod terminal;
 mod text;
+mod token;
 mod web;
 
 pub use app::{Client, Resend, StoredResult, TaskApp};

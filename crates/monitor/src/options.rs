@@ -40,6 +40,10 @@ pub struct Options {
     /// Comma-separated logins.
     #[arg(long, env = "FLOWER_BASIC_AUTH", hide_env_values = true, value_name = "USER:PASSWORD")]
     basic_auth: Option<String>,
+    /// Need no token on loopback.
+    #[arg(long, env = "FLOWER_UNAUTHENTICATED_API", value_name = "BOOL", action = ArgAction::Set)]
+    #[arg(num_args = 0..=1, default_missing_value = "true", default_value = "false", value_parser = BoolishValueParser::new())]
+    pub(crate) unauthenticated_api: bool,
     /// The header in which a proxy names the authenticated user.
     #[arg(long, env = "FLOWER_AUTH_HEADER", value_name = "NAME")]
     pub(crate) auth_header: Option<axum::http::HeaderName>,

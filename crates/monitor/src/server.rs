@@ -11,13 +11,14 @@ use crate::error::Error;
 use crate::history::{History, Limits, timeline};
 use crate::monitor::Monitor;
 use crate::options::Options;
-use crate::{collect, web};
+use crate::{collect, token, web};
 
 /// A monitor that has its port and its history.
 pub struct Server {
     monitor: Arc<Monitor>,
     listener: TcpListener,
     address: SocketAddr,
+    token: Option<String>,
 }
 
 impl Server {
@@ -55,15 +56,18 @@ impl Server {
             &options.db,
             Limits { tasks, seconds, bytes: i64::from(options.max_db_size) << 20 },
         )?;
+        let needs_token = !options.has_login() && !options.unauthenticated_api;
+        let token = needs_token.then(|| token::of_history(&options.db)).transpose()?;
         let (changes, paused) =
             history.read(|db| Ok((timeline::last_changes(db)?, timeline::paused(db)?))).await?;
         let monitor = Monitor::new(client, options, history, Cluster::restored(changes, now()), paused);
-        Ok(Server { monitor: Arc::new(monitor), listener, address })
+        Ok(Server { monitor: Arc::new(monitor), listener, address, token })
     }
 
-    /// The address of its first page.
+    /// The link to its first page. It has the token, if that is the login.
     pub fn url(&self) -> String {
-        format!("http://{}{}/", self.address, self.monitor.options.base())
+        let query = self.token.as_ref().map(|token| format!("?token={token}")).unwrap_or_default();
+        format!("http://{}{}/{query}", self.address, self.monitor.options.base())
     }
 
     /// Serves until `stop`, through any outage of the broker.
@@ -71,7 +75,7 @@ impl Server {
         let _loops = collect::start(&self.monitor);
         tokio::select! {
             () = stop => {}
-            never = web::serve(self.monitor.clone(), self.listener) => match never {},
+            never = web::serve(self.monitor.clone(), self.listener, self.token) => match never {},
         }
     }
 }

@@ -10,6 +10,13 @@ let isPaused = false;
 let isReachable = true;
 let lastPointer = 0;
 
+// The cookie has the token now, and an address gets copied.
+const address = new URL(location);
+if (address.searchParams.has("token")) {
+  address.searchParams.delete("token");
+  history.replaceState(null, "", address);
+}
+
 try {
   root.dataset.theme = localStorage.getItem("celeriac-theme") ?? "";
 } catch {

@@ -21,6 +21,11 @@ use crate::options::Options;
 /// How long a request may take, with the reading of its body.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long a browser stays logged in after it has opened the link, in seconds.
+const COOKIE_AGE: u32 = 30 * 86_400;
+const NO_TOKEN: &str = "A login is required. Open the link that the monitor has printed, or send its token in \
+                        the header `Authorization: Bearer TOKEN`.";
+
 const HEADERS: [(&str, &str); 6] = [
     (
         "content-security-policy",
@@ -42,6 +47,7 @@ pub async fn guard(
 ) -> Response {
     let (address, path) = (peer.ip().to_canonical(), request.uri().path().to_owned());
     let is_action = !matches!(*request.method(), Method::GET | Method::HEAD);
+    let cookie = cookie_for_link(&site, &request);
     let mut response = match admit(&site, address, &request, is_action) {
         Ok(user) => {
             let caller = Caller { user, address };
@@ -69,6 +75,7 @@ pub async fn guard(
         let challenge = HeaderValue::from_static("Basic realm=\"celeriac\", charset=\"UTF-8\"");
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
     }
+    response.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
     for (name, value) in HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
@@ -98,6 +105,10 @@ fn admit(
     if user.is_none() && options.has_login() && !(path == "/metrics" && options.public_metrics) {
         return Err(Refusal::new(StatusCode::UNAUTHORIZED, "A login is required"));
     }
+    // The metrics have only names and counts.
+    if site.token.is_some() && path != "/metrics" && !has_token(site, request) {
+        return Err(Refusal::new(StatusCode::UNAUTHORIZED, NO_TOKEN));
+    }
     match is_action {
         true if is_cross_site(headers) => forbidden(
             "Cross-site request forbidden. Behind a proxy, have it pass on the Host header and its port, \
@@ -106,6 +117,39 @@ fn admit(
         true if options.read_only => forbidden("Read only mode is enabled"),
         _ => Ok(user),
     }
+}
+
+fn is_token(site: &Site, given: &str) -> bool {
+    site.token.as_ref().is_some_and(|token| token.as_bytes().ct_eq(given.trim().as_bytes()).into())
+}
+
+/// The token of a link. It does not count in an action, whose address is logged.
+fn linked_token<'a>(site: &Site, request: &'a Request) -> Option<&'a str> {
+    let query = request.uri().query().filter(|_| request.method() == Method::GET)?;
+    query.split('&').find_map(|pair| pair.strip_prefix("token=")).filter(|given| is_token(site, given))
+}
+
+fn has_token(site: &Site, request: &Request) -> bool {
+    let headers = request.headers();
+    let bearer = credentials(headers, "bearer");
+    let cookies =
+        headers.get_all(header::COOKIE).iter().filter_map(|line| std::str::from_utf8(line.as_bytes()).ok());
+    let values =
+        cookies.flat_map(|line| line.split(';')).filter_map(|cookie| Some(cookie.split_once('=')?.1));
+    linked_token(site, request).is_some() || values.chain(bearer).any(|given| is_token(site, given))
+}
+
+/// Browsers share cookies among the ports of a host, so each monitor has a name of its own.
+fn cookie_for_link(site: &Site, request: &Request) -> Option<HeaderValue> {
+    let (token, monitor) = (linked_token(site, request)?, &site.monitor);
+    let (id, base) = (&monitor.history.id, monitor.options.base());
+    let cookie = format!("celeriac-{id}={token}; Path={base}/; Max-Age={COOKIE_AGE}; HttpOnly; SameSite=Lax");
+    cookie.try_into().ok()
+}
+
+fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (given, credentials) = text(headers, "authorization")?.split_once(' ')?;
+    given.eq_ignore_ascii_case(scheme).then_some(credentials.trim())
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
@@ -132,10 +176,7 @@ fn user(options: &Options, address: IpAddr, headers: &HeaderMap) -> Option<Strin
     if let Some(user) = by_proxy.filter(|user| !user.is_empty()) {
         return Some(user.to_owned());
     }
-    let (_, encoded) = text(headers, "authorization")?
-        .split_once(' ')
-        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
-    let given = STANDARD.decode(encoded.trim()).ok()?;
+    let given = STANDARD.decode(credentials(headers, "basic")?).ok()?;
     let login = options.logins().find(|login| login.as_bytes().ct_eq(&given).into())?;
     login.split_once(':').map(|(user, _)| user.to_owned())
 }

@@ -20,6 +20,8 @@ pub struct Site {
     pub monitor: Arc<Monitor>,
     /// Whether it listens beyond loopback.
     pub is_public: bool,
+    /// The login, if the options have none and do not waive it.
+    pub token: Option<String>,
     pub questions: Recent<Question>,
     pub notices: Recent<Notice>,
     /// By the ids of tasks, and by the names of queues.
@@ -35,10 +37,11 @@ pub struct Site {
 }
 
 impl Site {
-    pub fn new(monitor: Arc<Monitor>, is_public: bool) -> Self {
+    pub fn new(monitor: Arc<Monitor>, is_public: bool, token: Option<String>) -> Self {
         Site {
             monitor,
             is_public,
+            token,
             questions: Recent(Mutex::default()),
             notices: Recent(Mutex::default()),
             processes: Looks::default(),

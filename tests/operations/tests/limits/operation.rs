@@ -50,7 +50,7 @@ fn the_command_the_monitor_and_the_metrics_show_holders_and_waiting_tasks() {
 
     let port = web.rsplit(':').next().unwrap();
     let _monitor = start(
-        &project.line(Program::Celeriac, &format!("monitor --address=127.0.0.1 --port={port}")),
+        &project.line(Program::Celeriac, &format!("monitor --unauthenticated-api --port={port}")),
         "The monitor is at",
     );
     for (address, path, texts) in [
@@ -77,7 +77,7 @@ fn an_operator_finds_out_why_a_task_waits_and_ends_that() {
     let (store, port) = (Redis::start(), free_port());
     let (project, web) = (on_rabbitmq().with(URL, store.url(0)), format!("127.0.0.1:{port}"));
     let _monitor = start(
-        &project.line(Program::Celeriac, &format!("monitor --address=127.0.0.1 --port={port}")),
+        &project.line(Program::Celeriac, &format!("monitor --unauthenticated-api --port={port}")),
         "Connected to",
     );
     let worker = project.worker(Program::Celeriac, &["-n", "only@h", "-c", "3", "-E"]);

@@ -22,9 +22,9 @@ fn fails_is_shown_and_is_retried(project: Project) {
         project.worker(Program::Hello, &["celeriac_keep_failed=true", "worker_send_task_events=true"]);
     let monitor = start(&project.command(Program::Celeriac, &["monitor", "--port=0"]), "Connected to");
     let url = monitor.wait_for_line("The monitor is at", DEADLINE);
-    let address = url.split('/').nth(2).unwrap();
+    let (address, query) = (url.split('/').nth(2).unwrap(), url.trim().rsplit('/').next().unwrap());
     let shows = |path: &str, text: &str| {
-        eventually(DEADLINE, text, || get(address, path).contains(text).then_some(()))
+        eventually(DEADLINE, text, || get(address, &format!("{path}{query}")).contains(text).then_some(()))
     };
     let wait_until_only_kept = |id: &str| {
         eventually(DEADLINE, id, || {

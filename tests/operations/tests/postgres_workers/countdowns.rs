@@ -23,7 +23,7 @@ print(answer.url, answer.read().decode())"
 fn the_monitor_lists_them_and_revokes_one_without_a_worker() {
     let (project, port) = (Project::on_postgres(APP), free_port());
     project.in_app("for hours in range(1, 31): send(f'in-{hours}-hours', countdown=3600 * hours)");
-    let line = format!("monitor --address=127.0.0.1 --port={port}");
+    let line = format!("monitor --unauthenticated-api --port={port}");
     let _monitor = start(&project.line(Program::Celeriac, &line), "http://");
     let request = |path: &str, form: &str| page(&project, &format!("http://127.0.0.1:{port}{path}"), form);
     let wait_for = |path: &str, text: &str| {

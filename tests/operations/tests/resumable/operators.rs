@@ -12,7 +12,8 @@ struct Monitor<'a> {
 
 impl<'a> Monitor<'a> {
     fn start(Exports(project): &'a Exports) -> Self {
-        let process = start(&project.line(Program::Celeriac, "monitor --port 0"), "Connected to");
+        let process =
+            start(&project.line(Program::Celeriac, "monitor --port 0 --unauthenticated-api"), "Connected to");
         let line = process.wait_for_line("http://127.0.0.1", DEADLINE);
         let url = line.split_whitespace().find(|word| word.starts_with("http://")).unwrap();
         Monitor { project, url: url.trim_end_matches('/').to_owned(), _process: process }

@@ -56,8 +56,8 @@ def run(command: str) -> str:
 
 def succeeded() -> set[str]:
     """The names of the tasks that the monitor has seen succeed."""
-    address = re.findall(r"http://127\.0\.0\.1:\d+/", log("monitor"))[0]
-    with build_opener(ProxyHandler({})).open(f"{address}api/tasks", timeout=DEADLINE) as answer:
+    address, query = re.findall(r"(http://127\.0\.0\.1:\d+/)(\?token=\w+)", log("monitor"))[0]
+    with build_opener(ProxyHandler({})).open(f"{address}api/tasks{query}", timeout=DEADLINE) as answer:
         return {task["name"] for task in json.load(answer).values() if task["state"] == "SUCCESS"}
 
 

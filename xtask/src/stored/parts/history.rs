@@ -38,8 +38,8 @@ struct Monitor {
 impl Monitor {
     fn start(site: &Deployment<'_>) -> Self {
         let port = free_port();
-        let process =
-            site.start(CELERIAC, &format!("monitor --port {port} --db monitor.sqlite --max-age 5200w"));
+        let line = format!("monitor --port {port} --db monitor.sqlite --max-age 5200w --basic-auth u:p");
+        let process = site.start(CELERIAC, &line);
         let monitor = Monitor { process, port };
         eventually(DEADLINE, "the monitor receives events", || {
             assert!(monitor.process.exit_status().is_none(), "{}", monitor.process.log());
@@ -55,7 +55,7 @@ impl Monitor {
     fn page(&self, path: &str) -> Result<String> {
         let (mut socket, mut response) = (TcpStream::connect(("127.0.0.1", self.port))?, String::new());
         socket.set_read_timeout(Some(DEADLINE))?;
-        write!(socket, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+        write!(socket, "GET {path} HTTP/1.0\r\nHost: localhost\r\nAuthorization: Basic dTpw\r\n\r\n")?;
         socket.read_to_string(&mut response)?;
         Ok(response.split_once("\r\n\r\n").context("a body")?.1.to_owned())
     }

@@ -406,6 +406,8 @@ with sync_playwright() as playwright:
     page.on("pageerror", lambda error: problems.append(str(error)))
     page.on("console", lambda line: "Content Security Policy" in line.text and problems.append(line.text))
     page.on("request", lambda request: request.url.startswith(monitor.url) or problems.append(request.url))
+    page.goto(monitor.link)
+    expect(page).to_have_url(monitor.url)
     empty_pages()
     workers = [
         worker("legacy@web-2", program=CELERY, events=False),

@@ -319,6 +319,28 @@ def access():
         assert b"200" not in slow.recv(100), "a client that never ends its request is cut off"
 
 
+def token():
+    monitor, stranger = Monitor(before=()), Site()
+    stranger.url, query = monitor.url, monitor.link.removeprefix(monitor.url)
+    call = "api/task/send-task/math.add"
+    for path in ("", "api/tasks", "tasks?token=", "tasks?token=wrong", "static/monitor.js"):
+        assert stranger.request(path, X_Forwarded_For="127.0.0.1", Cookie="a=; b=c")[0] == 401, path
+    for path in (call, call + query, "act?do=purge&target=celery"):
+        assert stranger.request(path, b"{}", Authorization="Bearer ")[0] == 401, path
+    assert depth("celery") == 0 and stranger.request("healthcheck")[0] == stranger.request("metrics")[0] == 200
+    assert monitor.request(call, b"{}")[0] == stranger.request(query)[0] == 200
+    cookie = stranger.answer.headers["set-cookie"].partition(";")[0]
+    assert stranger.request("tasks", Cookie=f"other=1; {cookie}")[0] == 200
+    assert stranger.request(call, b"{}", Cookie=cookie, Origin="http://127.0.0.1:1")[0] == 403
+    assert Path("celeriac-monitor.db-token").stat().st_mode & 0o777 == 0o600
+    monitor.kill()
+    assert Monitor(before=()).request("tasks", Authorization="", Cookie=cookie)[0] == 200
+    opened = Monitor("--db=b", before=(), FLOWER_UNAUTHENTICATED_API="true")
+    assert not opened.headers and opened.request("api/tasks")[0] == 200
+    guarded = Monitor("--db=c", "--basic-auth=ada:pw", before=(), FLOWER_UNAUTHENTICATED_API="true")
+    assert guarded.request("api/tasks")[0] == 401
+
+
 def a_frozen_monitor_slows_nobody():
     monitor = Monitor()
     worker("one@h")
@@ -423,7 +445,7 @@ def same_answers_as_flower():
 
 def demo():
     process, site = Process([*CELERIAC, "demo", "--monitor", "--port=0"]), Site()
-    site.url = process.wait_for("The monitor is at (.*)\n")[1]
+    site.log_in(process)
     process.wait_for("lost +0(.|\n)*Ctrl\\+C")
     until(lambda: site.api("workers?status=1") == {"w1@demo": True, "w2@demo": True, "w3@demo": False, "w4@demo": True})
     until(lambda: site.api("tasks?taskname=mail.receipt&state=SUCCESS") and "daily-sales" in site.page("schedule"))

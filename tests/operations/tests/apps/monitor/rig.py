@@ -114,6 +114,12 @@ class Site:
     url = ""
     headers = {}
 
+    def log_in(self, process):
+        """Follows the link that a monitor has printed."""
+        self.link = process.wait_for("The monitor is at (.*)\n")[1].replace("0.0.0.0", "127.0.0.1")
+        self.url, _, token = self.link.partition("?token=")
+        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
+
     def request(self, path, data=None, **headers):
         """The status and the text, after redirects. A dict is sent as a form."""
         body = urllib.parse.urlencode(data, doseq=True).encode() if isinstance(data, dict) else data
@@ -145,7 +151,7 @@ class Site:
 class Monitor(Process, Site):
     def __init__(self, *options, before=("-A", "proj"), connected=True, **variables):
         super().__init__([*CELERIAC, *before, "monitor", "--port=0", *options], **variables)
-        self.url = self.wait_for("The monitor is at (.*)\n")[1].replace("0.0.0.0", "127.0.0.1")
+        self.log_in(self)
         if connected:
             self.wait_for("Connected to")
 

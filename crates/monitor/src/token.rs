@@ -1,0 +1,28 @@
+//! The login of a monitor for which none is configured. It outlives a restart, so that open pages and scripts go on.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use uuid::Uuid;
+
+use crate::error::Error;
+
+/// Reads the token beside a history, or makes one.
+pub fn of_history(history: &Path) -> Result<String, Error> {
+    let mut path = history.as_os_str().to_owned();
+    path.push("-token");
+    let path = PathBuf::from(path);
+    let stored = fs::read_to_string(&path).ok().and_then(|text| Uuid::try_parse(text.trim()).ok());
+    let token = stored.map_or_else(|| create(&path), |token| Ok(token.simple().to_string()));
+    token.map_err(|error| Error::Open { path: path.display().to_string(), reason: error.to_string() })
+}
+
+fn create(path: &Path) -> io::Result<String> {
+    // A file that is there may be readable by others.
+    let _ = fs::remove_file(path);
+    let token = Uuid::new_v4().simple().to_string();
+    writeln!(File::options().write(true).create_new(true).mode(0o600).open(path)?, "{token}")?;
+    Ok(token)
+}
