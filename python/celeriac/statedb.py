@@ -11,6 +11,8 @@ from celery.utils.collections import LimitedSet
 from celery.utils.nodenames import node_format
 from celery.worker import state
 
+from .privacy.files import create_shelf
+
 #: By which an SQLite file of the messenger's is known, and where that stands.
 OURS, PLACE = b"celr", 68
 
@@ -53,6 +55,7 @@ def keep(path, ids):
     """Leaves these there, and no others."""
     kept = LimitedSet(maxlen=state.revoked.maxlen, expires=state.revoked.expires)
     kept.update(ids)
+    create_shelf(path)
     Replacing(SimpleNamespace(revoked=kept), path).save()
 
 

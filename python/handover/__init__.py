@@ -4,11 +4,13 @@ The build adds the modules that are missing here from the full package.
 """
 
 from .kept_revokes import install as _keep_revokes
+from .privacy import install as _keep_secrets
 
 __version__ = "0.7.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
 _keep_revokes()
+_keep_secrets()
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 
 use celeriac_broker::{BrokerUrl, Error};
-use celeriac_tls::Tls;
+use celeriac_tls::{Tls, with_remedy};
 
 /// RabbitMQ's names of parameters, and those of [`Tls`].
 const ALIASES: [(&str, &str); 4] = [
@@ -12,6 +12,10 @@ const ALIASES: [(&str, &str); 4] = [
     ("keyfile", "ssl_keyfile"),
     ("server_name_indication", "ssl_server_hostname"),
 ];
+
+const REMEDY: &str = "in broker_use_ssl, set ca_certs to the server's authority and server_hostname to its name, \
+                      or trust any server with cert_reqs=ssl.CERT_NONE (in a Rust program's URL: ssl_ca_certs, \
+                      ssl_server_hostname, ssl_cert_reqs=none)";
 
 /// Reads the parameters of a URL. RabbitMQ's names take precedence.
 pub(crate) fn read(url: &BrokerUrl) -> Result<Tls, String> {
@@ -40,6 +44,7 @@ pub(crate) fn is_parameter(name: &str) -> bool {
 
 /// An error of the socket does not say that it has happened during the handshake.
 pub(crate) fn explain(error: io::Error) -> Error {
+    let error = with_remedy(error, REMEDY);
     Error::Lost(match error.kind() {
         ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => error.to_string(),
         _ => format!("{error} (during the TLS handshake)"),

@@ -40,6 +40,8 @@ mod old_names;
 mod prefetch;
 #[doc(hidden)]
 pub mod presence;
+#[doc(hidden)]
+pub mod private_file;
 mod publisher_connection;
 #[doc(hidden)]
 pub mod revocation;

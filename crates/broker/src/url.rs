@@ -119,10 +119,19 @@ impl fmt::Debug for BrokerUrl {
     }
 }
 
-/// Hides the passwords in one URL or several separated by semicolons: each one becomes `mask`, before the
-/// host or in the parameters. Text that is not a URL is returned unchanged.
+/// Hides the passwords in one URL, or in several with semicolons, commas or spaces between them: each one becomes
+/// `mask`, before the host or in the parameters. Text that is not a URL is returned unchanged.
 pub fn sanitize(urls: &str, mask: &str) -> String {
-    split(urls).iter().map(|url| sanitize_one(url, mask)).collect::<Vec<_>>().join(";")
+    let (mut shown, mut start, mut at) = (String::new(), 0, 0);
+    for piece in urls.split([';', ',', ' ', '\n']) {
+        // After an @, the separator was a part of a password.
+        if at > 0 && piece.split_once("://").is_some_and(|(scheme, _)| !scheme.contains('@')) {
+            shown += &sanitize_one(&urls[start..at - 1], mask);
+            start = at - 1;
+        }
+        at += piece.len() + 1;
+    }
+    shown + &sanitize_one(&urls[start..], mask)
 }
 
 /// The URLs of a list with semicolons between them.
@@ -173,7 +182,7 @@ fn sanitize_one(url: &str, mask: &str) -> String {
 /// Whether the value of a parameter is secret.
 fn is_secret(name: &str) -> bool {
     let name = percent_decode(name).unwrap_or_else(|| name.to_owned()).to_ascii_lowercase();
-    name.ends_with("key") || ["pass", "prox", "secret", "token"].iter().any(|word| name.contains(word))
+    name.ends_with("key") || ["pass", "prox", "pwd", "secret", "token"].iter().any(|word| name.contains(word))
 }
 
 fn percent_decode(text: &str) -> Option<String> {
@@ -244,6 +253,8 @@ mod tests {
             ("amqp://me:p@host:5672/v", "amqp://me:--@host:5672/v"),
             ("amqp://me:p:p@p@host//", "amqp://me:--@host//"),
             ("amqp://a:p@h;amqps://b:p@i//", "amqp://a:--@h;amqps://b:--@i//"),
+            ("a://a:p@h,b://b:p@i --to c://:p@j?pwd=p", "a://a:--@h,b://b:--@i --to c://:--@j?pwd=--"),
+            ("a://h?password=p;b://:p, p@i", "a://h?password=--;b://:--@i"),
             ("amqp://a:p;p@h", "amqp://a:--@h"),
             ("amqp://a:p/p?p#p@h:1/v", "amqp://a:--@h:1/v"),
             ("redis://:p@h/9", "redis://:--@h/9"),

@@ -29,6 +29,9 @@ mod with_tls {
     use crate::stream::Stream;
     use crate::urls::Urls;
 
+    const REMEDY: &str = "in the URL, set ssl_ca_certs to the server's authority, or trust any name with \
+                          ssl_check_hostname=false, or any server with ssl_cert_reqs=none";
+
     #[derive(Debug, Clone)]
     pub(crate) struct Tls {
         options: Arc<celeriac_tls::Tls>,
@@ -46,7 +49,8 @@ mod with_tls {
         }
 
         pub async fn connect(&self, host: &str, socket: Socket) -> io::Result<Box<dyn Stream>> {
-            Ok(Box::new(self.options.connect_bound(host, socket).await?.0))
+            let connected = self.options.connect_bound(host, socket).await;
+            Ok(Box::new(connected.map_err(|error| celeriac_tls::with_remedy(error, REMEDY))?.0))
         }
 
         /// For the deprecated `Target::find`. A client of the redis crate takes no TLS but its own.

@@ -121,6 +121,7 @@ pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Co
 }
 
 fn try_open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Connection> {
+    celeriac_broker::private_file::create(path);
     let mut db = Connection::open(path)?;
     db.busy_handler(Some(back_off))?;
     db.set_prepared_statement_cache_capacity(64);

@@ -1,10 +1,14 @@
 //! Has OpenSSL match a certificate against a host name, with the flags that give Python's results.
 
+use std::io;
+
 use openssl::error::ErrorStack;
 use openssl::stack::StackRef;
 use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::verify::{X509CheckFlags, X509VerifyFlags, X509VerifyParam};
 use openssl::x509::{X509, X509StoreContext, X509VerifyResult};
+
+const REFUSED: &str = "certificate verify failed";
 
 /// Checks that a verified chain, which starts with the server's certificate, is for this host name or IP address.
 ///
@@ -21,7 +25,13 @@ pub(crate) fn check(chain: &StackRef<X509>, host: &str) -> Result<(), String> {
 
 /// Python's words for a certificate that OpenSSL has refused.
 pub(crate) fn refusal(reason: X509VerifyResult) -> String {
-    format!("certificate verify failed: {reason}")
+    format!("{REFUSED}: {reason}")
+}
+
+/// Adds a remedy to the error of a handshake, if the server's certificate is its cause.
+pub fn with_remedy(error: io::Error, remedy: &str) -> io::Error {
+    let text = error.to_string();
+    if text.starts_with(REFUSED) { io::Error::new(error.kind(), format!("{text}; {remedy}")) } else { error }
 }
 
 fn verify(chain: &StackRef<X509>, host: &str) -> Result<Option<X509VerifyResult>, ErrorStack> {

@@ -11,4 +11,5 @@ mod options;
 mod rustls;
 mod stream;
 
+pub use host::with_remedy;
 pub use options::Tls;

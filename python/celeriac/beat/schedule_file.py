@@ -14,6 +14,7 @@ from typing import Any
 import celery
 from celery.beat import PersistentScheduler, logger
 
+from ..privacy.files import create_shelf
 from .entries import micros
 
 
@@ -39,6 +40,7 @@ def touch(filename: str) -> bool:
 
 
 def write(filename: str, app: Any, entries: dict[Any, Any]) -> None:
+    create_shelf(filename)
     try:
         with shelve.open(filename) as store:
             store["entries"] = entries

@@ -11,6 +11,7 @@ import kombu
 from kombu import Connection
 from kombu.exceptions import OperationalError
 
+from ..privacy.servers import NO_CLUSTER, misses_cluster
 from .credentials import provider_name
 from .own_transport import resolve_transport
 from .settings import HEARTBEAT
@@ -23,11 +24,6 @@ Connect = Callable[..., Connection]
 
 #: Transport options that replace a part of the URL or a setting (`kombu/transport/pyamqp.py`, `establish_connection`).
 AMQP_OVERRIDES = ("connect_timeout", "login_method", "password", "userid", "virtual_host")
-
-NO_CLUSTER = (
-    "broker_url: kombu does not know redis+cluster://, and sends this app's calls, retries and workflows to "
-    "localhost:6379 instead. Use the redis:// URL of the node that has the keys, with global_keyprefix."
-)
 
 
 def connection_facts(connect: Connect, notes: Notes) -> dict[str, Any]:
@@ -57,17 +53,15 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
     """The URL, and what is no part of a URL."""
     if conn.transport.driver_type == "amqp":
         apply_overrides(conn)
-    refusal = resolve_transport(conn) or postgres_refusal(conn)
+    refusal = resolve_transport(conn) or postgres_refusal(conn) or (NO_CLUSTER if misses_cluster(conn) else None)
     url = url_of(conn)
     scheme = url.partition(":")[0].lower()
-    if scheme.endswith("+cluster") and conn.uri_prefix and type(conn.transport).__module__ == "kombu.transport.redis":
-        notes.append(NO_CLUSTER)
     return {
         "transport": conn.transport_cls,
         "refusal": refusal,
         "kombu": kombu.__version__,
         "url": url,
-        "ssl": tls_facts(conn, scheme, notes),
+        "ssl": tls_facts(conn, notes),
         "credential_provider": provider_name(conn),
         "options": transport_options(conn, scheme, notes),
         "heartbeat": HEARTBEAT("broker_url: heartbeat", conn.heartbeat, notes),
@@ -97,7 +91,7 @@ def apply_overrides(conn: Connection) -> None:
         conn.connect_timeout = LONGEST
 
 
-def tls_facts(conn: Connection, scheme: str, notes: Notes) -> Parameters | bool:
+def tls_facts(conn: Connection, notes: Notes) -> Parameters | bool:
     """The parameters of TLS, or false without it."""
     driver = conn.transport.driver_type
     if driver == "amqp":
@@ -109,14 +103,8 @@ def tls_facts(conn: Connection, scheme: str, notes: Notes) -> Parameters | bool:
         return amqp_parameters(given, conn.hostname, notes) if given else False
     if driver == "postgresql":
         return bool(conn.ssl)  # only for the warning that it has no effect
-    if driver != "redis" or not conn.ssl:
-        return False
-    if isinstance(conn.ssl, Mapping):
+    if driver == "redis" and conn.ssl and isinstance(conn.ssl, Mapping):
         return redis_parameters(conn.ssl, "broker_use_ssl", conn.transport_options, notes)
-    if scheme == "rediss":
-        return redis_parameters({}, "broker_use_ssl", conn.transport_options, notes)
-    remedy = "it to {'ssl_cert_reqs': ssl.CERT_REQUIRED}"
-    notes.append(weakness("broker_use_ssl", "Redis needs a dict here, so the connection is not encrypted", remedy))
     return False
 
 

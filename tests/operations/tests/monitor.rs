@@ -13,13 +13,14 @@ use serde_json::json;
 use crate::project::{DEADLINE, Program, Project, output};
 
 const APP: &str = include_str!("apps/monitor/proj.py");
-const SCRIPTS: [(&str, &str); 7] = [
+const SCRIPTS: [(&str, &str); 8] = [
     ("rig.py", include_str!("apps/monitor/rig.py")),
     ("checks.py", include_str!("apps/monitor/checks.py")),
     ("shared.py", include_str!("apps/monitor/shared.py")),
     ("answers.py", include_str!("apps/monitor/answers.py")),
     ("examples.py", include_str!("apps/monitor/examples.py")),
     ("scaling.py", include_str!("apps/monitor/scaling.py")),
+    ("passwords.py", include_str!("apps/monitor/passwords.py")),
     ("browser.py", include_str!("apps/monitor/browser.py")),
 ];
 const KEEP: &str = r#""celeriac_keep_failed": true"#;
@@ -364,6 +365,19 @@ mod ci {
         for project in [on_rabbitmq(), on_sqlite()] {
             check(project, "retry_of_kept_message", &format!(r#"{KEEP}, "result_extended": true"#));
         }
+    }
+
+    #[test]
+    fn loopback_needs_the_token() {
+        check(on_redis(), "token", "");
+    }
+
+    #[test]
+    fn no_command_reply_log_or_page_shows_a_password() {
+        let server = Redis::start();
+        let project = Project::at(include_str!("apps/monitor/secretive.py"), server.url(0), server.url(1));
+        let package = workspace_root().join("python").display().to_string();
+        run(&project, &["passwords.py"], "", &[("PYTHONPATH", package)]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! A setup of TLS works with the worker if it works with Celery, and is refused if Celery refuses it.
+//! A setup of TLS works with the worker if it works with a sender that imports `celeriac`, and is refused otherwise.
 
-use celeriac_testkit::{Process, Tls, eventually};
+use celeriac_testkit::{Process, Tls, eventually, workspace_root};
 
 use crate::project::{DEADLINE, Program, Project};
 
@@ -9,12 +9,13 @@ const DEFAULT_AUTHORITY: &str = "SSL_CERT_FILE counts too";
 const WORKER: [&str; 8] =
     ["-A", "proj", "worker", "-l", "info", "-Psolo", "--without-mingle", "--without-gossip"];
 
-/// `weak` is a setup that accepts too much, and `remedy` the setting that its warnings have to name.
+/// `weak` is a setup that lacks a setting, and `remedy` is what the worker and `check` have to say about it.
 fn compare(project: &Project, weak: &str, remedy: &str) {
     let tls = Tls::generate();
     tls.add_variants();
-    let front =
-        Process::start(project.any_command("python").arg("proj.py").env("CERTIFICATES", tls.path("")));
+    let mut sender = project.any_command("python");
+    sender.arg("proj.py").env("PYTHONPATH", workspace_root().join("python"));
+    let front = Process::start(sender.env("CERTIFICATES", tls.path("")));
     front.wait_for_line("listening", DEADLINE);
     let lines = front.stdout();
     let setups: Vec<(String, String, bool, bool)> =
@@ -38,6 +39,11 @@ fn compare(project: &Project, weak: &str, remedy: &str) {
             worker.wait_for_line(remedy, DEADLINE);
             start(&["-A", "proj", "check", "--timeout", "60"], "{}").wait_for_line(remedy, DEADLINE);
         }
+        if name == "no options" {
+            worker.wait_for_line("ssl_cert_reqs=none", DEADLINE);
+            start(&["-A", "proj", "check", "--timeout", "60"], "{}")
+                .wait_for_line("ssl_cert_reqs=none", DEADLINE);
+        }
         if name == DEFAULT_AUTHORITY {
             start(&WORKER, r#"{"trust_default_authorities": false}"#)
                 .wait_for_line("certificate verify failed", DEADLINE);
@@ -46,15 +52,15 @@ fn compare(project: &Project, weak: &str, remedy: &str) {
 }
 
 #[test]
-fn rabbitmq_is_trusted_as_celery_trusts_it() {
-    compare(&Project::on_rabbitmq(APP), "no host is named", "set server_hostname");
+fn rabbitmq_is_verified_unless_the_app_says_otherwise() {
+    compare(&Project::on_rabbitmq(APP), "no host is named", "server_hostname to its name");
 }
 
 mod ci {
     use super::*;
 
     #[test]
-    fn redis_is_trusted_as_celery_trusts_it() {
+    fn redis_is_verified_unless_the_app_says_otherwise() {
         compare(&Project::on_redis(APP), DEFAULT_AUTHORITY, "trust_default_authorities=False");
     }
 }

@@ -87,6 +87,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "postgres/sql/tables.sql" "postgres/sql/topology.sql" "postgres/sql/transactions.sql" "postgres/sql/waking.sql"
     "report/__init__.py" "report/connection.py" "report/controls.py" "report/credentials.py" "report/limits.py"
     "report/log_probe.py" "report/misspelled.py" "report/options.py" "report/own_transport.py" "report/process.py"
+    "privacy/__init__.py" "privacy/files.py" "privacy/passwords.py" "privacy/servers.py" "privacy/wrapping.py"
     "report/queues.py" "report/settings.py" "report/tasks.py" "report/tls.py" "report/transport_options.py"
     "report/typos.py" "report/values.py" "report/versions.py" "report/worker.py"
     "resumable/__init__.py" "resumable/cleanup.py" "resumable/key_order.py" "resumable/loops.py" "resumable/message.py"

@@ -43,6 +43,7 @@ pub(super) struct Journal {
 impl Journal {
     /// Opens or creates a file, and reads its lines.
     pub(super) fn open(path: &Path) -> io::Result<(Self, Vec<Line>)> {
+        celeriac_broker::private_file::create(path);
         let mut file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
         let length = file.metadata()?.len();
         file.seek(SeekFrom::Start(length.saturating_sub(2 * LARGE)))?;

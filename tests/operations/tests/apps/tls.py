@@ -1,7 +1,7 @@
 """Ways to set up TLS. As an app it has the one that `SETUP` names.
 
 As a script it puts TLS in front of the broker, with one port for each setup. It then prints a line for
-each setup: its name, its URL, whether it should work, and whether it works with Celery's own connection.
+each setup: its name, its URL, whether it should work, and whether it works with a sender's connection.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from typing import Any
 from unittest import mock
 from urllib.parse import urlsplit
 
+import celeriac  # noqa: F401
 from celery import Celery
 
 FILES = Path(os.environ["CERTIFICATES"])
@@ -35,13 +36,15 @@ SETUPS: dict[str, dict[str, tuple[str, Any, bool]]] = {
     "amqp": {
         "wrong authority": ("server", {"ca_certs": SELF, "SSL_CERT_FILE": CA}, False),
         "wrong host": ("other", NAMED, False),
-        "no host is named": ("other", {"ca_certs": CA, "cert_reqs": ssl.CERT_REQUIRED}, True),
+        "no host is named": ("other", {"ca_certs": CA, "cert_reqs": ssl.CERT_REQUIRED}, False),
+        "the name localhost": ("server", {"ca_certs": CA}, True),
+        "no host check": ("other", {"context": {"cafile": CA, "check_hostname": False}}, True),
         "the host of the URL": ("other", {"ca_certs": CA, "server_hostname": None}, False),
         "true": ("server", True, False),
         "SSL_CERT_DIR": ("server", {"SSL_CERT_DIR": HASHED}, True),
         "no verification": ("self", {"cert_reqs": ssl.CERT_NONE}, True),
         "optional": ("self", {"ca_certs": CA, "cert_reqs": ssl.CERT_OPTIONAL}, False),
-        "a version turns verification off": ("self", {"ssl_version": ssl.PROTOCOL_TLSv1_2}, True),
+        "only a version": ("self", {"ssl_version": ssl.PROTOCOL_TLSv1_2}, False),
         "self-signed": ("self", {**NAMED, "ca_certs": SELF}, True),
         "no SAN": ("no-san", NAMED, True),
         "v1 server": ("v1", NAMED, True),
@@ -57,7 +60,9 @@ SETUPS: dict[str, dict[str, tuple[str, Any, bool]]] = {
         "wrong authority": ("server", {"ssl_ca_certs": SELF}, False),
         "wrong host": ("other", TRUSTED, False),
         "no host check": ("other", f"ssl_ca_certs={CA}&ssl_check_hostname=false", True),
-        "no options": ("self", "", True),
+        "no options": ("self", "", False),
+        "true": ("self", True, False),
+        "no verification": ("self", "ssl_cert_reqs=none", True),
         "cert_reqs None": ("self", {"ssl_cert_reqs": None}, True),
         "optional": ("self", {**TRUSTED, "ssl_cert_reqs": "optional"}, False),
         "SSL_CERT_FILE counts too": ("server", {"ssl_ca_certs": SELF, "SSL_CERT_FILE": CA}, True),
@@ -97,6 +102,7 @@ def works_with_celery(name: str, url: str) -> bool:
         except Exception as error:
             if "SSL" not in str(error):
                 raise
+            assert "VERIFY_FAILED" not in str(error) or "trust any" in str(error), error
             return False
         return True
 

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic")]
 
 mod cluster;
+mod private_files;
 #[path = "../project.rs"]
 #[allow(dead_code, reason = "the other tiers use the rest of it")]
 mod project;

@@ -71,6 +71,7 @@ const ADDITIONS: &str = "
 ";
 
 pub(super) fn open(path: &Path, synchronous: &str) -> std::result::Result<Connection, String> {
+    celeriac_broker::private_file::create(path);
     let open = || {
         // Without SQLITE_OPEN_URI, so that paths are not read as URIs.
         let flags = OpenFlags::default() - OpenFlags::SQLITE_OPEN_URI;

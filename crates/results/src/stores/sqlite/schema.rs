@@ -43,6 +43,7 @@ const MAX_TRIES: i32 = 10_000;
 const QUICK_TRIES: i32 = 30;
 
 pub(super) fn open(path: &Path, synchronous: &str) -> rusqlite::Result<Connection> {
+    celeriac_broker::private_file::create(path);
     // Without SQLITE_OPEN_URI, so that paths are not read as URIs.
     let flags =
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;

@@ -62,6 +62,7 @@ impl File {
     /// When it is a file of another program, which is not changed, or another process uses it.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         foreign::check(path)?;
+        celeriac_broker::private_file::create(path);
         // Without SQLITE_OPEN_URI, so that the path is never taken for a URI.
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_CREATE
