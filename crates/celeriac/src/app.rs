@@ -224,7 +224,7 @@ impl App {
         Ok(saved.map(group))
     }
 
-    /// The store of `celeriac_limits_url`.
+    /// The store of `celeriac_limits_url`, or that of the broker if a task has limits.
     #[doc(hidden)]
     pub fn limit_store(&self) -> Option<celeriac_limits::Store> {
         self.0.limits.clone()

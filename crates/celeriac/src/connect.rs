@@ -164,12 +164,20 @@ pub fn result_store(
     Ok(celeriac_results::open(&config.result_backend, settings, Some(publisher.clone()))?)
 }
 
-/// Creates the store of `celeriac_limits_url`, if that is set. It does not connect.
+/// Creates the store of `celeriac_limits_url`. If that is not set, the store is that of `broker`, which is given only
+/// where one is needed. It does not connect.
 ///
 /// # Errors
 /// [`ConfigError::Setting`] when the URL is invalid, or this build does not support the store.
 #[doc(hidden)]
-pub fn limit_store(url: Option<&str>) -> Result<Option<celeriac_limits::Store>, ConfigError> {
-    let store = url.filter(|url| !url.is_empty()).map(celeriac_limits::Store::new).transpose();
+pub fn limit_store(
+    url: Option<&str>,
+    broker: Option<&str>,
+) -> Result<Option<celeriac_limits::Store>, ConfigError> {
+    let store = match url.filter(|url| !url.is_empty()) {
+        _ if celeriac_limits::is_off(url) => Ok(None),
+        Some(url) => celeriac_limits::Store::new(url).map(Some),
+        None => broker.map_or(Ok(None), celeriac_limits::Store::of_broker),
+    };
     store.map_err(|error| ConfigError::Setting { setting: "celeriac_limits_url", reason: error.to_string() })
 }

@@ -35,11 +35,13 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
         &words[..at],
     )?;
     warn_of_missing_file(&**app.transport());
-    let limits = celeriac::connect::limit_store(parts::variable("CELERIAC_LIMITS_URL").as_deref())
+    let url = parts::variable("CELERIAC_LIMITS_URL");
+    let limits = celeriac::connect::limit_store(url.as_deref(), Some(&app.config().broker_url))
         .map_err(parts::Error::from)?;
     let code = parts::on_one_thread(async || {
         let interrupted = interrupted().context("cannot install signal handlers")?;
-        Ok::<_, Stop>(command.run(Client::from(app).with_limits(limits), interrupted).await)
+        let client = Client::from(app).with_limits(limits).perhaps_without_limits(url.is_none());
+        Ok::<_, Stop>(command.run(client, interrupted).await)
     })??;
     Ok(ExitCode::from(code))
 }

@@ -31,7 +31,7 @@ pub enum Command {
         /// The broker's URL; that of the app, or CELERY_BROKER_URL, by default.
         #[arg(short, long, value_name = "URL")]
         broker: Option<String>,
-        /// Install the limit store instead of the broker, at celeriac_limits_url of the app or at CELERIAC_LIMITS_URL.
+        /// Install the limit store instead of the broker, at celeriac_limits_url if that is set.
         #[arg(long, conflicts_with = "broker")]
         limits: bool,
     },
@@ -47,7 +47,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     };
     let role = role.as_deref();
     if limits {
-        let store = limit_store(&words[..=at], &globals)?;
+        let store = limit_store(&words[..=at], &globals, broker)?;
         match sql {
             true => print(store.installation.script(&store.address, role))?,
             false => parts::on_one_thread(|| migrate_limits(&store))??,
@@ -75,8 +75,9 @@ fn broker_url(words: &[String], globals: Globals, given: Option<String>) -> Resu
     }
 }
 
-fn limit_store(words: &[String], globals: &Globals) -> Result<PostgresTarget, Stop> {
-    let url = match parts::variable("CELERIAC_LIMITS_URL").filter(|_| !globals.has_app) {
+fn limit_store(words: &[String], globals: &Globals, broker: Option<String>) -> Result<PostgresTarget, Stop> {
+    let given = parts::variable("CELERIAC_LIMITS_URL").or(broker).or(globals.broker.clone());
+    let url = match given.filter(|_| !globals.has_app) {
         Some(url) => url,
         None => python::limits_url(words).ok_or_else(|| {
             usage("There is no limit store. Set celeriac_limits_url in the app, or CELERIAC_LIMITS_URL.")

@@ -85,7 +85,7 @@ pub fn broker(words: &[String]) -> Option<Result<String, Stop>> {
     Some(urls(words)?.map(|urls| urls.broker))
 }
 
-/// The same for `celeriac_limits_url`, which the app may lack.
+/// The same for the limit store, which the app may lack.
 pub fn limits_url(words: &[String]) -> Option<Result<String, Stop>> {
     urls(words)?.and_then(|urls| Ok(urls.limits?)).transpose()
 }

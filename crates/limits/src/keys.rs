@@ -1,6 +1,7 @@
 //! Reads the options of a task, and makes the keys of its calls. Python and Rust tasks both get their keys here.
 
 mod arguments;
+mod scope;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -12,11 +13,15 @@ use serde::Serialize;
 
 use self::arguments::Arguments;
 pub use self::arguments::{Parameter, Parameters};
+use self::scope::Scope;
 use self::template::Template;
 pub use self::text::OBJECT;
 
 /// The longest time between two starts, in seconds. Redis's scripts keep 14 digits of its microseconds.
 const MAX_INTERVAL: f64 = 3.0 * 365.0 * 86_400.0;
+
+/// Precedes the hash of the app, the task and the headers at the end of a unique key.
+pub const SCOPE: char = '#';
 
 /// The options of a task as its program has them.
 #[derive(Debug, Clone, Default)]
@@ -44,6 +49,7 @@ struct Unique {
     period: f64,
     /// `None` stands for the task's name and all arguments.
     key: Option<Template>,
+    scope: Scope,
 }
 
 /// The keys of a call.
@@ -114,8 +120,22 @@ impl Limits {
                 .filter(|seconds| (0.0..=MAX_INTERVAL).contains(seconds))
                 .ok_or_else(|| wrong("unique_period", "seconds, up to three years")),
         };
+        let group = || match value("unique_group") {
+            Value::Null => Ok(None),
+            Value::String(name) if !name.is_empty() => Ok(Some(name.clone())),
+            _ => Err(wrong("unique_group", "a name")),
+        };
+        let headers = || match value("unique_headers") {
+            Value::Null => Ok(None),
+            Value::String(names) => Ok(Some(names.split(',').map(|name| name.trim().to_owned()).collect())),
+            names => (names.as_list())
+                .and_then(|names| names.iter().map(|name| name.as_str().map(str::to_owned)).collect())
+                .map(Some)
+                .ok_or_else(|| wrong("unique_headers", "a list of names")),
+        };
         let unique = until_started.map(|until_started| {
-            Ok::<_, String>(Unique { until_started, period: period()?, key: template("unique_key")? })
+            let scope = Scope { group: group()?, headers: headers()? };
+            Ok::<_, String>(Unique { until_started, period: period()?, key: template("unique_key")?, scope })
         });
         let unique = unique.transpose()?;
         let has_any = concurrency.is_some() || rate.is_some() || unique.is_some();
@@ -132,9 +152,18 @@ impl Limits {
         self.unique.as_ref().is_some_and(|unique| !unique.until_started)
     }
 
-    /// Its `unique_key` without the names of the fields. Tasks that have the same can drop each other's calls.
-    pub fn unique_shape(&self) -> Option<String> {
-        Some(self.unique.as_ref()?.key.as_ref()?.shape())
+    /// Its `unique_key` without the names of the fields, unless it says by a `unique_group` with whom it shares its keys.
+    pub fn ungrouped_unique_shape(&self) -> Option<String> {
+        Some(self.unique.as_ref().filter(|unique| unique.scope.group.is_none())?.key.as_ref()?.shape())
+    }
+
+    /// An option that one permit cannot meet for several calls in a row.
+    pub fn option_of_single_calls(&self) -> Option<&'static str> {
+        match self {
+            Limits { unique: Some(_), .. } => Some("option unique"),
+            Limits { rate: Some(_), .. } => Some("global_rate_limit"),
+            _ => self.needs_arguments().then_some("concurrency_key"),
+        }
     }
 
     /// Whether the keys depend on the arguments.
@@ -168,14 +197,34 @@ impl Limits {
         if let Some((_, key)) = &self.concurrency {
             keys.lane = format!("concurrency:{}", key.render(&arguments)?);
         }
-        if let Some(Unique { until_started, period, key }) = &self.unique {
+        if let Some(Unique { until_started, period, key, scope }) = &self.unique {
             // Only a hash, because arguments may be secret.
-            let whole = || Ok(format!("{}:{}", self.task, arguments.hash()?));
+            let whole =
+                || Ok(format!("{}:{}", scope.group.as_ref().unwrap_or(&self.task), arguments.hash()?));
             keys.unique =
                 format!("unique:{}", key.as_ref().map_or_else(whole, |key| key.render(&arguments))?);
             (keys.until_started, keys.period) = (*until_started, *period);
         }
         Ok(keys)
+    }
+
+    /// Confines the unique key of a call to its app, its task and its headers, by a hash after [`SCOPE`]. Returns the
+    /// headers that count although no option names them.
+    ///
+    /// The other keys stay as they are: they guard what tasks and apps share, and they only delay a call.
+    ///
+    /// # Errors
+    /// When a header cannot be read.
+    pub fn confine<'a>(
+        &self,
+        keys: &mut Keys,
+        app: &str,
+        headers: &[&'a Map],
+    ) -> Result<Vec<&'a str>, String> {
+        let Some(Unique { scope, .. }) = &self.unique else { return Ok(Vec::new()) };
+        let counted = scope.counted(headers);
+        keys.unique = format!("{}{SCOPE}{}", keys.unique, scope.hash(app, &self.task, &counted)?);
+        Ok(counted.into_keys().filter(|_| scope.headers.is_none()).collect())
     }
 }
 

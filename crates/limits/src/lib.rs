@@ -55,11 +55,11 @@ pub use self::exchange::{
     Backlog, Exchange, Hold, HoldState, LEASE, MAX_STEP, Offer, RETRY_GAP, Reply, Rule, Source, Taken,
     Verdict, Want,
 };
-pub use self::keys::{Keys, Limits, OBJECT, Options, Parameter, Parameters};
+pub use self::keys::{Keys, Limits, OBJECT, Options, Parameter, Parameters, SCOPE};
 pub use self::listing::{Entry, Lane, Listing, Lock, Query};
 #[cfg(feature = "postgres")]
 pub use self::store::PostgresTarget;
-pub use self::store::{Client, Error, Store};
+pub use self::store::{Client, Error, Store, is_off};
 
 /// The header of an expired message that an operator has cancelled. Its chain ends, and its errbacks are called.
 pub const CANCELLED: &str = "celeriac_cancelled";

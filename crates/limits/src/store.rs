@@ -1,4 +1,4 @@
-//! The store that `celeriac_limits_url` names.
+//! The store that `celeriac_limits_url` names, or else the broker's server.
 
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -12,7 +12,7 @@ mod memory;
 
 use std::sync::Arc;
 
-use celeriac_broker::url::sanitize;
+use celeriac_broker::url::{sanitize, split};
 use uuid::Uuid;
 
 pub use self::backend::Error;
@@ -21,6 +21,11 @@ use self::backend::{Backend, Sender};
 pub use self::postgres::Target as PostgresTarget;
 use crate::exchange::{Exchange, Reply};
 use crate::listing::{Listing, Query};
+
+/// Whether this `celeriac_limits_url` says that the options of tasks are no limits.
+pub fn is_off(url: Option<&str>) -> bool {
+    url.is_some_and(|url| url.eq_ignore_ascii_case("false"))
+}
 
 /// Where limited tasks wait. It connects when it is used, and again after a failure.
 #[derive(Clone)]
@@ -34,7 +39,7 @@ impl Store {
     pub fn new(url: &str) -> Result<Self, Error> {
         #[cfg(feature = "redis")]
         if celeriac_redis_client::serves(url) {
-            return Ok(Store(Arc::new(redis::Redis::new(url)?)));
+            return Ok(Store(Arc::new(redis::Redis::new(url, false)?)));
         }
         #[cfg(feature = "postgres")]
         if PostgresTarget::serves(url) {
@@ -50,6 +55,30 @@ impl Store {
             false => format!("{expected}; a Rust program needs the feature redis, postgres or sqlite"),
         };
         Err(Error::new(&sanitize(url, "**"), reason))
+    }
+
+    /// The store in the server or the file of a broker; `None` if that cannot be one.
+    ///
+    /// # Errors
+    /// When the URL is invalid.
+    pub fn of_broker(url: &str) -> Result<Option<Self>, Error> {
+        let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();
+        match &*scheme {
+            "memory" => Ok(Some(Store::in_memory())),
+            // Other lists name separate servers, each of which would have its own counts.
+            _ if scheme != "sentinel" && !scheme.ends_with("+cluster") && split(url).len() > 1 => Ok(None),
+            #[cfg(feature = "redis")]
+            _ if celeriac_redis_client::serves(url) => {
+                Ok(Some(Store(Arc::new(redis::Redis::new(url, true)?))))
+            }
+            #[cfg(feature = "postgres")]
+            "postgresql" | "postgres" => Store::new(url).map(Some),
+            #[cfg(feature = "sqlite")]
+            "sqlite" | "sqla+sqlite" | "sqlalchemy+sqlite" => {
+                Ok(Some(Store(Arc::new(sqlite::Sqlite::new(url)?))))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// A store for a test, which shares nothing with others and follows tokio's clock.

@@ -62,11 +62,13 @@ const FIELDS: &[(&str, Kind)] = &[
 ];
 
 /// The limits for the whole cluster, each with an option that needs it.
-const LIMITS: [[&str; 2]; 4] = [
+const LIMITS: [[&str; 2]; 6] = [
     ["concurrency_limit", "concurrency_key"],
     ["global_rate_limit", "global_rate_key"],
     ["unique", "unique_key"],
     ["unique", "unique_period"],
+    ["unique", "unique_group"],
+    ["unique", "unique_headers"],
 ];
 
 impl Parse for Options {

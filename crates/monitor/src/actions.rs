@@ -128,7 +128,7 @@ impl Action {
 }
 
 fn limit_store(monitor: &Monitor) -> Result<&celeriac_limits::Store, Error> {
-    monitor.client.limits.as_ref().ok_or_else(|| Error::Refused("celeriac_limits_url is not set".to_owned()))
+    monitor.client.limits.as_ref().ok_or_else(|| Error::Refused("there is no limit store".to_owned()))
 }
 
 /// Sends a command to one worker, and returns its `ok`. [`Error::Refused`] has the worker's reason.

@@ -96,7 +96,7 @@ impl LimitsCommand {
         is_stopping: &Cell<bool>,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        let unset = "celeriac_limits_url is not set; name the app with -A, or set CELERIAC_LIMITS_URL";
+        let unset = "there is no limit store; name the app with -A, or set CELERIAC_LIMITS_URL";
         let store = client.limits.as_ref().ok_or_else(|| Error::Usage(unset.to_owned()))?;
         let (filter, fate) = match self.command.as_ref().unwrap_or(&Command::List) {
             Command::List => {

@@ -11,17 +11,19 @@
 //! | `shared/limiter` | what these files share with the delivery loop, and the permits that the worker holds |
 //! | `keeper` | talks to the store for the worker's whole life, whatever the broker does |
 //! | `offer` | makes the keys of a request, and its form in the store |
-//! | `others` | warns of workers and tasks that do not obey limits |
+//! | `maps` | finds the limited task that a `map`, `starmap` or `chunks` calls |
+//! | `others` | warns of workers that do not obey limits |
 //! | `reruns` | runs a late task again whose messages the broker may have lost |
 //! | `brokers` | finds out which tasks in the store are from this worker's broker |
 
 mod brokers;
 mod keeper;
+mod maps;
 mod offer;
 mod others;
 mod reruns;
 
 pub(crate) use self::keeper::keep_during;
+pub(crate) use self::maps::note_called;
 pub(crate) use self::offer::{NoOffer, is_limited, offer, rank, rule};
 pub use self::others::disobeying;
-pub(crate) use self::others::warn_of_bypass;

@@ -134,7 +134,7 @@ impl Worker {
         self
     }
 
-    /// Sets the store of `celeriac_limits_url`.
+    /// Sets the limit store.
     #[doc(hidden)]
     #[must_use]
     pub fn limits(mut self, store: Option<celeriac_limits::Store>) -> Self {
@@ -315,7 +315,7 @@ impl Worker {
     ///
     /// # Errors
     /// When the broker cannot be used and no retry is left or would help, the state file cannot be used, the
-    /// result store cannot keep checkpoints, or the steps cannot be ordered.
+    /// result store cannot keep checkpoints, limits have no store, or the steps cannot be ordered.
     pub async fn run(self) -> Result<(), WorkerError> {
         let Worker { mut assembly, commands, handlers, steps, revoked, monitor, health } = self;
         if assembly.executor.is_none() {
@@ -324,6 +324,9 @@ impl Worker {
                 .registry
                 .check_checkpoints(assembly.store.name(), is_durable)
                 .map_err(WorkerError::Settings)?;
+        }
+        if !celeriac_limits::is_off(assembly.producer.extra_config().celeriac_limits_url.as_deref()) {
+            assembly.registry.check_enforcement(assembly.limits.is_some()).map_err(WorkerError::Settings)?;
         }
         let health = health.into_inner().map(|health| health.0);
         assembly.measures_tasks |= health.is_some();

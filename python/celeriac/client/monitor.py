@@ -15,6 +15,7 @@ from kombu.serialization import prepare_accept_content
 
 import celeriac
 
+from ..compat.limit_options import has_store
 from ..plain import plain
 from ..report.connection import connection_facts
 from ..report.queues import queue_facts
@@ -67,6 +68,8 @@ def facts(app: Any, words: list[str], beat_name: Any) -> Any:
         "event_content_type": own_content_type(app.conf.event_serializer),
         "replaces_json": not reads_json(),
         "tasks": list(app.tasks),
+        # Tasks may still wait in the store after a deploy has removed the last limit.
+        "needs_limits": words[0] == "limits" or has_store(app),
         # Loading a backend may wait for its server, and `failed` needs it only for resumable tasks.
         "has_results": words[0] == "failed" or words[0] != "limits" and has_results(app),
         "routed_queues": routed_queues(app),

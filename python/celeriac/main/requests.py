@@ -18,7 +18,7 @@ from celery.worker.control import Panel
 from .. import logs, lost, messenger, process, statedb, wire
 from ..beat.embedded import Beat
 from ..compat import policy
-from ..compat.own_settings import own_setting
+from ..compat.limit_options import has_store
 from ..messenger import calls
 from ..messenger.carried import pack, unpack
 from ..messenger.link import Link
@@ -116,7 +116,7 @@ class Requests:
         self.worker.consumer.attach()
         self.follow_receivers()
         process_signals.forward_early(self.worker)
-        if self.worker.purge and own_setting(app := self.worker.app, "celeriac_limits_url"):
+        if self.worker.purge and has_store(app := self.worker.app):
             from ..client.monitor import purge_limited
 
             name_program(self.link.options)

@@ -30,7 +30,7 @@ from celery.utils.log import worker_logger
 from celery.utils.threads import get_ident  # the current greenlet, if that package is installed
 
 from .. import limits, wire
-from ..compat.own_settings import own_setting
+from ..compat.limit_options import limits_of
 from ..coroutines import loops
 from ..coroutines.call import Call
 from ..coroutines.tracer_thread import TracerThread
@@ -249,8 +249,7 @@ class Coroutines(Threads):
         return Lanes(f"Tracers-{len(self.lanes)}", self.run_on_lane)
 
     def has_permit(self, name: str) -> bool:
-        is_limited = any(getattr(self.app.tasks[name], limit, None) for limit in ("unique", "concurrency_limit"))
-        return is_limited and bool(own_setting(self.app, "celeriac_limits_url"))
+        return not limits_of(self.app.tasks[name]).keys().isdisjoint(("unique", "concurrency_limit"))
 
     def has_abandoned_tasks(self) -> bool:
         return bool(self.running)

@@ -3,36 +3,39 @@
 from __future__ import annotations
 
 import inspect
+from collections.abc import Iterator
 from datetime import timedelta
 from difflib import get_close_matches
 from functools import cache
 from typing import Any
 
+from ..compat.limit_options import LIMITS, OPTIONS, are_disowned, given_limits, limits_of
 from .values import Notes, rate
-
-#: Each limit, and the option with the template of its key.
-KEYS = {"concurrency_limit": "concurrency_key", "global_rate_limit": "global_rate_key", "unique": "unique_key"}
-OPTIONS = (*KEYS, *KEYS.values(), "unique_period")
 
 
 def limit_facts(task: Any, notes: Notes) -> dict[str, Any] | None:
-    """An annotation of all tasks does not reach Celery's own, which have other parameters."""
-    if task.name.startswith("celery.") and task.__module__.startswith("celery."):
-        return None
-    for name in {*vars(type(task)), *vars(task)}:
-        if meant := resembles(name):
-            notes.append(f"task {task.name}: {name} has no effect; did you mean {meant}?")
-    values = {name: value for name in OPTIONS if (value := getattr(task, name, None)) is not None}
-    for limit, key in (*KEYS.items(), ("unique", "unique_period")):
-        if key in values and not hasattr(task, limit):
-            notes.append(f"task {task.name}: {key} has no effect without {limit}")
-    if values.keys().isdisjoint(KEYS):
+    values = limits_of(task)
+    if not task.__module__.startswith("celery.") and not are_disowned(task.app):
+        notes.extend(f"task {task.name}: {note}" for note in without_effect(task, values))
+    if not values:
         return None
     if "global_rate_limit" in values:
         values["global_rate_limit"] = rate(f"task {task.name}: global_rate_limit", values["global_rate_limit"], notes)
     if isinstance(values.get("unique_period"), timedelta):
         values["unique_period"] = values["unique_period"].total_seconds()
     return {"values": values, **parameters_of(task)}
+
+
+def without_effect(task: Any, values: dict[str, Any]) -> Iterator[str]:
+    for name in {*vars(type(task)), *vars(task)}:
+        if meant := resembles(name):
+            yield f"{name} has no effect; did you mean {meant}?"
+    for limit, others in LIMITS.items():
+        if not hasattr(task, limit):
+            given = (name for name in others if getattr(task, name, None) is not None)
+            yield from (f"{name} has no effect without {limit}" for name in given)
+    for limit in given_limits(task).keys() - values.keys():
+        yield f"its class defines {limit}, so celeriac leaves that to it; set celeriac_limits_url to a URL or to False"
 
 
 @cache

@@ -58,6 +58,10 @@ def spelled_number(name: str, value: Any, notes: Notes) -> Any:
         return value
 
 
+def url_or_false(name: str, value: Any, notes: Notes) -> str | None:
+    return "false" if value is False else text(name, value, notes)
+
+
 def retry_policy(name: str, value: Any, notes: Notes) -> Any:
     return normalised(value, {"max_retries": LIMIT}, notes, f"{name}: ") if isinstance(value, dict) else value
 
@@ -89,6 +93,7 @@ READERS: dict[str, Reader] = {
     **{name: KINDS[kind] for name, kind in ALL.items() if kind},
     "celeriac_gossip_beat": spelled_number,
     "celeriac_gossip_watchers": spelled_number,
+    "celeriac_limits_url": url_or_false,
     "celeriac_max_deliveries": LIMIT,
 }
 

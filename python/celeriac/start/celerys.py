@@ -8,6 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from ..compat.limit_options import are_disowned, has_store
 from ..compat.own_settings import own_setting
 from ..system import module_path
 
@@ -96,7 +97,7 @@ def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any
     if command in {"call", "purge"}:  # a guessed queue or key prefix would lose tasks
         fallback.program = ""
     try:
-        if command == "purge" and own_setting(context.app, "celeriac_limits_url"):
+        if command == "purge" and not are_disowned(context.app):
             purge = sys.modules["celery.bin.purge"].purge
             purge.callback = partial(purge_with_limited, purge.callback, context.app)
         if command in BROADCASTING:
@@ -118,8 +119,12 @@ def purge_with_limited(purge: Callable[..., None], app: Any, /, **options: Any) 
 
     queues = set(options["queues"] or app.amqp.queues) - set(options["exclude_queues"] or ())
     purge(**options)
-    app.loader.import_default_modules()
-    if queues and not purge_limited(app, queues):
+    try:
+        app.loader.import_default_modules()
+    except Exception as error:
+        # Celery's `purge` does not import the tasks, so it works where that fails.
+        print(f"The tasks cannot be imported, so any that wait for limits may be left: {error!r}", file=sys.stderr)
+    if queues and has_store(app) and not purge_limited(app, queues):
         sys.exit("Error: the tasks that wait for their limits are not purged")
 
 

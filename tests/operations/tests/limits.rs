@@ -1,6 +1,7 @@
 //! Limits for the whole cluster.
 
 mod brokers;
+mod defaults;
 mod faults;
 mod moves;
 mod operation;

@@ -175,7 +175,7 @@ fn a_coroutine_is_handed_over_in_the_default_pool() {
 #[test]
 fn bounded_runs_outlast_the_expiry_and_the_delivery_limit() {
     let queue = r#""task_queues": {"celery": {"queue_arguments": {"x-queue-type": "quorum", "x-delivery-limit": 2}}}"#;
-    for store in ["null", r#""sqlite:///limits.db""#, &format!("{:?}", redis().fresh_url())] {
+    for store in ["false", r#""sqlite:///limits.db""#, &format!("{:?}", redis().fresh_url())] {
         let settings = format!(r#"{queue}, "celeriac_handover_after": 1, "celeriac_limits_url": {store}"#);
         let site =
             Exports::new(Project::on_rabbitmq, &settings, r#""unique": true, "global_rate_limit": "1/h""#);

@@ -33,7 +33,7 @@ OPTIONS: dict[str, dict[str, Any]] = {
     "ignored": {"ignore_result": True},
     "concurrency": ONE_AT_ONCE,
     "rate": {**ONE_AT_ONCE, "global_rate_limit": "20/s", "global_rate_key": "key:{key}"},
-    "unique": {"unique": True, "unique_key": "key:{key}"},
+    "unique": {"unique": True, "unique_key": "key:{key}", "unique_group": "all"},
     "throttle": {"rate_limit": "50/s"},
 }
 

@@ -112,7 +112,7 @@ impl AppBuilder {
     }
 
     /// Sets the URL of the Redis, the PostgreSQL database or the SQLite file in which tasks wait for limits such as
-    /// `concurrency_limit` (`celeriac_limits_url`). Without it, these have no effect.
+    /// `concurrency_limit` (`celeriac_limits_url`). By default that is the broker, if it is one of these. `"false"` turns limits off.
     pub fn limits_url(self, url: impl Into<String>) -> Self {
         self.extra_config(|extra| extra.celeriac_limits_url = Some(url.into()))
     }
@@ -300,9 +300,14 @@ impl AppBuilder {
         let AppBuilder { name, config, extra, exported, registry, schedule, fitting, .. } = self;
         check_state(&registry)?;
         registry.check_limits().map_err(|reason| ConfigError::Setting { setting: "limits", reason })?;
+        let mut with_twins = registry.clone();
+        exported
+            .iter()
+            .for_each(|exported| drop(with_twins.inherit(&exported.twins, &config.task_default_queue)));
+        let broker_as_store = with_twins.has_limits().then_some(&*config.broker_url);
         let limits = match extra.celeriac_limits_url.as_deref() {
             Some(TEST_LIMITS) => Some(celeriac_limits::Store::in_memory()),
-            url => connect::limit_store(url)?,
+            url => connect::limit_store(url, broker_as_store)?,
         };
         let routes =
             [&extra.task_routes[..], exported.as_deref().map_or(&[][..], |exported| &exported.routes)]

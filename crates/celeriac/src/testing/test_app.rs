@@ -58,7 +58,7 @@ impl TestApp {
     /// Builds an app from an [`AppBuilder`] or an `&App`, with its tasks, state, middleware and settings. It uses none of
     /// the servers that the settings name, and shares nothing with other tests. Call it in the test's runtime.
     ///
-    /// Limits and unique tasks work if the app has a [`limits_url`](AppBuilder::limits_url), whatever that names.
+    /// Limits and unique tasks work, whatever store [`limits_url`](AppBuilder::limits_url) names.
     ///
     /// # Errors
     /// Those of [`AppBuilder::build`].
@@ -68,8 +68,12 @@ impl TestApp {
         let builder = app.into().broker("memory://").result_backend(format!("memory://{}", Uuid::new_v4()));
         let builder = builder.control_broker("").extra_config(|extra| {
             extra.celeriac_keep_failed = false;
-            let has_limits = extra.celeriac_limits_url.as_ref().is_some_and(|url| !url.is_empty());
-            extra.celeriac_limits_url = has_limits.then(|| TEST_LIMITS.to_owned());
+            let names_store = |url: &&mut String| !url.is_empty() && !celeriac_limits::is_off(Some(url));
+            extra
+                .celeriac_limits_url
+                .iter_mut()
+                .filter(names_store)
+                .for_each(|url| TEST_LIMITS.clone_into(url));
         });
         let builder = builder.middleware(move |_, next| {
             let record = of_tasks.clone();

@@ -81,15 +81,30 @@ async fn keys_take_turns_within_their_concurrency() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_limit_store_limits_have_no_effect_as_in_a_real_worker() {
-    assert_eq!(run("", sync::new, &[("a", 0), ("a", 0)]).await, "a@0 a@0");
+async fn limits_hold_without_a_url_unless_they_are_off() {
+    assert_eq!(run("", sync::new, &[("a", 0), ("a", 0)]).await, "a@0 a@30");
+    assert_eq!(run("false", sync::new, &[("a", 0), ("a", 0)]).await, "a@0 a@0");
+}
+
+#[tokio::test]
+async fn a_worker_takes_its_broker_as_the_store_or_refuses_to_start() {
+    let on =
+        |broker: &str| App::builder("test").without_environment().broker(broker).state(Starts::default());
+    for broker in ["sqlite:unused.db", "redis://127.0.0.1:1/0?visibility_timeout=5"] {
+        assert!(on(broker).task(sync).build().unwrap().limit_store().is_some(), "{broker}");
+        assert!(on(broker).task(own_rate).build().unwrap().limit_store().is_none(), "{broker}");
+    }
+    for broker in ["amqp://127.0.0.1:1", "redis://127.0.0.1:1;redis://127.0.0.1:2"] {
+        let error = on(broker).task(sync).build().unwrap().worker().run().await.unwrap_err();
+        assert!(error.to_string().contains("Set celeriac_limits_url"), "{error}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn rates_follow_the_paused_clock() {
     let calls = [("a", 0), ("b", 0), ("c", 0)];
     assert_eq!(run(URL, shared_rate::new, &calls).await, "a@0 b@60 c@120");
-    for url in ["", URL] {
+    for url in ["false", URL] {
         assert_eq!(run(url, own_rate::new, &calls).await, "a@0 b@60 c@120");
     }
 }

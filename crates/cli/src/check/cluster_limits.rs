@@ -1,4 +1,4 @@
-//! The store of `celeriac_limits_url`, and the workers that do not obey limits.
+//! The limit store, and the workers that do not obey limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,21 +21,13 @@ const REPLIES: Duration = Duration::from_millis(1500);
 
 pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     let registry = worker.report.registry();
-    for warning in registry.shared_unique_keys() {
+    for warning in registry.unshared_unique_keys() {
         findings
             .about(Area::App, None)
             .warning("limits", warning)
-            .advise("Unless they do the same work, begin each unique_key with a word of its own.");
+            .advise("Give them one unique_group, or begin each unique_key with a word of its own.");
     }
-    let Ok(Some(store)) = limit_store(&worker.report) else {
-        if let Some(warning) = registry.unenforced_limits() {
-            findings
-                .about(Area::App, None)
-                .warning("limits", warning)
-                .advise("Set it to a Redis, a PostgreSQL database or an SQLite file.");
-        }
-        return;
-    };
+    let Ok(Some(store)) = limit_store(&worker.report) else { return };
     let lacks_schema = findings.lacks_schema;
     let mut about = findings.about(Area::LimitStore, Some(store.display_url()));
     let obeying = match within(process, store.list(Query::default())).await {

@@ -40,6 +40,7 @@ fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
         broker,
         control_url,
         limits_url,
+        needs_limits,
         settings,
         producer,
         schedule_id,
@@ -58,7 +59,10 @@ fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
         producer = producer.control_broker(celeriac::connect::control_transport(&url)?);
     }
     let app = Arc::new(PythonApp { link: link.clone(), tasks, has_results, replaces_json });
-    let client = Client::new(settings, producer, app.clone(), app, schedule_id)
-        .with_limits(celeriac::connect::limit_store(limits_url.as_deref())?);
+    let limits = celeriac::connect::limit_store(
+        limits_url.as_deref(),
+        broker.url_for_limits().filter(|_| needs_limits),
+    )?;
+    let client = Client::new(settings, producer, app.clone(), app, schedule_id).with_limits(limits);
     Ok((Command::parse(&words)?, client.confined(app_id, own_queues, names_queues).routing_to(routed_queues)))
 }

@@ -37,8 +37,11 @@ pub fn of(globals: &[String]) -> Result<Urls, Stop> {
             MainProcess::start(&python, &start_message(&given, globals).into(), &[]).await?;
         main.stop().await;
         let report = Report::read(&report).map_err(anyhow::Error::from)?;
-        let limits =
-            report.extra_config().map(|extra| extra.celeriac_limits_url.filter(|url| !url.is_empty()));
+        let broker = report.write.url_for_limits().map(str::to_owned);
+        let limits = report.extra_config().map(|extra| match extra.celeriac_limits_url {
+            url if celeriac_limits::is_off(url.as_deref()) => None,
+            url => url.filter(|url| !url.is_empty()).or(broker),
+        });
         Ok(Urls { broker: report.read.url, limits: limits.map_err(anyhow::Error::from) })
     })
 }

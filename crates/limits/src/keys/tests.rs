@@ -159,3 +159,46 @@ fn any_template_is_refused_or_renders_the_same_twice() {
     }
     assert!(rendered > 2_000, "{rendered}");
 }
+
+fn confined(task: &str, options: &str, app: &str, headers: &str) -> (String, Vec<String>) {
+    let values =
+        json(&format!(r#"{{"unique": true, "unique_key": "k" {options}}}"#)).as_map().unwrap().clone();
+    let limits = Limits::new(task, Options { values, ..Options::default() }, None).unwrap().unwrap();
+    let (mut keys, headers) = (keys(&limits, "[]", "{}").unwrap(), json(headers));
+    let counted = limits.confine(&mut keys, app, &[headers.as_map().unwrap()]).unwrap();
+    (keys.unique, counted.into_iter().map(str::to_owned).collect())
+}
+
+#[test]
+fn a_unique_key_belongs_to_its_app_task_and_tenant() {
+    let different = [
+        confined("sync", "", "shop", "{}"),
+        confined("backup", "", "shop", "{}"),
+        confined("sync", "", "shop/staging", "{}"),
+        confined("sync", "", "shop", r#"{"_schema_name": "a"}"#),
+        confined("sync", "", "shop", r#"{"_schema_name": "b"}"#),
+        confined("sync", "", "shop", r#"{"baggage": "sentry-trace_id=1, tenant=a"}"#),
+        confined("sync", "", "shop", r#"{"headers": {"sentry-trace": "1", "tenant": "a"}}"#),
+    ];
+    let keys = std::collections::BTreeSet::from_iter(different.iter().map(|(key, _)| key));
+    assert_eq!((keys.len(), &different[3].1[..]), (different.len(), &["_schema_name".to_owned()][..]));
+    let varying = r#"{"traceparent": "1", "X-Request-ID": "2", "celeriac_deliveries": 3, "tenant": null,
+        "x-death": [], "baggage": "sentry-trace_id=4", "headers": {"sentry-trace": "5", "x-datadog-trace-id": "6"}}"#;
+    assert_eq!(confined("sync", "", "shop", varying), different[0]);
+    // Workers of different releases share keys.
+    let hash = format!("{:032x}", xxhash_rust::xxh3::xxh3_128(br#""shop""sync""_schema_name"="a""#));
+    assert_eq!(different[3].0, format!("unique:k#{}", &hash[..16]));
+}
+
+#[test]
+fn options_share_a_unique_key_between_tasks_and_name_the_headers_that_count() {
+    let group = r#", "unique_group": "billing""#;
+    assert_eq!(confined("sync", group, "shop", "{}"), confined("backup", group, "shop", "{}"));
+    assert_ne!(confined("sync", group, "shop", "{}"), confined("sync", group, "staging", "{}"));
+    for names in [r#", "unique_headers": ["tenant"]"#, r#", "unique_headers": "region, tenant""#] {
+        let key = |headers| confined("sync", names, "shop", headers);
+        assert_eq!(key(r#"{"tenant": "a", "nonce": 1}"#), key(r#"{"tenant": "a", "nonce": 2}"#));
+        assert_ne!(key(r#"{"tenant": "a"}"#), key(r#"{"tenant": "b"}"#));
+        assert!(key(r#"{"tenant": "a"}"#).1.is_empty());
+    }
+}

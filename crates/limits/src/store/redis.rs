@@ -76,12 +76,15 @@ enum Access {
 }
 
 impl Redis {
-    pub(super) fn new(url: &str) -> Result<Self, Error> {
+    /// The URL of a broker has further parameters, which the broker checks.
+    pub(super) fn new(url: &str, is_broker: bool) -> Result<Self, Error> {
         let invalid = |UrlError { url, reason }| Error::new(&url, reason);
         let urls = Urls::parse(url).map_err(invalid)?;
         let target =
             Target::read(&urls, Dialect::Kombu, urls.parameter("global_keyprefix")).map_err(invalid)?;
-        target.warn_of_unread(&urls, &["global_keyprefix"]);
+        if !is_broker {
+            target.warn_of_unread(&urls, &["global_keyprefix"]);
+        }
         Ok(Redis { target, link: Mutex::new(Link { timeout: TIMEOUT, ..Link::default() }) })
     }
 

@@ -27,6 +27,8 @@ pub(super) struct Sqlite {
     url: String,
     path: PathBuf,
     synchronous: &'static str,
+    /// The same for an exchange with offers. The broker forgets these after the reply, so a power cut must not undo it.
+    with_offers: &'static str,
     connection: Arc<Mutex<Option<Open>>>,
 }
 
@@ -39,12 +41,24 @@ impl Sqlite {
         if url.path.is_empty() || url.path == ":memory:" {
             return Err(Error::new(&url.to_string(), "it names no file; use sqlite:limits.db"));
         }
+        let given = url.parameter("synchronous").map(str::to_ascii_lowercase);
         Ok(Sqlite {
             url: url.to_string(),
             path: PathBuf::from(&url.path),
-            synchronous: if url.parameter("synchronous") == Some("full") { "FULL" } else { "NORMAL" },
+            synchronous: if given.as_deref() == Some("full") { "FULL" } else { "NORMAL" },
+            with_offers: if matches!(given.as_deref(), Some("normal" | "off")) { "NORMAL" } else { "FULL" },
             connection: Arc::default(),
         })
+    }
+
+    /// Whether the file has the tables. One that cannot be read counts, so that its use reports why.
+    async fn exists(&self) -> bool {
+        let (shared, path) = (self.connection.clone(), self.path.clone());
+        let looking = tokio::task::spawn_blocking(move || {
+            let is_open = || shared.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+            path.exists() && (is_open() || schema::is_installed(&path).unwrap_or(true))
+        });
+        looking.await.unwrap_or(true)
     }
 
     /// Uses the file on a thread that may block, and opens it again after a failure. A file that is deleted or replaced
@@ -77,11 +91,16 @@ impl Backend for Sqlite {
     }
 
     async fn exchange(&self, sender: Sender, request: Exchange) -> Result<Reply, Error> {
-        self.with(move |connection| exchange::run(connection, &sender, request)).await
+        let synchronous = if request.offers.is_empty() { self.synchronous } else { self.with_offers };
+        self.with(move |connection| {
+            connection.pragma_update(None, "synchronous", synchronous)?;
+            exchange::run(connection, &sender, request)
+        })
+        .await
     }
 
     async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
-        if !self.path.exists() {
+        if !self.exists().await {
             return Ok(None);
         }
         let own = own.to_owned();
@@ -100,8 +119,8 @@ impl Backend for Sqlite {
     }
 
     async fn list(&self, query: Query) -> Result<Listing, Error> {
-        // An operator must not create a file that the workers' user cannot write.
-        if !self.path.exists() {
+        // An operator must not create a file that the workers' user cannot write, nor tables in that of a broker.
+        if !self.exists().await {
             return match self
                 .path
                 .parent()
@@ -114,5 +133,51 @@ impl Backend for Sqlite {
             };
         }
         self.with(move |connection| list::run(connection, &query)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Keys, Offer, Source};
+
+    fn offer() -> Offer {
+        Offer {
+            id: "a".to_owned(),
+            delivery: "a".to_owned(),
+            is_redelivered: false,
+            task_id: "a".to_owned(),
+            source: Source { queue: "celery".to_owned(), task: "sync".to_owned(), tag: None },
+            keys: Keys::of_source("celery", "sync"),
+            rank: 0,
+            expires_in: None,
+            parent: None,
+            age: 0.0,
+            overrides: None,
+            follows: None,
+            row: None,
+            message: "{}".into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn only_exchanges_with_offers_are_synced_and_a_reader_adds_no_tables() {
+        let folder = std::env::temp_dir().join(format!("celeriac-synced-{}", uuid::Uuid::new_v4()));
+        std::fs::create_dir(&folder).unwrap();
+        // SQLite's numbers for NORMAL and FULL are 1 and 2.
+        for (name, query, expected) in [("a", "", [2, 1]), ("b", "normal", [1, 1]), ("c", "full", [2, 2])] {
+            let path = folder.join(name);
+            Connection::open(&path).unwrap().execute_batch("CREATE TABLE of_broker (id)").unwrap();
+            let store = Sqlite::new(&format!("sqlite:///{}?synchronous={query}", path.display())).unwrap();
+            store.list(Query::default()).await.unwrap();
+            assert!(!schema::is_installed(&path).unwrap());
+            for (number, (offers, expected)) in (1..).zip([vec![offer()], vec![]].into_iter().zip(expected)) {
+                let sender = Sender { id: "a".to_owned(), hostname: "a".to_owned(), number, lease: None };
+                store.exchange(sender, Exchange { offers, ..Exchange::default() }).await.unwrap();
+                let mode = store.with(|db| db.value::<u8>("PRAGMA synchronous", [])).await.unwrap();
+                assert_eq!(mode, Some(expected), "{query}");
+            }
+        }
+        std::fs::remove_dir_all(folder).unwrap();
     }
 }

@@ -3,13 +3,16 @@ use std::time::Duration;
 
 use celeriac::ClientParts;
 use celeriac::control::Control;
-use celeriac_limits::{Broker, Listing, Query, Store};
+use celeriac_limits::{Broker, Listing, Query, SCOPE, Store};
 use celeriac_worker::control::Codec;
 use celeriac_worker::{Producer, Settings};
 
 use super::rust::RustApp;
 use super::tasks::TaskApp;
 use crate::deployment::Deployment;
+
+/// Among so many unique keys, one is found without the hash at its end.
+const SEARCHED_LOCKS: u32 = 1_000;
 
 /// The connections and settings of an app.
 #[derive(Clone)]
@@ -22,6 +25,8 @@ pub struct Client {
     pub(crate) deployment: Option<Deployment>,
     routed_queues: Arc<[String]>,
     pub(crate) limits: Option<Store>,
+    /// Whether nobody has said that the app has limits. A store that has never answered is then no fault.
+    pub(crate) may_lack_limits: bool,
     broker: Arc<OnceLock<Broker>>,
 }
 
@@ -42,6 +47,7 @@ impl Client {
             deployment: None,
             routed_queues: Arc::default(),
             limits: None,
+            may_lack_limits: false,
             broker: Arc::default(),
         }
     }
@@ -51,6 +57,13 @@ impl Client {
     #[must_use]
     pub fn with_limits(self, limits: Option<Store>) -> Self {
         Client { limits, ..self }
+    }
+
+    /// Says that the app is unknown, so that it may not use the store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn perhaps_without_limits(self, may_lack_limits: bool) -> Self {
+        Client { may_lack_limits, ..self }
     }
 
     /// Leaves the tasks, queues and workers of other apps alone.
@@ -95,14 +108,24 @@ impl Client {
 
     /// The names in the limit store that a key may mean.
     pub(crate) async fn lanes_of(&self, key: &str) -> Result<Vec<String>, celeriac_limits::Error> {
-        let brokers = self.own_limited(Query::default()).await?.brokers;
+        let Listing { brokers, locks, .. } =
+            self.own_limited(Query { locks: SEARCHED_LOCKS, ..Query::default() }).await?;
         let own =
             brokers.iter().position(|name| self.broker.get().is_some_and(|broker| broker.has(Some(name))));
-        let unique = match own {
-            Some(index @ 1..) => format!("unique:{key}@{}", brokers[index]),
-            _ => format!("unique:{key}"),
+        let end =
+            own.filter(|index| *index > 0).map_or_else(String::new, |index| format!("@{}", brokers[index]));
+        let start = format!("unique:{key}{SCOPE}");
+        let is_scoped = |name: &String| {
+            let scope = name.strip_prefix(&start).and_then(|rest| rest.strip_suffix(&end));
+            scope.is_some_and(|scope| scope.chars().all(|digit| digit.is_ascii_hexdigit()))
         };
-        Ok(vec![key.to_owned(), format!("concurrency:{key}"), format!("rate:{key}"), unique])
+        let exact = [
+            key.to_owned(),
+            format!("concurrency:{key}"),
+            format!("rate:{key}"),
+            format!("unique:{key}{end}"),
+        ];
+        Ok(exact.into_iter().chain(locks.into_iter().map(|lock| lock.name).filter(is_scoped)).collect())
     }
 
     pub(crate) fn holds_countdowns(&self) -> bool {
@@ -125,6 +148,7 @@ impl From<celeriac::App> for Client {
         Client {
             parts: Arc::new(parts),
             limits: app.limit_store(),
+            may_lack_limits: false,
             broker: Arc::default(),
             app: Arc::new(RustApp(app)),
             schedule_id: None,

@@ -19,6 +19,7 @@ const STILL_KEYS: u32 = 100;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let (mut next_search, mut limited) = (Instant::now(), Listing::default());
+    let mut expects_store = !monitor.client.may_lack_limits;
     loop {
         if monitor.is_watched() && Instant::now() >= next_search {
             let start = Instant::now();
@@ -34,7 +35,9 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         let read = || monitor.client.own_limited(Query { still: STILL_KEYS, entries: 1, ..Query::default() });
         // The first may only find that an idle connection is closed.
         let listing = if let Ok(listing) = read().await { Ok(listing) } else { read().await };
-        monitor.live().limits_error = listing.as_ref().err().map(ToString::to_string);
+        expects_store |= listing.as_ref().is_ok_and(|listing| !listing.workers.is_empty());
+        monitor.live().limits_error =
+            listing.as_ref().err().filter(|_| expects_store).map(ToString::to_string);
         limited = listing.unwrap_or(limited);
         for backlog in &limited.backlogs {
             monitor.live().queues.name(&backlog.source.queue, now());

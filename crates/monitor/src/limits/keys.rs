@@ -133,6 +133,10 @@ impl From<Listing> for Keys {
 pub async fn free(client: &Client, store: &Store, key: &str) -> Result<String, Error> {
     let locks = store.list(Query { named: client.lanes_of(key).await?, ..Query::default() }).await?.locks;
     let lock = locks.first().ok_or_else(|| Error::Refused(format!("no task has the unique key {key:?}")))?;
+    if locks.len() > 1 {
+        let names: Vec<_> = locks.iter().take(10).map(|lock| &*lock.name).collect();
+        return Err(Error::Refused(format!("several keys have this name; choose one: {}", names.join(" "))));
+    }
     store
         .client("")
         .exchange(Exchange { frees: vec![lock.name.clone()], leaves: true, ..Exchange::default() })

@@ -22,6 +22,8 @@ pub struct MonitorStart {
     pub control_url: Option<String>,
     /// `celeriac_limits_url`.
     pub limits_url: Option<String>,
+    /// Whether it has tasks with limits, or the command is about limits.
+    pub needs_limits: bool,
     /// The settings of events and remote control.
     pub settings: Settings,
     /// The app's queues.
@@ -84,6 +86,7 @@ impl MonitorStart {
         Ok(MonitorStart {
             words: start.texts("words"),
             limits_url: conf.text("celeriac_limits_url"),
+            needs_limits: start.truth("needs_limits"),
             control_url: conf.text("celeriac_control_url"),
             settings: Settings { events, control: control(&conf, &accept)?, ..Settings::default() },
             broker,

@@ -61,6 +61,11 @@ impl Broker {
         url.parameter(PROVIDER).map(str::to_owned)
     }
 
+    /// The URL for a limit store in the broker's server. A store has one server, and asks no credential provider.
+    pub fn url_for_limits(&self) -> Option<&str> {
+        (self.alternatives.is_empty() && Self::credential_provider(&self.url).is_none()).then_some(&self.url)
+    }
+
     /// All URLs, in order.
     pub fn urls(&self) -> impl Iterator<Item = &str> {
         std::iter::once(&self.url).chain(&self.alternatives).map(String::as_str)

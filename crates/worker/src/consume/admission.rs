@@ -212,7 +212,7 @@ impl Admission {
             self.takes_at = Instant::now() + self.pause;
         }
         let has_had_turn = flight.expects_task || !answer.taken.is_empty();
-        for (delivery, permit, waited) in answer.taken {
+        for (delivery, permit, waited, task) in answer.taken {
             if self.is_ending {
                 // A dropped permit returns its task to the store.
                 break;
@@ -221,7 +221,7 @@ impl Admission {
             if let Some(info) = dispatcher.receive(delivery, AckHandle::of(permit), None).await {
                 info.progress.set_arrived(wall::now() - waited);
                 self.limiter.permits.bind(&id, &info);
-                self.turns.note_start(&info.origin.queue, &info.task.name);
+                self.turns.note_start(&info.origin.queue, &task);
             }
         }
         if has_had_turn {

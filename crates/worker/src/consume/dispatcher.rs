@@ -252,7 +252,7 @@ impl Task for Box<Request> {
     }
 
     fn has_limits(&self) -> bool {
-        !matches!(self.info.task.task.limits, Ok(None))
+        self.info.limiting_task().task.has_limits()
     }
 
     fn expires(&self) -> Option<DateTime<Utc>> {

@@ -19,7 +19,7 @@ use crate::base::offload;
 use crate::broker::topology::accepts_json;
 use crate::execute::{Blocking, Dismissal};
 use crate::failed::Failed;
-use crate::limits::{is_limited, warn_of_bypass};
+use crate::limits::{is_limited, note_called};
 use crate::observe::events::Observer;
 use crate::request::revokes::Revocation;
 use crate::request::{
@@ -239,7 +239,11 @@ impl Receiver {
         let (info, now) = (request.info.clone(), self.consumer.producer.now());
         let revocation = self.consumer.revokes.check(&info, now).or(is_flagged.then_some(Revocation::Id));
         let eta = info.headers.eta.filter(|eta| is_from_broker && *eta > now);
-        let is_limited = is_from_broker && is_limited(&info.task, &self.consumer.settings);
+        if is_from_broker && revocation.is_none() && !note_called(&self.consumer, &info).await {
+            self.requeue_undecoded(request).await;
+            return None;
+        }
+        let is_limited = is_from_broker && is_limited(info.limiting_task(), &self.consumer.settings);
         let limiter = self.consumer.limiter.as_ref().filter(|_| is_limited);
         if let Some(limiter) = limiter.filter(|_| revocation.is_some() || eta.is_some()) {
             limiter.note_retry(&info, revocation.is_none(), now);
@@ -247,9 +251,6 @@ impl Receiver {
         if let Some(revocation) = revocation {
             self.discard(request, revocation);
             return None;
-        }
-        if let Some(limiter) = &self.consumer.limiter {
-            warn_of_bypass(&self.consumer, limiter, &info).await;
         }
         let may_run_elsewhere = info.policy.acks_late && info.origin.redelivered;
         let stays = if is_limited {

@@ -257,7 +257,7 @@ impl Keeper<'_> {
         }
     }
 
-    fn accept(&self, taken: Taken) -> Option<(Delivery, Permit, f64)> {
+    fn accept(&self, taken: Taken) -> Option<(Delivery, Permit, f64, String)> {
         let (permits, queue) = (&self.limiter.permits, Arc::<str>::from(taken.source.queue));
         let has_dead_letters = self.consumer.broker.transport.capabilities().dead_letters;
         let kept = has_dead_letters.then(|| (queue.clone(), taken.message.clone()));
@@ -265,7 +265,7 @@ impl Keeper<'_> {
             Ok(Envelope { message, exchange, routing_key, redelivered, .. }) => {
                 let redelivered = redelivered || taken.is_redelivered;
                 let delivery = Delivery { tag: 0, redelivered, exchange, routing_key, queue, message };
-                Some((delivery, permits.add(taken.hold, kept), taken.waited))
+                Some((delivery, permits.add(taken.hold, kept), taken.waited, taken.source.task))
             }
             Err(error) => {
                 tracing::error!(

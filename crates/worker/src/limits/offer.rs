@@ -1,17 +1,21 @@
 //! Makes the keys of a request, and its form in the store.
 
 use celeriac_broker::{Envelope, HeldRow, QueueKind};
-use celeriac_limits::{Keys, Offer, Rule, Source};
+use celeriac_limits::{Keys, Limits, Offer, Rule, Source};
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::outline::{Outline, Part};
 use celeriac_protocol::{EncodedBody, Map};
 use uuid::Uuid;
 
+use crate::base::lock::lock;
 use crate::base::offload;
 use crate::broker::topology::is_needed;
 use crate::request::{RequestInfo, TaskEntry};
 use crate::settings::Settings;
 use crate::shared::Consumer;
+
+/// Senders may make up the names of headers.
+const MAX_NAMED_HEADERS: usize = 100;
 
 /// Why a request cannot be offered.
 pub(crate) enum NoOffer {
@@ -23,7 +27,7 @@ pub(crate) enum NoOffer {
 
 /// Whether the calls of a task wait for a limit.
 pub(crate) fn is_limited(task: &TaskEntry, settings: &Settings) -> bool {
-    !matches!(task.task.limits, Ok(None)) || !settings.disable_rate_limits && task.rate().is_some()
+    task.task.has_limits() || !settings.disable_rate_limits && task.rate().is_some()
 }
 
 /// The numbers of a task's limits.
@@ -40,8 +44,16 @@ pub(crate) async fn offer(
     publication: Option<String>,
     row: Option<HeldRow>,
 ) -> Result<Offer, NoOffer> {
-    let (origin, task) = (&info.origin, &info.task.name);
-    let keys = match &info.task.task.limits {
+    let (origin, task) = (&info.origin, &info.limiting_task().name);
+    let limits = &info.limiting_task().task.limits;
+    if info.called.get().is_some()
+        && let Some(option) = limits.iter().flatten().find_map(Limits::option_of_single_calls)
+    {
+        let reason =
+            format!("the {option} of {task} cannot hold in map, starmap or chunks; send a group instead");
+        return Err(NoOffer::Unfit(reason));
+    }
+    let mut keys = match limits {
         Ok(None) => Keys::of_source(&origin.queue, task),
         Ok(Some(limits)) if limits.needs_arguments() => {
             let (entry, queue) = (info.task.clone(), origin.queue.clone());
@@ -54,6 +66,11 @@ pub(crate) async fn offer(
         Ok(Some(limits)) => limits.keys(&origin.queue, &[], &Map::new()).map_err(NoOffer::Unfit)?,
         Err(invalid) => return Err(NoOffer::Unfit(invalid.clone())),
     };
+    if let Ok(Some(limits)) = limits {
+        let app = consumer.producer.recovery.as_ref().map_or("", |settings| &settings.app);
+        let headers = [&info.headers.other, &info.headers.stamps];
+        name_headers(consumer, task, limits.confine(&mut keys, app, &headers).map_err(NoOffer::Unfit)?);
+    }
     let envelope = Envelope {
         message: info.marked_message(),
         exchange: origin.exchange.clone(),
@@ -87,6 +104,20 @@ pub(crate) async fn offer(
         row,
         message: message.into(),
     })
+}
+
+/// A header that differs in each call would let all duplicates run unnoticed.
+fn name_headers(consumer: &Consumer, task: &str, headers: Vec<&str>) {
+    let Some(limiter) = &consumer.limiter else { return };
+    for header in headers {
+        let named = &mut *lock(&limiter.named_headers);
+        if named.len() < MAX_NAMED_HEADERS && named.insert(header.to_owned()) {
+            tracing::warn!(
+                "Calls of {task} are no duplicates if their header {header:?} differs. To choose the headers that count, \
+                 set unique_headers."
+            );
+        }
+    }
 }
 
 /// What `read` makes of the positional and the keyword arguments of a request.

@@ -1,5 +1,4 @@
 //! Warns of workers that take tasks from the same queues and do not obey limits: Celery's, or those without the store.
-//! Also warns of tasks that call a limited one as a function.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -8,15 +7,12 @@ use std::time::Duration;
 use celeriac_limits::Query;
 use celeriac_protocol::Value;
 use celeriac_protocol::control::Request;
-use celeriac_protocol::outline::Part;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::offer::with_arguments;
 use crate::base::backoff::random;
 use crate::base::lock::lock;
 use crate::broker::topology::decode;
 use crate::cluster::Question;
-use crate::request::RequestInfo;
 use crate::shared::Consumer;
 use crate::shared::limiter::Limiter;
 
@@ -37,24 +33,6 @@ pub fn disobeying(worker: &str, active_queues: &Value, queues: &[String]) -> Opt
     (!shared.is_empty()).then(|| format!("{worker} consumes from {shared} and does not obey limits"))
 }
 
-/// `map`, `starmap` and `chunks` send one of Celery's own tasks, which has the signature of the app's.
-pub(crate) async fn warn_of_bypass(consumer: &Consumer, limiter: &Limiter, info: &RequestInfo) {
-    let called = |args: Part<'_>, kwargs: Part<'_>| {
-        let signature = kwargs.get("task").or_else(|| args.at(0));
-        Ok(signature.and_then(|signature| Some(signature.get("task")?.text()?.into_owned())))
-    };
-    if matches!(&*info.headers.task, "celery.map" | "celery.starmap")
-        && let Ok(Some(name)) = with_arguments(consumer, info, called).await
-        && consumer.tasks.get(&name).is_some_and(|task| !matches!(task.task.limits, Ok(None)))
-        && lock(&limiter.bypassed).insert(name.clone())
-    {
-        tracing::warn!(
-            "{} calls {name} without its limits. Use a group instead of map, starmap or chunks.",
-            info.label()
-        );
-    }
-}
-
 /// Asks each new member that the store does not know. Without gossip, it asks all workers once.
 pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> Infallible {
     // How often each member is still to be asked.
@@ -62,7 +40,7 @@ pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> Infallible {
     let lot = random();
     loop {
         sleep(INTERVAL).await;
-        let has_limits = || consumer.tasks.all().iter().any(|task| !matches!(task.task.limits, Ok(None)));
+        let has_limits = || consumer.tasks.all().iter().any(|task| task.task.has_limits());
         if !(consumer.settings.enable_remote_control && consumer.lifecycle.state().consumes() && has_limits())
         {
             continue;

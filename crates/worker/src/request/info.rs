@@ -1,7 +1,7 @@
 //! The details of a request.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use celeriac_protocol::codec::DecodeError;
@@ -31,6 +31,8 @@ pub struct RequestInfo {
     pub origin: Origin,
     /// The task that it calls.
     pub task: Arc<TaskEntry>,
+    /// The task with limits whose function it calls, if it is a map.
+    pub(crate) called: OnceLock<Arc<TaskEntry>>,
     /// The options of this call: from the message, else the task, else the settings.
     pub policy: Policy,
     /// Its progress.
@@ -86,6 +88,7 @@ impl RequestInfo {
             body,
             origin,
             task,
+            called: OnceLock::new(),
             policy,
             progress: Progress::default(),
             termination: Termination::default(),
@@ -102,6 +105,11 @@ impl RequestInfo {
     #[doc(hidden)]
     pub fn decompressed(&self) -> Option<&Result<Bytes, DecodeError>> {
         self.decompressed.as_deref()
+    }
+
+    /// The task whose limits it obeys.
+    pub(crate) fn limiting_task(&self) -> &Arc<TaskEntry> {
+        self.called.get().unwrap_or(&self.task)
     }
 
     /// The bytes that its body takes in memory.

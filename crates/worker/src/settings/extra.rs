@@ -48,7 +48,7 @@ settings! {
         celeriac_wait_for_unknown: Duration = Duration::ZERO, Celeriac "see [deployment](../guides/deployment.md#a-deploy-that-adds-a-task)";
         /// How long a resumable task runs before it returns to its queue; 0 is no limit.
         celeriac_handover_after: Duration = Duration::from_secs(900), Celeriac "see [resumable tasks](../guides/resumable-tasks.md#handovers)";
-        /// URL of the Redis, PostgreSQL or SQLite database in which limited tasks wait; none means that cluster-wide limits have no effect.
+        /// URL of the Redis, PostgreSQL or SQLite database in which limited tasks wait; none means the broker, and `False` turns limits off.
         celeriac_limits_url: Option<String> = None, Celeriac "see [limits](../guides/limits.md)";
         /// Selects adaptive delivery on any broker, whatever `celeriac_delivery` says, and extends it to quorum queues.
         /// The crash of a RabbitMQ cluster's node can then strand tasks.

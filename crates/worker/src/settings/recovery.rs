@@ -18,6 +18,8 @@ const UNSHARED: [&str; 5] = ["", "disabled", "rpc", "memory", "cache+memory"];
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct RecoverySettings {
+    /// The id of the app.
+    pub(crate) app: String,
     /// The name of the log.
     pub(crate) queue: String,
     /// The silence after which a worker counts as dead.
@@ -43,6 +45,7 @@ impl RecoverySettings {
         let readable: String = app.chars().filter(char::is_ascii_alphanumeric).take(40).collect();
         let lost_after = Some(policy.lost_after).filter(|silence| !silence.is_zero());
         RecoverySettings {
+            app: app.to_owned(),
             queue: format!("celeriac.recovery.{readable}.{:016x}", xxh3_64(app.as_bytes())),
             lost_after: lost_after.map(|silence| silence.clamp(Duration::from_secs(1), UNUSED)),
             backoff: config.celeriac_recovery_backoff.min(UNUSED),

@@ -56,7 +56,7 @@ pub struct Consumer {
     pub(crate) cluster: Cluster,
     /// `None` if neither broker can have the log.
     pub(crate) recovery: Option<Arc<RecoveryLog>>,
-    /// Set by `celeriac_limits_url`.
+    /// Set if it has a limit store.
     pub(crate) limiter: Option<Arc<Limiter>>,
     pub(crate) events: Arc<Dispatcher>,
     pub(crate) observer: Option<Arc<dyn Observer>>,
@@ -129,6 +129,11 @@ impl Consumer {
     /// The same for all tasks of a registry.
     #[doc(hidden)]
     pub fn declare_tasks(&self, registry: &Registry) {
+        if self.limiter.is_none() && registry.has_limits() {
+            tracing::error!(
+                "A task with limits was added after the start, so they need celeriac_limits_url to apply"
+            );
+        }
         self.tasks.add(registry, &self.settings);
         registry.names().into_iter().for_each(|name| self.queues.notify(Change::RateLimit(name.to_owned())));
     }

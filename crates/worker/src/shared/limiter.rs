@@ -29,8 +29,8 @@ pub(crate) struct Limiter {
     pub(crate) knows_broker: AtomicBool,
     /// Tells of an answer that names brokers.
     pub(crate) answered: Notify,
-    /// The tasks that are known to be called without their limits.
-    pub(crate) bypassed: Mutex<HashSet<String>>,
+    /// The headers of which the log has said that they are a part of unique keys.
+    pub(crate) named_headers: Mutex<HashSet<String>>,
     pub(crate) permits: Arc<Permits>,
     pub(crate) outbox: Mutex<Outbox>,
     /// Has the keeper send a round at once.
@@ -58,8 +58,8 @@ pub(crate) struct Round {
 /// The answer to a [`Round`]. There is none if the store fails.
 pub(crate) struct Answer {
     pub verdicts: Vec<Verdict>,
-    /// Each with the seconds since its arrival.
-    pub taken: Vec<(Delivery, Permit, f64)>,
+    /// Each with the seconds since its arrival, and the task whose limits it has waited for.
+    pub taken: Vec<(Delivery, Permit, f64, String)>,
 }
 
 /// What the store had for the worker's queues at its last answer.
@@ -77,7 +77,7 @@ pub(crate) struct View {
 
 impl Limiter {
     pub(crate) fn new(store: Store, broker: Broker) -> Arc<Self> {
-        let (is_labelled, knows_broker, answered, bypassed, permits, outbox, asked, view) =
+        let (is_labelled, knows_broker, answered, named_headers, permits, outbox, asked, view) =
             Default::default();
         Arc::new(Limiter {
             store,
@@ -85,7 +85,7 @@ impl Limiter {
             is_labelled,
             knows_broker,
             answered,
-            bypassed,
+            named_headers,
             permits,
             outbox,
             asked,

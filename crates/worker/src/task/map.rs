@@ -5,10 +5,10 @@ use celeriac_protocol::{Map, Signature, Value, repr};
 
 use super::{ArgumentError, Failure, NativeTask, Registry, Run, Task, TaskError, TaskOptions};
 
-const MAPS: [&str; 2] = ["celery.map", STARMAP];
+pub(crate) const MAPS: [&str; 2] = ["celery.map", STARMAP];
 const STARMAP: &str = "celery.starmap";
 
-/// Calls the function of another task for each item. As in Celery, that task's options do not apply.
+/// Calls the function of another task for each item. As in Celery, that task's options do not apply, except for its limits.
 struct MapTask {
     name: &'static str,
     tasks: Registry,

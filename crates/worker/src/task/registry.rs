@@ -95,6 +95,13 @@ pub struct Registered {
     pub(crate) limits: Result<Option<Limits>, String>,
 }
 
+impl Registered {
+    /// Whether it has limits for the whole cluster, valid or not.
+    pub(crate) fn has_limits(&self) -> bool {
+        !matches!(self.limits, Ok(None))
+    }
+}
+
 fn read_limits(task: &str, options: LimitOptions) -> Result<Option<Limits>, String> {
     let rate = options.values.get("global_rate_limit").filter(|rate| rate.is_true()).map(|rate| {
         let text = rate.as_str().map_or_else(|| repr::value(rate), str::to_owned);
@@ -216,47 +223,6 @@ impl Registry {
         task.map_or(Ok(()), |name| {
             Err(format!("the resumable task {name} needs a result store for its checkpoints, but {reason}"))
         })
-    }
-
-    /// Returns the names of the tasks that have limits for the whole cluster.
-    ///
-    /// # Errors
-    /// The name of a task whose limits are invalid, and the reason.
-    #[doc(hidden)]
-    pub fn check_limits(&self) -> Result<Vec<&str>, String> {
-        let check = |name| match &self.tasks[name].limits {
-            Ok(_) => Ok(name),
-            Err(reason) => Err(format!("task {name}: {reason}")),
-        };
-        self.limited().into_iter().map(check).collect()
-    }
-
-    /// What a worker without a limit store has to say.
-    #[doc(hidden)]
-    pub fn unenforced_limits(&self) -> Option<String> {
-        let names = Some(self.limited().join(", ")).filter(|names| !names.is_empty())?;
-        Some(format!("celeriac_limits_url is not set, so the limits of these tasks have no effect: {names}"))
-    }
-
-    /// A warning for each `unique_key` by which different tasks drop each other.
-    #[doc(hidden)]
-    pub fn shared_unique_keys(&self) -> Vec<String> {
-        let shape = |name: &str| self.tasks[name].limits.as_ref().ok()?.as_ref()?.unique_shape();
-        let mut keys: Vec<_> =
-            self.names().into_iter().filter_map(|name| Some((shape(name)?, name))).collect();
-        keys.sort();
-        let warning = |same: &[(String, &str)]| {
-            let names = same.iter().map(|(_, name)| *name).collect::<Vec<_>>().join(", ");
-            format!(
-                "these tasks have the unique_key {:?}, so a call of one drops a call of another: {names}",
-                same[0].0
-            )
-        };
-        keys.chunk_by(|one, other| one.0 == other.0).filter(|same| same.len() > 1).map(warning).collect()
-    }
-
-    fn limited(&self) -> Vec<&str> {
-        self.names().into_iter().filter(|name| !matches!(self.tasks[*name].limits, Ok(None))).collect()
     }
 
     /// Adds state, and replaces state of the same type.

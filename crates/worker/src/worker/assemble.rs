@@ -60,10 +60,7 @@ impl Assembly {
     /// Creates all components. The executor starts now.
     pub(super) fn assemble(mut self, acknowledged: AckHistory) -> Consumer {
         self.log_missing_features();
-        if let Some(warning) = self.registry.unenforced_limits().filter(|_| self.limits.is_none()) {
-            tracing::warn!("{warning}");
-        }
-        self.registry.shared_unique_keys().iter().for_each(|warning| tracing::warn!("{warning}"));
+        self.registry.unshared_unique_keys().iter().for_each(|warning| tracing::warn!("{warning}"));
         let names = celeriac_limits::Broker::new(&**self.producer.publisher().transport());
         self.suit_control_broker();
         let settings = Arc::new(self.settings.clone());

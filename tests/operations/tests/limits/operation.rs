@@ -95,13 +95,11 @@ outcome(app.AsyncResult('second'))",
     project.wait_for_page(&web, "/queue/celery", &["For their limits"]);
 
     assert_eq!(run(&project, "limits cancel --key crm:a"), (Some(0), "Cancelled 1 task.\n".to_owned()));
-    assert_eq!(run(&project, "limits free k"), (Some(0), "Freed unique:k from the task first.\n".to_owned()));
-    let outcomes = project.in_app(
-        "print(outcome(app.AsyncResult('waits')), outcome(once.delay('third')))\nsync.map('x').delay()",
-    );
+    let (_, freed) = run(&project, "limits free k");
+    assert!(freed.starts_with("Freed unique:k#") && freed.ends_with(" from the task first.\n"), "{freed}");
+    let outcomes = project.in_app("print(outcome(app.AsyncResult('waits')), outcome(once.delay('third')))");
     assert_eq!(outcomes, "TaskRevokedError('expired') 'third'");
     assert_eq!(project.wait_for_notes("errbacks", 2)[1], "TaskRevokedError('expired')");
-    worker.wait_for_line("calls proj.sync without its limits", DEADLINE);
 
     store.cli(&["FLUSHALL"]);
     worker.wait_for_line("has lost data", DEADLINE);
@@ -175,18 +173,9 @@ fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
     let project = Project::on_rabbitmq(&format!(
         "{APP}\n@limited(concurency_limit=1)\ndef typo(self): pass
 @limited(unique=True, unique_key='{{user}}')\ndef mixed(self, user): pass"
-    ));
-    let shared = "a call of one drops a call of another: proj.mixed, proj.once";
-    let unset = "celeriac_limits_url is not set, so the limits of these tasks have no effect: proj.debounced, proj.ending";
-    let (_, checked) = run(&project, "check");
-    assert!(
-        checked.contains(unset)
-            && checked.contains("concurency_limit has no effect; did you mean concurrency_limit?"),
-        "{checked}"
-    );
+    ))
+    .with(URL, "false");
     let without = project.limited_worker("without", "2");
-    assert!(without.log().contains(unset));
-    assert!(checked.contains(shared) && without.log().contains(shared), "{checked}");
     project.in_app("for label in 'ab': sync.delay(label, waits=True)");
     project.started(2);
     ["a", "b"].iter().for_each(|label| project.release(label));
@@ -205,6 +194,8 @@ fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
     });
     assert!(checked.contains("allkeys-lru") && checked.contains("appendonly is off"), "{checked}");
     for text in [checked, own.log()] {
+        assert!(text.contains("unless they have one unique_group: proj.mixed, proj.once"), "{text}");
+        assert!(text.contains("concurency_limit has no effect; did you mean concurrency_limit?"), "{text}");
         assert!(!text.contains(&warning("own")) && !text.contains("apart@h consumes"), "{text}");
     }
 }

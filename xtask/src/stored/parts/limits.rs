@@ -27,19 +27,19 @@ pub fn write(site: &Deployment<'_>) -> Result<Value> {
     Ok(key)
 }
 
-/// The key is listed as before. New calls derive the same keys, and all tasks run in order once the permit has ended.
+/// The keys are listed as before. New calls derive the same concurrency key, and all tasks run in order once the permit has ended.
 pub fn check(site: &Deployment<'_>, expected: &Value) -> Result<()> {
     let mut expected = expected.clone();
     let report = expected.as_object_mut().and_then(|fields| fields.remove(PERIOD));
     keeps_fields(&expected, &key(site)?)?;
-    let worker = start(site);
     if let Some(Value::String(id)) = report {
-        site.script(&["crm", "report"])?;
-        worker.wait_for_line(&format!("duplicate of {id}"), DEADLINE);
+        let listed = site.run(CELERIAC, "-A crm limits --json")?;
+        ensure!(listed.contains(&id), "the period of {id} is missing:\n{listed}");
     }
-    site.script(&["crm", "fourth", "third"])?;
-    let third = expected["next"][1].as_str().context("an id")?;
-    worker.wait_for_line(&format!("duplicate of {third}"), DEADLINE);
+    let worker = start(site);
+    // The unique keys of 0.6 name no app, so they drop no new call.
+    site.script(&["crm", "fourth", "fourth"])?;
+    worker.wait_for_line("duplicate of ", DEADLINE);
     site.launcher.files.write("proceed", "");
     worker.wait_for_line(": 'fourth'", DEADLINE);
     let order = started(site)?;

@@ -140,12 +140,14 @@ pub fn control_url(report: &Report) -> Option<String> {
     parts::control_url().or(of_app.map(str::to_owned))
 }
 
-/// The limit store. Without one, the options of the tasks are not checked: an app may have its own of these names.
+/// The limit store of a worker. It fails if the worker could not obey the limits of its tasks.
 pub fn limit_store(report: &Report) -> anyhow::Result<Option<celeriac_limits::Store>> {
-    let store = celeriac::connect::limit_store(report.extra_config()?.celeriac_limits_url.as_deref())?;
-    if store.is_some() {
-        report.registry().check_limits().map_err(anyhow::Error::msg)?;
-    }
+    let registry = report.registry();
+    let broker = report.write.url_for_limits().filter(|_| registry.has_limits());
+    let store =
+        celeriac::connect::limit_store(report.extra_config()?.celeriac_limits_url.as_deref(), broker)?;
+    registry.check_enforcement(store.is_some()).map_err(anyhow::Error::msg)?;
+    registry.check_limits().map_err(anyhow::Error::msg)?;
     Ok(store)
 }
 

@@ -105,6 +105,13 @@ pub(super) fn open(path: &Path, synchronous: &str) -> std::result::Result<Connec
     }
 }
 
+/// Whether an existing file has the tables. It changes nothing.
+pub(super) fn is_installed(path: &Path) -> Result<bool> {
+    let flags = OpenFlags::default() - OpenFlags::SQLITE_OPEN_URI - OpenFlags::SQLITE_OPEN_CREATE;
+    let connection = Connection::open_with_flags(path, flags)?;
+    connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'celeriac_limit_clock'")?.exists([])
+}
+
 /// SQLite's own handler soon waits for a hundred milliseconds at a time, while a slot is free.
 fn wait_for_lock(tries: i32) -> bool {
     std::thread::sleep(Duration::from_micros(if tries < 30 { 100 } else { 1_000 }));

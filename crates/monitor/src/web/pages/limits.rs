@@ -26,7 +26,7 @@ struct Limits<'a> {
 
 pub async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters) -> Page {
     if site.monitor.client.limits.is_none() {
-        return message(frame, StatusCode::OK, "No limits", "The app does not set celeriac_limits_url.");
+        return message(frame, StatusCode::OK, "No limits", "The app has no limit store.");
     }
     let search = query.get("key").unwrap_or_default();
     page(frame, search, read(&site, search).await)
