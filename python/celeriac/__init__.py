@@ -3,6 +3,7 @@
 PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the package of a plugin.
 """
 
+from .celerys_limits import install as _guard_limits
 from .kept_revokes import install as _keep_revokes
 from .privacy import install as _keep_secrets
 
@@ -11,6 +12,7 @@ __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover
 
 _keep_revokes()
 _keep_secrets()
+_guard_limits()
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -20,6 +20,7 @@ mod failover;
 use std::sync::Arc;
 
 use celeriac_broker::description::Description;
+use celeriac_broker::description::priority_order;
 use celeriac_broker::url::{UrlError, split};
 use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, StandardFeature, Transport, memory};
 use celeriac_protocol::codec::Foreign;
@@ -81,7 +82,14 @@ pub fn description(url: &str) -> Option<&'static Description> {
 /// [`ConfigError::Broker`] when the URL is invalid, or this build does not support the broker.
 pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some(open) = broker::opener(url) {
-        return open(url);
+        let broker = open(url)?;
+        if let Ok(parsed) = BrokerUrl::parse(url)
+            && let Some(stated) = parsed.parameter(priority_order::OPTION)
+        {
+            priority_order::check(stated, &*broker)
+                .map_err(|reason| ConfigError::Broker { url: parsed.to_string(), reason })?;
+        }
+        return Ok(broker);
     }
     // Sentinels and the nodes of a cluster are one address together.
     let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();

@@ -39,6 +39,17 @@ async fn the_first_call_with_a_priority_names_its_queue() {
     assert_eq!(named(&log), ["a", "b"]);
 }
 
+#[test]
+fn an_order_that_the_broker_lacks_is_refused() {
+    let build = |url: &str| builder().without_environment().broker(url).build();
+    for url in
+        ["sqlite:unused.db?priority_order=lowest_first", "redis://127.0.0.1:1?priority_order=highest_first"]
+    {
+        assert!(build(url).err().unwrap().to_string().contains("this broker only has"), "{url}");
+    }
+    assert!(build("sqlite:unused.db?priority_order=highest_first").is_ok());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_worker_names_the_queues_of_its_tasks_routes_and_default() {
     let with_maximum = |name: &str| {

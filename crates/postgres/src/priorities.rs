@@ -14,7 +14,7 @@ const MARK: u8 = 254;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// The highest runs first, with a warning.
+    /// Only what a running task sends may have a priority. The highest runs first, with a warning.
     Unstated,
     HighestFirst,
     LowestFirst,

@@ -40,4 +40,5 @@ mod worn;
 
 pub(crate) use self::delayed_delivery::DelayedDelivery;
 pub(crate) use self::dispatcher::celery_count;
+pub use self::priorities::{has_priority_queues, uses_priorities};
 pub(crate) use self::step::ConsumeTasks;

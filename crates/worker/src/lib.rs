@@ -75,6 +75,8 @@ pub use base::{main_pid, offload, spool};
 pub use broker::topology::{ClusterExchange, ControlSettings, EventSettings, Queues, TaskQueue};
 #[doc(hidden)]
 pub use cluster::members_with_load;
+#[doc(hidden)]
+pub use consume::{has_priority_queues, uses_priorities};
 pub use error::{GraphError, SendError, WorkerError};
 pub use execute::{Backend, Blocking, Executor, ExecutorContext, HostedExecutor, PoolStats};
 #[doc(hidden)]

@@ -17,6 +17,7 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
 use celeriac_broker::Transport;
+use celeriac_broker::description::priority_order::UNSTATED;
 use celeriac_cluster::state::Worker as Member;
 use celeriac_protocol::Value;
 use celeriac_results::ResultStore;
@@ -27,6 +28,7 @@ use self::statedb::StateDb;
 use crate::base::shutdown::{Shutdown, ShutdownHandle};
 use crate::broker::topology::Codec;
 use crate::cluster::Handlers;
+use crate::consume::uses_priorities;
 use crate::control::{Commands, Handler};
 use crate::error::{GraphError, WorkerError};
 use crate::execute::{ExecutorContext, HostedExecutor};
@@ -315,7 +317,7 @@ impl Worker {
     ///
     /// # Errors
     /// When the broker cannot be used and no retry is left or would help, the state file cannot be used, the
-    /// result store cannot keep checkpoints, limits have no store, or the steps cannot be ordered.
+    /// result store cannot keep checkpoints, limits have no store, priorities have no order, or the steps cannot be ordered.
     pub async fn run(self) -> Result<(), WorkerError> {
         let Worker { mut assembly, commands, handlers, steps, revoked, monitor, health } = self;
         if assembly.executor.is_none() {
@@ -327,6 +329,12 @@ impl Worker {
         }
         if !celeriac_limits::is_off(assembly.producer.extra_config().celeriac_limits_url.as_deref()) {
             assembly.registry.check_enforcement(assembly.limits.is_some()).map_err(WorkerError::Settings)?;
+        }
+        if assembly.transport.quirks().lacks_priority_order
+            && (uses_priorities(&assembly.settings, &assembly.registry)
+                || assembly.producer.gives_priorities())
+        {
+            return Err(WorkerError::Settings(UNSTATED.to_owned()));
         }
         let health = health.into_inner().map(|health| health.0);
         assembly.measures_tasks |= health.is_some();

@@ -47,7 +47,7 @@ def write(message: Mapping[str, Any], exchange: str, routing_key: str, priority_
     envelope = dumps({**message, "body": "", "properties": properties}).encode()
     if (size := len(envelope) + len(body)) > MAX_SIZE:
         raise ChannelError(f"A message of {size} bytes is too large for PostgreSQL, which takes {MAX_SIZE}")
-    outgoing = Outgoing(exchange, routing_key, envelope, body, column_of(properties, priority_order))
+    outgoing = Outgoing(exchange, routing_key, envelope, body, column_of(properties, headers, priority_order))
     # Protocol 1 has no headers. Its properties have the id, and unlike those of a result they name a queue for that.
     is_of_protocol_1 = properties.get("reply_to") is not None
     task_id = headers.get("id") if "task" in headers else properties.get("correlation_id") if is_of_protocol_1 else None

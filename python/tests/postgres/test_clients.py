@@ -95,6 +95,14 @@ class Clients(Case):
         for line, text in zip(logs.output, ("lacks priority_order", "not stated their order", "has priority_order")):
             self.assertIn(text, line)
 
+    def test_a_new_call_with_a_priority_needs_an_order_but_work_that_has_begun_goes_on(self):
+        connection, call = self.connect(), {"task": "t", "id": "i"}
+        with self.assertRaisesRegex(ValueError, "priority_order"):
+            self.send(connection, "refused", priority=1, headers=call)
+        for more in {"retries": 1}, {"parent_id": "p"}, {"celeriac_handovers": 1}:
+            self.send(connection, "sent", priority=1, headers={**call, **more})
+        self.assertEqual([message.payload for message in iter(JOBS(connection).get, None)], ["sent"] * 3)
+
     def test_exchanges_route_and_a_missing_one_raises(self):
         connection, topics = self.connect(), Exchange("topics", "topic")
         queue = Queue("some", topics, "a.*", durable=False, auto_delete=True)(connection)

@@ -59,6 +59,7 @@ impl Move {
     fn begin(&self, name: &'static str, url: &str) -> Side {
         let mut command =
             self.project.line(self.program, &format!("worker -l info -c 2 -n {name}@h --without-mingle"));
+        command.envs((self.program == Program::Celery).then_some(("CELERIAC_LIMITS_URL", "false")));
         let worker = start(command.env("CELERY_BROKER_URL", url), " ready.");
         let sender = start(&self.python(url, &format!("send_steadily('{name}')")), "sending");
         Side { name, url: url.to_owned(), worker, sender }

@@ -193,18 +193,19 @@ fn check_creates_nothing_and_counts_what_waits() {
     let mut site = Site::new(postgres());
     site.sql(&format!("GRANT CREATE ON DATABASE {} TO \"{}\"", site.database, site.role));
     // With limits, it would ask the other workers.
-    let limited = "@app.task(concurrency_limit=1, priority=3)\ndef one(): pass";
+    let limited = "@app.task(concurrency_limit=1)\ndef one(): pass";
     site.set("SETUP", format!("app.conf.celeriac_limits_url = 'sqlite:limits.db'\n{limited}"));
     assert_has(
         &site.check(0),
         &[
             "ok | connection | connected to PostgreSQL 1",
             "ok | schema | celeriac is not installed; the worker installs it",
-            "warning | priorities | the app has not stated their order",
         ],
     );
     assert_eq!(site.sql(SCHEMAS), "");
 
+    site.set("SETUP", "app.conf.task_queue_max_priority = 5");
+    assert_has(&site.check(1), &["has not stated their order"]);
     site.set("SETUP", "app.conf.task_queue_max_priority = 5\napp.conf.broker_transport_options['priority_order'] = 'highest_first'");
     site.project.in_app("add.delay(1, 1); add.delay(1, 2); add.apply_async((1, 3), countdown=3600)");
     assert_has(

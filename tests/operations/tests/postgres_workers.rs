@@ -79,13 +79,32 @@ mod ci {
     use super::*;
 
     #[test]
+    fn priorities_without_an_order_or_against_it_stop_the_start() {
+        let app = "import json, os, celery\napp = celery.Celery('proj')\napp.conf.update(json.loads(os.environ['SETTINGS']))";
+        let reversed =
+            r#""task_queue_max_priority": 9, "broker_transport_options": {"priority_order": "lowest_first"}"#;
+        for (project, settings, reason) in [
+            (Project::on_postgres(app), r#""task_default_priority": 3"#, "has not stated their order"),
+            (
+                Project::on_postgres(app),
+                r#""task_routes": {"a.*": {"priority": 3}}"#,
+                "has not stated their order",
+            ),
+            (Project::on_sqlite(app), reversed, "this broker only has highest_first"),
+        ] {
+            let ended =
+                project.with("SETTINGS", format!("{{{settings}}}")).run(Program::Celeriac, &["worker"]);
+            assert!(ended.code == Some(1) && ended.stderr.contains(reason), "{settings}: {}", ended.stderr);
+        }
+    }
+
+    #[test]
     fn workflows_priorities_broadcasts_events_and_commands_need_no_other_server() {
         let mut project = Project::on_postgres(APP);
         project.backend = project.broker.replace("postgresql:", "db+postgresql+psycopg:");
         project.in_app("for rank in 1, 9, 0, 5: work.apply_async([rank], queue='ranked', priority=rank)");
         let one = project.worker(Program::Celeriac, &["-c", "1", "-n", "one@h", "-E"]);
         assert_eq!(project.wait_for_notes("work", 4), ["9", "5", "1", "0"]);
-        assert_eq!(one.log().matches("has not stated their order").count(), 1, "{}", one.log());
 
         let two = project.worker(Program::Celeriac, &["-c", "1", "-n", "two@h", "-E"]);
         two.wait_for_line("mingle: sync with 1 nodes", DEADLINE);

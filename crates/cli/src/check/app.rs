@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::findings::{About, Area, Findings, Status};
 use super::process::AppProcess;
 use crate::python::messenger::pool_settings;
+use crate::python::messenger::priorities;
 use crate::python::messenger::setup::{Setup, control_url, limit_store, notes, producer};
 use crate::python::parse::Given;
 use crate::python::{Stop, failover};
@@ -177,7 +178,8 @@ fn set_up(report: Report, facts: Facts, given: &Given, process: &AppProcess) -> 
             parts::umask(mask).map_err(|error| anyhow::anyhow!("--umask: {error}"))?;
         }
         limit_store(&report)?;
-        failover::transport(&report.read, &process.credentials())?;
+        let broker = failover::transport(&report.read, &process.credentials())?;
+        priorities::check(&report, &settings.settings, &*broker)?;
         producer(&report, &process.credentials())
     };
     validate().map_err(|error| format!("{error:#}"))?;

@@ -49,6 +49,10 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
     if lacks_schema {
         return about.not_checked("other workers", "the broker's schema is not ready");
     }
+    if obeying.is_empty() {
+        // The question would leave its exchanges on a broker that may not have them yet.
+        return about.not_checked("other workers", "no worker uses the store yet; the first one asks them");
+    }
     match within(process, others(worker, process, &obeying)).await {
         Ok(warnings) => warnings.iter().for_each(|warning| {
             about

@@ -164,12 +164,6 @@ fn priorities(worker: &Worker, queues: &[TaskQueue], quirks: Quirks, about: &mut
     match queues.iter().any(|queue| queue.queue.max_priority.is_some_and(|most| most > 0)) {
         _ if queues.is_empty() => {}
         _ if quirks.has_priority_steps => about.ok("priorities", "the lowest runs first, as on Redis"),
-        has_maximum if quirks.lacks_priority_order && (has_maximum || is_asked_for) => {
-            about.warning("priorities", "the app has not stated their order").advise(
-                "Set priority_order in broker_transport_options: lowest_first as on Redis, or highest_first as on \
-                 RabbitMQ.",
-            )
-        }
         true => about.ok("priorities", "the highest runs first, as on RabbitMQ"),
         false if is_asked_for => about.warning("priorities", NONE).advise("Set task_queue_max_priority."),
         false => about.ok("priorities", NONE),

@@ -13,6 +13,7 @@
 
 mod control;
 mod log;
+pub mod priorities;
 mod purge;
 pub mod setup;
 mod shutdown;

@@ -231,6 +231,11 @@ impl Report {
         self.conf.get(setting).is_some_and(|value| !value.is_null())
     }
 
+    /// A setting as the app has it.
+    pub fn value(&self, setting: &str) -> Option<&Value> {
+        self.conf.get(setting)
+    }
+
     /// A setting that is a boolean.
     pub fn flag(&self, setting: &str) -> Option<bool> {
         self.conf.get(setting).and_then(Value::as_bool)

@@ -1,18 +1,26 @@
-//! Warns of priorities without effect, and where PostgreSQL may order tasks otherwise than the broker from which an app has come.
+//! Finds an app's priorities, whose order PostgreSQL has to be told, and warns of those without effect.
 
-use celeriac_broker::description::priority_order::UNSTATED;
 use celeriac_broker::{Delivery, Queue};
 
+use crate::settings::Settings;
 use crate::shared::Consumer;
+use crate::task::Registry;
+
+/// Whether a task has a priority, or a queue has a maximum for them.
+pub fn uses_priorities(settings: &Settings, tasks: &Registry) -> bool {
+    let mut tasks = tasks.names().into_iter().filter_map(|name| tasks.task(name));
+    has_priority_queues(settings) || tasks.any(|task| task.options.priority > Some(0))
+}
+
+/// Whether a queue has a maximum for priorities.
+pub fn has_priority_queues(settings: &Settings) -> bool {
+    settings.queues.max_priority > Some(0)
+        || settings.queues.known.iter().any(|queue| has_priorities(&queue.queue))
+}
 
 /// Call it once, when the worker starts.
 pub(super) fn explain_order(consumer: &Consumer) {
     consumer.producer.check_priorities(consumer.tasks.all().iter().map(|task| &*task.name));
-    if consumer.broker.transport.quirks().lacks_priority_order
-        && consumer.queues.lock().iter().any(|queue| has_priorities(&queue.queue))
-    {
-        tracing::warn!("{UNSTATED}");
-    }
 }
 
 /// Looks for a first task whose priority has no effect. On Redis, every queue has priorities.

@@ -18,6 +18,7 @@ use super::subscribe::Subscriber;
 use super::suspects::Suspects;
 use super::watchdog::Watchdog;
 use crate::acks::SessionAcks;
+use crate::limits::ensure_one_store;
 use crate::shared::{Consumer, Step};
 
 /// Declares the task queues, and runs the delivery loop. Its fields outlive connections.
@@ -60,6 +61,7 @@ impl Step for ConsumeTasks {
             session.pass_countdowns();
         }
         if self.dispatch.is_none() {
+            ensure_one_store(consumer, &*connection).await?;
             explain_order(consumer);
         }
         if consumer.producer.is_adaptive() && !rules.is_adaptive {

@@ -17,6 +17,7 @@ from kombu.common import Broadcast
 
 app = Celery("proj")
 app.conf.task_queues = [Queue("celery"), Queue("ranked", routing_key="ranked", max_priority=9), Broadcast("all")]
+app.conf.broker_transport_options = {"priority_order": "highest_first"}
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
 OPTIONS = {"Request": type("Own", (Request,), {})} if "OWN_REQUEST" in os.environ else {}
 

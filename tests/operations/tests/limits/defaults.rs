@@ -51,6 +51,19 @@ def own(): return 'ran'";
     }
 
     #[test]
+    fn check_stores_nothing_and_a_worker_refuses_a_second_store() {
+        let mut project = Project::on_redis(APP);
+        let checked = project.run(Program::Celeriac, &["check"]);
+        assert!(checked.stdout.contains("tasks with limits"), "{}{}", checked.stdout, checked.stderr);
+        assert_eq!(redis_cli(&project.broker, &["KEYS", "*"]), "");
+        project.variables.insert(URL, "sqlite:limits.db".to_owned());
+        stop(&project.limited_worker("named", "1"));
+        project.variables.remove(URL);
+        let ended = project.run(Program::Celeriac, &["worker", "-c", "1", "--without-mingle"]);
+        assert!(ended.code == Some(1) && ended.stderr.contains("have used another one"), "{}", ended.stderr);
+    }
+
+    #[test]
     fn an_option_of_the_apps_own_class_is_no_limit_and_gets_no_store() {
         let project = Project::on_redis(OWN_CLASS);
         let worker = project.limited_worker("only", "1");
@@ -96,6 +109,16 @@ print(outcome(send(once, headers={'tenant': 'b', 'traceparent': '2'})))",
         assert_eq!(project.in_app(calls), "TaskRevokedError('duplicate of a')");
         project.release("0");
         stop(&worker);
+    }
+
+    #[test]
+    fn celerys_worker_refuses_the_queue_of_a_limited_task_and_reports_one_that_strays() {
+        let project = Project::on_postgres(APP);
+        let ended = project.run(Program::Celery, &["worker", "-P", "solo"]);
+        assert!(ended.code == Some(1) && ended.stderr.contains("ignore the limits of"), "{}", ended.stderr);
+        let apart = project.worker(Program::Celery, &["-P", "solo", "-Q", "other", "--without-mingle"]);
+        project.in_app("sync.apply_async(['a'], queue='other')");
+        apart.wait_for_line("runs proj.sync without its limits", crate::project::DEADLINE);
     }
 
     #[test]

@@ -137,6 +137,7 @@ fn waiting_tasks_return_to_their_queue_for_celerys_worker() {
         worker.kill();
         assert_eq!(run(&project, "limits return"), (Some(0), "Returned 250 tasks.\n".to_owned()));
         assert_eq!(project.keys("")["key_count"], 0);
+        let project = project.with(URL, "false");
         let _celery = project.worker(Program::Celery, &["-P", "solo", "--without-mingle"]);
         let numbers: Vec<_> = (0..251).map(|number| number.to_string()).collect();
         assert_eq!(project.wait_for_notes("started", 251), numbers);
@@ -155,8 +156,8 @@ fn a_new_name_of_a_local_broker_leaves_nothing_behind() {
         project.started(count);
         stop(&worker);
         assert_eq!(redis_cli(&store, &["ZCARD", "celeriac.limits.brokers"]), "1");
-        // Each address has one label that all machines share, for the tasks of old releases.
-        assert_eq!(redis_cli(&project.broker, &["HLEN", "celeriac.labels"]), (1 + count).to_string());
+        // Each address has one label that all machines share, for the tasks of old releases. One marks the app.
+        assert_eq!(redis_cli(&project.broker, &["HLEN", "celeriac.labels"]), (2 + count).to_string());
     }
 }
 

@@ -294,6 +294,7 @@ impl<'a> Site<'a> {
             .envs(self.variables[worker].iter().cloned())
             .env("CODE", names(&code))
             .env("STORE", store.to_string());
+        command.envs(self.runs_celery(*program).then_some(("CELERIAC_LIMITS_URL", "false")));
         command.env("LIFE", life.to_string()).env(MARK, self.mark(life));
         if deployment.faults().any(|fault| matches!(fault.kind, Kind::SetClock(_))) {
             command.env("LD_PRELOAD", FAKETIME).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");

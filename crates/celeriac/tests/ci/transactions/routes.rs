@@ -21,10 +21,23 @@ async fn begin(client: &mut Client, level: IsolationLevel) -> Transaction<'_> {
     tx
 }
 
+fn ranking(database: &Database<'_>) -> celeriac::AppBuilder {
+    database.builder().broker(format!("{}?priority_order=highest_first", database.url()))
+}
+
+#[tokio::test]
+async fn a_priority_without_an_order_stops_a_new_call_and_a_worker() {
+    let database = Database::new();
+    let error = database.app().send(call("urgent").priority(3)).await.err().unwrap();
+    assert!(error.to_string().contains("priority_order"), "{error}");
+    let app = database.builder().route(Route::new("add").priority(3)).build().unwrap();
+    assert!(app.worker().run().await.unwrap_err().to_string().contains("priority_order"));
+}
+
 #[tokio::test]
 async fn options_and_routes_make_the_rows_of_any_send() {
     let database = Database::new();
-    let builder = database.builder().route(Route::new("add").queue("sums"));
+    let builder = ranking(&database).route(Route::new("add").queue("sums"));
     let app = builder.config(|config| config.task_queue_max_priority = Some(5)).build().unwrap();
     let calls = || {
         [
@@ -86,7 +99,7 @@ async fn a_group_with_an_invalid_member_stores_nothing() {
 #[tokio::test]
 async fn an_old_snapshot_loses_no_task_and_no_priority() {
     let database = Database::new();
-    let app = database.builder().config(|config| config.task_queue_max_priority = Some(5)).build().unwrap();
+    let app = ranking(&database).config(|config| config.task_queue_max_priority = Some(5)).build().unwrap();
     let mut client = database.client().await;
     let (urgent, topic) =
         (call("urgent").priority(3), call("topic").exchange("news").routing_key("eu.sport"));

@@ -58,6 +58,7 @@ pub async fn run(
     health.announce(&setup.settings.hostname)?;
     announce(given, &report)?;
     let transport = failover::transport(&report.read, &credentials(&main)).map_err(anyhow::Error::from)?;
+    super::priorities::check(&report, &setup.settings, &*transport)?;
     let purged = if report.purges() { setup.settings.consumed() } else { Vec::new() };
     let purge = Purge::now_or_later(transport.clone(), purged).await.map_err(parts::Error::from)?;
     let soft_timeout = report.seconds("worker_soft_shutdown_timeout").ok().flatten().unwrap_or_default();

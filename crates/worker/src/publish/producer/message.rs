@@ -1,6 +1,7 @@
 //! Turns a call into its message and its route.
 
 use celeriac_broker::Address;
+use celeriac_broker::description::priority_order::UNSTATED;
 use celeriac_protocol::TaskMessage;
 use celeriac_protocol::codec::{Compression, Serializer};
 
@@ -32,6 +33,11 @@ impl Producer {
             Expires::At(time) => (time - now).to_std().unwrap_or_default(),
         });
         let (headers, body) = call.into_parts(id, now, &self.settings.origin);
+        // A retry or the next step of a workflow goes on in any order, because an error would end work that has begun.
+        let is_new = headers.parent_id.is_none() && headers.retries == 0;
+        if priority > Some(0) && is_new && self.publisher.transport().quirks().lacks_priority_order {
+            return Err(SendError::Encode(UNSTATED.to_owned()));
+        }
         let mut task = TaskMessage::new(headers, &body, serializer, compression)
             .map_err(|error| SendError::Encode(error.to_string()))?;
         task.properties.priority = priority;
@@ -69,6 +75,11 @@ impl Producer {
         for mut options in tasks.map(of_task).chain(of_routes) {
             self.check_priority(options.priority.or(self.settings.priority), &self.route(&mut options));
         }
+    }
+
+    /// Whether its settings or routes give calls a priority.
+    pub(crate) fn gives_priorities(&self) -> bool {
+        self.settings.priority > Some(0) || self.router.all().any(|options| options.priority > Some(0))
     }
 
     pub(crate) fn has_warned_of_priorities(&self, queue: &str) -> bool {

@@ -17,6 +17,8 @@ from celery.worker.request import Request
 nodenames.gethostname = lambda: "web-1"
 app = Celery(os.environ.get("APP_NAME", "proj"))
 app.conf.update(event_queue_exclusive=True, control_queue_exclusive=True, mail_password={"eu": "s3cret"})
+if os.environ.get("BROKER", "").startswith("postgresql"):
+    app.conf.broker_transport_options = {"priority_order": "highest_first"}
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
 app.conf.beat_schedule = {
     "nightly-report": {"task": "reports.build", "schedule": 86400, "args": ["nightly"]},

@@ -1,0 +1,36 @@
+//! Keeps the workers of an app from counting in two stores, as they would if only some had `celeriac_limits_url`.
+//!
+//! A worker with a store beside its broker leaves a label there. One without the setting refuses to start if it finds that.
+
+use celeriac_broker::{Connection, Error};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::shared::Consumer;
+
+/// Call it once, before the worker consumes. A user who may not use labels is not checked.
+pub(crate) async fn ensure_one_store(consumer: &Consumer, connection: &dyn Connection) -> Result<(), Error> {
+    let (Some(limiter), Some(settings)) = (&consumer.limiter, &consumer.producer.recovery) else {
+        return Ok(());
+    };
+    let (broker, label) =
+        (&consumer.broker.transport, format!("{:016x}.limits", xxh3_64(settings.app.as_bytes())));
+    let is_named =
+        consumer.producer.extra_config().celeriac_limits_url.as_ref().is_some_and(|url| !url.is_empty());
+    let outcome = match is_named {
+        false => connection.has_label(&label).await,
+        // On RabbitMQ, no worker starts without the setting.
+        true if broker.quirks().speaks_amqp || limiter.store.display_url() == broker.display_url() => {
+            Ok(false)
+        }
+        true => connection.set_label(&label).await.map(|()| false),
+    };
+    match outcome {
+        Ok(true) => Err(Error::Unsupported {
+            transport: broker.name(),
+            what: "be the limit store by default, because workers of this app have used another one. Set \
+                   celeriac_limits_url to that store, or to the broker's URL once it is empty",
+        }),
+        Err(error @ (Error::Connect { .. } | Error::Lost(_))) => Err(error),
+        Ok(false) | Err(_) => Ok(()),
+    }
+}

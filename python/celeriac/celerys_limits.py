@@ -1,0 +1,67 @@
+"""Keeps Celery's own worker from running limited tasks, whose limits it would ignore. It sends no message for that."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import suppress
+from functools import cache, wraps
+from typing import Any
+
+from .compat import imports
+from .compat.limit_options import limits_of
+
+REFUSAL = (
+    "Celery's worker would ignore the limits of these tasks: {}. Run celeriac's, route them to another queue, or set "
+    "celeriac_limits_url to False."
+)
+
+
+def install() -> None:
+    imports.install({"celery.worker.worker": change_worker})
+
+
+def change_worker(module: Any) -> None:
+    original = module.WorkController.start
+
+    @wraps(original)
+    def start(worker: Any, *args: Any, **kwargs: Any) -> Any:
+        check(worker)
+        return original(worker, *args, **kwargs)
+
+    module.WorkController.start = start
+
+
+def check(worker: Any) -> None:
+    from celery import signals
+
+    app, command = worker.app, sys.modules.get("celery.apps.worker")
+    limited = sorted(name for name, task in app.tasks.items() if limits_of(task))
+    # Celery's worker for tests is no instance of the command's class.
+    queues = app.amqp.queues.consume_from if command and isinstance(worker, command.Worker) else ()
+    if own := [name for name in limited if queue_of(app, name) in queues]:
+        sys.exit(REFUSAL.format(", ".join(own)))
+    if limited:
+        signals.task_received.connect(note_arrival)
+
+
+def queue_of(app: Any, name: str) -> Any:
+    """The router gets its own queues, because it adds those that are missing, and the worker would consume them."""
+    router, task = app.amqp.Router(app.amqp.Queues(app.conf.task_queues), True), app.tasks[name]
+    # The app's own router may need the arguments.
+    with suppress(Exception):
+        options = {"queue": task.queue} if getattr(task, "queue", None) else {}
+        return router.route(options, name, (), {}, task)["queue"].name
+    return None
+
+
+def note_arrival(request: Any, **_: Any) -> None:
+    """A call may name another queue than its route."""
+    if limits_of(request.task):
+        log_once(request.task.name)
+
+
+@cache
+def log_once(name: str) -> None:
+    from logging import getLogger
+
+    getLogger("celery.worker").error("Celery's worker runs %s without its limits", name)
