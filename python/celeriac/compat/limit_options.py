@@ -61,5 +61,5 @@ def is_of_class(task: Any, limit: str) -> bool:
     names = {limit, *LIMITS[limit]}
     own, *bases = type(task).__mro__
     annotated = {name for options in resolve_all(task.app.annotations, task) for name in options}
-    is_in_own = "_decorated" not in vars(own) and not (names - annotated).isdisjoint(vars(own))
+    is_in_own = "__wrapped__" not in vars(own) and not (names - annotated).isdisjoint(vars(own))
     return is_in_own or any(not names.isdisjoint(vars(base)) for base in bases)

@@ -176,7 +176,7 @@ fn the_worker_and_the_check_warn_of_what_defeats_the_limits() {
 @limited(unique=True, unique_key='{{user}}')\ndef mixed(self, user): pass"
     ))
     .with(URL, "false");
-    let without = project.limited_worker("without", "2");
+    let _without = project.limited_worker("without", "2");
     project.in_app("for label in 'ab': sync.delay(label, waits=True)");
     project.started(2);
     ["a", "b"].iter().for_each(|label| project.release(label));
