@@ -43,6 +43,7 @@ class Defaults(unittest.TestCase):
             with self.subTest(scheme=scheme):
                 found = connection_facts(partial(Connection, f"{scheme}://host", ssl=tls), [])["ssl"]
                 self.assertEqual((found["ssl_cert_reqs"], found["ssl_check_hostname"]), ("required", True))
+                self.assertNotIn("ssl_server_hostname", found)
         store = Celery(backend="rediss://host?ssl_cert_reqs=required", set_as_current=False).backend
         self.assertIs(store.connparams["ssl_check_hostname"], True)
 

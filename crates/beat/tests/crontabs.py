@@ -13,25 +13,10 @@ from celery import Celery
 from celery.schedules import crontab
 
 ZONES = [
-    "UTC",
-    "Europe/Berlin",
-    "Europe/London",
-    "Europe/Dublin",
-    "America/New_York",
-    "America/Los_Angeles",
-    "America/Santiago",
-    "America/Havana",
-    "America/St_Johns",
-    "America/Sao_Paulo",
-    "Australia/Sydney",
-    "Australia/Lord_Howe",
-    "Pacific/Chatham",
-    "Asia/Kolkata",
-    "Asia/Kathmandu",
-    "Asia/Tehran",
-    "Africa/Cairo",
-    "Africa/Casablanca",
-    "Antarctica/Troll",
+    "UTC", "Europe/Berlin", "Europe/London", "Europe/Dublin", "America/New_York", "America/Los_Angeles",
+    "America/Santiago", "America/Havana", "America/St_Johns", "America/Sao_Paulo", "Australia/Sydney",
+    "Australia/Lord_Howe", "Pacific/Chatham", "Asia/Kolkata", "Asia/Kathmandu", "Asia/Tehran", "Africa/Cairo",
+    "Africa/Casablanca", "Antarctica/Troll",
 ]
 FIELDS = [(0, 59, []), (0, 23, []), (1, 31, []), (1, 12, ["jan", "mar", "oct"]), (0, 6, ["sun", "wed", "fri"])]
 MINUTE, DAY = 60, 86400

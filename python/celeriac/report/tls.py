@@ -13,6 +13,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any
 
+from ..privacy.servers import HostOfUrl
 from .values import Notes, text
 
 #: Parameters of a URL. A list stands for one that is repeated.
@@ -41,15 +42,17 @@ UNVERIFIED = "the certificate is not verified"
 
 
 def amqp_parameters(given: Any, host: str | None, notes: Notes) -> Parameters:
-    """As `SSLTransport` in `amqp/transport.py`. The host name is checked only if the app names one."""
+    """As `SSLTransport` in `amqp/transport.py`. The host name is checked only if the options have one."""
     options = known(given if isinstance(given, Mapping) else {}, AMQP_TLS, "broker_use_ssl", notes)
     name = options.get("server_hostname")
     if name is None and "server_hostname" in options:
         # As `establish_connection` in `kombu/transport/pyamqp.py`.
         name = host if host and host != "localhost" else "127.0.0.1"
+    # An exported URL may get another host, which is then the name to check.
+    named = None if isinstance(name, HostOfUrl) else name
     if own := options.get("context"):
         found = authorities(own.get("cafile"), own.get("capath"), own.get("cadata")) or default_authorities()
-        checks = {"ssl_check_hostname": bool(own.get("check_hostname")), "ssl_server_hostname": name}
+        checks = {"ssl_check_hostname": bool(own.get("check_hostname")), "ssl_server_hostname": named}
         if not own.get("check_hostname"):
             notes.append(weakness("broker_use_ssl", ANY_HOST, "server_hostname, and check_hostname=True in context"))
         if options.get("ca_certs") and options["ca_certs"] != own.get("cafile"):
@@ -68,7 +71,7 @@ def amqp_parameters(given: Any, host: str | None, notes: Notes) -> Parameters:
     return parameters(context, {
         **(authorities(options.get("ca_certs")) or default_authorities()),
         "ssl_check_hostname": context.check_hostname,
-        "ssl_server_hostname": name,
+        "ssl_server_hostname": named,
         "ssl_certfile": options.get("certfile"),
         "ssl_keyfile": options.get("keyfile") if options.get("certfile") else None,
         "ssl_ciphers": options.get("ciphers"),

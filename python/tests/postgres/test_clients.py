@@ -18,7 +18,7 @@ HELD = "SELECT count(*) FROM @.message WHERE owner IS NOT NULL"
 class Clients(Case):
     def test_a_message_keeps_its_bytes_and_headers_also_behind_a_pooler(self):
         for number, server in enumerate((DIRECT, POOLED)):
-            connection, queue = self.connect(self.url(server)), Queue(f'it\'s "{{NULL}}", \\ $1 @schema@ ü{number}')
+            connection, queue = self.connect(self.url(server)), Queue(f"it's \"{{NULL}}\", \\ $1 @schema@ ü{number}")
             body, headers = os.urandom(3 << 20), {"null": "\0", "time": datetime.now(timezone.utc)}
             receive = self.consume(connection, queue)
             self.send(connection, body, queue=queue, headers=headers, content_type="raw/bytes", correlation_id="c")
