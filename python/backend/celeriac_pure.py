@@ -12,8 +12,9 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCUMENTS = ("LICENSE-APACHE", "LICENSE-MIT", "python/description.md")
 #: In `pyproject.toml` itself, this would collide with the compiled command.
 SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
-#: The modules of the full package that its folders in this wheel use, and that which stores a sender's revokes.
+#: The modules of the full package that its folders in this wheel use, and those that importing it installs.
 MODULES = (
+    "celerys_worker.py",
     "compat/__init__.py",
     "compat/imports.py",
     "compat/own_settings.py",

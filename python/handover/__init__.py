@@ -3,12 +3,16 @@
 The build adds the modules that are missing here from the full package.
 """
 
+from .celerys_worker import install as _await_coroutines
 from .kept_revokes import install as _keep_revokes
+from .postgres import install as _add_postgres
 from .privacy import install as _keep_secrets
 
 __version__ = "0.7.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
+_add_postgres()
+_await_coroutines()
 _keep_revokes()
 _keep_secrets()
 

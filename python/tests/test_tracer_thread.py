@@ -130,7 +130,7 @@ class Threads(Case):
             return await beside_function(own_place())
 
         with mock.patch.dict(sys.modules, {"sqlalchemy.ext.asyncio": mock.Mock()}):
-            self.assertIn("SQLAlchemy", stand_in.obstacle())
+            self.assertFalse(stand_in.is_possible())
             self.assertEqual(self.result(body), self.here)
 
 

@@ -197,8 +197,9 @@ class Twins(unittest.TestCase):
             self.assertRegex(logs.output[0], r'__call__ of [-0-9a-f]{36} .* awaited_by="worker"')
 
     def test_the_log_names_a_task_whose_decorator_returns_its_coroutine(self):
+        inner = works
         with self.assertLogs("celery.worker") as logs:
-            self.outcomes(wraps(works)(lambda *a: works(*a)), None)
+            self.outcomes(wraps(inner)(lambda *a: inner(*a)), None)
         self.assertEqual(["synchronous decorator" in line for line in logs.output], [True])
 
     def test_soft_limits(self):

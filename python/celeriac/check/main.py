@@ -23,7 +23,6 @@ from ..compat.receivers import has_receivers_of_app
 from ..coroutines import is_coroutine_task, needs_declaration
 from ..messenger import link
 from ..plain import plain
-from ..pools import thread_notes
 from ..pools.runner import needs_celery_pool
 from ..report import report
 from ..report.credentials import ask_provider
@@ -111,7 +110,6 @@ def serve(worker: Any) -> NoReturn:
         "skipped_signals": skipped,
         "problems": problems(worker, FILES, bool(skipped)),
         "coroutines": coroutine_tasks(worker),
-        "thread_notes": thread_notes.notes(worker),
         "undeclared": sorted(name for name, task in worker.app.tasks.items() if needs_declaration(task)),
     }
     worker.runner.prepare_coroutines()  # it refuses their invalid settings

@@ -58,6 +58,7 @@ OWN_CLASSES = Feature("an app's own Request, Strategy or pool class", ("pools/ce
     "kombu.utils.eventio": "_select _selectf",
 })  # fmt: skip
 COROUTINES = Feature("`async def` tasks", ("coroutines/", "pools/sharing.py"), {
+    "celery._state": "_tls",
     "asyncio.events": "_get_running_loop _run _set_running_loop",
     "asyncio.futures": "_callbacks",
     "asyncio.tasks": "_enter_task _leave_task",

@@ -4,6 +4,7 @@
 |---|---|
 | `functions` | finds a task's functions, and who awaits them; an app without coroutines imports no other |
 | `awaiting` | wraps a task's function, and awaits what it returns to the tracer |
+| `blocks` | gives a coroutine the state of the synchronous code that has returned it unawaited |
 | `declared` | tells which calls are awaited, and retries them, for a task with the option `awaited_by` |
 | `callers` | infers which are awaited for a task without it |
 | `call` | one coroutine: its context, its interruption and its outcome |
@@ -13,6 +14,7 @@
 | `tracer_thread` | runs the functions of `sync_to_async` in the tracer's thread |
 | `stand_in` | runs that thread's loop meanwhile |
 | `thread_locals` | lends that thread's `threading.local` values to the stand-in |
+| `loans` | shows them to a coroutine or a function in a thread that serves other tasks too |
 | `signals` | turns the signal of a time limit into an interruption |
 | `soft_limits` | the exception of a soft limit, and its way through libraries |
 | `lifespans` | the app's resources on a loop |
@@ -70,6 +72,13 @@ def serving(wait_for: Callable[[Any], bool]) -> Iterator[None]:
         WAITERS.remove(wait_for)
         if loops := sys.modules.get(f"{__name__}.loops"):
             loops.close_idle()
+
+
+def refuse_if_green(pool: Any, call: Any) -> bool:
+    """A waiter for `serving`. All other greenlets of the thread would find the loop running."""
+    if pool.is_green:
+        raise RuntimeError(f"{call.name} is a coroutine, which gevent and eventlet cannot run; use another pool")
+    return False
 
 
 def needs_declaration(task: Any) -> bool:

@@ -9,52 +9,55 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Coroutine
-from contextlib import suppress
-from functools import partial, update_wrapper
-from inspect import isawaitable, isfunction, signature, unwrap
+from contextlib import nullcontext
+from inspect import isawaitable, isfunction, unwrap
 from types import FrameType, MethodType
 from typing import Any
 
 from celery._state import _task_stack
 from celery.utils.log import worker_logger
 
-from . import callers, database, declared, running, soft_limits
+from . import blocks, callers, database, declared, running, soft_limits
 from .call import CURRENT, Call, follow_tracer, requests_of, traced_request
-from .functions import APP, WAITERS, WORKER, function_of, has_synchronous_call, is_async, layers, own_calls
+from .functions import APP, WAITERS, WORKER, Wrapper, function_of, has_synchronous_call, is_async, layers, own_calls
+
+NO_WATCH = nullcontext()
 
 
-class Awaiting(partial):  # type: ignore[type-arg]
-    """`iscoroutinefunction` looks through a `partial`, so the app still finds its `async def`."""
-
-    __slots__ = ("checked", "task")
+class Awaiting(Wrapper):
+    __slots__ = ("checked", "codes", "has_blocks", "task")
     #: The names of the tasks that `warn_if_unawaited` has seen. A method may serve several.
     checked: set[str]
+    #: Whether it wraps synchronous code around an `async def`, and the code of those that a decorator calls.
+    has_blocks: bool
+    codes: list[Any]
     task: Any
 
     @classmethod
-    def around(cls, function: Any, task: Any = None) -> Awaiting:
-        self = cls(function.__func__, function.__self__) if type(function) is MethodType else cls(function)
-        update_wrapper(self, function)
-        if type(function) is MethodType and sys.version_info < (3, 12):  # it would unwrap this, and show `self`
-            with suppress(TypeError, ValueError):
-                vars(self)["__signature__"] = signature(function)
+    def around(cls, function: Any, task: Any = None) -> Any:
+        self = super().around(function)
         self.task, self.checked = task, set()
+        self.codes = [] if task is None else blocks.note_creations(function)
+        self.has_blocks = bool(self.codes) or (task is None and not is_async(function))
         return self
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(vars(self).get("__wrapped__"), name)
-
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
-        value = self.__wrapped__(*args, **kwargs)
-        if not isawaitable(value):
-            return value
         task = args[0] if self.task is None else self.task
-        if not is_ours(task, value, sys._getframe(1), is_outermost=self.task is None or not task.celeriac_has_call):
-            return value
+        with blocks.watching(task) if self.has_blocks else NO_WATCH as watch:
+            value = self.__wrapped__(*args, **kwargs)
+            if not isawaitable(value):
+                return value
+            if not is_ours(task, value, sys._getframe(1), self.task is None or not task.celeriac_has_call):
+                blocks.note_if_first(task)
+                return value
+            moment = watch.take(value, self.codes) if watch else None
         if task.name not in self.checked:
             self.checked.add(task.name)
             warn_if_unawaited(task, None if self.task is None else self.__wrapped__)
-        return outcome_of(task, value)
+        if moment is None:
+            return outcome_of(task, value)
+        with moment.restored_locals():
+            return moment.restored_context().run(outcome_of, task, value)
 
 
 class AwaitingMethod(Awaiting):
@@ -128,12 +131,12 @@ def warn_if_unawaited(task: Any, function: Any) -> None:
         if not is_async(function) and hasattr(function, "__wrapped__") and is_async(unwrap(function)):
             worker_logger.warning(
                 "A synchronous decorator of %s has returned its coroutine unawaited, so that runs outside of the "
-                "decorator's blocks. Make the decorator's wrapper an async def.",
+                "decorator's locks and handlers. Make the decorator's wrapper an async def.",
                 task.name,
             )
     elif not getattr(task, "celeriac_awaited_by", None) and has_synchronous_call(task):
         worker_logger.warning(
-            "The __call__ of %s has returned its coroutine unawaited, so that runs outside of the call's blocks, and "
+            "The __call__ of %s has returned its coroutine unawaited, so that runs outside of the call's locks, and "
             'without automatic retries. Give the task the option awaited_by="worker".',
             task.name,
         )
@@ -150,5 +153,7 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
             running.run(task, call)
         return call.outcome()
     finally:
+        if call.loan is not None:
+            call.loan.detach()
         database.finish(call)
         call.leave()

@@ -36,6 +36,8 @@ class Call:
     session: Any = None
     #: Where its thread-sensitive functions run, unless other tasks need that thread.
     tracer_thread: Any = None
+    #: The tracer's thread-local values, if the coroutine or its functions run in another thread.
+    loan: Any = None
     #: Whether other tasks use the loop at the same time, and the tracer's thread.
     shares_loop = shares_thread = False
 

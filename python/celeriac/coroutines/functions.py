@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from inspect import iscoroutinefunction
-from types import FunctionType
+from functools import partial, update_wrapper
+from inspect import CO_COROUTINE, iscoroutinefunction, signature
+from types import FunctionType, MethodType
 from typing import Any
 
 from celery.exceptions import ImproperlyConfigured
@@ -17,6 +19,24 @@ WORKER, APP = "worker", "app"
 MAX_LAYERS = 32
 #: The ways of the running pools to wait for a `Call`. If none returns true, the loop of the calling thread runs it.
 WAITERS: list[Callable[[Any], bool]] = []
+
+
+class Wrapper(partial):  # type: ignore[type-arg]
+    """`iscoroutinefunction` looks through a `partial`, so the app still finds its `async def`."""
+
+    __slots__ = ()
+
+    @classmethod
+    def around(cls, function: Any) -> Any:
+        self = cls(function.__func__, function.__self__) if type(function) is MethodType else cls(function)
+        update_wrapper(self, function)
+        if type(function) is MethodType and sys.version_info < (3, 12):  # it would unwrap this, and show `self`
+            with suppress(TypeError, ValueError):
+                vars(self)["__signature__"] = signature(function)
+        return self
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(vars(self).get("__wrapped__"), name)
 
 
 def awaited_by(task: Any) -> str | None:
@@ -74,8 +94,13 @@ def layers(*functions: Any) -> Iterator[Any]:
             continue
         for cell in getattr(function, "__closure__", None) or ():
             with suppress(ValueError):  # it is empty
-                if type(cell.cell_contents) is FunctionType:
+                if issubclass(type(cell.cell_contents), (FunctionType, Wrapper)):
                     found.append(cell.cell_contents)
+
+
+def is_async_def(value: Any) -> bool:
+    """`iscoroutinefunction` also takes a synchronous proxy of one, such as a decorator of wrapt."""
+    return type(value) is FunctionType and bool(value.__code__.co_flags & CO_COROUTINE)
 
 
 def is_async(function: Any) -> bool:

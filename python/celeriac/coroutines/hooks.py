@@ -10,7 +10,7 @@ from celery import signals
 from celery.app import trace
 
 from ..compat.patch import package_of
-from .functions import MAX_LAYERS, is_coroutine_task
+from .functions import MAX_LAYERS, is_async_def, is_coroutine_task
 
 #: Their hooks do not block, and keep their state in the request or in context variables.
 HARMLESS = frozenset(("celeriac", "celery", "ddtrace", "django_structlog", "opentelemetry", "sentry_sdk"))
@@ -38,16 +38,18 @@ def hooks_of(task: Any) -> Iterator[Any]:
     called += (vars(owner)[name] for owner in (task, *type(task).__mro__) for name in METHODS if name in vars(owner))
     called += (receiver for signal in SIGNALS if signal.receivers for receiver in signal._live_receivers(task))
     for function in called:
-        yield from (layer for layer in layers_of(function) if not iscoroutinefunction(layer))
+        yield from layers_of(function)
 
 
 def layers_of(function: Any) -> Iterator[Any]:
-    """A function and those that it wraps, down to the first `async def`."""
+    """A function and those that it wraps, above the first `async def`."""
     for _ in range(MAX_LAYERS):
-        if function is None:
+        function = getattr(function, "__func__", function)
+        inner = getattr(function, "__wrapped__", None)
+        if function is None or is_async_def(function) or (inner is None and iscoroutinefunction(function)):
             return
-        yield (function := getattr(function, "__func__", function))
-        function = None if iscoroutinefunction(function) else getattr(function, "__wrapped__", None)
+        yield function
+        function = inner
 
 
 def is_of_app(function: Any) -> bool:

@@ -15,6 +15,7 @@ from celery.exceptions import WorkerShutdown, WorkerTerminate
 
 from . import database, loops, stand_in, tracer_thread
 from .call import Call
+from .loans import Loan, lend_to_loop
 from .loops import CLOSE_TIMEOUT, Loop
 from .signals import interrupting
 from .tracer_thread import TracerThread
@@ -25,17 +26,23 @@ CATCH_UP_TURNS = 3
 
 def run(task: Any, call: Call) -> None:
     with loops.checked_out(call) as loop:
-        has_state = database.has_asgiref() and tracer_thread.may_have_state(task)
+        has_state = tracer_thread.may_have_state(task)
+        has_functions = has_state and database.has_asgiref()
         if asyncio._get_running_loop():  # an eager call in a coroutine
-            return run_in_other_thread(loop, call, has_state)
-        if has_state and not stand_in.obstacle():
+            call.loan = Loan(task) if has_state else None
+            return run_in_other_thread(loop, call, has_functions)
+        if has_functions and stand_in.is_possible():
             call.tracer_thread = TracerThread(call, partial(stand_in.wake_owner, loop))
+        elif has_functions:
+            call.loan = Loan(task)
         run_on(loop, call, call.tracer_thread)
 
 
-def run_in_other_thread(loop: Loop, call: Call, has_state: bool) -> None:
+def run_in_other_thread(loop: Loop, call: Call, has_functions: bool) -> None:
+    if call.loan is not None:
+        lend_to_loop(call, loop)
     with ThreadPoolExecutor(1) as thread:
-        if not has_state:
+        if not has_functions:
             return thread.submit(run_on, loop, call, None).result()
         wakes: SimpleQueue[None] = SimpleQueue()
         functions = call.tracer_thread = TracerThread(call, partial(wakes.put, None))

@@ -38,11 +38,9 @@ WATCH_INTERVAL = 0.25
 _owners: dict[int, int] = {}
 
 
-def obstacle() -> str | None:
-    """Why no other thread can run a loop of this process."""
-    if "sqlalchemy.ext.asyncio" in sys.modules:  # its queries wait in greenlets
-        return "SQLAlchemy's asyncio extension binds the event loop to that thread"
-    return None if thread_locals.can_lend() else "this Python cannot share thread-local values with the event loop"
+def is_possible() -> bool:
+    """SQLAlchemy's queries wait in greenlets, which bind the loop to its thread."""
+    return "sqlalchemy.ext.asyncio" not in sys.modules and thread_locals.can_lend()
 
 
 @contextmanager

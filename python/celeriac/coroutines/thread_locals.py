@@ -48,6 +48,12 @@ class StateLoan:
     def settle(self) -> None:
         """`taken` has already copied the new entries back."""
 
+    def used(self) -> list[Any]:
+        """A holder has a weak reference, whose callback is bound to a weak reference to its local."""
+        holders = (each for key, each in self.owner.copy().items() if str(key).startswith("thread.local."))
+        callbacks: list[Any] = [watcher.__callback__ for each in holders for watcher in weakref.getweakrefs(each)]
+        return [local for each in callbacks if each and (local := each.__self__()) is not None]
+
 
 class KeyLoan:
     """From Python 3.12.5, each thread has two plain objects: a key, and a sentinel that dies with the thread.
@@ -87,11 +93,25 @@ class KeyLoan:
         """Only the owner's own access gives a local its watcher for the owner."""
         for each, values in self.added:
             with suppress(Exception):  # the `__init__` of a subclass runs
-                threading.local.__getattribute__(each, "__dict__").update(values)
+                values_of(each).update(values)
+
+    def used(self) -> list[Any]:
+        return [each for each, _ in tables(self.key, self.sentinel)]
 
 
 def offer() -> StateLoan | KeyLoan:
     return KeyLoan() if has_sentinels() else StateLoan()
+
+
+def used() -> list[Any]:
+    """The locals that the calling thread has used."""
+    return offer().used()
+
+
+def values_of(local: Any) -> dict[str, Any]:
+    """Those of the calling thread."""
+    values: dict[str, Any] = threading.local.__getattribute__(local, "__dict__")
+    return values
 
 
 @cache
@@ -107,7 +127,8 @@ def can_lend() -> bool:
         (thread := threading.Thread(target=borrow)).start()
         thread.join()
         loan.settle()
-    return getattr(added, "value", None) == (1, False)
+        return added.value == (1, False) and any(each is lent for each in used())
+    return False
 
 
 @cache

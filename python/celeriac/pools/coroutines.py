@@ -33,6 +33,8 @@ from .. import limits, wire
 from ..compat.limit_options import limits_of
 from ..coroutines import loops
 from ..coroutines.call import Call
+from ..coroutines.hooks import has_code_around
+from ..coroutines.loans import Loan, lend_to_loop
 from ..coroutines.tracer_thread import TracerThread
 from ..guards import repeats
 from ..system.processes import Processes
@@ -175,8 +177,15 @@ class Coroutines(Threads):
         if (job := self.by_tracer.get(get_ident())) is None:
             return False
         call.shares_loop, call.shares_thread = True, not isinstance(job.tracer, OwnThread)
-        if not call.shares_thread and needs_tracer_thread(self.app.tasks[job.name]):
+        task = self.app.tasks[job.name]
+        if not call.shares_thread and needs_tracer_thread(task):
             call.tracer_thread = TracerThread(call, job.tracer.resume)
+        # A task that has a lane without the option has no hooks.
+        if getattr(task, "shares_thread", None) or (not call.shares_thread and has_code_around(task)):
+            call.loan = Loan(task)
+            if call.shares_thread:  # the hooks of the lane's next task set their own values
+                call.loan.detach()
+            lend_to_loop(call, self.loop)
         job.unfinished.append(call)
         self.in_loop(job.start, call, self.loop)
         functions = call.tracer_thread

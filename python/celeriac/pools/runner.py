@@ -43,9 +43,7 @@ class Runner:
 
     def wait_for(self, call: Any) -> bool:
         """Waits for a task's coroutine, if the pool has a loop for it. Otherwise that of the calling thread runs it."""
-        if self.worker.pool_cls.is_green:  # all other greenlets of the thread would find the loop running
-            raise RuntimeError(f"{call.name} is a coroutine, which gevent and eventlet cannot run; use another pool")
-        return False
+        return coroutines.refuse_if_green(self.worker.pool_cls, call)
 
     def prepare_coroutines(self) -> None:
         coroutines.prepare(self.app, awaits_all=self.name == "asyncio")

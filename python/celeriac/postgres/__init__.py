@@ -1,4 +1,4 @@
-"""PostgreSQL as a broker. Importing this package teaches kombu the schemes `postgresql` and `postgres`.
+"""PostgreSQL as a broker. Importing `celeriac` teaches kombu the schemes `postgresql` and `postgres`.
 
 It imports neither kombu nor psycopg, so it may come before the patches of gevent or eventlet. The files in `sql` are
 the contract with the Rust transport, `crates/postgres`.
@@ -34,5 +34,6 @@ def _register(module: Any) -> None:
         module.TRANSPORT_ALIASES[scheme] = f"{__name__}.transport:Transport"
 
 
-imports.install({"kombu.transport": _register})
-_setting.install()
+def install() -> None:
+    imports.install({"kombu.transport": _register})
+    _setting.install()

@@ -120,19 +120,6 @@ fn functions_see_the_thread_locals_of_the_base_class() {
             project.in_app(&format!("check_interruptions({pool:?})"));
         }
         stop(&worker);
-        assert_eq!(worker.log().contains("threading.local"), pool == "asyncio", "{}", worker.log());
-    }
-}
-
-#[test]
-fn the_worker_and_check_name_the_tasks_that_miss_thread_locals() {
-    let project = thread_tenants();
-    let worker = worker(&project, "asyncio");
-    let check = ["-A", "proj", "check", "--timeout", "60", "-P", "asyncio"];
-    for text in [worker.log(), output(&project.command(Program::Celeriac, &check))] {
-        let names = |start| text.lines().find_map(|line| line.split_once(start)?.1.split_once("local: "));
-        assert!(names("a coroutine does not see").unwrap().1.contains("proj.orders"), "{text}");
-        assert!(names("shares_thread=True, sync_to_async").unwrap().1.starts_with("proj.sharing"), "{text}");
     }
 }
 

@@ -46,8 +46,6 @@ pub struct Facts {
     coroutines: Vec<String>,
     /// Those with a coroutine and a synchronous `__call__`, but without the option `awaited_by`.
     undeclared: Vec<String>,
-    /// Messages and advice about coroutines that miss the thread-local values of their hooks.
-    thread_notes: Vec<(String, String)>,
 }
 
 #[derive(Default, Deserialize)]
@@ -108,10 +106,6 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
             .add(Status::NotChecked, "coroutines", message)
             .advise("Give them the option awaited_by=\"worker\", or \"app\" if that __call__ runs it.");
     }
-    for (message, advice) in &facts.thread_notes {
-        let message = format!("whether their hooks keep thread-local values; {message}");
-        about.add(Status::NotChecked, "coroutines", message).advise(advice);
-    }
     if !facts.skipped_signals.is_empty() {
         let signals = facts.skipped_signals.join(" and ");
         about.not_checked(
@@ -130,11 +124,12 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
 /// This is no warning: the worker runs as it is configured, so `--strict` has to pass.
 fn coroutines(tasks: &[String], pool: &str, about: &mut About<'_>) {
     let Some(names) = first_names(tasks) else { return };
+    let message = format!("whether each Celery worker imports celeriac for these async def tasks: {names}");
     about
-        .add(Status::Ok, "coroutines", format!("Celery's workers cannot run these async def tasks: {names}"))
-        .advise("Celery's workers must not share the queues of these tasks.");
+        .add(Status::NotChecked, "coroutines", message)
+        .advise("Import celeriac in the app, or Celery reports them as successes without running them.");
     if ["gevent", "eventlet"].contains(&pool) {
-        let message = format!("whether they reach this worker; the pool {pool} cannot run them either");
+        let message = format!("whether they reach this worker; the pool {pool} cannot run them");
         about
             .add(Status::NotChecked, "coroutines", message)
             .advise("Send them to a worker with another pool.");

@@ -83,7 +83,7 @@ def begin(app: Any, call: Call) -> None:
     if call.thread != threading.get_ident():
         # asgiref hides the values of another thread, such as the language that `task_prerun` has activated.
         getattr(sys.modules["asgiref.sync"], "_restore_context", id)(copy_context())
-    if call.tracer_thread is not None:
+    if call.tracer_thread is not None or call.loan is not None:
         forget_outer_threads()
     elif call.session is None:
         return

@@ -10,6 +10,9 @@ from typing import Any
 #: By their aliases.
 Connections = dict[str, Any]
 
+#: The attributes that Django itself gives each class of connections.
+_plain_names: dict[type, set[str]] = {}
+
 
 def are_configured() -> bool:
     return "django.db" in sys.modules and bool(sys.modules["django.conf"].settings.configured)
@@ -56,14 +59,30 @@ def shared(connections: Iterable[Any]) -> Iterator[None]:
 
 def substitute(connection: Any) -> Any:
     """A closed one with the attributes that the app or its backend has added, such as a tenant."""
-    from django.db.backends.base.base import BaseDatabaseWrapper
-
     new = type(connection)(connection.settings_dict, connection.alias)
-    plain = object.__new__(type(connection))
-    BaseDatabaseWrapper.__init__(plain, connection.settings_dict, connection.alias)
-    vars(new).update((name, value) for name, value in vars(connection).copy().items() if name not in vars(plain))
+    vars(new).update(added_to(connection))
     close([new])  # a backend then forgets what it has set in the database's session
     return new
+
+
+def added_to(connection: Any) -> dict[str, Any]:
+    if (names := _plain_names.get(type(connection))) is None:
+        from django.db.backends.base.base import BaseDatabaseWrapper
+
+        plain = object.__new__(type(connection))
+        BaseDatabaseWrapper.__init__(plain, connection.settings_dict, connection.alias)
+        names = _plain_names[type(connection)] = set(vars(plain))
+    return {name: value for name, value in vars(connection).copy().items() if name not in names}
+
+
+def state() -> dict[tuple[str, str], Any]:
+    """The transactions and the added attributes of this thread's connections, by the alias and a name."""
+    found: dict[tuple[str, str], Any] = {}
+    for alias, each in of_thread().items() if are_configured() else ():
+        if each.in_atomic_block:
+            found[alias, "transaction"] = True
+        found.update(((alias, name), value) for name, value in added_to(each).items())
+    return found
 
 
 def close(connections: Iterable[Any]) -> None:

@@ -25,7 +25,12 @@ class QueryThreads(Executor):
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         call, function = CURRENT.get(None), partial(function, *args, **kwargs)
-        if call is None or call.task is None or call.task.done() or not (call.session or call.tracer_thread):
+        if call is None or call.task is None or call.task.done():
+            return self.submit_without_task(function)
+        if call.loan is not None:
+            call.loan.update()
+            function = function if call.tracer_thread else partial(call.loan.run, function)
+        if not (call.session or call.tracer_thread):
             return self.submit_without_task(function)
         future: Future[Any]
         if (session := call.session) is None:

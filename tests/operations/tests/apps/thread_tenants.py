@@ -96,7 +96,7 @@ def bridged():
 
 @app.task(base=InShop, shares_thread=True)
 async def sharing():
-    pass
+    return await sync_to_async(visible)()
 
 
 @app.task(base=InShop)
@@ -127,8 +127,8 @@ def check_tenants(pool):
     for shop, result in results:
         assert result.get(60) == [[shop], f"user{shop}", {"shop": shop}], result.result
     assert bridged.delay(1).get(60) == [1]
-    if pool != "asyncio":
-        assert builds_beside_a_function.delay(2).get(60) == [2]
+    assert builds_beside_a_function.delay(2).get(60) == [2]
+    assert sharing.delay(3).get(60) == [3]
 
 
 def check_interruptions(pool):

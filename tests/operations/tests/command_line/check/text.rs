@@ -103,7 +103,7 @@ fn only_coroutines_that_celery_cannot_run_are_named() {
         let (code, out) = App::new().run(&setup, &line);
         let named = out.lines().find_map(|line| Some(line.split_once("these async def tasks: ")?.1));
         assert_eq!((code, named), (0, expected), "{out}");
-        assert_eq!(out.contains("must not share the queues"), named.is_some(), "{out}");
+        assert_eq!(out.contains("Import celeriac in the app"), named.is_some(), "{out}");
         assert!(out.contains("unawaited: in_context, own_base\n") && out.contains("awaited_by"), "{out}");
     }
 }
