@@ -20,6 +20,7 @@ MODULES = (
     "compat/own_settings.py",
     "compat/patch.py",
     "compat/signatures.py",
+    "django_tests.py",
     "kept_revokes.py",
     "system/__init__.py",
     "system/job_signals.py",

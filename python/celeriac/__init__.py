@@ -5,6 +5,7 @@ PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the pack
 
 from .celerys_limits import install as _guard_limits
 from .celerys_worker import install as _await_coroutines
+from .django_tests import install as _follow_tests
 from .kept_revokes import install as _keep_revokes
 from .postgres import install as _add_postgres
 from .privacy import install as _keep_secrets
@@ -14,6 +15,7 @@ __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover
 
 _add_postgres()
 _await_coroutines()
+_follow_tests()
 _keep_revokes()
 _keep_secrets()
 _guard_limits()

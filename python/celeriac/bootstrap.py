@@ -1,4 +1,5 @@
 import os, sys
+
 if __spec__:
     package = os.path.dirname(os.path.dirname(sys.path.pop(0)))
     arguments = os.fsdecode(__loader__.get_data("bin/celery/entry")).split("\0")
@@ -6,6 +7,7 @@ else:
     package, *arguments = sys.argv[1:]
 sys.path[:] = [package] + [entry for entry in sys.path if entry]
 import importlib, zipimport
+
 if not os.path.isdir(package):
     if os.path.basename(package).isdigit():
         os.set_inheritable(int(os.path.basename(package)), False)
@@ -14,7 +16,7 @@ if not os.path.isdir(package):
     importer["install"](package)
 if __spec__:
     importlib.import_module("celeriac.system.identity").assume()
-importlib.import_module("celeriac.postgres")
+importlib.import_module("celeriac")
 module = "start.launch" if arguments[0].isdigit() else arguments.pop(0)
 try:
     main = importlib.import_module(f"celeriac.{module}").prepare(*arguments)

@@ -4,6 +4,7 @@ The build adds the modules that are missing here from the full package.
 """
 
 from .celerys_worker import install as _await_coroutines
+from .django_tests import install as _follow_tests
 from .kept_revokes import install as _keep_revokes
 from .postgres import install as _add_postgres
 from .privacy import install as _keep_secrets
@@ -13,6 +14,7 @@ __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover
 
 _add_postgres()
 _await_coroutines()
+_follow_tests()
 _keep_revokes()
 _keep_secrets()
 

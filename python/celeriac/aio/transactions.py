@@ -23,7 +23,6 @@ async def send_in(transaction: Any, signature: Signature, /, **options: Any) -> 
 
     Raises `celeriac.postgres.TransactionError` unless that transaction can write to the broker's database.
     """
-    # These teach kombu of PostgreSQL, which other users of this package have not asked for.
     from ..postgres.transactions.async_callers import async_caller_of
     from ..postgres.transactions.call import Call
     from ..postgres.transactions.in_tests import frozen, is_test
@@ -31,7 +30,7 @@ async def send_in(transaction: Any, signature: Signature, /, **options: Any) -> 
 
     app, caller = app_of(signature, "send_in"), await async_caller_of(transaction)
     caller.plain.require_transaction()
-    if is_test(app):
+    if is_test(app, caller.plain.connection):
         with unsubscribed(app.backend):
             signature, result = frozen(signature, options)
         await caller.after_commit(partial(send, signature, **options))

@@ -104,6 +104,26 @@ class Broker:
         self.server.close_if_unused()
 
 
+def retire(database: str) -> None:
+    """Ends all connections to a test database. Its tasks must not reach the next run, which may keep the database."""
+    for key, broker in list(brokers.items()):
+        server = broker.server
+        if broker.pid != os.getpid() or server.address.given.get("dbname") != database:
+            continue
+        del brokers[key]
+        for connection in list(server.users):
+            with suppress(Lost, Refused):
+                connection.close()
+        with server.lock:
+            with suppress(Lost, Refused):
+                broker.owner.leave()
+                server.call("DELETE FROM @schema@.message")
+            server.is_retired = True
+            broker.poller.hurry()
+            if server.link:
+                server.link.close()
+
+
 @atexit.register
 def leave_all() -> None:
     """Returns the messages of connections that nobody has closed, and announces those that have just committed."""

@@ -14,5 +14,9 @@ class Lost(RecoverableConnectionError):
         return f"Lost({str(self)!r})"
 
 
+class Overdue(Exception):
+    """The time of `waiting.LIMIT` has come. kombu does not try again."""
+
+
 class Refused(OperationalError):
     """The URL, a setting, the schema or a right is wrong. Nobody tries again."""

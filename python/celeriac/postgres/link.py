@@ -16,8 +16,8 @@ from typing import Any
 from kombu.exceptions import ChannelError
 
 from .address import Address
-from .errors import Lost, Refused
-from .waiting import wait
+from .errors import Lost, Overdue, Refused
+from .waiting import LIMIT, wait
 
 try:
     import psycopg
@@ -127,7 +127,10 @@ class Link:
         self.pgconn.consume_input()
 
     def wait(self, readers: list[int], timeout: float, writers: list[int]) -> bool:
-        is_ready = wait(readers, timeout, writers)
+        left = LIMIT.get() - monotonic()
+        is_ready = wait(readers, min(timeout, left), writers)
+        if not is_ready and left < timeout:
+            raise Overdue
         if os.getpid() != self.pid:  # a greenlet has survived a fork
             raise Lost("This connection belongs to the parent process")
         return is_ready

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
 from .address import Address
-from .errors import Lost
+from .errors import Lost, Overdue
+from .waiting import LIMIT
 
 if TYPE_CHECKING:
     from .link import Link, Row
@@ -27,6 +28,8 @@ class Server:
         #: The open kombu connections.
         self.users: WeakSet[Any] = WeakSet()
         self.is_calling = False
+        #: Whether its database is about to be dropped.
+        self.is_retired = False
         self.has_logged_in = False
         #: When the last attempt to connect has failed, and why.
         self.failure = (-math.inf, "")
@@ -34,11 +37,13 @@ class Server:
     @contextmanager
     def turn(self, deadline: float = math.inf) -> Iterator[None]:
         """Holds the lock. Those who have waited behind a failed attempt to connect fail with it."""
-        asked = monotonic()
-        if deadline < math.inf and not self.lock.acquire(timeout=max(deadline - asked, 0)):
-            raise Lost(f"The broker {self.address} has not answered in time")
+        asked, end = monotonic(), min(deadline, LIMIT.get())
+        if asked >= LIMIT.get():
+            raise Overdue
+        if end < math.inf and not self.lock.acquire(timeout=max(end - asked, 0)):
+            raise Overdue if end < deadline else Lost(f"The broker {self.address} has not answered in time")
         with self.lock:
-            if deadline < math.inf:
+            if end < math.inf:
                 self.lock.release()
             if self.failure[0] > asked:
                 raise Lost(self.failure[1])
@@ -84,6 +89,8 @@ class Server:
         """A further connection, which the caller closes."""
         from .primary import connect
 
+        if self.is_retired:
+            raise self.address.refusal("the tests have left its database")
         link = connect(self.address, self.has_logged_in)
         self.has_logged_in = True
         return link

@@ -129,7 +129,7 @@ class Topology:
         return total
 
     def remember(self, declared: dict[str, Any], name: str, declaration: Any) -> None:
-        with self.server.lock:
+        with self.server.turn():
             declared.pop(name, None)
             declared[name] = declaration
             if len(declared) > REMEMBERED:

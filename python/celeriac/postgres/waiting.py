@@ -9,9 +9,13 @@ import socket
 import weakref
 from collections.abc import Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 
 #: Callers wait in loops, so a longer time would gain nothing.
 LONGEST = 3600.0
+
+#: The time of `monotonic` at which this context stops waiting for the broker, whatever kombu has asked of it.
+LIMIT: ContextVar[float] = ContextVar("limit", default=math.inf)
 
 
 def wait(readers: Sequence[int], timeout: float, writers: Sequence[int] = ()) -> bool:

@@ -2,6 +2,8 @@
 
 import re
 import sys
+import threading
+from contextlib import ExitStack, contextmanager
 from importlib.util import find_spec
 from types import SimpleNamespace
 from unittest import skipUnless
@@ -9,9 +11,10 @@ from unittest.mock import patch
 
 import psycopg
 from celeriac.postgres import TransactionError
-from celeriac.postgres.transactions import callbacks
+from celeriac.postgres.transactions import callbacks, setting
 from django.db import connection, transaction
 from fixture import HERE
+from kombu.exceptions import EncodeError
 from senders import KEPT, DjangoTask, Project, Senders
 
 SETTING = {"celeriac_send_in_transaction": True}
@@ -38,8 +41,8 @@ class Calls(Senders):
         self.nest(self.django, send)
         self.assertEqual(self.take(), [word for word in KEPT for _ in range(2)])
 
-    def test_without_the_setting_or_a_transaction_they_are_celery_s(self):
-        self.app()
+    def test_with_the_setting_off_or_without_a_transaction_they_are_celery_s(self):
+        self.app(celeriac_send_in_transaction=False)
         with transaction.atomic():
             self.note.delay_on_commit("later")
             self.assertEqual(len(connection.run_on_commit), 1)
@@ -111,6 +114,76 @@ class Calls(Senders):
         self.assertRaisesRegex(TransactionError, "needs PostgreSQL", self.note.delay_on_commit, "a")
 
 
+@needs_django_task
+class WithoutSetting(Senders):
+    def setUp(self):
+        super().setUp()
+        self.django = self.caller("Django")
+
+    def assert_waits_for_commit(self, obstacle=ExitStack):
+        with transaction.atomic(), obstacle():
+            self.note.delay_on_commit("later")
+            self.assertEqual(len(connection.run_on_commit), 1)
+        self.assertEqual(self.take(), ["later"])
+
+    def test_the_task_is_stored_before_the_commit(self):
+        def send(word):
+            self.note.delay_on_commit(word)
+            self.assertEqual(connection.run_on_commit, [])
+
+        self.app()
+        with patch.object(setting, "PATIENCE", 3600):
+            self.nest(self.django, send)
+        self.assertEqual(self.take(), KEPT)
+
+    def test_an_own_method_and_a_read_only_transaction_leave_it_to_celery(self):
+        class Own(DjangoTask):
+            def apply_async(self, *args, **options):
+                return super().apply_async(*args, **options)
+
+        self.app(base=Own)
+        self.assert_waits_for_commit()
+        self.app()
+        self.assert_waits_for_commit(lambda: connection.cursor().execute("SET TRANSACTION READ ONLY"))
+
+    def test_a_wrong_argument_fails_after_the_commit(self):
+        self.app()
+        committed = []
+        with self.assertRaises(EncodeError), transaction.atomic():
+            transaction.on_commit(lambda: committed.append(True))
+            self.note.delay_on_commit(object())
+        self.assertEqual(committed, [True])
+
+    def test_it_gives_up_what_only_its_commit_may_free(self):
+        @contextmanager
+        def silent_broker():
+            proxy.dead.update(proxy.sockets)
+            yield
+
+        @contextmanager
+        def busy_connection():
+            lock, is_held, is_over = self.broker().server.lock, threading.Event(), threading.Event()
+            threading.Thread(target=lambda: (lock.acquire(), is_held.set(), is_over.wait(), lock.release())).start()
+            is_held.wait()
+            yield
+            is_over.set()
+
+        @contextmanager
+        def empty_pool():
+            with ExitStack() as held:
+                for _ in range(app.pool.limit):
+                    held.enter_context(app.pool.acquire())
+                yield
+
+        proxy = self.proxy()
+        app = self.app(self.url(proxy.url))
+        with patch.object(setting, "PATIENCE", 0.1):
+            for obstacle in silent_broker, busy_connection, empty_pool:
+                self.broker().server.open()
+                self.broker().identity = self.broker().identity if obstacle is empty_pool else ()
+                self.assert_waits_for_commit(obstacle)
+
+
 class Guides(Project):
     def snippets(self, page):
         text = (HERE.parents[2] / "docs/guides" / page).read_text()
@@ -131,7 +204,6 @@ class Guides(Project):
     @skipUnless(find_spec("fastapi") and find_spec("asyncpg"), "FastAPI or asyncpg is not installed")
     def test_fastapi(self):
         files = self.snippets("async.md")
-        files["tasks.py"] = f"import celeriac.postgres\n{files['tasks.py']}"
         before, _, rest = files["web.py"].partition('@api.post("/orders")')
         files["web.py"] = before + files["web.py, in place of place_order"] + rest[rest.index("@api") :]
         for name in ("db.py", "tasks.py", "web.py"):

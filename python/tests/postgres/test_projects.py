@@ -4,8 +4,17 @@ import subprocess
 import sys
 from itertools import product
 
+import psycopg
 from fixture import CELERIAC, CELERY, HERE, eventually
 from senders import Project
+
+ON_SQLITE = """
+import celeriac, celery, django.test
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "real.db"}}
+class Sends(django.test.TestCase):
+    def test(self):
+        celery.Celery(broker="sqla+sqlite:///real.db").send_task("note")
+"""
 
 
 class Starts(Project):
@@ -29,9 +38,20 @@ class Starts(Project):
         script = f"import celeriac.postgres; celeriac.install(); {start}"
         self.assertIn("own beat service", self.exits(1, sys.executable, "-c", script, broker=self.redis()))
 
-    def test_the_tests_of_a_project_see_their_tasks(self):
-        output = self.exits(0, sys.executable, "-m", "django", "test", "shop", "--pattern", "checks.py")
-        self.assertIn("Ran 3 tests", output)
+    def test_the_tests_of_a_project_have_a_queue_of_their_own(self):
+        test = (sys.executable, "-m", "django", "test", "--noinput", "--pattern", "checks.py")
+        for options in [], ["--parallel", "2"], ["--keepdb"], ["--keepdb"], []:
+            self.assertIn("Ran 6 tests", self.exits(0, *test, "shop", *options))
+        self.exits(0, *test, "shop.checks.WithoutDatabase")
+        self.exits(0, sys.executable, "-m", "pytest", "-p", "no:cacheprovider", HERE / "shop/checks.py")
+        self.assertEqual(self.sql("SELECT datname FROM pg_database WHERE datname LIKE 'test_@%'"), [])
+        with psycopg.connect(self.database) as real:
+            self.assertEqual(real.execute("SELECT to_regnamespace('celeriac')").fetchone(), (None,))
+
+    def test_so_have_those_of_a_project_on_sqlite(self):
+        (self.folder / "lite.py").write_text(ON_SQLITE)
+        self.exits(0, sys.executable, "-m", "django", "test", "lite", DJANGO_SETTINGS_MODULE="lite")
+        self.assertFalse((self.folder / "real.db").exists())
 
 
 class Workers(Project):

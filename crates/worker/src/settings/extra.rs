@@ -93,8 +93,8 @@ settings! {
         celeriac_django_connections: u32 = 10, App "see [coroutines](coroutines.md#django)";
         /// Start a thread in each process that runs tasks, which reports their stacks.
         celeriac_live_stacks: bool = true, App "see [stuck tasks](../guides/troubleshooting.md#a-task-is-stuck)";
-        /// Make Django's `delay_on_commit` store its task in the open transaction. It needs PostgreSQL as the broker.
-        celeriac_send_in_transaction: bool = false, App "see [transactions](../guides/transactions.md#django)";
+        /// Whether Django's `delay_on_commit` stores its task in the open transaction; with none, it does where it can.
+        celeriac_send_in_transaction: Option<bool> = None, App "see [transactions](../guides/transactions.md#django)";
     }
 }
 

@@ -8,13 +8,16 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import wraps
+from time import monotonic, sleep
 from typing import Any
 
 from celery import Celery, _state
-from kombu.exceptions import ChannelError
+from kombu.exceptions import ChannelError, LimitExceeded
 
 from ..broker import COLLECTOR, Broker, broker_at
+from ..errors import Overdue
 from ..row import MAX_SIZE, Outgoing
+from ..waiting import LIMIT
 from . import snapshot
 from .callbacks import Delay
 from .callers import Caller
@@ -48,7 +51,7 @@ class Call:
         self.parent_id = running_task_id()
         #: How many calls of `send_task` are under way. Signal receivers and routers run within the first.
         self.depth = 0
-        self.has_ended = False
+        self.has_ended = self.is_stored = False
         #: The messages as JSON, and the sum of their sizes before that.
         self.rows: list[str] = []
         self.size = 0
@@ -127,6 +130,7 @@ class Call:
         transaction_id, missing, reached = answer
         if missing is not None:
             raise no_exchange(missing)
+        self.is_stored = True
         priorities: dict[str, int] = json.loads(reached or "{}")
         self.broker.commits.watch(transaction_id, set(priorities), self.events)
         for queue in filter(priorities.get, priorities):
@@ -164,9 +168,22 @@ def send_task(app: Any, /, *args: Any, **options: Any) -> Any:
         if call.is_own():
             producer = options.get("producer") or options.get("publisher") or app.pool
             call.require_own(broker_of(options.get("connection") or producer.connection))
+            if LIMIT.get() < math.inf and producer is app.pool and not options.get("connection"):
+                with free_connection(app) as connection:
+                    return celerys_send_task(app, *args, **{**options, "connection": connection})
         return celerys_send_task(app, *args, **options)
     finally:
         call.depth -= 1
+
+
+def free_connection(app: Any) -> Any:
+    """Those who have all of the pool may wait for the caller's place in a pooler. kombu's own wait has no end."""
+    while monotonic() < LIMIT.get():
+        try:
+            return app.pool.acquire(block=False)
+        except LimitExceeded:
+            sleep(0.002)
+    raise Overdue
 
 
 celerys_send_task = Celery.send_task

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from typing import Any
 from weakref import WeakKeyDictionary
+
+from ... import django_tests
 
 Action = Callable[[], Any]
 
@@ -13,10 +14,13 @@ Action = Callable[[], Any]
 pendings: WeakKeyDictionary[Any, Pending] = WeakKeyDictionary()
 
 
-def is_test(app: Any) -> bool:
-    """Django's test runner and pytest-django set that state. They move the models to another database."""
-    is_of_django = hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
-    return bool(is_of_django or app.conf.task_always_eager or app.pool.connection.transport.driver_type == "memory")
+def is_test(app: Any, connection: Any = None) -> bool:
+    """Django's tests have a broker in their database, if the app has. But a `TestCase` never commits its connection."""
+    if django_tests.is_running():
+        blocks = getattr(connection, "atomic_blocks", ())
+        if not django_tests.has_broker(app) or any(getattr(each, "_from_testcase", False) for each in blocks):
+            return True
+    return bool(app.conf.task_always_eager or app.pool.connection.transport.driver_type == "memory")
 
 
 def frozen(signature: Any, options: dict[str, Any]) -> tuple[Any, Any]:

@@ -24,7 +24,7 @@ def send_in(transaction: Any, signature: Signature, /, **options: Any) -> AsyncR
     from .in_tests import frozen, is_test
 
     app, caller = app_of(signature, "send_in"), caller_of(transaction)
-    if not is_test(app):
+    if not is_test(app, transaction):
         return Call(app).run(caller, partial(signature.apply_async, **options))
     caller.require_transaction()
     signature, result = frozen(signature, options)

@@ -1,19 +1,27 @@
-"""Makes Django's `delay_on_commit` and `apply_async_on_commit` insert in the open transaction, if the app says so."""
+"""Makes Django's `delay_on_commit` and `apply_async_on_commit` insert in the open transaction.
+
+Without the setting they do so where they can. With it, an obstacle is an error.
+"""
 
 from __future__ import annotations
 
 import sys
 from functools import partial, wraps
+from logging import getLogger
+from time import monotonic
 from typing import Any
 
 from ...compat import imports
-from ...compat.own_settings import own_flag
+from ...compat.own_settings import own_flag, own_setting
 from .error import TransactionError
 
 SETTING = "celeriac_send_in_transaction"
 DJANGO_TASK = "celery.contrib.django.task"
 #: They take a lock when they send, and drop further calls until the task has run.
 LOCKING_CLASSES = ("celery_once.QueueOnce", "celery_singleton.Singleton")
+#: For so many seconds a call without the setting waits for the broker's own connection. Open transactions, this one
+#: among them, may have all connections of a pooler.
+PATIENCE = 2.0
 
 
 def install() -> None:
@@ -28,15 +36,18 @@ def change_task(module: Any) -> None:
 def joining(name: str, original: Any) -> Any:
     @wraps(original)
     def on_commit(task: Any, /, *args: Any, **kwargs: Any) -> Any:
-        if applies(task.app) and join(task, partial(getattr(task, name), *args, **kwargs)):
-            return None
-        return original(task, *args, **kwargs)
+        send = partial(getattr(task, name), *args, **kwargs)
+        if own_setting(task.app, SETTING) is None:
+            has_joined = join_if_possible(task, send)
+        else:
+            has_joined = applies(task.app) and join(task, send)
+        return None if has_joined else original(task, *args, **kwargs)
 
     return on_commit
 
 
 def applies(app: Any) -> bool:
-    """Raises `TransactionError` if the app has the setting and another broker."""
+    """Whether the app demands it. Raises `TransactionError` if the app then has another broker."""
     if not own_flag(app, SETTING, False):
         return False
     from .call import require_postgres
@@ -48,23 +59,59 @@ def applies(app: Any) -> bool:
     return True
 
 
+def join_if_possible(task: Any, send: Any) -> bool:
+    """Whatever has gone wrong here, Celery's method meets it again after the commit, and raises it there."""
+    from celery.exceptions import SoftTimeLimitExceeded
+    from django.db import Error
+
+    from ..waiting import LIMIT
+
+    if task.app.pool.connection.transport.driver_type != "postgresql" or has_own_send(task):
+        return False
+    token = LIMIT.set(monotonic() + PATIENCE)
+    try:
+        return join(task, send)
+    except (Error, SoftTimeLimitExceeded):  # the transaction is broken, or its task has to end
+        raise
+    except Exception as error:
+        getLogger(__package__).info("%s is sent after the commit: %r", task.name, error)
+        return False
+    finally:
+        LIMIT.reset(token)
+
+
+def has_own_send(task: Any) -> bool:
+    """Such a method may do what a rollback does not undo, or read what only the commit shows."""
+    owners = (task, *task.__class__.__mro__)
+    own = [each for each in owners if "delay" in vars(each) or "apply_async" in vars(each)]
+    return any(each is task or each.__module__.partition(".")[0] not in ("celery", "celeriac") for each in own)
+
+
 def join(task: Any, send: Any) -> bool:
     """Returns false if the call is left to Celery's method."""
     from django.db import transaction
 
     from ..address import warn_once
+    from ..errors import Overdue
     from .call import Call, is_sending
     from .callbacks import Delay
     from .callers import Django
+    from .in_tests import is_test
 
     connection = transaction.get_connection()
     # Django refuses queries in a transaction that has to roll back, and drops its callbacks. A task whose own
     # `apply_async` calls this method within a transaction would call it for ever.
-    if not connection.in_atomic_block or connection.needs_rollback or is_sending(task) or not may_join(task):
+    if not connection.in_atomic_block or connection.needs_rollback or is_sending(task):
+        return False
+    if is_test(task.app, connection) or not may_join(task):
         return False
     call, callbacks = Call(task.app, task), len(connection.run_on_commit)
     call.delay = Delay(call.broker.server) if callbacks else None
-    call.run(Django(connection), send)
+    try:
+        call.run(Django(connection), send)
+    except Overdue:
+        if not call.is_stored:
+            raise
     if call.rows and call.delay:
         connection.on_commit(call.delay.end)
     if not call.rows and len(connection.run_on_commit) > callbacks:

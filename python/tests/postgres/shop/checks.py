@@ -1,10 +1,10 @@
-"""The project's own tests. Their database is not that of the broker."""
+"""The project's own tests. The broker follows them to their database."""
 
 from unittest.mock import patch
 
 from celeriac.postgres import send_in
 from django.db import connection, transaction
-from django.test import TestCase, TransactionTestCase
+from django.test import SimpleTestCase, TestCase, TransactionTestCase
 
 from shop import app
 from shop.tasks import note
@@ -43,3 +43,18 @@ class Committed(TransactionTestCase):
     def test_commit(self):
         send()
         self.assertEqual(sent(), ["a", "b"])
+
+    def test_the_tasks_are_rows_of_the_test_database(self):
+        with transaction.atomic(), connection.cursor() as cursor:
+            note.delay_on_commit("a")
+            cursor.execute("SELECT count(*) FROM celeriac.message")
+            self.assertEqual(cursor.fetchone(), (1,))
+        self.assertEqual(sent(), ["a"])
+
+    def test_zz_a_task_is_left(self):
+        note.delay("left")
+
+
+class WithoutDatabase(SimpleTestCase):
+    def test_send(self):
+        note.apply_async(["nowhere"], queue="other")
