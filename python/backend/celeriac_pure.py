@@ -14,6 +14,7 @@ DOCUMENTS = ("LICENSE-APACHE", "LICENSE-MIT", "python/description.md")
 SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
 #: The modules of the full package that its folders in this wheel use, and those that importing it installs.
 MODULES = (
+    "broadcasts.py",
     "celerys_worker.py",
     "compat/__init__.py",
     "compat/imports.py",

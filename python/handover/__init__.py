@@ -3,6 +3,7 @@
 The build adds the modules that are missing here from the full package.
 """
 
+from .broadcasts import install as _declare_broadcasts
 from .celerys_worker import install as _await_coroutines
 from .django_tests import install as _follow_tests
 from .kept_revokes import install as _keep_revokes
@@ -14,6 +15,7 @@ __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover
 
 _add_postgres()
 _await_coroutines()
+_declare_broadcasts()
 _follow_tests()
 _keep_revokes()
 _keep_secrets()

@@ -68,9 +68,21 @@ class Calls(Deliveries):
 
     def test_no_end_that_the_task_sees_leaves_anything_to_continue(self):
         for self.end, self.value in (OSError, 0), (Ignore, 0), (Reject, 0), (None, object()), (None, 0):
+            self.id = str(uuid4())
             with mock.patch.object(Store, "remove", side_effect=OSError):
                 self.deliver()
             self.assertFalse(self.continues(redelivered=True))
+
+    def test_a_task_that_is_redelivered_after_its_success_does_not_start_over(self):
+        for self.id, runs in (str(uuid4()), 1), ("nightly", 2):
+            self.notes.clear()
+            self.assertEqual([self.deliver(), self.deliver(redelivered=True)], ["SUCCESS"] * 2)
+            self.assertEqual(self.notes, ["first"] * runs)
+
+    def test_checkpoints_outlast_results(self):
+        with mock.patch.object(CacheBackend, "expire") as expire:
+            self.deliver("handover")
+        expire.assert_called_with(f"celery-task-meta-{self.id}.checkpoint".encode(), 28 * 24 * 3600)
 
     def test_an_option_on_success_does_not_prevent_the_removal(self):
         self.task(self.export.run, on_success=lambda *_: self.notes.append("hook"))

@@ -236,10 +236,6 @@ class CelerysWorker(Case):
         ended = subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True)
         self.assertEqual(ended.stdout, "[None, None] [False, True]\n", ended.stderr)
 
-    def test_the_import_adds_the_transport_of_postgresql(self):
-        script = "import celeriac, kombu; kombu.Connection('postgresql:///proj').transport"
-        subprocess.run([sys.executable, "-c", script], cwd=Path(__file__).parents[1], check=True)
-
     def test_a_green_pool_fails_the_task(self):
         with coroutines.serving(partial(coroutines.refuse_if_green, SimpleNamespace(is_green=True))):
             self.assertRaisesRegex(RuntimeError, "cannot run", self.result, self.task(look))

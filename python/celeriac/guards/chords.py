@@ -5,7 +5,8 @@ the part stands in for one that still runs. Beside the last part, it reads the r
 Celery 5.7 has no such fault, but never calls the body if a part returns while the claim of its killed run lasts.
 
 A store with a counter would reach its end too early, when a worker returns after another has failed its task. That of
-django-celery-results does so with any part that is delivered twice, and then never calls the body.
+django-celery-results does so with any part that is delivered twice, and then never calls the body. It also deletes its
+counter before it sends the body, so a kill in between loses the chord.
 """
 
 from __future__ import annotations
@@ -50,8 +51,8 @@ def install(backend: Any) -> None:
         for name, position in (("mark_as_done", 2), ("mark_as_failure", 3)):
             guard_counter(type(backend), name, position)
         django = sys.modules.get("django_celery_results.backends.database")
-        if django and isinstance(backend, django.DatabaseBackend) and hasattr(django, "ChordCounter"):
-            guard_django(django.DatabaseBackend, django.ChordCounter)
+        if django and isinstance(backend, django.DatabaseBackend) and hasattr(django, "trigger_callback"):
+            guard_django(django)
 
 
 def follow(rules: Policy) -> None:
@@ -65,8 +66,7 @@ def guard_claims(cls: type) -> None:
 
     def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
         # The main process counts a killed part, and must not wait.
-        is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
-        is_back = waits_for_claims and (request.delivery_info or {}).get("redelivered") and not is_killed
+        is_back = waits_for_claims and has_returned(request, result)
         end = ending.current()
         if not (request.id and request.group):
             return None
@@ -78,6 +78,12 @@ def guard_claims(cls: type) -> None:
         return original(self, request, state, result, *args, **kwargs)
 
     original = replace_once(cls, on_chord_part_return)
+
+
+def has_returned(request: Any, result: Any) -> bool:
+    """Whether the part has run again, and has not been killed."""
+    is_killed = isinstance(result, (WorkerLostError, TimeLimitExceeded))
+    return bool((request.delivery_info or {}).get("redelivered")) and not is_killed
 
 
 def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes) -> Any:
@@ -131,22 +137,38 @@ def is_lost(backend: Any, task_id: str) -> bool:
         return False
 
 
-def guard_django(cls: type, model: Any) -> None:
+def guard_django(module: Any) -> None:
+    """A counter at zero means that the last part is sending the body, or has died while it did."""
     from django.db import router, transaction
 
-    def on_chord_part_return(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
-        if not counts_once:
-            return original(self, request, *args, **kwargs)
+    model = module.ChordCounter
+
+    def on_chord_part_return(self: Any, request: Any, state: str, result: Any, **kwargs: Any) -> Any:
+        if not (counts_once and request.id and request.group):
+            return original(self, request, state, result, **kwargs)
         with transaction.atomic(using=router.db_for_write(model)):
-            counter = model.objects.select_for_update().filter(group_id=request.group).first() if request.id else None
-            if counter is not None:
+            counter = model.objects.select_for_update().filter(group_id=request.group).first()
+            was_claimed = counter is not None and counter.count <= 0
+            if counter is not None and not was_claimed:
                 members = counter.group_result(app=self.app) if counter.count == 1 else ()
                 counter.count = counter.count - 1 or sum(not member.ready() for member in members)
-                if counter.count:
-                    return counter.save(update_fields=["count"])
-        return original(self, request, *args, **kwargs)
+                counter.save(update_fields=["count"])
+        if counter is None:
+            return original(self, request, state, result, **kwargs)
+        end = ending.current()
+        if counter.count > 0 or (was_claimed and not (has_returned(request, result) or (end and end.is_repeated))):
+            return None
+        if was_claimed:
+            mark_body(request, self.app)
+        body = maybe_signature(request.chord, app=self.app)
+        module.trigger_callback(app=self.app, callback=body, group_result=counter.group_result(app=self.app))
+        if end:
+            end.confirm()
+        with suppress(Exception):  # an error would have the body sent again
+            counter.delete()
+        return None
 
-    original = replace_once(cls, on_chord_part_return)
+    original = replace_once(module.DatabaseBackend, on_chord_part_return)
 
 
 def guard_redis(cls: type) -> None:

@@ -5,6 +5,7 @@ the contract with the Rust transport, `crates/postgres`.
 
 Each module uses only those that follow it:
 
+    move                            the command that moves tasks between brokers
     transactions                    sends in the caller's transaction
     transport, channel, revoking    what kombu and `kept_revokes.py` call
     broker                          what the connections of a process share

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import monotonic
+from typing import Any
 
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.utils.log import get_logger
@@ -40,6 +41,13 @@ class Saver:
         self.is_closed = False
         #: Whether the checkpoints have expired or been replaced while the task waited in its queue.
         self.has_lost_record = False
+
+    def earlier_success(self) -> dict[str, Any] | None:
+        """That of a run whose acknowledgement was lost. An id that is not random may have been an earlier call's."""
+        if self.message.is_redelivered and is_random(self.message.id):
+            with self.tolerating("read"):
+                return self.store.success(self.message.id)
+        return None
 
     def load(self, while_waiting: Callable[[], None]) -> Record:
         """The record to begin with. Only a task with earlier runs waits for a store that fails."""

@@ -18,6 +18,8 @@ SUFFIX, STATE = ".checkpoint", "CHECKPOINT"
 FIELDS = {"call": str, "key": str, "handovers": int, "message": list, "steps": dict, "cursors": dict, "loops": dict}
 #: Cosmos DB's backend only creates documents. Consul's silently fails to take a key from the session of the last write.
 WRITE_ONCE = {"CosmosDBSQLBackend", "ConsulBackend"}
+#: The least seconds for which a call's checkpoints wait for its next run. Memcached takes at most 30 days.
+LIFETIME = 28 * 24 * 3600
 SQLITE_IN_MEMORY = re.compile(r"sqlite(\+\w+)?://(/?(\?|$)|/(file:)?:memory:|.*[?&]mode=memory)")
 
 
@@ -114,6 +116,18 @@ class Store:
             self.remove(task_id)
         # Without a request, Celery adds all tasks that the current one has sent.
         self.backend.store_result(task_id + SUFFIX, record, states.SUCCESS if is_final else STATE, request=Context())
+        if not is_final and hasattr(self.backend, "expire") and 0 < (self.backend.expires or 0) < LIFETIME:
+            try:
+                self.backend.expire(self.backend.get_key_for_task(task_id + SUFFIX), LIFETIME)
+            except SoftTimeLimitExceeded:
+                raise
+            except Exception:  # the checkpoint is stored, with the lifetime of a result
+                pass
+
+    def success(self, task_id: str) -> dict[str, Any] | None:
+        """The stored success of a call that has no checkpoints left. With any, the task itself may have stored it."""
+        meta: dict[str, Any] = self.backend.get_task_meta(task_id, cache=False)
+        return meta if meta["status"] == states.SUCCESS and not self.read(task_id)[0] else None
 
     def remove(self, task_id: str) -> None:
         if can_forget(self.backend):

@@ -16,6 +16,7 @@ from celery.exceptions import ImproperlyConfigured
 from celery.utils.saferepr import saferepr
 from kombu.exceptions import EncodeError
 
+from ..compat.own_settings import own_flag
 from .message import with_token
 from .observers import hide_handovers
 from .run import CheckpointError, Run
@@ -54,7 +55,10 @@ class Resumable:
             return EAGER.get(perform_eagerly)(self, call)
         if reason := why_not_resumable(self):
             raise CheckpointError(reason)
-        return perform_stored(run_on_worker(self), call)
+        run = run_on_worker(self)
+        if own_flag(self.app, "celeriac_skip_repeats", True) and (stored := run.saver.earlier_success()):
+            return stored["result"]  # the tracer still sends what follows, which may have been lost
+        return perform_stored(run, call)
 
     def retry(self, args: Any = None, kwargs: Any = None, *more: Any, **options: Any) -> Any:
         request, inner = self.request, super().retry  # type: ignore[misc]

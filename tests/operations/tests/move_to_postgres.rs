@@ -1,4 +1,4 @@
-//! Follows `docs/guides/move-to-postgresql.md` under load, there and back. Its commands and its script come from that page.
+//! Follows `docs/guides/move-to-postgresql.md` under load, there and back. Its commands come from that page.
 
 use std::process::Command;
 
@@ -45,7 +45,6 @@ impl Move {
     fn new(project: Project, settings: &str, program: Program, pause: &str) -> Self {
         let package = workspace_root().join("python").display().to_string();
         let project = project.with("SETTINGS", settings).with("PAUSE", pause).with("PYTHONPATH", package);
-        project.dir.write("move.py", block("# move.py"));
         Move { project, database: postgres().fresh_database(), program }
     }
 
@@ -105,7 +104,7 @@ impl Move {
         if old.url.starts_with("postgres") {
             postgres().sql(&self.database, block("UPDATE"));
         }
-        run("python move.py");
+        run("celeriac.postgres.move");
         run("limits return");
     }
 

@@ -34,7 +34,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "answers.py" "application.py" "bootstrap.py" "celerys_limits.py" "child.py" "jobs.py"
     "kept_revokes.py" "limits.py" "logs.py" "lost.py"
-    "celerys_worker.py" "django_tests.py"
+    "broadcasts.py" "celerys_worker.py" "django_tests.py"
     "options.py" "plain.py" "process.py" "pytest_plugin.py" "request.py" "spawn.py" "statedb.py" "tracebacks.py" "versions.py" "wire.py"
     "aio/__init__.py" "aio/polling.py" "aio/replies.py" "aio/results.py" "aio/sending.py" "aio/subscriptions.py"
     "aio/threads.py" "aio/waiting.py" "aio/watcher.py"
@@ -78,7 +78,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "postgres/__init__.py" "postgres/address.py" "postgres/broker.py" "postgres/channel.py" "postgres/deliveries.py"
     "postgres/errors.py" "postgres/link.py" "postgres/owner.py" "postgres/pace.py" "postgres/poller.py"
     "postgres/primary.py" "postgres/priorities.py" "postgres/revocation.py" "postgres/revoking.py" "postgres/row.py" "postgres/schema.py" "postgres/server.py"
-    "postgres/topology.py" "postgres/transport.py" "postgres/waiting.py"
+    "postgres/move.py" "postgres/topology.py" "postgres/transport.py" "postgres/waiting.py"
     "postgres/commits.py" "postgres/transactions/__init__.py" "postgres/transactions/async_callers.py"
     "postgres/transactions/call.py" "postgres/transactions/callbacks.py" "postgres/transactions/callers.py"
     "postgres/transactions/destination.py"

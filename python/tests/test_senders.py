@@ -1,0 +1,53 @@
+"""What a process gets by importing the package, and a chord of django-celery-results."""
+
+import unittest
+from types import SimpleNamespace
+from unittest import mock
+
+import celeriac  # noqa: F401
+import django.conf
+from celeriac.guards import chords
+from celery import Celery
+from django.core.management import call_command
+from kombu import Connection, Exchange, Queue
+from kombu.common import Broadcast
+
+from tests.deliveries import in_own_process
+
+
+class Imported(unittest.TestCase):
+    def test_kombu_knows_postgresql(self):
+        self.assertEqual(Connection("postgresql:///proj").transport.driver_type, "postgresql")
+
+    def test_a_broadcast_declares_its_exchange_only_on_redis(self):
+        for broker, expected in ("redis://", [Exchange("all", "fanout")]), ("amqp://", None):
+            router = Celery(broker=broker, set_as_current=False, fixups=[]).amqp.Router(
+                {"all": Broadcast("all"), "one": Queue("one")}
+            )
+            declared = [router.route({"queue": name}, "task").get("declare") for name in ("all", "one")]
+            self.assertEqual(declared, [expected, None])
+
+
+@in_own_process
+class DjangoChords(unittest.TestCase):
+    def test_the_last_part_sends_the_body_when_it_returns_after_a_kill(self):
+        database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
+        django.conf.settings.configure(DATABASES={"default": database}, INSTALLED_APPS=["django_celery_results"])
+        django.setup()
+        call_command("migrate", verbosity=0)
+        app = Celery(broker="memory://", backend="django-db", fixups=[])
+        chords.install(backend := app.backend)
+        chords.counts_once = True
+
+        def end(redelivered):
+            info = {"redelivered": redelivered}
+            request = SimpleNamespace(id="part", group="group", chord=app.signature("body"), delivery_info=info)
+            backend.on_chord_part_return(request, "SUCCESS", 1)
+
+        backend.apply_chord(("group", [app.AsyncResult("part")]), app.signature("body"))
+        backend.store_result("part", 1, "SUCCESS")
+        with mock.patch.object(app, "send_task", side_effect=[SystemExit, None]) as send:
+            self.assertRaises(SystemExit, end, redelivered=False)
+            for redelivered, sends in (False, 1), (True, 2), (True, 2):
+                end(redelivered)
+                self.assertEqual(send.call_count, sends)
