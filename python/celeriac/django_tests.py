@@ -11,11 +11,11 @@ import re
 import sys
 from collections.abc import Callable
 from functools import wraps
-from importlib import import_module
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from .compat import imports
+from .postgres.transactions.in_tests import Followed, is_of_django
 
 MEMORY = "memory://"
 SQLITE = re.compile(r"sqla(?:lchemy)?\+sqlite(?:\+\w+)?:///([^?]+)", re.IGNORECASE)
@@ -37,7 +37,7 @@ def change_django(_: Any) -> None:
     for alias, database in settings.DATABASES.items() if settings.configured else ():
         name = str(database.get("NAME"))
         # A test may be the first to import the app.
-        _real_names[alias] = name.removeprefix("test_") if is_running() else name
+        _real_names[alias] = name.removeprefix("test_") if is_of_django() else name
     original = BaseDatabaseWrapper.__init__
 
     @wraps(original)
@@ -92,14 +92,8 @@ def renewed(original: Any, cache: str, app_of: Callable[[Any], Any]) -> property
     return property(pool)
 
 
-class Followed(str):
-    """A URL that stands for the app's own."""
-
-    __slots__ = ()
-
-
 def followed(url: Any) -> Any:
-    if not is_running() or not isinstance(url, str) or type(url) is Followed:
+    if not is_of_django() or not isinstance(url, str) or type(url) is Followed:
         return url
     from django.db import connections
 
@@ -108,17 +102,17 @@ def followed(url: Any) -> Any:
         return Followed(MEMORY) if os.path.realpath(path[1]) in map(os.path.realpath, names) else url
     if not POSTGRES.match(url):
         return url
-    # The broker's transactions use this module.
-    address = import_module(".postgres.address", __package__)
+    from .postgres.address import DEFAULTS, read_url
+
     try:
-        given = address.read_url(url)
+        given = read_url(url)
     except ValueError:  # the transport reports it
         return url
     # The hosts may differ, as a pooler's does from its server's. A wrong match only keeps a task within the tests.
     name = given.get("dbname") or os.environ.get("PGDATABASE") or given.get("user")
     databases = [each for each in connections.all() if each.vendor == "postgresql" and real_name(each) == name]
     if replaced := next(filter(is_replaced, databases), None):
-        own = {option: given[option] for option in address.DEFAULTS if option in given}
+        own = {option: given[option] for option in DEFAULTS if option in given}
         return Followed(f"postgresql://?{urlencode({**parameters_of(replaced.settings_dict), **own}, quote_via=quote)}")
     return Followed(MEMORY) if databases else url
 
@@ -129,17 +123,6 @@ def parameters_of(database: dict[str, Any]) -> dict[str, str]:
     options = {name: value for name, value in database["OPTIONS"].items() if name != "assume_role"}
     texts = {name: value for name, value in options.items() if isinstance(value, (str, os.PathLike))}
     return {**texts, **{name: database[key] for name, key in names.items() if database[key]}}
-
-
-def is_running() -> bool:
-    """Django's test runner and pytest-django set that state."""
-    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
-
-
-def has_broker(app: Any) -> bool:
-    """Whether the broker is in a test database."""
-    url = app.conf.broker_write_url
-    return type(url) is Followed and url != MEMORY
 
 
 def real_name(connection: Any) -> str:

@@ -45,7 +45,10 @@ class Loan:
         before, lent = [], []
         for local, values in self.tables:
             if shown := values.copy():
-                own = thread_locals.values_of(local)
+                try:
+                    own = thread_locals.values_of(local)
+                except Exception:  # the `__init__` of a subclass, which the app's own access meets too
+                    continue
                 for name, value in shown.items():
                     before.append((own, name, own.get(name, ABSENT)))
                     if is_bound_to_thread(value):  # the borrower opens one for the tenant that it sees

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from typing import Any
 from weakref import WeakKeyDictionary
-
-from ... import django_tests
 
 Action = Callable[[], Any]
 
@@ -14,11 +13,24 @@ Action = Callable[[], Any]
 pendings: WeakKeyDictionary[Any, Pending] = WeakKeyDictionary()
 
 
+class Followed(str):
+    """The URL that stands for the app's own in Django's tests (`django_tests.py`)."""
+
+    __slots__ = ()
+
+
+def is_of_django() -> bool:
+    """Django's test runner and pytest-django set that state. They move the models to another database."""
+    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+
+
 def is_test(app: Any, connection: Any = None) -> bool:
     """Django's tests have a broker in their database, if the app has. But a `TestCase` never commits its connection."""
-    if django_tests.is_running():
+    if is_of_django():
         blocks = getattr(connection, "atomic_blocks", ())
-        if not django_tests.has_broker(app) or any(getattr(each, "_from_testcase", False) for each in blocks):
+        if type(app.conf.broker_write_url) is not Followed or any(
+            getattr(each, "_from_testcase", False) for each in blocks
+        ):
             return True
     return bool(app.conf.task_always_eager or app.pool.connection.transport.driver_type == "memory")
 
