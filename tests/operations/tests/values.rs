@@ -149,7 +149,7 @@ for argument in (-3, "text"):
     task_id = uuid.uuid4()
     with app.producer_or_acquire() as producer:
         app.amqp.send_task_message(producer, "abs", app.amqp.as_task_v2(task_id, "abs", [argument]))
-    print(app.AsyncResult(task_id.hex).get(100, propagate=False))
+    print(app.AsyncResult(str(task_id)).get(100, propagate=False))
 "#;
     assert_eq!(project.python(script), "3\nbad operand type for abs(): 'str'");
 }

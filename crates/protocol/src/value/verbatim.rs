@@ -50,8 +50,11 @@ impl Value {
     #[doc(hidden)]
     pub fn to_name(&self) -> Option<String> {
         match self {
+            // Python's `str` has hyphens, and results are stored under it.
+            Value::Uuid(hex) => {
+                Some(uuid::Uuid::try_parse(hex).map_or_else(|_| hex.clone(), |id| id.to_string()))
+            }
             Value::String(text)
-            | Value::Uuid(text)
             | Value::BigInt(text)
             | Value::Decimal(text)
             | Value::DateTime(text)
