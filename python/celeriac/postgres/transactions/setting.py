@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import sys
 from functools import partial, wraps
-from logging import getLogger
 from time import monotonic
 from typing import Any
 
@@ -61,6 +60,8 @@ def applies(app: Any) -> bool:
 
 def join_if_possible(task: Any, send: Any) -> bool:
     """Whatever has gone wrong here, Celery's method meets it again after the commit, and raises it there."""
+    from logging import getLogger
+
     from celery.exceptions import SoftTimeLimitExceeded
     from django.db import Error
 
