@@ -58,7 +58,7 @@ class Broker:
     def queues(self, name: str) -> list[dict[str, Any]]:
         """The queues of tasks, and `dead`."""
         found = self.ask("GET", f"queues/{name}")
-        hidden = ("celeryev", "pidbox", "reply", "celery_delayed", "celeriac.recovery.")
+        hidden = ("celeryev", "pidbox", "reply", "celery_delayed", "celeriac.recovery.", ".revokes.")
         return [queue for queue in found if not any(word in queue["name"] for word in hidden)]
 
     def ask(self, method: str, path: str, body: Any = None) -> Any:

@@ -1,13 +1,12 @@
-"""Stores the revokes that this process sends, if its app sets `celeriac_keep_revokes` or its broker is PostgreSQL.
+"""Stores the revokes and the pauses of queues that this process sends, for workers that start later.
 
 `crates/worker/src/control/kept.rs` describes the store. Importing the package installs this, before or after Celery.
 """
 
 from __future__ import annotations
 
-import sys
 import time
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import wraps
 from typing import Any
 
@@ -15,6 +14,7 @@ from .compat import imports
 from .compat.own_settings import own_flag
 
 REVOKING = ("revoke", "terminate", "revoke_by_stamped_headers")
+KEPT = (*REVOKING, "pause_queue", "resume_queue")
 #: A worker keeps its own keys under the first of these that it may use (`crates/redis/src/namespace.rs`).
 NAMESPACES = ("celeriac.", "_kombu.binding_celeriac.", "_kombu.binding._celeriac.")
 #: Its first write lets it run on a full Redis. `crates/redis/src/lua/notes.lua` has the same limit.
@@ -41,13 +41,13 @@ def change_control(module: Any) -> None:
     @wraps(original)
     def broadcast(control: Any, command: Any, *args: Any, **options: Any) -> Any:
         # A starting worker listens before it reads, so in this order it gets the revoke in one of the two ways.
-        if command in REVOKING:
+        if command in KEPT:
             try:
                 keep(control, command, *args, **options)
             except Exception as error:
                 from logging import getLogger
 
-                getLogger("celery.app.control").warning("Only running workers get this revoke: %r", error)
+                getLogger("celery.app.control").warning("Only running workers get this %s: %r", command, error)
         return original(control, command, *args, **options)
 
     module.Control.broadcast = broadcast
@@ -65,9 +65,7 @@ def keep(
     """The parameters are those of `Control.broadcast`, whose further options are arguments too."""
     app = control.app
     is_set = own_flag(app, "celeriac_keep_revokes", False)
-    if not is_set and not has_rows(app, connection):
-        return
-    named = {name: options[name] for name in ("task_id", "headers") if name in options}
+    named = {name: options[name] for name in ("task_id", "headers", "queue") if name in options}
     request = {
         "method": command,
         "arguments": {**(arguments or {}), **named},
@@ -77,19 +75,15 @@ def keep(
     name, serializer = f"revokes.{control.mailbox.namespace}", control.mailbox.serializer
     with app.connection_or_acquire(connection) as used:
         if used.transport.driver_type == "redis":
-            leave_note(used.default_channel, name, text_of(request, serializer))
-        elif used.transport.driver_type == "amqp":
+            # The broadcast reports a broker that is away, and only an app that has asked needs to hear of a refusal.
+            with nullcontext() if is_set else suppress(Exception):
+                leave_note(used.default_channel, name, text_of(request, serializer), is_set)
+        elif used.transport.driver_type == "amqp" and is_set:
             send_copy(used, f"celeriac.{name}", request, serializer)
         elif used.transport.driver_type == "postgresql":
             from .postgres import revoking
 
-            revoking.store(used, request, (name, text_of(request, serializer)) if is_set else None)
-
-
-def has_rows(app: Any, connection: Any) -> bool:
-    """Whether the broker has revokes as rows, which need no option."""
-    is_known = f"{__package__}.postgres" in sys.modules
-    return is_known and (connection or app.pool.connection).transport.driver_type == "postgresql"
+            revoking.store(used, request, (name, text_of(request, serializer)), is_set)
 
 
 def send_copy(connection: Any, queue: str, request: dict[str, Any], serializer: str) -> None:
@@ -110,15 +104,16 @@ def text_of(request: dict[str, Any], serializer: str) -> str:
     return f"{content_type}\n{encoding}\n\n{b64encode(data).decode()}"
 
 
-def leave_note(channel: Any, name: str, text: str) -> None:
-    """Leaves it where workers read, or where they would with this user."""
+def leave_note(channel: Any, name: str, text: str, always: bool) -> None:
+    """Leaves it where workers read. With `always`, it otherwise leaves it where they would with this user."""
     from redis.exceptions import NoPermissionError
 
     keys = [f"{channel.global_keyprefix}{namespace}ledger.{name}.notes" for namespace in NAMESPACES]
     with channel.conn_or_acquire() as client:
-        for action in ("join", "add"):
+        for action in ("join", "add") if always else ("join",):
             for key in keys:
                 with suppress(NoPermissionError):
                     if client.eval(ADD_NOTE, 1, key, int(time.time() * 1000), text, action):
                         return
-    raise PermissionError(f"this user of Redis may not write {keys[0]} by a script")
+    if always:
+        raise PermissionError(f"this user of Redis may not write {keys[0]} by a script")

@@ -105,6 +105,17 @@ impl Connection for AmqpConnection {
         io::run(async move { delayed::declare_delayed(&inner.channels, kind, &queues).await }).await
     }
 
+    async fn bind_exchange(&self, from: &str, to: &str) -> Result<(), Error> {
+        let (inner, from, to) = (self.0.clone(), from.to_owned(), to.to_owned());
+        io::run(async move {
+            let channel = inner.channels.take().await?;
+            channel.bind_exchange(&from, &to, "").await?;
+            inner.channels.keep(channel);
+            Ok(())
+        })
+        .await
+    }
+
     async fn unbind_delayed(&self, bindings: &[Binding]) -> Result<(), Error> {
         let (inner, bindings) = (self.0.clone(), bindings.to_vec());
         io::run(async move { delayed::unbind_delayed(&inner.channels, &bindings).await }).await

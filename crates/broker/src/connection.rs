@@ -79,6 +79,15 @@ pub trait Connection: Send + Sync {
         Err(Error::Unsupported { transport: "broker's", what: "hold messages until their time" })
     }
 
+    /// Lets the exchange `to` get all messages of the fanout `from`.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`], which is the default; those of [`declare`](Connection::declare).
+    #[doc(hidden)]
+    async fn bind_exchange(&self, _from: &str, _to: &str) -> Result<(), Error> {
+        Err(Error::Unsupported { transport: "broker's", what: "bind exchanges to each other" })
+    }
+
     /// Stops delayed messages with the keys of these bindings from reaching their exchanges. It follows
     /// [`declare_delayed`](Connection::declare_delayed). The default does nothing.
     ///

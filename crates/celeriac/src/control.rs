@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_protocol::Map;
-use celeriac_protocol::control::commands::find;
+use celeriac_protocol::control::commands::{find, is_kept};
 
 pub use self::commands::AddConsumer;
 pub use self::inspect::Inspect;
@@ -139,7 +139,8 @@ impl Control {
         arguments: Map,
         heard: impl FnMut(&Reply) + Send,
     ) -> Result<Vec<Reply>, ControlError> {
-        if find(method).is_some_and(|command| command.own) {
+        // A pause is also for the workers that start later.
+        if find(method).is_some_and(|command| command.own) && !is_kept(method) {
             let destination = self.celeriac_workers().await?;
             if destination.is_empty() {
                 return Ok(Vec::new());

@@ -153,9 +153,10 @@ fn from_node(arguments: &Map) -> Result<&str, MingleError> {
     from.as_str().ok_or_else(|| wrong("from_node", "str", from))
 }
 
-/// All ids with the same timestamp. It must be a float, because a Python peer raises at an integer.
+/// The recent ids, since a peer takes each for new. Their timestamp must be a float, because a Python peer raises at an
+/// integer.
 fn stamped(revoked: &Revoked, stamp: f64) -> Value {
-    revoked.iter().map(|(id, _)| (id.to_owned(), Value::Float(stamp))).collect::<Map>().into()
+    revoked.recent().map(|id| (id.to_owned(), Value::Float(stamp))).collect::<Map>().into()
 }
 
 fn on_clock_event(clock: &LamportClock, theirs: Option<&Value>) -> Result<(), MingleError> {

@@ -1,7 +1,10 @@
 //! The ids of revoked tasks that a worker keeps.
 
 use std::collections::{BTreeSet, HashMap};
+use std::fmt;
 use std::sync::Arc;
+
+use uuid::{Uuid, Variant, Version};
 
 /// The maximum number of revoked ids that a worker keeps (`REVOKES_MAX` in `celery/worker/state.py`).
 pub const REVOKES_MAX: usize = 50_000;
@@ -9,6 +12,14 @@ pub const REVOKES_MAX: usize = 50_000;
 pub const REVOKE_EXPIRES: f64 = 10_800.0;
 /// The maximum length of an id in bytes. Celery's are UUIDs of 36.
 const MAX_ID: usize = 1024;
+
+/// Whether an id is a UUID with random bits. Unlike a name such as `nightly`, it stands for one call.
+pub fn is_random_id(id: &str) -> bool {
+    Uuid::try_parse(id).is_ok_and(|uuid| {
+        uuid.get_variant() == Variant::RFC4122
+            && matches!(uuid.get_version(), Some(Version::Random | Version::SortRand))
+    })
+}
 
 /// The ids of revoked tasks, each with the time when it was revoked by our own wall clock.
 ///
@@ -21,6 +32,19 @@ pub struct Revoked {
     stamps: HashMap<Arc<str>, Stamp>,
     by_age: BTreeSet<(Stamp, Arc<str>)>,
     changes: u64,
+    keeps_random_ids: bool,
+    /// All ids before this time have been found to outlast their expiry.
+    horizon: Stamp,
+    on_leave: Option<OnLeave>,
+}
+
+#[derive(Clone)]
+struct OnLeave(Arc<dyn Fn(&str) + Send + Sync>);
+
+impl fmt::Debug for OnLeave {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("OnLeave")
+    }
 }
 
 /// A time in seconds. The bits of floats that are finite and not negative have the same order as the floats.
@@ -48,7 +72,31 @@ impl Default for Revoked {
 impl Revoked {
     /// An empty set that keeps at most `limit` ids, for `expires` seconds each.
     pub fn new(limit: usize, expires: f64) -> Self {
-        Revoked { limit, expires, stamps: HashMap::new(), by_age: BTreeSet::new(), changes: 0 }
+        Revoked {
+            limit,
+            expires,
+            stamps: HashMap::new(),
+            by_age: BTreeSet::new(),
+            changes: 0,
+            keeps_random_ids: false,
+            horizon: Stamp(0),
+            on_leave: None,
+        }
+    }
+
+    /// From now on, [random ids](is_random_id) do not expire. They leave only to make room.
+    pub fn keep_random_ids(&mut self) {
+        self.keeps_random_ids = true;
+    }
+
+    /// Calls `tell` with each id that expires or makes room.
+    pub fn on_leave(&mut self, tell: impl Fn(&str) + Send + Sync + 'static) {
+        self.on_leave = Some(OnLeave(Arc::new(tell)));
+    }
+
+    /// Whether the revoke of this id still holds after so many seconds.
+    pub fn lasts(&self, id: &str, age: f64) -> bool {
+        age < self.expires || self.never_expires(id)
     }
 
     /// Adds an id that is revoked now, in seconds since 1970. Returns whether it was added.
@@ -63,7 +111,7 @@ impl Revoked {
     /// Like [`add`](Revoked::add), for an id that was revoked `age` seconds ago. An id that has expired is
     /// refused, as is an invalid age.
     pub fn add_aged(&mut self, id: &str, age: f64, now: f64) -> bool {
-        (0.0..self.expires).contains(&age) && self.insert(id, now - age, now)
+        age >= 0.0 && self.lasts(id, age) && self.insert(id, now - age, now)
     }
 
     /// Revokes an id now. A known id gets the new time.
@@ -113,9 +161,16 @@ impl Revoked {
 
     /// Removes expired ids.
     pub fn purge(&mut self, now: f64) {
-        while self.by_age.first().is_some_and(|(stamp, _)| stamp.seconds() + self.expires <= now) {
-            self.pop();
-        }
+        let Some(end) = Stamp::new(now - self.expires) else { return };
+        let old = self.since(self.horizon).take_while(|(stamp, _)| *stamp <= end);
+        let expired: Vec<_> = old.map(|(_, id)| id).filter(|id| !self.never_expires(id)).cloned().collect();
+        expired.iter().for_each(|id| self.let_go(id));
+        self.horizon = self.horizon.max(end);
+    }
+
+    /// The ids without those that had outlasted their expiry at the last purge, oldest first.
+    pub fn recent(&self) -> impl Iterator<Item = &str> {
+        self.since(self.horizon).map(|(_, id)| &**id)
     }
 
     /// The ids and their times, oldest first.
@@ -136,16 +191,25 @@ impl Revoked {
         self.stamps.insert(entry.1.clone(), stamp);
         self.by_age.insert(entry);
         self.changes += 1;
-        if self.len() > self.limit {
-            self.pop();
+        if !self.never_expires(id) {
+            self.horizon = self.horizon.min(stamp);
+        }
+        if let Some((_, oldest)) = self.by_age.first().filter(|_| self.len() > self.limit).cloned() {
+            self.let_go(&oldest);
         }
         true
     }
 
-    fn pop(&mut self) {
-        if let Some((_, id)) = self.by_age.pop_first() {
-            self.stamps.remove(&id);
-            self.changes += 1;
-        }
+    fn never_expires(&self, id: &str) -> bool {
+        self.keeps_random_ids && is_random_id(id)
+    }
+
+    fn since(&self, start: Stamp) -> impl Iterator<Item = &(Stamp, Arc<str>)> {
+        self.by_age.range((start, Arc::default())..)
+    }
+
+    fn let_go(&mut self, id: &str) {
+        self.on_leave.iter().for_each(|OnLeave(tell)| tell(id));
+        self.remove(id);
     }
 }

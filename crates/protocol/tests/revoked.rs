@@ -103,3 +103,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn random_ids_leave_only_to_make_room_and_are_no_longer_recent() {
+    let random = |number: u8| format!("5f0c9a1e-7b3d-4c62-9e48-{number:012}");
+    let derived = "5f0c9a1e-7b3d-5c62-9e48-000000000000";
+    let (mut revoked, (left, leavers)) = (Revoked::new(3, 100.0), std::sync::mpsc::channel());
+    revoked.keep_random_ids();
+    revoked.on_leave(move |id| left.send(id.to_owned()).unwrap());
+    assert!(
+        revoked.add(&random(1), 1000.0) && revoked.add("nightly", 1001.0) && revoked.add(derived, 1002.0)
+    );
+    assert!(revoked.add(&random(2), 5000.0));
+    assert_eq!(Vec::from_iter(leavers.try_iter()), ["nightly", derived]);
+    assert!(revoked.add_aged(&random(3), 3000.0, 5000.0) && !revoked.add_aged("nightly", 3000.0, 5000.0));
+    assert_eq!((revoked.len(), Vec::from_iter(revoked.recent())), (3, vec![&*random(2)]));
+    assert!(revoked.add("nightly", 5001.0));
+    assert_eq!(Vec::from_iter(leavers.try_iter()), [random(1)]);
+}

@@ -98,7 +98,7 @@ impl Monitor {
             (Probe::Live, Some(_)) => self.pool_check.verdict(),
             (Probe::Ready, None) => Err("shutting down".to_owned()),
             (Probe::Ready, Some(consumer)) => match consumer.lifecycle.state() {
-                _ if consumer.queues.lock().is_empty() => Err("no queue is consumed".to_owned()),
+                _ if consumer.queues.count() == 0 => Err("no queue is consumed".to_owned()),
                 _ if consumer.pool.backend.has_outage() => Err("the result store is unreachable".to_owned()),
                 _ if consumer.pool.outbox.writes.waiting().total() > 0 => {
                     Err("messages wait for the broker".to_owned())

@@ -21,5 +21,5 @@ mod step;
 pub use self::cluster::Cluster;
 pub(crate) use self::cluster::{ClusterMailbox, ELECTIONS, Election, Membership, random_node};
 pub use self::consumer::Consumer;
-pub(crate) use self::queues::{Change, ConsumedQueues};
+pub(crate) use self::queues::{Change, ConsumedQueues, note_pause};
 pub use self::step::{Include, Step};

@@ -15,8 +15,8 @@ from .revocation import id_key, stamp_keys
 LIFETIME = 10800
 
 
-def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str] | None) -> None:
-    """The note is a ledger and a text, for `celeriac_keep_revokes`."""
+def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str], always: bool) -> None:
+    """The note is a ledger and a text. Without `always`, it is left only if workers read that ledger."""
     keys = keys_of(request)
     lifetime = float(os.environ.get("CELERY_WORKER_REVOKE_EXPIRES") or LIFETIME)
 
@@ -24,9 +24,8 @@ def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str] | N
         server = connection.default_channel.broker.server
         if any(keys):
             server.call("CALL @schema@.revoke($1, $2)", list(filter(None, keys)), lifetime or float("inf"))
-        if note:
-            millis = int(time.time() * 1000)
-            server.call("CALL @schema@.leave_note($1, $2, $3, true)", note[0], note[1].encode(), millis)
+        millis = int(time.time() * 1000)
+        server.call(f"CALL @schema@.leave_note($1, $2, $3, {always})", note[0], note[1].encode(), millis)
 
     # It waits for an absent server exactly as the broadcast does.
     connection.ensure(connection.Producer(connection.default_channel), write)()
@@ -36,11 +35,11 @@ def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str] | N
 
 def keys_of(request: Mapping[str, Any]) -> list[str | None]:
     """It reads the arguments as `celery/worker/control.py` does."""
+    # A row holds for all workers.
+    if request["destination"] or request["pattern"]:
+        return []
     arguments = request["arguments"]
     if request["method"] != "revoke_by_stamped_headers":
         return [id_key(task_id) for task_id in maybe_list(arguments.get("task_id")) or ()]
-    # A worker passes an id on by mingle, but keeps a stamp to itself.
-    if request["destination"] or request["pattern"]:
-        return []
     headers = arguments.get("headers") or {}
     return stamp_keys(dict(pair.split("=")[:2] for pair in headers) if isinstance(headers, list) else headers)

@@ -47,7 +47,7 @@ def prepare(own: str, program: str) -> Callable[[], None]:
     sys.path.extend(current)
     try:
         from celery.__main__ import main
-        from celery.worker.control import inspect_command
+        from celery.worker.control import control_command, inspect_command
 
         from ..messenger.program import set_program
     except ImportError as error:
@@ -58,6 +58,9 @@ def prepare(own: str, program: str) -> Callable[[], None]:
     inspect_command(name="cluster", help="Show the leader, the watchers and the members.")(lambda _: None)
     stacks = {"variadic": "ids", "signature": "[id1 [id2 [... [idN]]]]", "help": "Show where the running tasks are."}
     inspect_command(name="stacks", **stacks)(lambda _: None)
+    inspect_command(name="pauses", help="Show which queues are paused.")(lambda _: None)
+    for name, text in (("pause_queue", "Keep all workers from consuming a queue."), ("resume_queue", "End a pause.")):
+        control_command(name=name, args=[("queue", str)], signature="<queue>", help=text)(lambda _: None)
     from celery.bin import celery
 
     celery.CLIContext = partial(create_context, celery.CLIContext, fallback)

@@ -148,6 +148,7 @@ class Clients(Case):
         control = self.app().control
         control.revoke(["a", 'b"'])
         control.terminate("c")
+        control.revoke("only there", destination=["one@test"])
         control.revoke_by_stamped_headers({"batch": ["x", 1]})
         control.revoke_by_stamped_headers({"batch": "only there"}, destination=["one@test"])
         with self.assertLogs("celery.app.control", "WARNING"):

@@ -1,4 +1,4 @@
-//! `celeriac_keep_revokes`: revokes outlast all workers.
+//! Revokes and the pauses of queues outlast all workers.
 
 use celeriac_testkit::{Process, Signal, eventually, workspace_root};
 
@@ -174,8 +174,120 @@ fn the_command_of_a_python_app_needs_no_import() {
     assert_eq!(ran(&project, "'unheard'"), ["wanted"]);
 }
 
+/// The id of a call that has been given none.
+const RANDOM: &str = "5f0c9a1e-7b3d-4c62-9e48-000000000001";
+
+fn by_default(project: Project) -> Project {
+    project.with("UNSET", "1").with("PYTHONPATH", workspace_root().join("python").display().to_string())
+}
+
+#[test]
+fn false_and_the_delivery_of_celery_keep_nothing() {
+    for (name, value) in [("CELERIAC_KEEP_REVOKES", "false"), ("CELERIAC_DELIVERY", "celery")] {
+        on_both_brokers(|project| {
+            let project = by_default(project).with(name, value);
+            let evening = worker(&project, "evening@h");
+            with_package(&project, &format!("ask('revoke', task_id='{RANDOM}')"));
+            stop(&evening);
+            assert_eq!(ran(&project, &format!("'{RANDOM}'")), [RANDOM, "wanted"]);
+        });
+    }
+}
+
+#[test]
+fn a_worker_without_the_permissions_goes_on_quietly() {
+    let mut project = by_default(Project::on_rabbitmq(APP));
+    let names = r"^(?!celeriac\.(ledger\.)?revokes).*$";
+    project.broker = project.vhost().user(names, names, names);
+    let evening = worker(&project, "evening@h");
+    project.in_app(&format!("ask('revoke', task_id='{RANDOM}'); send('{RANDOM}', 'wanted')"));
+    assert_eq!(project.wait_for_notes("work", 1), ["wanted"]);
+    let log = evening.log();
+    assert!(
+        log.contains("keeps no revokes") && !log.contains("ERROR") && !log.contains("without the kept"),
+        "{log}"
+    );
+    assert_eq!(project.run(Program::Celeriac, &["-A", "proj", "check"]).code, Some(0));
+}
+
+#[test]
+fn a_countdown_stays_revoked_beyond_the_expiry_and_does_not_return_to_its_queue() {
+    let project = by_default(Project::on_redis(APP)).with("CELERY_WORKER_REVOKE_EXPIRES", "1");
+    let evening = worker(&project, "evening@h");
+    project.in_app(
+        "work.apply_async(task_id='chosen', countdown=86400)
+while not ask('scheduled'): pass
+ask('revoke', task_id='chosen')
+while ask('revoked'): pass",
+    );
+    stop(&evening);
+    assert!(evening.log().contains("Discarding revoked task: proj.work[chosen]"), "{}", evening.log());
+    assert_eq!(redis_cli(&project.broker, &["LLEN", "celery"]).trim(), "0");
+}
+
+#[test]
+fn a_revoke_while_no_worker_runs_reaches_the_limit_store_on_postgresql() {
+    let limited = "import time
+@app.task(bind=True, concurrency_limit=1, acks_late=True)
+def limited(self):
+    work.apply(task_id=self.request.id)
+    while not Path('open').exists(): time.sleep(0.05)";
+    let project = Project::on_postgres(&format!("{APP}\n{limited}")).with("UNSET", "1");
+    let url = project.broker.clone();
+    let project = project.with("CELERIAC_LIMITS_URL", url);
+    let evening = worker(&project, "evening@h");
+    project.in_app("for name in 'first', 'cancelled', 'wanted': limited.apply_async(task_id=name)");
+    project.wait_for_notes("work", 1);
+    let waiting = || project.run(Program::Celeriac, &["-A", "proj", "limits", "--json"]).stdout;
+    eventually(DEADLINE, "the store", || waiting().replace(' ', "").contains(r#""waiting":2"#).then_some(()));
+    evening.signal(Signal::TERM);
+    evening.wait_for_line("Warm shutdown", DEADLINE);
+    project.python("open('open', 'w')");
+    evening.wait(DEADLINE);
+    project.in_app("app.control.revoke('cancelled')");
+    let _morning = worker(&project, "morning@h");
+    assert_eq!(project.wait_for_notes("work", 2), ["first", "wanted"]);
+}
+
+#[test]
+fn a_rust_program_keeps_a_pause_that_was_set_and_lifted_while_no_worker_ran() {
+    for on in [Project::on_rabbitmq, Project::on_redis, Project::on_postgres, Project::on_sqlite] {
+        let project = on("");
+        stop(&project.worker(Program::Hello, &[]));
+        for (command, is_consumed) in [("pause_queue", false), ("resume_queue", true)] {
+            project.run(Program::Hello, &["control", command, "celery"]);
+            let worker = project.worker(Program::Hello, &["-n", "morning@h"]);
+            let queues =
+                project.run(Program::Hello, &["inspect", "active_queues", "-d", "morning@h", "-t", "100"]);
+            assert_eq!(queues.stdout.contains("routing_key"), is_consumed, "{queues:?}");
+            stop(&worker);
+        }
+    }
+}
+
 mod ci {
     use super::*;
+
+    #[test]
+    fn by_default_the_revokes_of_random_ids_and_pauses_outlast_their_expiry_and_a_deploy() {
+        on_each_broker(|project| {
+            let project = by_default(project).with("CELERY_WORKER_REVOKE_EXPIRES", "1");
+            let evening = worker(&project, "evening@h");
+            project.in_app(&format!(
+                "ask('revoke', task_id=['{RANDOM}', 'nightly'])\nwhile 'nightly' in ask('revoked'): pass"
+            ));
+            project.run(Program::Celeriac, &["-A", "proj", "control", "pause_queue", "celery"]);
+            evening.wait_for_line("it is paused", DEADLINE);
+            stop(&evening);
+            project.send(&format!("send('{RANDOM}', 'nightly')"));
+            let morning = worker(&project, "morning@h");
+            assert!(morning.log().contains("Canceling queue celery: it is paused"), "{}", morning.log());
+            assert_eq!(project.in_app("print(ask('active_queues'), ask('pauses'))"), "[] {'celery': True}");
+            assert!(project.notes("work").is_empty());
+            project.in_app("ask('resume_queue', queue='celery')");
+            assert_eq!(project.wait_for_notes("work", 1), ["nightly"]);
+        });
+    }
 
     #[test]
     fn revokes_by_id_and_by_stamp_outlast_a_kill_and_a_time_without_workers() {

@@ -64,8 +64,9 @@ pub(super) async fn broadcast(
     let (message, stored) = prepare(app, request, options.timeout).await?;
     let mut topology = settings.reply_box(&oid);
     topology.exchanges.extend(settings.requests().exchanges);
+    let address = settings.address(&**app.control_publisher()?.transport(), method);
     let mut mailbox = Mailbox::open(app.control_publisher()?, &topology).await?;
-    let replies = ask(&mut mailbox, app, &ticket, message, options, heard).await;
+    let replies = ask(&mut mailbox, app, &ticket, (&address, message), options, heard).await;
     mailbox.close().await;
     app.control_publisher()?.notice(&mailbox.connection, &replies).await;
     Ok(stored.and(replies)?)
@@ -109,12 +110,11 @@ async fn ask(
     mailbox: &mut Mailbox,
     app: &dyn ClientContext,
     ticket: &str,
-    message: Message,
+    (address, message): (&Address, Message),
     options: &BroadcastOptions,
     mut heard: impl FnMut(&Reply) + Send,
 ) -> Result<Vec<Reply>, Error> {
-    let address = Address::exchange(control::exchange(&app.settings().control.namespace), "").mandatory();
-    if mailbox.connection.publish(&address, message).await? == Published::Returned {
+    if mailbox.connection.publish(address, message).await? == Published::Returned {
         // No worker has a mailbox.
         return Ok(Vec::new());
     }

@@ -157,6 +157,7 @@ pub fn broadcasts(worker: &Worker, transport: &dyn Transport) -> Vec<Use> {
             answer.listening(control.mailbox(&settings.hostname)).sending(control.replies(), &[RANDOM]),
         );
     }
+    // A worker that has not been asked to keep them goes on without these rights.
     let keeps_revokes = worker.report.extra_config().is_ok_and(|config| config.celeriac_keep_revokes);
     if keeps_revokes && settings.enable_remote_control && transport.quirks().speaks_amqp {
         let keep = Use::new("kept revokes", Status::Error, "Grant them, or turn celeriac_keep_revokes off.");

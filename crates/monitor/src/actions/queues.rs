@@ -1,24 +1,31 @@
 //! Pauses, resumes and purges queues.
 //!
-//! Celery has no paused queues. The monitor has their workers stop consuming them, and remembers which these were.
+//! celeriac's workers and the broker keep a pause. Any other worker has to be told to stop consuming, and the monitor remembers
+//! which these were.
 
 use celeriac::control::Reply;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::wall::now;
 
-use super::scope::{check_queue, consumers, own_workers};
+use super::scope::{Scope, check_queue, consumers, own_workers};
 use crate::error::Error;
 use crate::history::timeline;
 use crate::limits::removal::{Fate, Filter, Removal};
 use crate::monitor::Monitor;
 use crate::text::counted;
 
+/// The most queues that a worker's answer may pause.
+const MAX_PAUSES: usize = 1000;
+
 pub(super) async fn pause(monitor: &Monitor, queue: &str) -> Result<String, Error> {
     let _alone = monitor.pausing.lock().await;
     // What the monitor knows of a worker's queues may be old.
     monitor.inspect(&[], "active_queues").await?;
     check_queue(monitor, queue)?;
-    remember(monitor, queue, Vec::new()).await?;
+    let before = consumers(monitor, queue);
+    remember(monitor, queue, own_workers(monitor, before.clone()).await?).await?;
+    announce(monitor, "pause_queue", queue).await?;
+    let by_themselves = before.len().saturating_sub(consumers(monitor, queue).len()) as u64;
     let (stopped, asked) = stop_consuming(monitor, queue).await?;
     if stopped < asked {
         let silent = counted(asked - stopped, "worker");
@@ -26,18 +33,56 @@ pub(super) async fn pause(monitor: &Monitor, queue: &str) -> Result<String, Erro
     }
     Ok(format!(
         "Paused {queue} on {}. Tasks that were already received will still run.",
-        counted(stopped, "worker")
+        counted(by_themselves + stopped, "worker")
     ))
 }
 
-/// Has workers that have started during a pause take part in it.
-pub async fn enforce_pauses(monitor: &Monitor) -> Result<(), Error> {
+/// Sends a command to all workers and the broker, and learns who consumes what afterwards.
+async fn announce(monitor: &Monitor, command: &str, queue: &str) -> Result<(), Error> {
+    monitor.client.control().broadcast(command, Map::from_iter([("queue", Value::from(queue))])).await?;
+    monitor.inspect(&[], "active_queues").await
+}
+
+/// Learns what others have paused and resumed, and has workers that know of no pause take part in it.
+pub async fn follow_pauses(monitor: &Monitor) -> Result<(), Error> {
     let _alone = monitor.pausing.lock().await;
+    let (mut changes, scope) = (ask_for_pauses(monitor).await?, Scope::of(monitor));
+    changes.retain(|(queue, is_paused)| {
+        monitor.live().paused.contains_key(queue) != *is_paused && (!is_paused || scope.owns(None, queue))
+    });
+    for (queue, is_paused) in &changes {
+        if *is_paused {
+            remember(monitor, queue, Vec::new()).await?;
+        } else {
+            consume_again(monitor, queue, &[]).await?;
+        }
+    }
+    if !changes.is_empty() {
+        monitor.inspect(&[], "active_queues").await?;
+    }
     let paused: Vec<_> = monitor.live().paused.keys().cloned().collect();
-    for queue in &paused {
+    for queue in paused.iter().filter(|_| !monitor.options.read_only) {
         stop_consuming(monitor, queue).await?;
     }
     Ok(())
+}
+
+/// Each of celeriac's workers knows all pauses. The oldest has heard the most, if the broker keeps none.
+async fn ask_for_pauses(monitor: &Monitor) -> Result<Vec<(String, bool)>, Error> {
+    let oldest = {
+        let live = monitor.live();
+        let able =
+            live.cluster.online().filter(|(_, worker)| worker.is_celeriac() && worker.queues.is_some());
+        able.min_by(|(_, one), (_, other)| one.since.total_cmp(&other.since)).map(|(name, _)| name.clone())
+    };
+    let Some(oldest) = oldest else { return Ok(Vec::new()) };
+    let replies = monitor.ask(&[oldest], "pauses", Map::new()).await?;
+    let pauses = replies.iter().filter_map(|reply| reply.value.as_map()).flat_map(|pauses| pauses.iter());
+    let pause = |(queue, state): (&str, &Value)| match state {
+        Value::Bool(is_paused) => Some((queue.to_owned(), *is_paused)),
+        _ => None,
+    };
+    Ok(pauses.filter_map(pause).take(MAX_PAUSES).collect())
 }
 
 /// Has the known consumers of a paused queue stop. Returns how many have, and how many there were.
@@ -53,21 +98,16 @@ async fn stop_consuming(monitor: &Monitor, queue: &str) -> Result<(u64, u64), Er
 
 pub(super) async fn resume(monitor: &Monitor, queue: &str) -> Result<String, Error> {
     let _alone = monitor.pausing.lock().await;
-    let workers = monitor
-        .live()
-        .paused
-        .remove(queue)
-        .ok_or_else(|| Error::Refused(format!("{queue} is not paused")))?;
-    let is_online =
-        |name: &&String| monitor.live().cluster.workers.get(*name).is_some_and(|worker| worker.is_online());
-    let (all, online) =
-        (Vec::from_iter(workers.iter().cloned()), workers.iter().filter(is_online).count() as u64);
-    let resumed = if all.is_empty() { Ok(0) } else { tell(monitor, &all, "add_consumer", queue).await };
-    let resumed = resumed.inspect_err(|_| drop(monitor.live().paused.insert(queue.to_owned(), workers)))?;
-    let name = queue.to_owned();
-    monitor.history.write(move |writer| timeline::resume(&writer.db, &name)).await?;
-    if resumed < online {
-        let silent = counted(online - resumed, "worker");
+    if !monitor.live().paused.contains_key(queue) {
+        return Err(Error::Refused(format!("{queue} is not paused")));
+    }
+    announce(monitor, "resume_queue", queue).await?;
+    let all = consume_again(monitor, queue, &consumers(monitor, queue)).await?;
+    let resumed = consumers(monitor, queue);
+    let is_silent = |name: &String| all.contains(name) && !resumed.contains(name);
+    let silent = monitor.live().cluster.online().filter(|(name, _)| is_silent(name)).count();
+    if silent > 0 {
+        let silent = counted(silent as u64, "worker");
         return Err(Error::Refused(format!("{silent} did not answer, and may not consume {queue} yet")));
     }
     // `celery/worker/consumer/consumer.py`: `add_task_queue` does not undo all of `cancel_task_queue`.
@@ -78,7 +118,20 @@ pub(super) async fn resume(monitor: &Monitor, queue: &str) -> Result<String, Err
     } else {
         ""
     };
-    Ok(format!("Resumed {queue} on {}.{warning}", counted(resumed, "worker")))
+    Ok(format!("Resumed {queue} on {}.{warning}", counted(resumed.len() as u64, "worker")))
+}
+
+/// Forgets a pause. It tells those of its workers that have not resumed by themselves, and returns them.
+async fn consume_again(monitor: &Monitor, queue: &str, resumed: &[String]) -> Result<Vec<String>, Error> {
+    let mut workers = Vec::from_iter(monitor.live().paused.get(queue).into_iter().flatten().cloned());
+    workers.retain(|name| !resumed.contains(name));
+    if !workers.is_empty() && !monitor.options.read_only {
+        tell(monitor, &workers, "add_consumer", queue).await?;
+    }
+    let name = queue.to_owned();
+    monitor.history.write(move |writer| timeline::resume(&writer.db, &name)).await?;
+    monitor.live().paused.remove(queue);
+    Ok(workers)
 }
 
 pub(super) async fn purge(monitor: &Monitor, queue: &str) -> Result<String, Error> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::wall::now;
 
-use crate::actions::queues::enforce_pauses;
+use crate::actions::queues::follow_pauses;
 use crate::actions::scope::Scope;
 use crate::cluster::Worker;
 use crate::error::Error;
@@ -123,17 +123,14 @@ async fn describe(monitor: &Monitor, due: Due) -> Result<(), Error> {
     let names = due.destination();
     tokio::try_join!(monitor.inspect(names, "active_queues"), monitor.inspect(names, "stats"))?;
     let mut new = due.new;
-    if monitor.options.read_only {
-        return Ok(());
-    }
-    if monitor.options.enable_events {
+    if monitor.options.enable_events && !monitor.options.read_only {
         let scope = Scope::of(monitor);
         new.retain(|name| scope.owns_worker(name));
         if !new.is_empty() {
             monitor.client.control().destination(&new).broadcast("enable_events", Map::new()).await?;
         }
     }
-    enforce_pauses(monitor).await
+    follow_pauses(monitor).await
 }
 
 /// Asks for the tasks and settings of workers whose own pages are open.

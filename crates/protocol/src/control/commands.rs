@@ -1,5 +1,5 @@
 //! The commands of remote control: those of Celery (`celery/worker/control.py`, the same in 5.6 and 5.7), and
-//! two that only celeriac has.
+//! some that only celeriac has.
 //!
 //! # How to add a command
 //!
@@ -61,6 +61,16 @@ pub enum Type {
     Bool,
 }
 
+/// Celery's commands that revoke.
+pub const REVOKING: [&str; 3] = ["revoke", "terminate", "revoke_by_stamped_headers"];
+/// The commands that pause and resume a queue.
+pub const PAUSING: [&str; 2] = ["pause_queue", "resume_queue"];
+
+/// Whether the broker keeps this command for workers that start later.
+pub fn is_kept(name: &str) -> bool {
+    REVOKING.contains(&name) || PAUSING.contains(&name)
+}
+
 /// The command with this name or alias.
 pub fn find(name: &str) -> Option<&'static Command> {
     COMMANDS.iter().find(|command| command.name == name || command.alias == Some(name))
@@ -109,6 +119,7 @@ pub const COMMANDS: &[Command] = &[
         signature: "[object_type=Request] [num=200 [max_depth=10]]",
         ..inspect("objgraph", "Draw the objects that are not collected.")
     },
+    Command { own: true, ..inspect("pauses", "Show which queues are paused, and which were resumed.") },
     inspect("ping", "Check which workers respond."),
     Command {
         variadic: Some("ids"),
@@ -158,6 +169,12 @@ pub const COMMANDS: &[Command] = &[
     control("enable_events", "Start sending task events."),
     control("heartbeat", "Send a heartbeat now."),
     Command {
+        own: true,
+        args: &[("queue", Str)],
+        signature: "<queue>",
+        ..control("pause_queue", "Keep all workers from consuming a queue, also those that start later.")
+    },
+    Command {
         args: &[("n", Int)],
         signature: "[N=1]",
         ..control("pool_grow", "Run N more tasks at a time.")
@@ -172,6 +189,12 @@ pub const COMMANDS: &[Command] = &[
         args: &[("task_name", Str), ("rate_limit", Str)],
         signature: "<task_name> <rate_limit (e.g., 5/s | 5/m | 5/h)>",
         ..control("rate_limit", "Change the rate limit of a task type.")
+    },
+    Command {
+        own: true,
+        args: &[("queue", Str)],
+        signature: "<queue>",
+        ..control("resume_queue", "End the pause of a queue.")
     },
     Command {
         variadic: Some("task_id"),

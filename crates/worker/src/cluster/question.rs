@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use celeriac_broker::{Address, Error, Published};
+use celeriac_broker::{Error, Published};
 use celeriac_protocol::control::{self, ReplyTo, Request};
 use uuid::Uuid;
 
@@ -35,6 +35,8 @@ impl Question {
         timeout: Duration,
     ) -> Result<Published, Error> {
         let settings = &consumer.settings.control;
+        let publisher = consumer.producer.control_publisher();
+        let address = settings.address(&**publisher.transport(), &request.method);
         let reply_to =
             ReplyTo { exchange: control::reply_exchange(&settings.namespace), routing_key: self.oid.clone() };
         let request = Request { ticket: Some(self.ticket.clone()), reply_to: Some(reply_to), ..request };
@@ -44,7 +46,6 @@ impl Question {
             .await
             .map_err(Error::NotAccepted)?;
         let exchange = settings.requests();
-        let address = Address::exchange(&exchange.exchanges[0].name, "").mandatory();
-        consumer.producer.control_publisher().publish_to(&exchange, &address, message).await
+        publisher.publish_to(&exchange, &address, message).await
     }
 }

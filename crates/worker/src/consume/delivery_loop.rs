@@ -220,12 +220,15 @@ impl DeliveryLoop {
 
     /// The same for known tasks, after some have been taken from the executor. With `may_be_lost`, the broker may no longer have them.
     fn give_back_with(&mut self, recalled: impl IntoIterator<Item = Box<Request>>, may_be_lost: bool) {
-        let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
+        let Dispatcher { machine, rescue, receiver, .. } = &mut self.dispatcher;
         self.acks.gather(|| {
             let waiting = recalled
                 .into_iter()
                 .chain(self.consumer.pool.executor.take_waiting())
-                .chain(machine.take_waiting());
+                .chain(machine.take_waiting())
+                .filter_map(
+                    |request| if may_be_lost { Some(request) } else { receiver.unless_cancelled(request) },
+                );
             let (rescued, others): (Vec<_>, Vec<_>) = waiting.partition(|request| request.ack.is_detached());
             rescued.into_iter().for_each(|request| rescue.keep_again(request));
             rescue.question(others.into_iter().filter(|_| may_be_lost), &*self.session, &self.consumer);

@@ -274,6 +274,13 @@ impl Receiver {
         None
     }
 
+    /// The same for one that the worker gives back as it stops. If it has only expired, its message says so.
+    pub(super) fn unless_cancelled(&mut self, request: Box<Request>) -> Option<Box<Request>> {
+        let is_cancelled = self.consumer.producer.policy().keeps_revokes
+            && self.consumer.revokes.find(&request.info).is_some();
+        if is_cancelled { self.unless_revoked(request) } else { Some(request) }
+    }
+
     fn discard(&mut self, request: Box<Request>, revocation: Revocation) {
         self.announcer.log(&request.info);
         let backend = self.consumer.pool.backend.clone();

@@ -1,4 +1,4 @@
-//! Revokes that the broker keeps (`celeriac_keep_revokes`).
+//! Revokes and pauses of queues that the broker keeps (`celeriac_keep_revokes`).
 //!
 //! The broker has them in two parts. The *backlog* has recent requests as they were sent, with their signatures. Now and then a
 //! worker *folds* it into a *snapshot*, a row of a ledger. A starting worker reads both. No worker holds the ledger for good,
@@ -6,7 +6,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `record` | what a series of requests has revoked |
+//! | `record` | what a series of requests has revoked and paused |
 //! | `snapshot` | the row of the ledger, and requests as text |
 //! | `notes` | the backlog on Redis, PostgreSQL and SQLite, which senders and workers write, and anybody can read |
 //! | `inbox` | the backlog on RabbitMQ: a queue that gets all commands, and that one worker reads for the others |

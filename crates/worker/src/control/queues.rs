@@ -1,4 +1,4 @@
-//! Adds, cancels and shows the consumed queues.
+//! Adds, cancels, pauses and shows the consumed queues.
 
 mod options;
 
@@ -11,7 +11,7 @@ use celeriac_protocol::{Map, Value};
 use super::arguments::{Arguments, cut};
 use super::error::{CommandError, ok};
 use crate::broker::topology::TaskQueue;
-use crate::shared::{Change, Consumer};
+use crate::shared::Consumer;
 
 /// The most queues that a worker consumes.
 const LIMIT: usize = 1000;
@@ -43,15 +43,12 @@ pub(super) async fn add_consumer(
         },
         Err(error) => tracing::debug!("{} is declared later: {error}", queue.name()),
     }
-    let mut queues = consumer.queues.lock();
-    if queues.len() >= LIMIT {
+    if consumer.queues.count() >= LIMIT {
         return Err(CommandError::Value(format!(
             "the worker already consumes from {LIMIT} queues, which is the limit"
         )));
     }
-    queues.push(queue.clone());
-    drop(queues);
-    consumer.queues.notify(Change::AddQueue(Box::new(queue)));
+    consumer.queues.add(queue);
     ok(answer)
 }
 
@@ -62,16 +59,28 @@ pub(super) fn cancel_consumer(
     let name = arguments.text("queue")?;
     tracing::info!("Canceling queue {}", cut(&name));
     let answer = ok(format!("no longer consuming from {}", cut(&name)));
-    let name = consumer.installed.queue_to_cancel(&name);
-    let mut queues = consumer.queues.lock();
-    let known = queues.len();
-    queues.retain(|queue| queue.name() != name);
-    let was_consumed = queues.len() < known;
-    drop(queues);
-    if was_consumed {
-        consumer.queues.notify(Change::CancelQueue(name));
-    }
+    consumer.queues.cancel(&consumer.installed.queue_to_cancel(&name));
     answer
+}
+
+pub(super) fn set_paused(
+    consumer: &Arc<Consumer>,
+    mut arguments: Arguments,
+    is_paused: bool,
+) -> Result<Value, CommandError> {
+    // The broker keeps the request as it is, and a name in it must be text.
+    let Value::String(name) = arguments.take("queue") else {
+        return Err(CommandError::Argument("the queue's name must be str".to_owned()));
+    };
+    if !consumer.queues.set_paused(&name, is_paused) {
+        return Err(CommandError::Value("the name is too long, or too many queues are paused".to_owned()));
+    }
+    ok(format!("{name} is {}", if is_paused { "paused" } else { "resumed" }))
+}
+
+pub(super) fn pauses(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
+    let pauses = consumer.queues.pauses().into_iter();
+    Ok(pauses.map(|(queue, is_paused)| (queue, Value::from(is_paused))).collect::<Map>().into())
 }
 
 /// The queue from the settings, or as the request describes it.

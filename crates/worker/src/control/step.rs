@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::{Address, Delivery, Error};
+use celeriac_protocol::control::commands::PAUSING;
 use celeriac_protocol::control::{ReplyTo, Request};
 use celeriac_protocol::{Map, Message, Value};
 use futures_util::FutureExt;
@@ -182,7 +183,7 @@ async fn handle(
     foreign: bool,
 ) {
     let consumer = &consumer;
-    let Request { method, arguments, ticket, reply_to, destination, .. } = request;
+    let Request { method, arguments, ticket, reply_to, destination, pattern, .. } = request;
     let shown = ticket.as_deref().map_or("none", cut);
     tracing::debug!("pidbox received method {} [ticket:{shown}]", cut(&method));
     // Only some workers answer a `hello`. An answer has all revoked ids, which is too expensive if nobody
@@ -203,6 +204,12 @@ async fn handle(
     };
     if is_unanswered && !commands.is_own(method) {
         answer(inspect::learn_from_hello(consumer, &arguments).map(|()| Value::Null)).await;
+    } else if PAUSING.contains(&method)
+        && !commands.is_own(method)
+        && (destination.is_some() || pattern.is_some())
+    {
+        let reason = "a pause is for all workers; cancel_consumer and add_consumer are for some";
+        answer(Err(CommandError::Value(reason.to_owned()))).await;
     } else {
         order::call(consumer, &commands, (method, arguments), answer).await;
     }

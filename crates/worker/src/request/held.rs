@@ -3,6 +3,7 @@
 use std::borrow::Borrow;
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use celeriac_broker::Error;
@@ -94,7 +95,15 @@ impl HeldRequests {
         lock(&self.held).get(id).map(|entry| entry.0.clone())
     }
 
-    /// The same, but one that runs goes before a later one that waits.
+    /// Lets the requests with this id stay revoked for as long as they are held.
+    pub(crate) fn keep_revoked(&self, id: &str) {
+        let (newest, replaced) = (self.find(id), lock(&self.replaced));
+        for info in newest.iter().chain(replaced.values()).filter(|info| info.headers.id == id) {
+            info.progress.stays_revoked.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// The request with this id. One that runs goes before a later one that waits.
     pub(crate) fn find_running(&self, id: &str) -> Option<Arc<RequestInfo>> {
         let runs = |info: &&Arc<RequestInfo>| info.headers.id == id && info.progress.stage() == Stage::Active;
         let (newest, replaced) = (self.find(id), lock(&self.replaced));

@@ -49,6 +49,8 @@ pub struct Progress {
     is_recorded: AtomicBool,
     has_advanced: AtomicBool,
     is_spared: AtomicBool,
+    /// Its id has left the revoked ones while the worker held it.
+    pub(crate) stays_revoked: AtomicBool,
     has_timed_out: AtomicBool,
 }
 

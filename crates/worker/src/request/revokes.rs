@@ -5,7 +5,7 @@ mod rows;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ pub(crate) use self::rows::Rows;
 use crate::base::lock::lock;
 use crate::base::{log_target, wall};
 use crate::metrics::counters::{Counters, TaskState};
-use crate::request::RequestInfo;
+use crate::request::{HeldRequests, RequestInfo};
 
 /// The most revoked values of stamps.
 pub(crate) const STAMPS: usize = 10_000;
@@ -105,6 +105,16 @@ impl Revokes {
         Revokes { ids: Mutex::new(Revoked::new(limit, expires)), ..Revokes::default() }
     }
 
+    /// A revoke lasts for as long as its task is among these requests. With `keeps_random_ids`, that of a random id lasts
+    /// wherever the task waits.
+    pub(crate) fn lasting(self, requests: Arc<HeldRequests>, keeps_random_ids: bool) -> Self {
+        self.ids().on_leave(move |id| requests.keep_revoked(id));
+        if keeps_random_ids {
+            self.ids().keep_random_ids();
+        }
+        self
+    }
+
     pub(crate) fn with_rows(self, rows: Option<Rows>) -> Self {
         Revokes { rows: Mutex::new(rows), ..self }
     }
@@ -127,10 +137,15 @@ impl Revokes {
             // same; and workers that compare their revoked ids would find differences forever.
             return Some(Revocation::Expired);
         }
+        self.find(info)
+    }
+
+    /// The revoke that concerns a request, if any.
+    pub(crate) fn find(&self, info: &RequestInfo) -> Option<Revocation> {
         if !self.any.load(Ordering::Acquire) {
             return None;
         }
-        if self.ids().contains(&info.headers.id) {
+        if self.ids().contains(&info.headers.id) || info.progress.stays_revoked.load(Ordering::Relaxed) {
             return Some(Revocation::Id);
         }
         let stamps = self.stamps();

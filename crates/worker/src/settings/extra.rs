@@ -42,7 +42,8 @@ settings! {
         celeriac_failed_max_size: usize = 65_536, Celeriac;
         /// How long a failed task is kept.
         celeriac_failed_max_age: Duration = Duration::from_secs(14 * 86_400), Celeriac;
-        /// Whether the broker keeps the cluster's revokes, so that they outlast all workers.
+        /// Whether the broker keeps all revokes, and the pauses of queues.
+        /// Unset keeps the revokes of random ids and the pauses, unless the delivery is `celery`.
         celeriac_keep_revokes: bool = false, Celeriac "see [revokes](../guides/revokes.md)";
         /// How long a task that a worker does not know waits for a worker that does; with 0, it fails at once.
         celeriac_wait_for_unknown: Duration = Duration::ZERO, Celeriac "see [deployment](../guides/deployment.md#a-deploy-that-adds-a-task)";

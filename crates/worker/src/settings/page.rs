@@ -50,8 +50,8 @@ In a Rust program, celeriac honours every setting of the first two tables. In a 
 ";
 
 /// Setting one of these means more than its default, whatever the value.
-const SHOWN_AS_UNSET: [&str; 3] =
-    ["celeriac_recovery", "celeriac_recovery_backoff", "worker_prefetch_multiplier"];
+const SHOWN_AS_UNSET: [&str; 4] =
+    ["celeriac_keep_revokes", "celeriac_recovery", "celeriac_recovery_backoff", "worker_prefetch_multiplier"];
 
 /// The whole page.
 fn page() -> String {

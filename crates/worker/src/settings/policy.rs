@@ -60,6 +60,9 @@ pub struct Policy {
     pub defers_late_results: bool,
     /// The app's connections to a master that Sentinel has replaced are closed.
     pub follows_sentinel: bool,
+    /// The revokes of random ids last, and the broker keeps them and the pauses of queues.
+    #[serde(skip)]
+    pub keeps_revokes: bool,
 }
 
 impl Policy {
@@ -118,6 +121,7 @@ impl Policy {
             has_fast_paths: fast_paths != CureMode::Off,
             defers_late_results: fast_paths == CureMode::Strong
                 || fast_paths == CureMode::Default && is_adaptive,
+            keeps_revokes: config.celeriac_keep_revokes || !(written.keep_revokes || has_preset),
             follows_sentinel: python.is_some_and(|python| is_on(python.celeriac_follow_sentinel)),
         }
     }

@@ -9,6 +9,7 @@ pub(super) struct Written {
     pub recovery: Option<CureMode>,
     pub lost_after: bool,
     pub backoff: bool,
+    pub keep_revokes: bool,
 }
 
 impl Written {
@@ -17,6 +18,7 @@ impl Written {
             recovery: conf.has("celeriac_recovery").then(|| CureMode::in_app(conf, "celeriac_recovery")),
             lost_after: conf.has("celeriac_lost_after"),
             backoff: conf.has("celeriac_recovery_backoff"),
+            keep_revokes: conf.has("celeriac_keep_revokes"),
         }
     }
 
@@ -29,6 +31,7 @@ impl Written {
             }
             "celeriac_lost_after" => self.lost_after = true,
             "celeriac_recovery_backoff" => self.backoff = true,
+            "celeriac_keep_revokes" => self.keep_revokes = true,
             _ => {}
         }
         Ok(text)

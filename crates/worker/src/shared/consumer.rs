@@ -141,12 +141,7 @@ impl Consumer {
     /// Consumes a queue too, as the settings describe it.
     #[doc(hidden)]
     pub fn consume(&self, name: &str) {
-        let mut queues = self.queues.lock();
-        if queues.iter().all(|queue| queue.name() != name) {
-            let queue = self.settings.queues.queue(Some(name));
-            queues.push(queue.clone());
-            self.queues.notify(Change::AddQueue(Box::new(queue)));
-        }
+        self.queues.add(self.settings.queues.queue(Some(name)));
     }
 
     /// Why a task of its executor should stop at a checkpoint: `handover` or `revoked`.

@@ -67,7 +67,9 @@ impl Assembly {
         let traffic = Arc::<ClusterTraffic>::default();
         let rows = (self.transport.quirks().flags_revoked)
             .then(|| Rows::start(self.producer.publisher().clone(), settings.revoke_expires));
-        let revokes = Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64());
+        let requests = HeldRequests::new(acknowledged);
+        let revokes = Revokes::new(settings.revokes_max, settings.revoke_expires.as_secs_f64())
+            .lasting(requests.clone(), self.producer.policy().keeps_revokes);
         let test_time = self.producer.is_for_tests().then(|| self.producer.now());
         let revokes = Arc::new(revokes.with_rows(rows).with_test_time(test_time));
         let events = Arc::new(Dispatcher::new(
@@ -92,7 +94,7 @@ impl Assembly {
             revokes: revokes.clone(),
             counters: self.counters.clone(),
             producer: self.producer.clone(),
-            acknowledged: acknowledged.file(),
+            acknowledged: requests.acknowledged.file(),
             shutdown: self.shutdown.clone(),
             outbox: Arc::new(Outbox::new(self.producer.policy().holds_results, settings.result_retry)),
         };
@@ -135,7 +137,7 @@ impl Assembly {
             queues: ConsumedQueues::new(settings.task_queues()),
             pool,
             tasks,
-            requests: HeldRequests::new(acknowledged),
+            requests,
             revokes,
             handovers,
             reconnects: self.reconnects,

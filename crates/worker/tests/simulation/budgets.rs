@@ -29,7 +29,7 @@ const BUDGETS: [(Storm, [f64; 6]); 11] = [
 /// By chance, the larger fleet may exceed the cost of the smaller one by this share of the budget.
 const NOISE: f64 = 0.1;
 
-/// Set for the process that plays a storm, to its row, its size and `celeriac_keep_revokes`.
+/// Set for the process that plays a storm, to its row, its size and whether the app sets `celeriac_keep_revokes`.
 const PLAYS: &str = "CELERIAC_TEST_PLAYS_STORM";
 
 /// Plays the storm that this process was started for, if any, and prints its report.

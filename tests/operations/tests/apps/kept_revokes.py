@@ -8,7 +8,8 @@ from celery.worker import state
 from celery.worker.control import control_command
 
 app = Celery("proj")
-app.conf.celeriac_keep_revokes = True
+if "UNSET" not in os.environ:
+    app.conf.celeriac_keep_revokes = True
 app.conf.control_exchange = os.environ.get("CONTROL", "celery")
 if Path("app.key").exists() and "UNSIGNED" not in os.environ:
     app.conf.update(security_key="app.key", security_certificate="app.pem", security_cert_store="app.pem")

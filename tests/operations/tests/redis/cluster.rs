@@ -51,7 +51,9 @@ fn they_know_each_other() {
         ["swept", "aired", "reaped."].iter().any(|name| key.starts_with(&format!("celeriac.{name}")))
             && redis_cli(&project.broker, &["TTL", key]) != "-1"
     };
-    left.retain(|key| !key.starts_with("_kombu.binding") && !expires(key));
+    left.retain(|key| {
+        !key.starts_with("_kombu.binding") && !key.contains("ledger.revokes.") && !expires(key)
+    });
     left.sort();
     assert_eq!(left, ["celeriac.bound.celery", "celeriac.epoch", "celeriac.exchanges", "celeriac.queues"]);
     assert_eq!(redis_cli(&project.broker, &["HKEYS", "celeriac.queues"]), "celery");

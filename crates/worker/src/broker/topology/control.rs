@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Binding, Exchange, ExchangeKind, Queue, Topology};
+use celeriac_broker::{Address, Binding, Exchange, ExchangeKind, Queue, Topology, Transport};
 use celeriac_protocol::codec::{self, Accept, Serializer};
 use celeriac_protocol::control::{self, Request};
 use celeriac_protocol::{LamportClock, Map, Message, Value};
@@ -61,6 +61,15 @@ impl ControlSettings {
     /// The queue of the requests to a node.
     pub fn mailbox(&self, hostname: &str) -> Topology {
         self.bound(self.requests(), control::queue(hostname, &self.namespace), "")
+    }
+
+    /// Where to send a command that waits for answers. Mailboxes ignore the routing key, but it keeps the command from
+    /// RabbitMQ's queue of kept revokes. Otherwise the broker would not return it while no worker runs.
+    #[doc(hidden)]
+    pub fn address(&self, transport: &dyn Transport, method: &str) -> Address {
+        let is_passing = transport.quirks().speaks_amqp && !control::commands::is_kept(method);
+        Address::exchange(control::exchange(&self.namespace), if is_passing { "mailboxes" } else { "" })
+            .mandatory()
     }
 
     /// The queue of the answers to the client with this id.

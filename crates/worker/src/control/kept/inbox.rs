@@ -1,4 +1,5 @@
 //! The backlog on RabbitMQ: a queue that is bound to the exchange of commands, so that a sender needs nothing.
+//! An exchange in between leaves out the commands that have a routing key ([`ControlSettings::address`]).
 //!
 //! Only its consumer can read a queue, and only its holder a ledger. Turns would take a thousand starting workers minutes. So each
 //! puts a question into the inbox, and one of them, the *reader*, answers all by their mailboxes. Any worker takes that role when the
@@ -9,8 +10,8 @@ use std::time::Duration;
 
 use celeriac_broker::ledger::{Ledger, Purpose};
 use celeriac_broker::{
-    Address, Binding, Connection, Delivery, Error, Event, Inbox, Prefetch, Queue, QueueKind, Settlement,
-    Subscription, Topology,
+    Address, Binding, Connection, Delivery, Error, Event, Exchange, ExchangeKind, Inbox, Prefetch, Queue,
+    QueueKind, QueueLoad, Settlement, Subscription, Topology,
 };
 use celeriac_protocol::control::{self, Request};
 use celeriac_protocol::{Message, Value};
@@ -43,7 +44,7 @@ pub(super) fn address(control: &ControlSettings) -> Address {
     Address::queue(queue(control).name)
 }
 
-/// RabbitMQ would refuse released versions if the arguments changed, so none depends on a setting.
+/// RabbitMQ refuses other arguments than the queue has, so none depends on a setting.
 fn queue(control: &ControlSettings) -> Queue {
     let mut queue = Queue::new(format!("celeriac.{}", ledger_name(control)));
     queue.kind = QueueKind::Quorum;
@@ -56,11 +57,28 @@ fn queue(control: &ControlSettings) -> Queue {
     queue
 }
 
-/// The queue in which RabbitMQ keeps commands for `celeriac_keep_revokes`, with its binding.
+/// Declares the inbox, so that no policy adds old commands to the app's dead letters. One of 0.6.0 stays as it is.
+async fn declare(connection: &dyn Connection, control: &ControlSettings) -> Result<QueueLoad, Error> {
+    let nowhere = Some("celeriac.nowhere".to_owned());
+    let own = Queue {
+        dead_letter_exchange: Some(String::new()),
+        dead_letter_routing_key: nowhere,
+        ..queue(control)
+    };
+    match connection.declare_and_count(&own).await {
+        Err(Error::Precondition(_)) => connection.declare_and_count(&queue(control)).await,
+        load => load,
+    }
+}
+
+/// The queue in which RabbitMQ keeps commands for `celeriac_keep_revokes`, with an exchange of the same name.
 pub fn topology(control: &ControlSettings) -> Topology {
     let queue = queue(control);
-    let binding = Binding::new(&queue.name, control::exchange(&control.namespace), "");
-    Topology { queues: vec![queue], bindings: vec![binding], ..control.requests() }
+    let mut topology = control.requests();
+    topology.exchanges.push(Exchange::new(&queue.name, ExchangeKind::Direct));
+    topology.bindings.push(Binding::new(&queue.name, &queue.name, ""));
+    topology.queues.push(queue);
+    topology
 }
 
 /// Gives this worker all kept revokes.
@@ -72,7 +90,7 @@ pub(super) async fn ask(
     let (control, mut answers) = (&consumer.settings.control, keeper.answers.subscribe());
     let (mut looks, mut has_asked) = (Backoff::new(LOOKS.0, LOOKS.1), false);
     loop {
-        let load = connection.declare_and_count(&queue(control)).await?;
+        let load = declare(connection, control).await?;
         // An answer is lost if another connection has this worker's mailbox.
         if !std::mem::replace(&mut has_asked, true) || load.consumers == 0 {
             let known = digest(&consumer.revokes.ids());
@@ -91,7 +109,7 @@ pub(super) async fn ask(
 
 /// Whether the inbox has messages, and no reader.
 pub(super) async fn needs_fold(consumer: &Consumer, connection: &dyn Connection) -> Result<bool, Error> {
-    let load = connection.declare_and_count(&queue(&consumer.settings.control)).await?;
+    let load = declare(connection, &consumer.settings.control).await?;
     Ok(load.consumers == 0 && load.messages > 0)
 }
 
@@ -106,7 +124,8 @@ pub(super) async fn take_turn(consumer: &Consumer, keeper: &Keeper) -> Result<()
 async fn read(consumer: &Consumer, keeper: &Keeper, connection: &Arc<dyn Connection>) -> Result<(), Error> {
     let control = &consumer.settings.control;
     // The exchange is transient, so a restart of the broker may have removed the binding.
-    connection.declare(&topology(control)).await?;
+    connection.declare(&Topology { queues: Vec::new(), ..topology(control) }).await?;
+    connection.bind_exchange(&control::exchange(&control.namespace), &queue(control).name).await?;
     let (session, mut deliveries) = connection.open_session(Prefetch::Queue(BATCH)).await?;
     session.subscribe(&Subscription::new(queue(control).name)).await?;
     // Nothing arrives while another worker is the active consumer.

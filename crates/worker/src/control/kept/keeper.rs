@@ -1,21 +1,22 @@
 //! What the mailbox has heard, and the worker has yet to store. It outlives connections.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use celeriac_broker::Error;
 use celeriac_broker::ledger::{MAX_NOTES, Note};
 use celeriac_protocol::control::Request;
+use celeriac_protocol::control::commands::is_kept;
 use celeriac_protocol::{Message, Value};
 use tokio::sync::{Notify, watch};
 
-use super::record::{FORGET, RECORD, REVOKING, Record, request};
+use super::record::{Extent, FORGET, RECORD, Record, pause_in, request};
 use crate::base::lock::lock;
 use crate::base::wall::now;
 use crate::request::revokes::MAX_NAMED;
-use crate::shared::Consumer;
+use crate::shared::{Consumer, note_pause};
 
 /// A backlog of this [`weight`] is worth a fold.
 pub(super) const LONG_BACKLOG: usize = 200;
@@ -40,6 +41,14 @@ pub(crate) struct Keeper {
     pub(super) unstored: watch::Sender<VecDeque<Entry>>,
     /// When this worker has last undone revokes.
     forgotten: Mutex<f64>,
+    /// The time of the last entry that pauses or resumes a queue.
+    switched: Mutex<f64>,
+    /// The pauses that the open mailbox has heard. What the broker answers may be older.
+    pub(super) heard: Mutex<BTreeMap<String, bool>>,
+    /// The broker does not let this worker keep anything.
+    pub(super) is_refused: AtomicBool,
+    /// Tells of a failure to read that the next attempt is likely to meet too, as on a broker that is full.
+    pub(super) is_hindered: Notify,
     /// The weight that the backlog has gained since this worker has last looked at it.
     growth: AtomicUsize,
     /// Tells that the backlog may be long.
@@ -57,6 +66,15 @@ pub(super) fn weight(bytes: usize) -> usize {
     1 + bytes / 1000
 }
 
+/// Why this worker cannot keep revokes.
+pub(super) fn lack(consumer: &Consumer) -> Option<&'static str> {
+    if !consumer.control_broker().transport.has_ledgers() {
+        Some("it needs RabbitMQ, Redis, PostgreSQL or SQLite, also as celeriac_control_url")
+    } else {
+        (!consumer.settings.enable_remote_control).then_some("remote control is off")
+    }
+}
+
 pub(super) fn has_inbox(consumer: &Consumer) -> bool {
     consumer.control_broker().transport.quirks().speaks_amqp
 }
@@ -69,28 +87,41 @@ impl Keeper {
         request: Request,
         message: &Message,
     ) -> Option<Request> {
-        if !consumer.producer.extra_config().celeriac_keep_revokes {
+        if !consumer.producer.policy().keeps_revokes || lack(consumer).is_some() {
             return Some(request);
         }
         if request.method == RECORD {
-            let mut record = Record::new(&consumer.settings);
+            let mut record = Record::new(&consumer.settings, Extent::of(consumer));
             record.apply(request, now(), now());
             self.take_answer(consumer, &mut record);
             return None;
         }
-        let (revokes, has_inbox) = (REVOKING.contains(&&*request.method), has_inbox(consumer));
-        if revokes || has_inbox {
+        let (is_kept, has_inbox) = (is_kept(&request.method), has_inbox(consumer));
+        if is_kept || has_inbox {
             self.grow(message);
         }
-        if revokes && (!has_inbox || self.has_just_forgotten()) {
+        if is_kept && (!has_inbox || self.has_just_forgotten()) {
             self.add(Unstored::Heard(Box::new(message.clone())));
+        }
+        if let Some((queue, is_paused)) = pause_in(&request) {
+            note_pause(&mut lock(&self.heard), queue, is_paused);
+            let mut switched = lock(&self.switched);
+            *switched = now().max(*switched + MOMENT);
         }
         Some(request)
     }
 
     pub(super) fn take_answer(&self, consumer: &Consumer, record: &mut Record) {
-        record.give_to(&consumer.revokes, now());
+        self.give(consumer, record);
         self.answers.send_replace(None);
+    }
+
+    pub(super) fn give(&self, consumer: &Consumer, record: &mut Record) {
+        record.give_to(&consumer.revokes, now());
+        let heard = lock(&self.heard);
+        for (queue, is_paused) in record.pauses.iter().filter(|(queue, _)| !heard.contains_key(*queue)) {
+            consumer.queues.set_paused(queue, *is_paused);
+        }
     }
 
     /// The program has undone these revokes, and so many are left.
@@ -130,7 +161,10 @@ impl Keeper {
     }
 
     fn add(&self, entry: Unstored) {
-        let time = now().max(*lock(&self.forgotten) + MOMENT);
+        if self.is_refused.load(Ordering::Relaxed) {
+            return;
+        }
+        let time = now().max(lock(&self.forgotten).max(*lock(&self.switched)) + MOMENT);
         self.unstored.send_modify(|entries| {
             if entries.len() < MAX_NOTES {
                 entries.push_back((time, entry));

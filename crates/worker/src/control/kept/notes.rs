@@ -35,7 +35,7 @@ pub(super) async fn read(
     let is_long = needs_fold(consumer, &backlog);
     let mut snapshot = Snapshot::load(consumer, &rows.unwrap_or_default()).await;
     replay(consumer, &mut snapshot, backlog).await;
-    snapshot.record.give_to(&consumer.revokes, now());
+    keeper.give(consumer, &mut snapshot.record);
     *lock(&keeper.folds) = folds;
     if is_long {
         keeper.has_grown.notify_one();

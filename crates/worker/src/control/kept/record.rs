@@ -1,21 +1,22 @@
-//! What a series of requests has revoked, within Celery's limits.
+//! What a series of requests has revoked and paused, within Celery's limits.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use celeriac_protocol::control::Request;
+use celeriac_protocol::control::commands::PAUSING;
+use celeriac_protocol::revoked::is_random_id;
 use celeriac_protocol::{Map, Revoked, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::control::revoke::{ids, valid_stamps};
 use crate::request::revokes::{Revokes, SIZE, STAMPS, items, json};
 use crate::settings::Settings;
+use crate::shared::{Consumer, note_pause};
 
-/// Celery's commands that revoke.
-pub(super) const REVOKING: [&str; 3] = ["revoke", "terminate", "revoke_by_stamped_headers"];
 /// Undoes the revokes of the ids in `task_id`, or without that those of all ids.
 pub(super) const FORGET: &str = "celeriac_forget_revokes";
-/// A whole record: `ids` with their `times`, and `stamps` as lists of a header, JSON and a time.
+/// A whole record: `ids` with their `times`, `stamps` as lists of a header, JSON and a time, and `pauses`.
 pub(super) const RECORD: &str = "celeriac_kept_revokes";
 
 /// The most bytes of ids in a request. With a signature, it still fits RabbitMQ's 16 MiB.
@@ -23,11 +24,36 @@ const MAX_ID_BYTES: usize = 6 << 20;
 /// What the time and the punctuation add to an id.
 const BYTES_BESIDE_ID: usize = 16;
 
+/// Which revokes count for a worker that has not heard them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Apps use names and stamps again, and rely on a restart to end their revokes.
+    RandomIds,
+    /// For a broker that flags them anyway. Its flag does not reach the limit store.
+    Ids,
+    All,
+}
+
+impl Extent {
+    pub(super) fn of(consumer: &Consumer) -> Self {
+        if consumer.producer.extra_config().celeriac_keep_revokes {
+            Extent::All
+        } else if consumer.broker.transport.quirks().flags_revoked {
+            Extent::Ids
+        } else {
+            Extent::RandomIds
+        }
+    }
+}
+
 /// Times are seconds since 1970.
 pub(super) struct Record {
+    extent: Extent,
     ids: Revoked,
     /// By header and JSON. Unlike a worker's own they expire, because no restart ends them.
     stamps: HashMap<(String, Bytes), f64>,
+    /// Whether each queue is paused. A resumed one stays, for workers that have missed the command.
+    pub pauses: BTreeMap<String, bool>,
 }
 
 /// The same for equal sets of ids.
@@ -35,24 +61,35 @@ pub(super) fn digest(ids: &Revoked) -> String {
     format!("{:x}", ids.iter().fold(0, |digest, (id, _)| digest ^ xxh3_64(id.as_bytes())))
 }
 
+/// The queue that a request pauses or resumes for all workers, and whether it pauses it.
+pub(super) fn pause_in(request: &Request) -> Option<(&str, bool)> {
+    let is_valid =
+        PAUSING.contains(&&*request.method) && request.destination.is_none() && request.pattern.is_none();
+    Some((request.arguments.get("queue").filter(|_| is_valid)?.as_str()?, request.method == PAUSING[0]))
+}
+
 pub(super) fn request(method: &str, arguments: impl IntoIterator<Item = (&'static str, Value)>) -> Request {
     Request { method: method.to_owned(), arguments: Map::from_iter(arguments), ..Request::default() }
 }
 
 impl Record {
-    pub(super) fn new(settings: &Settings) -> Self {
-        let ids = Revoked::new(settings.revokes_max, settings.revoke_expires.as_secs_f64());
-        Record { ids, stamps: HashMap::new() }
+    pub(super) fn new(settings: &Settings, extent: Extent) -> Self {
+        let mut ids = Revoked::new(settings.revokes_max, settings.revoke_expires.as_secs_f64());
+        ids.keep_random_ids();
+        Record { extent, ids, stamps: HashMap::new(), pauses: BTreeMap::new() }
     }
 
     /// Carries out a request that was sent at `time`. Returns whether it concerns the record.
     pub(super) fn apply(&mut self, request: Request, time: f64, now: f64) -> bool {
+        if let Some((queue, is_paused)) = pause_in(&request) {
+            return note_pause(&mut self.pauses, queue, is_paused);
+        }
         let is_for_all = request.destination.is_none() && request.pattern.is_none();
         let mut arguments = request.arguments;
         let mut take = |name| arguments.remove(name).unwrap_or_default();
         match &*request.method {
             // Whoever gets an id passes it on by mingle, but keeps a stamp to itself.
-            "revoke" | "terminate" => {
+            "revoke" | "terminate" if is_for_all || self.extent == Extent::All => {
                 ids(take("task_id")).iter().flatten().for_each(|id| self.add_id(id, time, now));
             }
             "revoke_by_stamped_headers" if is_for_all => {
@@ -69,7 +106,12 @@ impl Record {
                 let forgotten = if named.is_null() { all() } else { ids(named).unwrap_or_default() };
                 forgotten.iter().for_each(|id| self.ids.remove(id));
             }
-            RECORD => self.merge([take("ids"), take("times"), take("stamps")], now),
+            RECORD => {
+                self.merge([take("ids"), take("times"), take("stamps")], now);
+                for (queue, is_paused) in take("pauses").as_map().iter().flat_map(|pauses| pauses.iter()) {
+                    note_pause(&mut self.pauses, queue, is_paused.is_true());
+                }
+            }
             _ => return false,
         }
         if self.stamps.len() > 2 * STAMPS {
@@ -136,12 +178,17 @@ impl Record {
                 self.ids.len()
             );
         }
-        request(RECORD, [("ids", Value::List(ids)), ("times", Value::List(times)), ("stamps", self.stamps())])
+        let mut whole = self.without_ids();
+        whole.arguments.insert("ids", Value::List(ids));
+        whole.arguments.insert("times", Value::List(times));
+        whole
     }
 
     /// The same for a worker that has the ids.
     pub(super) fn without_ids(&self) -> Request {
-        request(RECORD, [("stamps", self.stamps())])
+        let pauses: Map =
+            self.pauses.iter().map(|(queue, is_paused)| (queue.clone(), Value::from(*is_paused))).collect();
+        request(RECORD, [("stamps", self.stamps()), ("pauses", pauses.into())])
     }
 
     fn stamps(&self) -> Value {
@@ -152,15 +199,17 @@ impl Record {
         Value::List(self.stamps.iter().map(stamp).collect())
     }
 
-    /// Lets a worker skip all these tasks.
+    /// Lets a worker skip these tasks. The record has the others too, for workers with another setting.
     pub(super) fn give_to(&mut self, revokes: &Revokes, now: f64) {
         self.purge(now);
         if !self.ids.is_empty() {
             revokes.change_ids(|known| {
-                self.ids.iter().for_each(|(id, time)| _ = known.add_aged(id, (now - time).max(0.0), now));
+                let ids =
+                    self.ids.iter().filter(|(id, _)| self.extent != Extent::RandomIds || is_random_id(id));
+                ids.for_each(|(id, time)| _ = known.add_aged(id, (now - time).max(0.0), now));
             });
         }
-        if !self.stamps.is_empty() {
+        if !self.stamps.is_empty() && self.extent == Extent::All {
             revokes.add_stamps(self.stamps.keys().cloned());
         }
     }
@@ -174,13 +223,15 @@ fn seconds(time: f64) -> Value {
 mod tests {
     use std::time::Duration;
 
+    use celeriac_protocol::control::commands::REVOKING;
+
     use super::*;
 
     const NOW: f64 = 1e9;
 
     fn record() -> Record {
         let revoke_expires = Duration::from_secs(100);
-        Record::new(&Settings { revokes_max: 3, revoke_expires, ..Settings::default() })
+        Record::new(&Settings { revokes_max: 3, revoke_expires, ..Settings::default() }, Extent::All)
     }
 
     fn revoke(id: &str) -> Request {
@@ -212,6 +263,30 @@ mod tests {
         }
         assert_eq!(read(&record, NOW), (vec!["c".into(), "d".into(), "b".into()], 2));
         assert_eq!(read(&record, NOW + 50.0), (vec!["b".into()], 1));
+    }
+
+    #[test]
+    fn by_default_only_random_ids_for_all_workers_count_however_old_they_are() {
+        let [old, for_one] = [1, 2].map(|number| format!("5f0c9a1e-7b3d-4c62-9e48-{number:012}"));
+        let mut record = Record { extent: Extent::RandomIds, ..record() };
+        let named = Request { destination: Some(vec!["one@host".to_owned()]), ..revoke(&for_one) };
+        record.apply(revoke(&old), NOW - 1e6, NOW);
+        [revoke("nightly"), stamp("x"), named]
+            .into_iter()
+            .for_each(|request| _ = record.apply(request, NOW, NOW));
+        let revokes = Revokes::new(10, 100.0).lasting(Default::default(), true);
+        record.give_to(&revokes, NOW);
+        assert_eq!((revokes.all(), revokes.stamps().len()), (vec![old], 0));
+    }
+
+    #[test]
+    fn a_snapshot_has_the_last_word_on_each_queue() {
+        let (mut record, mut copy) = (record(), record());
+        for (method, queue) in [(PAUSING[0], "a"), (PAUSING[0], "b"), (PAUSING[1], "a")] {
+            assert!(record.apply(request(method, [("queue", queue.into())]), 0.0, NOW));
+        }
+        copy.apply(record.whole(), NOW, NOW);
+        assert_eq!(Vec::from_iter(copy.pauses), [("a".to_owned(), false), ("b".to_owned(), true)]);
     }
 
     #[test]

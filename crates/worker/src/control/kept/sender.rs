@@ -1,20 +1,20 @@
-//! What a client does for a revoke that no worker may hear. `python/celeriac/kept_revokes.py` does the same.
+//! What a client does for a revoke or a pause that no worker may hear. `python/celeriac/kept_revokes.py` does the same.
 
 use celeriac_broker::Error;
 use celeriac_broker::ledger::Leave;
 use celeriac_protocol::Message;
+use celeriac_protocol::control::commands::is_kept;
 
-use super::record::REVOKING;
 use super::snapshot::ledger_name;
 use super::{inbox, notes};
 use crate::base::wall::now;
 use crate::broker::topology::ControlSettings;
 use crate::publish::Producer;
 
-/// Stores a command if it revokes, and workers keep revokes. Call it before the broadcast: a starting worker listens before it
+/// Stores a command if it revokes or pauses, and workers keep those. Call it before the broadcast: a starting worker listens before it
 /// reads, so it then gets the command in one of the two ways.
 pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method: &str, message: &Message) {
-    if !REVOKING.contains(&method) {
+    if !is_kept(method) {
         return;
     }
     let is_set = producer.extra_config().celeriac_keep_revokes;

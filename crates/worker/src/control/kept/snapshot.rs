@@ -10,7 +10,7 @@ use celeriac_protocol::control::Request;
 use celeriac_protocol::{EncodedBody, Map, Message};
 use uuid::Uuid;
 
-use super::record::Record;
+use super::record::{Extent, Record};
 use crate::base::wall::now;
 use crate::broker::topology::{ControlSettings, encode};
 use crate::control::request::read_request;
@@ -64,7 +64,7 @@ pub(super) async fn request_in(consumer: &Consumer, text: &str) -> Result<Reques
 
 impl Snapshot {
     pub(super) async fn load(consumer: &Consumer, rows: &Rows) -> Self {
-        let (mut record, mut replaced) = (Record::new(&consumer.settings), Vec::new());
+        let (mut record, mut replaced) = (Record::new(&consumer.settings, Extent::of(consumer)), Vec::new());
         for (key, row) in rows {
             let (time, text) = row.split_once('\n').unwrap_or_default();
             match request_in(consumer, text).await {

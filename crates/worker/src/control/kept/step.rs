@@ -1,6 +1,8 @@
 //! The steps that read the kept revokes before the first task, and store further ones.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,15 +13,16 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::keeper::{Entry, Keeper, Unstored, has_inbox};
+use super::keeper::{Entry, Keeper, Unstored, has_inbox, lack};
 use super::snapshot::message_of;
 use super::{inbox, notes, sender};
 use crate::base::backoff::{Backoff, late_share};
+use crate::base::lock::lock;
 use crate::shared::{Consumer, Include, Step};
 
-/// How long tasks wait for the kept revokes, as for mingle.
+/// How long tasks wait for the kept revokes in an app that has asked for them, as for mingle.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// How long mingle waits for them.
+/// How long mingle waits for them, and the tasks of any other app.
 const AHEAD: Duration = Duration::from_secs(20);
 /// The time between two looks whether RabbitMQ blocks the question.
 const BLOCKED: Duration = Duration::from_secs(2);
@@ -32,19 +35,15 @@ const CROWD: usize = 1000;
 const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
 /// The most requests that are stored at once.
 const BATCH: usize = 100;
+const WITHOUT: &str = "Starting without the kept revokes: the broker does not deliver them yet";
 
 fn include(consumer: &Consumer) -> Include {
-    let is_set = consumer.producer.extra_config().celeriac_keep_revokes;
-    Include::when(is_set && lack(consumer).is_none(), "celeriac_keep_revokes is off")
+    let is_on = consumer.producer.policy().keeps_revokes;
+    Include::when(is_on && lack(consumer).is_none(), "celeriac_keep_revokes is off")
 }
 
-/// Why this worker cannot keep revokes.
-fn lack(consumer: &Consumer) -> Option<&'static str> {
-    if !consumer.control_broker().transport.has_ledgers() {
-        Some("it needs RabbitMQ, Redis, PostgreSQL or SQLite, also as celeriac_control_url")
-    } else {
-        (!consumer.settings.enable_remote_control).then_some("remote control is off")
-    }
+fn is_asked_for(consumer: &Consumer) -> bool {
+    consumer.producer.extra_config().celeriac_keep_revokes
 }
 
 /// Reads before mingle, which then has only the difference to send. On RabbitMQ, the reader of the inbox avoids a second list.
@@ -93,8 +92,7 @@ impl Step for KeepRevokes {
     }
 
     fn include(&self, consumer: &Consumer) -> Include {
-        if let Some(lack) = lack(consumer).filter(|_| consumer.producer.extra_config().celeriac_keep_revokes)
-        {
+        if let Some(lack) = lack(consumer).filter(|_| is_asked_for(consumer)) {
             tracing::warn!("celeriac_keep_revokes has no effect: {lack}");
         }
         include(consumer)
@@ -103,19 +101,36 @@ impl Step for KeepRevokes {
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         let keeper = self.keeper.clone();
         consumer.revokes.on_forget(move |ids, left| keeper.forget(ids, left));
+        self.keeper.is_refused.store(false, Ordering::Relaxed);
+        let is_hindered = self.keeper.is_hindered.notified();
         let (has_read, reading) = oneshot::channel();
         let (consumer_of_task, keeper) = (consumer.clone(), self.keeper.clone());
         self.running.spawn(async move {
             let (consumer, keeper) = (&*consumer_of_task, &*keeper);
-            let read_once = async {
-                if let Err(error) = retried(|| read(consumer, keeper)).await {
-                    tracing::error!("Cannot read the kept revokes: {error}");
-                }
-                drop(has_read);
+            let mut keeping =
+                pin!(async { tokio::join!(keep_storing(consumer, keeper), keep_folding(consumer, keeper)) });
+            let outcome = tokio::select! {
+                outcome = retried(|| read(consumer, keeper)) => outcome,
+                _ = &mut keeping => return,
             };
-            tokio::join!(read_once, keep_storing(consumer, keeper), keep_folding(consumer, keeper));
+            match outcome {
+                Ok(()) => {}
+                Err(error) if is_asked_for(consumer) => {
+                    tracing::error!("Cannot read the kept revokes: {error}")
+                }
+                Err(error) => {
+                    keeper.is_refused.store(true, Ordering::Relaxed);
+                    keeper.unstored.send_modify(|entries| entries.clear());
+                    return tracing::info!("The broker keeps no revokes and pauses for this worker: {error}");
+                }
+            }
+            drop(has_read);
+            keeping.await;
         });
-        wait_for(consumer, reading).await;
+        tokio::select! {
+            () = wait_for(consumer, reading) => {}
+            () = is_hindered, if !is_asked_for(consumer) => tracing::warn!("{WITHOUT}"),
+        }
         Ok(())
     }
 
@@ -124,16 +139,18 @@ impl Step for KeepRevokes {
             self.keeper.until_stored(FLUSH).await;
         }
         self.running.shutdown().await;
+        lock(&self.keeper.heard).clear();
     }
 }
 
 /// If it gives up, the reading goes on beside the tasks. Only these can end an alarm of RabbitMQ.
 async fn wait_for(consumer: &Consumer, mut reading: oneshot::Receiver<()>) {
     let (begun, publisher) = (Instant::now(), consumer.producer.control_publisher());
+    let patience = if is_asked_for(consumer) { PATIENCE } else { AHEAD };
     while timeout(BLOCKED, &mut reading).await.is_err() {
-        if begun.elapsed() >= PATIENCE || has_inbox(consumer) && publisher.state() == ConnectionState::Blocked
+        if begun.elapsed() >= patience || has_inbox(consumer) && publisher.state() == ConnectionState::Blocked
         {
-            return tracing::warn!("Starting without the kept revokes: the broker does not deliver them yet");
+            return tracing::warn!("{WITHOUT}");
         }
     }
 }
@@ -146,7 +163,11 @@ async fn read(consumer: &Consumer, keeper: &Keeper) -> Result<(), Error> {
         false => notes::read(consumer, keeper, &*connection).await,
     };
     publisher.notice(&connection, &read).await;
-    read
+    read.inspect_err(|error| {
+        if is_outage(error) && !matches!(error, Error::Lost(_)) {
+            keeper.is_hindered.notify_waiters();
+        }
+    })
 }
 
 async fn keep_storing(consumer: &Consumer, keeper: &Keeper) {
@@ -181,6 +202,7 @@ async fn keep_folding(consumer: &Consumer, keeper: &Keeper) {
             () = keeper.is_unread.notified() => match inbox::take_turn(consumer, keeper).await {
                 Err(error) if !is_outage(&error) => _ = keeper.answers.send_replace(Some(error)),
                 // Without an answer, the worker asks again.
+                Err(Error::Connect { .. }) => keeper.is_hindered.notify_waiters(),
                 _ => {}
             },
             () = has_grown => match fold(consumer, keeper).await {

@@ -85,13 +85,13 @@ fn load(consumer: &Consumer, file: &File) -> Result<(), String> {
     let loaded = file.load().map_err(|error| error.to_string())?;
     // As in Celery, a restart counts as an event.
     consumer.clock().adjust(loaded.clock);
-    let (now, expires) = (now(), consumer.settings.revoke_expires.as_secs_f64());
+    let now = now();
     if !loaded.ids.is_empty() {
         consumer.revokes.change_ids(|revoked| {
             for (id, stamp) in &loaded.ids {
                 // If the clock was set back, a task must not stay revoked forever.
                 let stamp = stamp.min(now);
-                if stamp + expires > now {
+                if revoked.lasts(id, now - stamp) {
                     revoked.add(id, stamp);
                 }
             }
