@@ -6,7 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use crate::project::{Program, Project, start, stop};
 
 const APP: &str = "
+import os
 from celery import Celery
+os.umask(0o002)
 app = Celery('proj')
 app.conf.update(celeriac_limits_url='sqlite:///kept/limits', worker_state_db='kept/state')
 app.conf.beat_schedule = {'often': {'task': 'reset', 'schedule': 0.1, 'args': ['secret']}}
@@ -23,14 +25,17 @@ fn new_files_are_private_and_old_ones_keep_their_mode() {
     fs::create_dir(&kept).unwrap();
     let mode = |name: &str| fs::metadata(kept.join(name)).unwrap().permissions().mode() & 0o777;
     let run = || {
-        let line = "worker -l info -P solo -B -s kept/schedule --umask 002";
+        let line = "worker -l info -P solo --umask 002";
         start(&project.line(Program::Celeriac, line), "succeeded in")
     };
 
+    let line = "beat -l info -s kept/schedule";
+    let beat = start(&project.line(Program::Celeriac, line), "Sending due task");
     let worker = run();
     for name in ["broker", "broker-wal", "broker-shm", "limits", "limits-wal", "results", "state.celeriac"] {
         assert_eq!(mode(name), 0o660, "{name}");
     }
+    stop(&beat);
     stop(&worker);
     let names = fs::read_dir(&kept).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     // Locks are empty, and the index of the simplest dbm has no values.
@@ -41,6 +46,7 @@ fn new_files_are_private_and_old_ones_keep_their_mode() {
     names.iter().for_each(|name| assert_eq!(mode(name), 0o660, "{name}"));
 
     fs::set_permissions(kept.join("broker"), Permissions::from_mode(0o644)).unwrap();
+    project.in_app("reset.delay('secret')");
     stop(&run());
     assert_eq!(mode("broker"), 0o644);
 }
