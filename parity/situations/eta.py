@@ -127,7 +127,13 @@ SITUATIONS = [
     ),
     Situation("retry(countdown=...)", "countdown", PLAIN, retries(1, countdown=WAIT), shows=["pauses"]),
     Situation(
-        "the ETA is not a valid time", "eta", PLAIN, returns, message=Message(headers={"eta": "soon"}), end="settled"
+        "the ETA is not a valid time",
+        "eta",
+        PLAIN,
+        returns,
+        message=Message(headers={"eta": "soon"}),
+        end="settled",
+        intended="celeriac fails the task, so that its caller does not wait.",
     ),
     Situation(
         "the ETA is empty",

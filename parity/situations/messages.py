@@ -9,7 +9,7 @@ from typing import Any
 from parity.bodies import Body, returns, tells
 from parity.situation import Message, Situation, Worker
 
-PLAIN = Worker("messages")
+PLAIN = Worker("messages", settings={"celeriac_wait_for_unknown": 0})
 WIDE = Worker("all contents", settings={"accept_content": ["json", "pickle", "yaml", "msgpack"]})
 #: Celery's worker does not survive such a message, so each has one of its own.
 SHORT = Worker("after a short body")
@@ -22,7 +22,7 @@ V1 = {"task": "TASK", "id": "ID", "args": [1], "kwargs": {}, "retries": 0, "eta"
 
 KEPT = "celeriac keeps what it cannot read for the dead-letter exchange; Celery drops it."
 ARGUMENTS = "celeriac tells monitors the arguments, too."
-TOLD = "celeriac tells monitors that the message was rejected."
+TOLD = "celeriac fails the task, so that its caller does not wait."
 
 
 def wrong(title: str, message: Message, body: Body = returns, **fields: Any) -> Situation:

@@ -1,24 +1,29 @@
 """What Celery's parent does with a task whose child could not, done by Celery's own request."""
 
+from __future__ import annotations
+
 import ast
 import builtins
 import copy
+import json
 import logging
 import signal
-import sys
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from types import SimpleNamespace
+from typing import Any
 
 from billiard.einfo import ExceptionInfo
 from celery import states
-from celery.app.task import Task
+from celery.app.task import Context, Task
 from celery.app.trace import task_has_custom
 from celery.exceptions import InvalidTaskError, NotRegistered, Reject, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
 from celery.utils.serialization import create_exception_cls
 from celery.worker.request import Request
+from kombu.exceptions import DecodeError
 from kombu.message import Message
 from kombu.serialization import prepare_accept_content
+from kombu.utils.json import loads
 
 from . import guards, versions
 from .messenger.carried import pack_each
@@ -100,10 +105,19 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
         task = SimpleNamespace(name=name, backend=worker.app.backend)
         with guards.storing(task, id):
             unregistered(worker, actions, name, *given)
+            if arguments.get("is_last"):
+                end_workflow(worker.app, NotRegistered(name), given)
         return actions.wanted
-    # A broker that flags revoked tasks has any worker discard them.
-    is_unknown = kind == "revoked" and name not in worker.app.tasks
-    lost = request_of(worker, actions, name, *given, task=stand_in(worker.app, name) if is_unknown else None)
+    if kind == "unreadable":
+        given = request, readable_parts(worker.app, given), None, None
+    # Any worker discards a task that is revoked or unreadable.
+    is_unknown = kind in ("revoked", "unreadable") and name not in worker.app.tasks
+    try:
+        lost = request_of(worker, actions, name, *given, task=stand_in(worker.app, name) if is_unknown else None)
+    except (TypeError, ValueError) as error:
+        if content_type is None or decoded(worker.app, given):
+            raise
+        raise DecodeError(error) from error
     # These have a second attempt that outlasts the worker: a duplicate is delivered again, and recovery fails a lost task.
     is_recovered = kind == "lost" and not lost.task.acks_late and has_recovery(worker)
     holds = not (is_recovered or str(arguments.get("reason")).startswith("duplicate of "))
@@ -116,6 +130,38 @@ def settle(worker, name, id, request, body, content_type, content_encoding, kind
             raise
         logging.getLogger("celery.worker").critical("Cannot store the outcome of %s", lost.humaninfo(), exc_info=True)
     return actions.wanted
+
+
+def decoded(app: Any, call: tuple[Any, ...]) -> tuple[Any, ...] | None:
+    """The three parts of a body, if the app accepts it and can decode it."""
+    _, body, content_type, _ = call
+    with suppress(Exception):  # a serializer may raise anything
+        args, kwargs, embed = body if content_type is None else Delivered(app, None, *call).payload
+        return args, kwargs, dict(embed or {})
+    return None
+
+
+def readable_parts(app: Any, call: tuple[Any, ...]) -> tuple[Any, ...]:
+    """The same, or as much as can be read: JSON may have a workflow beside arguments of a type that this app lacks."""
+    _, body, content_type, _ = call
+    if parts := decoded(app, call):
+        return parts
+    if content_type == "application/json" and content_type in prepare_accept_content(app.conf.accept_content):
+        with suppress(Exception):
+            return (), {}, dict(loads(json.dumps(json.loads(body)[2])))
+    return (), {}, {}
+
+
+def end_workflow(app: Any, error: Exception, call: tuple[Any, ...]) -> None:
+    """Celery fails an unknown task without its errbacks, its chain and its chord."""
+    args, kwargs, embed = readable_parts(app, call)
+    context = Context({**call[0], **embed}, args=args, kwargs=kwargs)
+    if not (context.errbacks or context.chain or context.chord):
+        return
+    try:
+        app.backend.mark_as_failure(context.id, error, request=context, store_result=not context.ignore_result)
+    except Exception:
+        logging.getLogger("celery.worker").exception("Cannot follow up the failure of %s[%s]", context.task, context.id)
 
 
 def stand_in(app, name):
@@ -144,15 +190,9 @@ def last_delivery(task):
         vars(task).update((name, own[name]) for name in options if name in own)
 
 
-WAIT_HINT = "With celeriac_wait_for_unknown, such a task first waits for a worker that has it."
-
-
 def unregistered(worker, actions, name, *given):
     from celery.worker.consumer import Consumer
 
-    module = sys.modules[Consumer.__module__]
-    if WAIT_HINT not in getattr(module, "UNKNOWN_TASK_ERROR", WAIT_HINT):
-        module.UNKNOWN_TASK_ERROR = module.UNKNOWN_TASK_ERROR.replace("\n\n", f"\n{WAIT_HINT}\n\n", 1)
     message = Delivered(worker.app, actions, *given)
     consumer = copy.copy(worker.consumer)
     consumer.event_dispatcher = actions
@@ -164,6 +204,10 @@ def unregistered(worker, actions, name, *given):
 
 def lost(request, text):
     failed(request, WorkerLostError(text))
+
+
+def unreadable(request: Any, text: str) -> None:
+    failed(request, InvalidTaskError(text))
 
 
 def timeout(request, timeout):
@@ -256,6 +300,7 @@ def cancelled(request):
 
 KINDS = {
     "lost": lost,
+    "unreadable": unreadable,
     "timeout": timeout,
     "internal": internal,
     "exit": left,

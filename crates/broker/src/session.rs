@@ -97,6 +97,11 @@ pub trait Session: Send + Sync {
     #[doc(hidden)]
     fn pass_countdowns(&self) {}
 
+    /// Takes no messages while this is on, so that other consumers get those which it returns. A broker that serves its
+    /// consumers in turn needs nothing of the kind.
+    #[doc(hidden)]
+    fn stand_back(&self, _is_on: bool) {}
+
     /// Settles deliveries in this order, and sends all of them to the broker together.
     ///
     /// A caller must not settle a delivery twice, or a tag that it has not received: the broker may end the

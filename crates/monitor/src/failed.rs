@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use celeriac_protocol::Map;
-use celeriac_worker::failed::{FailedTask, Reader};
+use celeriac_worker::failed::{FailedTask, NAMELESS, Reader};
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use uuid::Uuid;
 
@@ -44,10 +44,13 @@ enum Command {
         #[arg(short, long)]
         json: bool,
     },
-    /// Show one task with its arguments and its traceback.
+    /// Show one task with its traceback.
     Show {
         /// The task's id.
         id: String,
+        /// Print the real arguments, also those that `argsrepr` or `kwargsrepr` hide.
+        #[arg(long)]
+        arguments: bool,
         /// Print JSON.
         #[arg(short, long)]
         json: bool,
@@ -118,7 +121,9 @@ impl FailedCommand {
         let mut text = Vec::new();
         let done = match &self.command {
             Command::List { json, .. } => list(&mut reader, selection, *json, &mut text).await,
-            Command::Show { json, .. } => show(&mut reader, selection, *json, &mut text).await,
+            Command::Show { json, arguments, .. } => {
+                show(&mut reader, selection, *json, *arguments, &mut text).await
+            }
             Command::Retry { chosen: Chosen { dry_run: true, .. }, .. } => {
                 rehearse(&mut reader, selection, guard, "retry", &mut text).await
             }
@@ -222,11 +227,12 @@ async fn show(
     reader: &mut Reader,
     selection: &mut Selection<'_>,
     is_json: bool,
+    has_arguments: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
     while let Some(task) = reader.next().await? {
         if selection.takes(&task) {
-            return output::details(task, is_json, out);
+            return output::details(task, is_json, has_arguments, out);
         }
     }
     Ok(())
@@ -266,6 +272,13 @@ async fn retry_or_delete(
         }
         // A task that was delivered twice is kept twice.
         if let Some(client) = client.filter(|_| !done.contains(&headers.id)) {
+            if headers.task == NAMELESS {
+                refused = Some(Error::Refused(format!(
+                    "message {:?} names no task, so it is still kept",
+                    headers.id
+                )));
+                continue;
+            }
             if !guard.admits(&task).await {
                 continue;
             }

@@ -37,7 +37,7 @@ impl TaskCall {
         TaskCall::of_bytes(&info.headers, &info.properties, &info.body, &info.origin, hostname, bytes)
     }
 
-    /// The call of a request for storing its outcome. If its body is past a limit, it is [bare](Self::bare).
+    /// The call of a request for storing its outcome. If its body is refused or past a limit, it is [bare](Self::bare).
     pub fn for_outcome(info: &RequestInfo, hostname: &str, accept: &Accept) -> Result<Self, CallError> {
         TaskCall::or_bare(body::of_request(info, accept), |bytes| {
             TaskCall::of_bytes(&info.headers, &info.properties, &info.body, &info.origin, hostname, bytes)
@@ -63,8 +63,8 @@ impl TaskCall {
         call: impl FnOnce(Bytes) -> Result<Self, CallError>,
     ) -> Result<Self, CallError> {
         match bytes {
-            Err(error) if error.may_be_limit() => call(Bytes::new()).map(TaskCall::bare),
-            bytes => call(bytes?),
+            Ok(bytes) => call(bytes),
+            Err(_) => call(Bytes::new()).map(TaskCall::bare),
         }
     }
 

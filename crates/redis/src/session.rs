@@ -100,6 +100,10 @@ impl Session for RedisSession {
         self.send(|reply| Command::Exempt(changes.to_vec(), reply)).await.map(|()| true)
     }
 
+    fn stand_back(&self, is_on: bool) {
+        let _ = self.commands.send(Command::StandBack(is_on)); // a closed session fails the next call
+    }
+
     fn pass_countdowns(&self) {
         let _ = self.commands.send(Command::PassCountdowns); // a closed session fails the next call
     }

@@ -174,6 +174,10 @@ impl Session for SqliteSession {
         self.engine.exempt(self.id, changes.to_vec()).map(|()| true)
     }
 
+    fn stand_back(&self, is_on: bool) {
+        self.engine.stand_back(self.id, is_on);
+    }
+
     fn pass_countdowns(&self) {
         self.engine.pass_countdowns(self.id);
     }

@@ -20,6 +20,7 @@ pub(crate) struct Session {
     pub sources: Vec<Source>,
     /// Whether tasks pass a backlog of countdowns. Otherwise it gets every message in its turn.
     pub passes_countdowns: bool,
+    pub stands_back: bool,
     /// The unsettled deliveries, by their tags.
     pub held: BTreeMap<u64, Lease>,
     held_by_queue: HashMap<i64, usize>,
@@ -78,6 +79,7 @@ impl Session {
             prefetch,
             sources: Vec::new(),
             passes_countdowns: false,
+            stands_back: false,
             held: BTreeMap::new(),
             held_by_queue: HashMap::new(),
             exempt: HashMap::new(),
@@ -101,6 +103,9 @@ impl Session {
     pub fn room(&self, source: &Source) -> usize {
         if source.no_ack {
             return usize::MAX;
+        }
+        if self.stands_back {
+            return 0;
         }
         let of_queue = self.held_by_queue.get(&source.queue_id).copied().unwrap_or(0);
         let of_queue = of_queue.saturating_sub(self.exempt.get(&source.queue).copied().unwrap_or(0));

@@ -36,6 +36,7 @@ mod threads;
 mod time_limits;
 mod tracer;
 mod unreadable;
+mod unrun;
 
 pub(crate) use self::autoscaler::Autoscaler;
 pub use self::backend::{Backend, Dismissal, Loss};
@@ -45,3 +46,4 @@ pub(crate) use self::native::NativeExecutor;
 pub(crate) use self::pool::Pool;
 pub(crate) use self::threads::Threads;
 pub(crate) use self::tracer::Tracer;
+pub use self::unrun::Unrun;

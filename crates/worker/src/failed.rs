@@ -1,4 +1,5 @@
-//! The messages of tasks that have failed for good (`celeriac_keep_failed`), so that an operator can send them again.
+//! The messages of tasks that have failed for good (`celeriac_keep_failed`) or have no outcome, so that an operator can send
+//! them again.
 //!
 //! They wait in the queue [`QUEUE`], oldest first. A [`Reader`] takes them without acknowledging them, so the broker
 //! keeps each until it is deleted. Readers take turns, because each would hide messages from the other.
@@ -6,6 +7,7 @@
 //! | file | purpose |
 //! |---|---|
 //! | `task` | a kept task, and its form in the queue |
+//! | `salvage` | makes a task of a message that is none |
 //! | `store` | the queue |
 //! | `reader` | goes through it, a page at a time |
 //! | `turn` | admits one reader at a time |
@@ -13,12 +15,14 @@
 
 mod keeper;
 mod reader;
+mod salvage;
 mod store;
 mod task;
 mod turn;
 
 pub(crate) use self::keeper::{Failed, Keeper};
 pub use self::reader::Reader;
+pub(crate) use self::salvage::salvage;
 pub use self::store::FailedStore;
-pub use self::task::{FailedTask, QUEUE, true_exception};
+pub use self::task::{FailedTask, NAMELESS, QUEUE, true_exception};
 pub use crate::request::RETRY_OF;

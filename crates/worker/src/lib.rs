@@ -78,7 +78,7 @@ pub use cluster::members_with_load;
 #[doc(hidden)]
 pub use consume::{has_priority_queues, uses_priorities};
 pub use error::{GraphError, SendError, WorkerError};
-pub use execute::{Backend, Blocking, Executor, ExecutorContext, HostedExecutor, PoolStats};
+pub use execute::{Backend, Blocking, Executor, ExecutorContext, HostedExecutor, PoolStats, Unrun};
 #[doc(hidden)]
 pub use execute::{Dismissal, Loss};
 pub use health::{ChildProcesses, Health, Monitor, NotHealthy, Probe};

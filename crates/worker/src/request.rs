@@ -32,7 +32,7 @@ pub(crate) use self::delivery::{forget_delay, read};
 pub use self::ending::{Outcome, Settlement};
 pub(crate) use self::handover::Handovers;
 pub use self::headers::RETRY_OF;
-pub(crate) use self::headers::{HANDOVERS, forget_deliveries, is_original};
+pub(crate) use self::headers::{HANDOVERS, UNKNOWN_SINCE, forget_deliveries, is_original};
 pub(crate) use self::held::{HeldRequests, Listing, Recognized, Unregistered};
 pub use self::info::{Origin, RequestInfo};
 pub(crate) use self::info::{SendEvent, label, reply_to};

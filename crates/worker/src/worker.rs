@@ -359,9 +359,9 @@ impl Worker {
         let running = async {
             let running = with_recovery(&consumer, run::run(&consumer, &mut blueprint));
             let running = Box::pin(keep_during(&consumer, running));
-            let Some(keeper) = &consumer.producer.keeper else { return running.await };
+            let Some(keeper) = consumer.producer.keeper() else { return running.await };
             tokio::select! {
-                never = keeper.enforce_limits() => match never {},
+                never = keeper.enforce_limits(consumer.producer.keeps_failed()) => match never {},
                 outcome = running => outcome,
             }
         };

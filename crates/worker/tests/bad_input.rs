@@ -1,8 +1,11 @@
 //! Invalid messages.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
 use celeriac_protocol::{Map, Message, Properties, State, Value};
-use celeriac_worker::{ArgumentError, Call, Shutdown};
+use celeriac_worker::{ArgumentError, Call, ExtraConfig, Shutdown};
 
 use crate::support::{Rig, echo, failure, ints, prepared};
 
@@ -78,6 +81,24 @@ async fn the_caller_of_an_unregistered_task_gets_an_error() {
     assert_eq!(failure(&rig.result("a").await), ("NotRegistered".to_owned(), "'no.such.task'".to_owned()));
     rig.wait_for_len("dead", 1).await;
     assert_eq!(worker.counters.unregistered.value(), 1);
+    worker.end(Shutdown::Warm).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_oldest_kept_messages_make_room_in_the_budget_of_bytes() {
+    let (mut rig, mut config) = (Rig::new().with(echo()), ExtraConfig::default());
+    // Without it, the queue's dead-letter exchange would get them instead.
+    config.celeriac_keep_failed = true;
+    rig.producer = Arc::new(Arc::into_inner(rig.producer).unwrap().keep_failed(&config).unwrap());
+    let (worker, body) = (rig.start(), Bytes::from(vec![0; 1_000_000]));
+    for number in 0..80 {
+        rig.publish(message(&named(&number.to_string()), "image/png", body.clone())).await;
+        tokio::time::sleep(Duration::from_millis(if number % 40 == 39 { 30_000 } else { 1 })).await;
+    }
+    let mut reader = rig.producer.failed_store().unwrap().read().await.unwrap();
+    assert_eq!(reader.left(), 67);
+    assert_eq!(reader.next().await.unwrap().unwrap().message.headers.id, "13");
+    reader.close().await;
     worker.end(Shutdown::Warm).await.unwrap();
 }
 

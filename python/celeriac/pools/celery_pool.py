@@ -85,8 +85,7 @@ class CeleryPool(Runner):
             message = Message(self.app, delivery, *call)
             self.strategies[name](message, None, delivery.ack, delivery.reject, set())
         except (ContentDisallowed, DecodeError, InvalidTaskError) as error:
-            logger.error("Received invalid task message: %s", error, exc_info=True)
-            delivery.reject()
+            delivery.settle("task_unreadable", reason=answers.cut(safe_repr(error)))
         except BaseException:  # this ends the worker, which must not wait for the task
             delivery.give_up()
             raise

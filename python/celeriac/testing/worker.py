@@ -50,6 +50,9 @@ class EmbeddedLoop(Loop):
         # A test may lower the level at any time.
         report["worker"]["log_through_app"] = min(logging.INFO, report["worker"]["log_through_app"])
         report["worker"]["pool_restarts"] = True
+        # No other worker comes that has an unknown task.
+        if report["conf"].get("celeriac_wait_for_unknown") is None:
+            report["conf"]["celeriac_wait_for_unknown"] = 0
         return report
 
     def leave(self, end: Exit) -> None:

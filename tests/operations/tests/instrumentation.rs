@@ -68,7 +68,7 @@ fn compare(launcher: &str, pool: &str, sends: Sends, expected: &str) {
 
 /// Runs the tasks, stops the worker, and returns what the receiver has got.
 fn observe(program: Program, launcher: &str, pool: &str, sends: Sends) -> String {
-    let project = Project::on_rabbitmq(APP);
+    let project = Project::on_rabbitmq(APP).with("CELERIAC_WAIT_FOR_UNKNOWN", "0");
     let (mut receiver, mut worker) = (project.any_command("python"), project.any_command("env"));
     receiver.args(["-c", RECEIVER]);
     let tls = (launcher == NEW_RELIC).then(Tls::generate);

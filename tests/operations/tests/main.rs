@@ -63,5 +63,6 @@ mod start_commands;
 mod titles;
 mod tls;
 mod unknown_tasks;
+mod unrun;
 mod values;
 mod waiting_writes;

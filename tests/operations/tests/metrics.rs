@@ -24,7 +24,7 @@ fn wait_for_count(worker: &Monitored, task: &str, state: &str, count: u32) -> St
 #[test]
 fn tasks_are_counted_and_timed_by_name_and_state() {
     for language in LANGUAGES {
-        let project = Project::on_redis(APP);
+        let project = Project::on_redis(APP).with("CELERIAC_WAIT_FOR_UNKNOWN", "0");
         let worker = Monitored::start(&project, language, &[]);
         project.python(
             "

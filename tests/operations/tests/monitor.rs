@@ -263,7 +263,7 @@ fn a_page_says_why_its_task_waits() {
 
 #[test]
 fn every_final_failure_is_kept() {
-    check(on_rabbitmq(), "every_final_failure_is_kept", KEEP);
+    check(on_rabbitmq().with("CELERIAC_WAIT_FOR_UNKNOWN", "0"), "every_final_failure_is_kept", KEEP);
     check(on_redis(), "rust_tasks_are_kept", "");
 }
 
@@ -353,7 +353,12 @@ fn a_browser_uses_each_filter_and_button() {
 fn a_browser_gets_through_the_nginx_of_the_manual_and_its_alerts_fire() {
     let root = [("ROOT", workspace_root().display().to_string())];
     for scenario in ["nginx", "alerts"] {
-        run(&on_redis(), &["examples.py", scenario], r#""task_send_sent_event": true"#, &root);
+        run(
+            &on_redis().with("CELERIAC_WAIT_FOR_UNKNOWN", "0"),
+            &["examples.py", scenario],
+            r#""task_send_sent_event": true"#,
+            &root,
+        );
     }
 }
 

@@ -105,7 +105,7 @@ fn the_outcomes_of_the_main_process_outlast_an_outage() {
     let store = Redis::start();
     let once =
         r#"{"result_backend_transport_options": {"retry_policy": {"max_retries": 1, "interval_start": 0}}}"#;
-    let mut project = Project::on_redis(APP).with("SETTINGS", once);
+    let mut project = Project::on_redis(APP).with("SETTINGS", once).with("CELERIAC_WAIT_FOR_UNKNOWN", "0");
     project.backend = store.url(0);
     let worker = worker(&project);
     store.kill();

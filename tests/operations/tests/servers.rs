@@ -15,7 +15,7 @@ use crate::project::DEADLINE;
 pub fn worker(broker: &str, backend: &str, options: &[&str]) -> Process {
     let mut command = Command::new(example_bin("hello"));
     command.args(["-b", broker, "--result-backend", backend, "worker", "-l", "info"]).args(options);
-    let process = Process::start(&command);
+    let process = Process::start(command.env("CELERIAC_WAIT_FOR_UNKNOWN", "0"));
     process.wait_for_line(" ready.", DEADLINE);
     process
 }

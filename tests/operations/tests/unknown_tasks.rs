@@ -8,9 +8,10 @@ use crate::project::{DEADLINE, Program, Project, redis_cli, start, stop};
 
 const APP: &str = include_str!("apps/unknown_tasks.py");
 const WAITS: &str = "Tasks of type 'new' are not registered here";
+const FAIL: &str = "print(type(call_new(1).delay().get(100, propagate=False)).__name__)";
 
-fn on_both_brokers(test: impl Fn(Project)) {
-    [Project::on_rabbitmq, Project::on_redis].into_iter().for_each(|on| test(on(APP)));
+fn on_servers(test: impl Fn(Project)) {
+    [Project::on_rabbitmq, Project::on_redis, Project::on_postgres].into_iter().for_each(|on| test(on(APP)));
 }
 
 fn worker(project: &Project, version: &str, name: &str) -> Process {
@@ -23,8 +24,8 @@ fn distinct(project: &Project, name: &str) -> usize {
 }
 
 #[test]
-fn after_its_wait_it_fails_and_the_error_names_the_setting() {
-    on_both_brokers(|project| {
+fn after_its_wait_it_fails() {
+    on_servers(|project| {
         let project = project.with("SETTINGS", r#"{"celeriac_wait_for_unknown": 3}"#);
         let old = worker(&project, "old", "old");
         let ended = project.in_app(
@@ -33,27 +34,63 @@ begun = time.monotonic()
 print(type(call_new(1).delay().get(100, propagate=False)).__name__, time.monotonic() - begun > 2.9)",
         );
         assert_eq!(ended, "NotRegistered True");
-        old.wait_for_line("With celeriac_wait_for_unknown", DEADLINE);
+        old.wait_for_line("Received unregistered task", DEADLINE);
         assert_eq!(old.log().matches("Received unregistered task").count(), 1, "{}", old.log());
     });
 }
 
 #[test]
-fn neither_its_wait_nor_restarts_use_up_a_delivery_limit() {
+fn under_the_delivery_of_celery_it_fails_at_once_and_is_not_kept() {
+    let project = Project::on_redis(APP).with("CELERIAC_DELIVERY", "celery");
+    let old = worker(&project, "old", "old");
+    assert_eq!(project.in_app(FAIL), "NotRegistered");
+    stop(&old);
+    assert!(!old.log().contains(WAITS) && redis_cli(&project.broker, &["LLEN", "celeriac.failed"]) == "0");
+}
+
+#[test]
+fn it_is_kept_before_a_delivery_limit_drops_it() {
     let queue = "from kombu import Queue
-app.conf.task_queues = [Queue('celery', queue_arguments={'x-queue-type': 'quorum', 'x-delivery-limit': 1})]
+app.conf.task_queues = [Queue('celery', queue_arguments={'x-queue-type': 'quorum', 'x-delivery-limit': 2})]
 app.conf.broker_transport_options = {'confirm_publish': True}";
     let project = Project::on_rabbitmq(&format!("{APP}{queue}"));
-    project.send("for number in range(10): call_new(number).delay()");
-    for round in 1..=3 {
+    project.send("call_new(1).delay()");
+    for round in 1..=4 {
         let old = worker(&project, "old", "old");
         project.send("old.delay(0)");
         project.wait_for_notes("old", round);
         stop(&old);
     }
+    // RabbitMQ 4.3 does not count the return at a shutdown.
     let _new = worker(&project, "new", "new");
-    project.wait_for_notes("new", 10);
-    assert_eq!(distinct(&project, "new"), 10);
+    let is_kept = || project.run(Program::Celeriac, &["failed", "list"]).stdout.contains("NotRegistered");
+    eventually(DEADLINE, "its end", || (is_kept() || project.notes("new").len() == 1).then_some(()));
+}
+
+#[test]
+fn one_that_is_revoked_or_expires_meanwhile_ends_as_revoked() {
+    on_servers(|project| {
+        let old = worker(&project, "old", "old");
+        project.send(
+            "from datetime import datetime, timedelta, timezone
+call_new('revoked').delay()
+call_new('expired', headers={'expires': (datetime.now(timezone.utc) + timedelta(seconds=3)).isoformat()}).delay()",
+        );
+        old.wait_for_line(WAITS, DEADLINE);
+        project.in_app("app.control.revoke('revoked', reply=True, limit=1, timeout=60)");
+        let has_ended = |id| old.log().contains(&format!("Discarding revoked task: new[{id}]"));
+        eventually(DEADLINE, "both ends", || (has_ended("revoked") && has_ended("expired")).then_some(()));
+    });
+}
+
+#[test]
+fn a_worker_of_celery_gets_it() {
+    let project = Project::on_rabbitmq(APP);
+    let old = worker(&project, "old", "old");
+    project.send("call_new(1).delay()");
+    old.wait_for_line(WAITS, DEADLINE);
+    let _new = start(project.line(Program::Celery, "worker -l info -c 1").env("VERSION", "new"), " ready.");
+    project.wait_for_notes("new", 1);
 }
 
 #[test]
@@ -67,34 +104,15 @@ fn two_tasks_that_circle_do_not_keep_each_other_from_their_workers() {
 }
 
 #[test]
-fn tasks_beyond_the_limit_of_countdowns_hold_up_no_other() {
-    on_both_brokers(|project| {
+fn tasks_beyond_the_limit_of_countdowns_fail_and_hold_up_no_other() {
+    on_servers(|project| {
         let project = project.with("SETTINGS", r#"{"worker_eta_task_limit": 10}"#);
-        project.send("for number in range(1000): call_new(number).delay()\nold.delay('behind')");
-        let _old = worker(&project, "old", "old");
+        project.send("for number in range(100): call_new(number).delay()\nold.delay('behind')");
+        let old = worker(&project, "old", "old");
         project.wait_for_notes("old", 1);
+        let failed = || old.log().matches("Received unregistered task").count();
+        eventually(DEADLINE, "the failures", || (failed() == 90).then_some(()));
     });
-}
-
-#[test]
-fn a_copy_pushes_no_task_out_of_a_full_queue() {
-    let queue = "from kombu import Queue
-import time
-app.conf.task_queues = [Queue('celery', queue_arguments={'x-max-length': 5})]
-app.conf.broker_transport_options = {'confirm_publish': True}
-@app.task
-def blocking():
-    note('blocking')
-    while not os.path.exists('blocking'): time.sleep(0.01)";
-    let project = Project::on_rabbitmq(&format!("{APP}{queue}"))
-        .with("SETTINGS", r#"{"worker_prefetch_multiplier": 1}"#);
-    project.send("call_new(1).delay(); blocking.delay(); [old.delay(number) for number in range(3)]");
-    let old = worker(&project, "old", "old");
-    project.wait_for_notes("blocking", 1);
-    project.send("old.delay(3); old.delay(4)");
-    old.wait_for_line("could drop another task", DEADLINE);
-    project.release("blocking");
-    project.wait_for_notes("old", 5);
 }
 
 #[test]
@@ -113,33 +131,40 @@ with app.connection() as used:
 }
 
 #[test]
-fn it_fails_after_its_wait_although_the_broker_refuses_its_copies() {
+fn it_waits_and_fails_for_a_user_who_may_send_nothing() {
     let project = Project::on_rabbitmq(APP).with("SETTINGS", r#"{"celeriac_wait_for_unknown": 3}"#);
     let restricted = project.vhost().user(".*", "^celer", ".*");
     let mut command = project.line(Program::Celeriac, "worker -l info -c 1 --without-mingle");
     let old = start(command.env("CELERY_BROKER_URL", restricted), " ready.");
-    let ended = project.in_app("print(type(call_new(1).delay().get(100, propagate=False)).__name__)");
-    assert_eq!(ended, "NotRegistered");
-    assert_eq!(old.log().matches("Cannot return an unregistered task").count(), 1, "{}", old.log());
+    assert_eq!(project.in_app(FAIL), "NotRegistered");
+    old.wait_for_line("is not kept", DEADLINE);
+    project.send("old.delay(0)");
+    project.wait_for_notes("old", 1);
 }
 
 #[test]
-fn a_task_that_nobody_knows_causes_no_busy_loop() {
-    let project = Project::on_redis(APP).with("SETTINGS", r#"{"celeriac_wait_for_unknown": 6}"#);
-    let _old = worker(&project, "old", "old");
-    let watching = start(project.any_command("redis-cli").args(["-u", &project.broker, "monitor"]), "OK");
-    project.in_app("call_new('circling').delay().get(100, propagate=False)");
-    let is_copy = |line: &&str| {
-        line.contains("LPUSH") && line.contains("celeriac_unknown_since") && line.contains("circling")
+fn the_next_worker_continues_its_wait() {
+    let sqlite = |app| {
+        let mut project = Project::on_redis(app);
+        project.broker = format!("sqla+sqlite:///{}", project.dir.path().join("broker.db").display());
+        project
     };
-    let copies = watching.stdout().lines().filter(is_copy).count();
-    assert!((1..=25).contains(&copies), "{copies}");
-    assert_eq!(redis_cli(&project.broker, &["LLEN", "celery"]), "0");
+    for project in [Project::on_redis(APP), Project::on_postgres(APP), sqlite(APP)] {
+        let first = worker(&project, "old", "first");
+        project.send("call_new(1).delay()");
+        first.wait_for_line(WAITS, DEADLINE);
+        stop(&first);
+        project.python("import time; time.sleep(3)");
+        let project = project.with("CELERIAC_WAIT_FOR_UNKNOWN", "2");
+        let second = worker(&project, "old", "second");
+        second.wait_for_line("Received unregistered task", DEADLINE);
+        assert!(!second.log().contains(WAITS), "{}", second.log());
+    }
 }
 
 #[test]
 fn on_sqlite_it_waits_for_a_worker_in_another_language() {
-    let project = Project::on_sqlite("").with("CELERIAC_WAIT_FOR_UNKNOWN", "300");
+    let project = Project::on_sqlite("");
     project.dir.write("proj.py", APP);
     let rust = project.worker(Program::Hello, &["-c", "1"]);
     project.run(Program::Hello, &["call", "new", "-a", "[1]"]);
@@ -152,7 +177,7 @@ fn on_sqlite_it_waits_for_a_worker_in_another_language() {
 
 #[test]
 fn a_deploy_that_adds_a_task_loses_nothing_under_load_and_with_a_kill() {
-    on_both_brokers(|project| {
+    on_servers(|project| {
         let project = project.with("CELERIAC_EARLY_RETURN", "true");
         let [killed, stopped] = ["killed", "stopped"].map(|name| worker(&project, "old", name));
         let script = "from proj import *
@@ -171,8 +196,7 @@ with app.producer_or_acquire() as used: used.connection.close()";
         let _second = worker(&project, "new", "second");
         assert!(load.wait(DEADLINE).success(), "{}", load.log());
         eventually(DEADLINE, "all tasks", || (distinct(&project, "old") == 600).then_some(()));
-        // The kill may repeat the copies that were on their way.
-        assert!(distinct(&project, "new") == 300 && project.notes("new").len() <= 308);
+        assert_eq!((distinct(&project, "new"), project.notes("new").len()), (300, 300));
     });
 }
 
@@ -181,7 +205,7 @@ mod ci {
 
     #[test]
     fn it_holds_up_no_other_task_and_arrives_intact_with_its_workflow() {
-        on_both_brokers(|project| {
+        on_servers(|project| {
             let old = worker(&project, "old", "old");
             project.send(
                 "from datetime import datetime, timedelta, timezone

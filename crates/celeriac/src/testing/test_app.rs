@@ -74,6 +74,7 @@ impl TestApp {
                 .iter_mut()
                 .filter(names_store)
                 .for_each(|url| TEST_LIMITS.clone_into(url));
+            extra.celeriac_wait_for_unknown = extra.asked_wait();
         });
         let builder = builder.middleware(move |_, next| {
             let record = of_tasks.clone();

@@ -18,17 +18,27 @@ pub(super) fn table(tasks: &[Map], out: &mut Vec<u8>) -> Result<(), Error> {
     terminal::table([head.map(str::to_owned).into()].into_iter().chain(rows).collect(), out)
 }
 
-pub(super) fn details(task: FailedTask, is_json: bool, out: &mut Vec<u8>) -> Result<(), Error> {
+pub(super) fn details(
+    task: FailedTask,
+    is_json: bool,
+    has_arguments: bool,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
     let (mut fields, message) = (summary(&task), &task.message);
-    // A pickled or signed body is not decoded.
-    let body = Accept::new(["json", "msgpack", "yaml"])
-        .ok()
-        .and_then(|accept| message.body.decode(&accept.with_foreign(Foreign::Approximate)).ok());
     fields.insert("content_type", message.body.content_type.as_str());
     fields.insert("argsrepr", message.headers.argsrepr.clone());
     fields.insert("kwargsrepr", message.headers.kwargsrepr.clone());
-    fields.insert("args", body.as_ref().map(|body| body.args.clone()));
-    fields.insert("kwargs", body.map(|body| body.kwargs));
+    if has_arguments {
+        // A pickled, signed or refused body is not decoded.
+        let accept = Accept::new(["json", "msgpack", "yaml"]).ok().filter(|_| !task.is_refused);
+        match accept.and_then(|accept| message.body.decode(&accept.with_foreign(Foreign::Approximate)).ok()) {
+            Some(body) => {
+                fields.insert("args", body.args);
+                fields.insert("kwargs", body.kwargs);
+            }
+            None => drop(fields.insert("body", message.body.data.escape_ascii().to_string())),
+        }
+    }
     fields.insert("traceback", task.traceback);
     if is_json {
         return json(&fields, out);

@@ -29,6 +29,7 @@ pub(super) struct Ended {
 #[derive(Debug)]
 pub(super) struct Held {
     pub prefetch: Prefetch,
+    pub stands_back: bool,
     deliveries: BTreeMap<u64, (Arc<str>, Place)>,
     /// By queue, the deliveries that take a slot. Exemptions may end after their deliveries, so it can be negative.
     counted: HashMap<Arc<str>, isize>,
@@ -37,11 +38,20 @@ pub(super) struct Held {
 
 impl Held {
     pub fn new(prefetch: Prefetch) -> Self {
-        Held { prefetch, deliveries: BTreeMap::new(), counted: HashMap::new(), last_tag: 0 }
+        Held {
+            prefetch,
+            stands_back: false,
+            deliveries: BTreeMap::new(),
+            counted: HashMap::new(),
+            last_tag: 0,
+        }
     }
 
     /// The number of free slots for a queue.
     pub fn room(&self, queue: &str) -> usize {
+        if self.stands_back {
+            return 0;
+        }
         let count = |count: &isize| usize::try_from(*count).unwrap_or(0);
         self.prefetch.room(self.counted.values().map(count).sum(), self.counted.get(queue).map_or(0, count))
     }

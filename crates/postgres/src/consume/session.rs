@@ -133,6 +133,14 @@ impl Session for PostgresSession {
         self.settle_with(settlements, Some(limit)).await
     }
 
+    fn stand_back(&self, is_on: bool) {
+        // A closed session fails the next call.
+        let _ = self
+            .0
+            .owner
+            .change(|state| state.session(self.0.id).map(|session| session.held.stands_back = is_on));
+    }
+
     fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {
         let mut state = self.0.owner.state();
         let Ok(Some(Place::Row { fresh, .. })) =

@@ -13,10 +13,11 @@ type Change = fn(&CeleryPool, &mut State, Token, &Map);
 
 impl CeleryPool {
     pub(super) fn answer_calls(self: &Arc<Self>) {
-        let calls: [(_, Change); 6] = [
+        let calls: [(_, Change); 7] = [
             ("task_started", Self::started),
             ("task_ack", Self::acknowledged),
             ("task_reject", Self::rejected),
+            ("task_unreadable", Self::unreadable),
             ("task_stopped", Self::stopped),
             ("task_finished", Self::finished),
             ("tracer_failed", Self::tracer_failed),
@@ -69,6 +70,14 @@ impl CeleryPool {
         self.settle(state, token, Settlement::refusal(requeue));
         if requeue && state.requests.get(token).is_some() {
             state.requeued.insert(token);
+        }
+    }
+
+    fn unreadable(&self, state: &mut State, token: Token, arguments: &Map) {
+        state.slots.remove(&token);
+        if let Some(held) = state.requests.remove(token) {
+            let reason = arguments.get("reason").and_then(Value::as_str).unwrap_or_default();
+            self.settler.refuse_unreadable(held, &reason);
         }
     }
 

@@ -40,6 +40,19 @@ fn events(actions: Vec<Action>) -> impl Iterator<Item = (String, Map)> {
     })
 }
 
+impl<R: HoldsRequests> AppBackend<R> {
+    /// Stores and reports the failure of a message that is no request.
+    async fn fail(&self, message: &TaskMessage, origin: &Origin, why: Lost<'_>) -> Result<(), HostError> {
+        let (settings, TaskMessage { headers, properties, body }) = (&self.parts.settings, message);
+        let call =
+            TaskCall::of(headers, properties, body, origin, &settings.hostname, &settings.accept).await;
+        let call = call.map_err(|error| HostError::Refused(error.to_string()))?;
+        let actions = self.main.lost(&call.as_call(), why).await?;
+        events(actions).for_each(|(kind, fields)| self.parts.events.send(kind, fields));
+        Ok(())
+    }
+}
+
 #[async_trait]
 impl<R: HoldsRequests> Backend for AppBackend<R> {
     async fn discard(&self, request: Box<Request>, revocation: Revocation) {
@@ -62,8 +75,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
     }
 
     async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {
-        let settings = &self.parts.settings;
-        let TaskMessage { headers, properties, body } = message;
+        let headers = &message.headers;
         if self.main.keeps_unknown_tasks().load(Ordering::Relaxed) {
             tracing::error!(
                 "{}[{}] is not registered, but a part of the app that --ignore-unsupported disables may \
@@ -74,15 +86,20 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
             // The caller rejects the message when this returns.
             return std::future::pending().await;
         }
-        let call =
-            TaskCall::of(headers, properties, body, origin, &settings.hostname, &settings.accept).await;
-        let stored = match call {
-            Ok(call) => self.main.lost(&call.as_call(), Lost::Unregistered).await,
-            Err(error) => Err(HostError::Refused(error.to_string())),
-        };
-        match stored {
-            Ok(actions) => events(actions).for_each(|(kind, fields)| self.parts.events.send(kind, fields)),
-            Err(error) => tracing::error!("{}[{}] is not registered: {error}", headers.task, headers.id),
+        let why =
+            if self.parts.unrun.is_final { Lost::Last(&Lost::Unregistered) } else { Lost::Unregistered };
+        if let Err(error) = self.fail(message, origin, why).await {
+            tracing::error!("{}[{}] is not registered: {error}", headers.task, headers.id);
+        }
+    }
+
+    async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str) {
+        if let Err(error) = self.fail(message, origin, Lost::Unreadable(reason)).await {
+            tracing::error!(
+                "Cannot store the outcome of {}[{}]: {error}",
+                message.headers.task,
+                message.headers.id
+            );
         }
     }
 

@@ -9,7 +9,6 @@ use chrono::Utc;
 
 use super::job::{ChildId, Token};
 use super::main_settler::MainSettler;
-use super::settle;
 use super::state::State;
 use crate::host::{HostError, Job};
 use crate::task_call::TaskCall;
@@ -105,10 +104,10 @@ impl JobSender {
     }
 
     /// No child can run this job. Its message goes to the dead-letter exchange, if there is one.
-    fn reject(&self, state: &mut State, id: ChildId, token: Token, error: &dyn std::error::Error) {
+    fn reject(&self, state: &mut State, id: ChildId, token: Token, error: &dyn std::fmt::Display) {
         state.scheduler.finished(id, token, None, Instant::now());
-        if let Some(mut held) = state.requests.remove(token) {
-            settle::invalid(&self.parts, &mut held.request, error);
+        if let Some(held) = state.requests.remove(token) {
+            self.settler.refuse_past_limit(held, error);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Settles requests that no child has finished. The main process stores the result, calls errbacks, chords and chains, and
 //! decides what happens to the message, by Celery's own request.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value, repr};
@@ -41,14 +42,23 @@ impl MainSettler {
         self.settle_soon(held, Unfinished::Revoked(revocation));
     }
 
-    /// Rejects a request that Python cannot be given. Celery might have run one that is past a limit, so that one fails.
-    pub fn refuse(self: &Arc<Self>, mut held: HeldRequest, error: &CallError) {
-        if !error.may_be_limit() {
-            return settle::invalid(&self.parts, &mut held.request, error);
+    /// Fails and rejects a request that Python cannot be given.
+    pub fn refuse(self: &Arc<Self>, held: HeldRequest, error: &CallError) {
+        match error.may_be_limit() {
+            true => self.refuse_past_limit(held, error),
+            false => self.refuse_unreadable(held, error),
         }
+    }
+
+    /// Celery might have run this one, so it fails under every delivery.
+    pub fn refuse_past_limit(self: &Arc<Self>, held: HeldRequest, error: &dyn Display) {
         settle::note_invalid(&self.parts, &held.request.info, error);
-        let exception = format!("InvalidTaskError({})", repr::value(&error.to_string().into()));
-        self.settle_soon(held, Unfinished::PastLimit(exception));
+        self.settle_soon(held, Unfinished::PastLimit(invalid_task(&error.to_string())));
+    }
+
+    pub fn refuse_unreadable(self: &Arc<Self>, held: HeldRequest, error: &dyn Display) {
+        settle::note_invalid(&self.parts, &held.request.info, error);
+        self.settle_soon(held, Unfinished::Unreadable(error.to_string()));
     }
 
     /// Hands a resumable task over in the background.
@@ -88,7 +98,7 @@ impl MainSettler {
     }
 
     /// Settles a request.
-    pub async fn settle(&self, mut held: HeldRequest, why: Unfinished) {
+    pub async fn settle(&self, mut held: HeldRequest, mut why: Unfinished) {
         // Its child may have died after it has handed its writes over.
         if let Some(writes) = self.writes_of(&held)
             && wait(&self.parts, &mut held.request, writes).await.is_none()
@@ -97,6 +107,11 @@ impl MainSettler {
         }
         self.count(&held.request.info, &why);
         let (parts, request) = (&self.parts, &mut held.request);
+        if let Unfinished::Unreadable(reason) = &why
+            && !parts.unrun.is_final
+        {
+            return self.reject(request, reason).await;
+        }
         // Of several tasks in one process, nobody knows which has killed it.
         let max_deliveries =
             parts.settings.max_deliveries.filter(|_| self.kind.is_some_and(|kind| !kind.is_shared()));
@@ -110,12 +125,26 @@ impl MainSettler {
                 Ok(call) => call,
                 Err(error) => {
                     tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
-                    return request.end(Outcome::Invalid, &parts.events);
+                    return self.reject(request, &error.to_string()).await;
                 }
             };
         let mut stored = self.store(&call, &why, is_last).await;
-        if matches!(&stored, Err(HostError::Refused(exception)) if is_too_deep(exception)) {
-            stored = self.store(&call.bare(), &why, is_last).await;
+        let mut unrun = match &why {
+            Unfinished::Unfit(exception) | Unfinished::PastLimit(exception) => Some(exception.clone()),
+            Unfinished::Unreadable(reason) => Some(invalid_task(reason)),
+            _ => None,
+        };
+        if let Err(HostError::Refused(exception)) = &stored
+            && exception.starts_with("DecodeError(")
+        {
+            let has_failed_to_decode = matches!(why, Unfinished::Internal(..));
+            unrun = unrun.or_else(|| has_failed_to_decode.then(|| exception.clone()));
+            if is_too_deep(exception) || parts.unrun.is_final && !has_failed_to_decode {
+                stored = self.store(&call.bare(), &why, is_last).await;
+            } else if parts.unrun.is_final {
+                why = Unfinished::Unreadable(exception.clone());
+                stored = self.store(&call, &why, is_last).await;
+            }
         }
         if let Some(writes) = self.main.writer().claim(&request.info.headers.id)
             && wait(parts, request, writes).await.is_none()
@@ -127,7 +156,17 @@ impl MainSettler {
                 settle::add_findings(fields, held.findings.clone());
             }
         }
-        if let Some((exception, traceback)) =
+        if let Some(exception) = unrun {
+            let may_reject = matches!(why, Unfinished::PastLimit(_) | Unfinished::Unreadable(_));
+            if parts
+                .outbox
+                .in_slot(parts.unrun.keep_request(&request.info, &exception, may_reject))
+                .await
+                .is_none()
+            {
+                return;
+            }
+        } else if let Some((exception, traceback)) =
             stored.as_deref().ok().and_then(|actions| final_failure(&request.info, &why, actions))
             && !parts.keep_failed(&request.info, exception, traceback).await
         {
@@ -156,6 +195,14 @@ impl MainSettler {
                     fatal.settle(parts, request, Vec::new()).await;
                 }
             }
+        }
+    }
+
+    /// Rejects a request whose failure is not stored.
+    async fn reject(&self, request: &mut Request, reason: &str) {
+        let (parts, exception) = (&self.parts, invalid_task(reason));
+        if parts.outbox.in_slot(parts.unrun.keep_request(&request.info, &exception, true)).await.is_some() {
+            request.end(Outcome::Invalid, &parts.events);
         }
     }
 
@@ -218,6 +265,7 @@ impl MainSettler {
             | Unfinished::Duplicate(_)
             | Unfinished::Unfit(_)
             | Unfinished::PastLimit(_)
+            | Unfinished::Unreadable(_)
             | Unfinished::Cancelled => {}
         }
     }
@@ -255,7 +303,9 @@ fn act(
 ) {
     // Celery takes an early task for acknowledged once it has started or failed.
     match why {
-        Unfinished::PastLimit(_) => request.end(Outcome::Unreadable, &parts.events),
+        Unfinished::PastLimit(_) | Unfinished::Unreadable(_) => {
+            request.end(Outcome::Unreadable, &parts.events)
+        }
         _ if is_started && request.info.policy.is_ack_postponed => {
             request.end(Outcome::Failed, &parts.events)
         }
@@ -267,6 +317,10 @@ fn act(
     if let Unfinished::Unfit(_) = why {
         request.end(Outcome::Unfit, &parts.events);
     }
+}
+
+fn invalid_task(reason: &str) -> String {
+    format!("InvalidTaskError({})", repr::value(&reason.into()))
 }
 
 /// Whether Python has failed to decode a body at its own limit of depth, or at that of msgpack.

@@ -53,14 +53,8 @@ pub fn act(parts: &ExecutorContext, request: &mut Request, actions: Vec<Action>)
     }
 }
 
-/// Rejects a request that Python cannot be given. Its message goes to the dead-letter exchange, if there is one.
-pub fn invalid(parts: &ExecutorContext, request: &mut Request, error: &dyn std::error::Error) {
-    note_invalid(parts, &request.info, error);
-    request.end(Outcome::Invalid, &parts.events);
-}
-
-/// Counts and logs such a request.
-pub fn note_invalid(parts: &ExecutorContext, info: &RequestInfo, error: &dyn std::error::Error) {
+/// Counts and logs a request that Python cannot be given.
+pub fn note_invalid(parts: &ExecutorContext, info: &RequestInfo, error: &dyn std::fmt::Display) {
     parts.counters.invalid.count();
     tracing::error!("Received invalid task message: {}: {error}", info.label());
 }

@@ -27,6 +27,8 @@ pub enum Unfinished {
     Unfit(String),
     /// Its body is past a limit: the exception.
     PastLimit(String),
+    /// Its body is refused or cannot be decoded: the reason.
+    Unreadable(String),
     /// Cancelled while it ran. It comes again.
     Cancelled,
 }
@@ -71,6 +73,7 @@ impl Unfinished {
             Unfinished::Unfit(exception) | Unfinished::PastLimit(exception) => {
                 Lost::Internal { exception, traceback: "" }
             }
+            Unfinished::Unreadable(reason) => Lost::Unreadable(reason),
             Unfinished::Cancelled => Lost::Retry,
         }
     }

@@ -14,6 +14,7 @@ pub(super) enum Command {
     /// Leaves more or fewer deliveries of a queue out of the prefetch count.
     Exempt(Vec<(Arc<str>, isize)>, Reply),
     PassCountdowns,
+    StandBack(bool),
     Settle(Vec<Settlement>, Reply),
     KeepFresh(u64, Option<(&'static str, u32)>),
     Close(Reply),

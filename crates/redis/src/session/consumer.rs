@@ -103,6 +103,11 @@ impl Consumer {
         self.polling.is_due = true;
     }
 
+    pub fn stand_back(&mut self, is_on: bool) {
+        self.held.stands_back = is_on;
+        self.polling.is_due = true;
+    }
+
     /// Settles deliveries with the next script, which answers `reply`.
     pub fn settle(&mut self, settlements: &[Settlement], reply: Reply) {
         self.held.settle(settlements, &mut self.pending);

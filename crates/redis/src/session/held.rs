@@ -12,6 +12,7 @@ pub(super) const MAX_FETCH: usize = 256;
 
 pub(super) struct HeldDeliveries {
     pub prefetch: Prefetch,
+    pub stands_back: bool,
     queues: BTreeMap<Arc<str>, HeldOfQueue>,
     /// Deliveries without a lease, by tag.
     others: BTreeMap<u64, Held>,
@@ -76,6 +77,7 @@ pub(super) struct PendingSettlements {
 impl HeldDeliveries {
     pub fn new(prefetch: Prefetch) -> Self {
         HeldDeliveries {
+            stands_back: false,
             prefetch,
             queues: BTreeMap::new(),
             others: BTreeMap::new(),
@@ -104,6 +106,7 @@ impl HeldDeliveries {
     /// How many more leases fit in all queues together.
     pub fn total_room(&self) -> usize {
         match self.prefetch {
+            _ if self.stands_back => 0,
             Prefetch::Nothing => 0,
             Prefetch::Session(limit) if limit > 0 => {
                 usize::from(limit).saturating_sub(self.counted()).min(MAX_FETCH)

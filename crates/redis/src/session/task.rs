@@ -96,6 +96,10 @@ async fn execute(consumer: &mut Consumer, command: Option<Command>) -> Result<()
             consumer.passed.is_enabled = true;
             return Ok(());
         }
+        Some(Command::StandBack(is_on)) => {
+            consumer.stand_back(is_on);
+            return Ok(());
+        }
         Some(Command::Settle(settlements, reply)) => {
             consumer.settle(&settlements, reply);
             return Ok(());

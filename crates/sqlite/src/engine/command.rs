@@ -9,5 +9,6 @@ pub(super) enum Command {
     Open { id: u64, session: Box<Session> },
     Exempt { id: u64, changes: Vec<(Arc<str>, isize)> },
     PassCountdowns { id: u64 },
+    StandBack { id: u64, is_on: bool },
     Stop,
 }

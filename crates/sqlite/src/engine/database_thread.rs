@@ -120,6 +120,9 @@ impl DatabaseThread {
                 Ok(Command::PassCountdowns { id }) => {
                     self.with_session(id, |state| state.passes_countdowns = true)
                 }
+                Ok(Command::StandBack { id, is_on }) => {
+                    self.with_session(id, |state| state.stands_back = is_on)
+                }
                 Ok(Command::Stop) | Err(TryRecvError::Disconnected) => return (jobs, false),
                 Err(TryRecvError::Empty) => {
                     if !jobs.is_empty() || self.may_have_messages || self.sweep_is_due() {

@@ -102,6 +102,10 @@ impl DatabaseHandle {
         let _ = self.send(Command::PassCountdowns { id }); // a closed connection fails the next call
     }
 
+    pub fn stand_back(&self, id: u64, is_on: bool) {
+        let _ = self.send(Command::StandBack { id, is_on }); // a closed connection fails the next call
+    }
+
     /// Closes the connection without waiting.
     pub fn stop(&self) {
         let _ = self.send(Command::Stop);

@@ -30,7 +30,7 @@ impl Announcer {
         let (events, producer) = (consumer.events.clone(), consumer.producer.clone());
         let send_event = Arc::new(move |info: &RequestInfo| {
             events.task("task-received", info, |fields| {
-                let keeps = producer.keeper.as_ref().map(|keeper| keeper.accepts(info.body.data.len()));
+                let keeps = producer.keeper_of_failed().map(|keeper| keeper.accepts(info.body.data.len()));
                 add_received_fields(info, producer.app.as_deref(), keeps, fields);
             });
         });

@@ -106,10 +106,6 @@ impl DeliveryLoop {
                 Some(answer) = self.open.renewals.next() => answer.map(|input| self.dispatcher.handle(input)),
                 Some(fetched) = self.open.fetches.next() => self.take_fetched(fetched).await,
                 Some(answer) = self.open.questions.next() => answer.map(|input| self.dispatcher.handle(input)),
-                Some(copied) = self.dispatcher.unknown.next_copied() => {
-                    self.dispatcher.settle_unknown(copied);
-                    Ok(())
-                }
                 Some(countdown) = self.dispatcher.worn.next() => {
                     countdown.settle(&mut self.dispatcher.machine);
                     Ok(())
@@ -155,19 +151,21 @@ impl DeliveryLoop {
 
     /// Lets the machine and the limit store do all that is due, and returns when more will be.
     async fn advance(&mut self) -> Result<Option<Instant>, Error> {
+        let Dispatcher { machine, unknown, receiver, .. } = &mut self.dispatcher;
+        let unknown = unknown.advance(machine, receiver, &*self.session);
         let mut next = self.step().await?;
         if let Some(admission) = &mut self.admission
             && admission.advance(&mut self.dispatcher).await
         {
             next = self.step().await?;
         }
-        let Dispatcher { machine, rescue, unknown, .. } = &mut self.dispatcher;
+        let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
         let prefetching = machine.prefetching();
         self.consumer.queues.set_prefetching(prefetching);
         if prefetching.scheduled > 0 && self.session.can_renew() {
             rescue.marker.renew(&self.subscriber.connection, machine.facts.now);
         }
-        Ok(next.into_iter().chain(rescue.next_due(machine.facts.wall)).chain(unknown.advance(machine)).min())
+        Ok(next.into_iter().chain(rescue.next_due(machine.facts.wall)).chain(unknown).min())
     }
 
     /// Stops consuming, and returns tasks that have not started to their queues.
@@ -202,7 +200,7 @@ impl DeliveryLoop {
         if let Some(mut admission) = admission {
             admission.end(&mut self.dispatcher).await;
         }
-        self.dispatcher.unknown.pass_on(&mut self.dispatcher.machine).await;
+        self.dispatcher.unknown.give_back(&mut self.dispatcher.machine, &*self.session);
         self.dispatcher.worn.finish().await;
         if is_ending {
             self.dispatcher.rescue.give_up();
@@ -215,7 +213,7 @@ impl DeliveryLoop {
     /// Returns all tasks that have not started to their queues.
     fn give_back(&mut self) {
         self.give_back_with(Vec::new(), false);
-        self.dispatcher.unknown.give_back(&mut self.dispatcher.machine);
+        self.dispatcher.unknown.give_back(&mut self.dispatcher.machine, &*self.session);
     }
 
     /// The same for known tasks, after some have been taken from the executor. With `may_be_lost`, the broker may no longer have them.

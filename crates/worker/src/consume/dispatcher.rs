@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::queue_types::drops_messages;
 use super::receive::{Received, Receiver};
 use super::rescue::Rescue;
-use super::unknown::{Copied, UnknownTasks};
+use super::unknown::UnknownTasks;
 use super::worn::WornCountdowns;
 use crate::acks::{AckHandle, Reports};
 use crate::base::backoff::random;
@@ -165,12 +165,6 @@ impl Dispatcher {
         }
     }
 
-    pub(super) fn settle_unknown(&mut self, copied: Copied) {
-        if let Some(task) = self.unknown.settle(copied, &mut self.machine) {
-            self.receiver.discard_unknown((task.message, task.origin, task.ack));
-        }
-    }
-
     /// Takes a delivery; see [`Machine::deliver`]. Returns its details if it is a task that may run.
     pub(super) async fn receive(
         &mut self,
@@ -187,7 +181,7 @@ impl Dispatcher {
                 return None;
             }
             Received::Unknown(task) => {
-                self.unknown.hold(*task, &mut self.machine);
+                self.unknown.hold(*task, &mut self.machine, &mut self.receiver);
                 return None;
             }
         };

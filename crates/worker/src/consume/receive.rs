@@ -5,26 +5,26 @@ use std::time::Duration;
 
 use celeriac_broker::Delivery;
 use celeriac_broker::revocation::REVOKED_HEADER;
-use celeriac_protocol::codec::{Compression, DecodeError};
-use celeriac_protocol::{Message, TaskError, TaskHeaders, TaskMessage, Value, repr};
+use celeriac_protocol::codec::{Accept, Compression, DecodeError};
+use celeriac_protocol::{Message, TaskError, TaskHeaders, Value, repr};
 use chrono::{DateTime, Utc};
 use tokio::task::JoinSet;
 
 use super::abandoned;
 use super::announce::Announcer;
 use super::priorities::Priorities;
-use super::unknown::{self, Unknown};
+use super::unknown::Unknown;
 use crate::acks::{AckHandle, MessageKey};
 use crate::base::offload;
 use crate::broker::topology::accepts_json;
 use crate::execute::{Blocking, Dismissal};
-use crate::failed::Failed;
+use crate::failed::salvage;
 use crate::limits::{is_limited, note_called};
 use crate::observe::events::Observer;
 use crate::request::revokes::Revocation;
 use crate::request::{
-    self, Announced, Origin, Recognized, Request, RequestInfo, TaskEntry, dead_letter_reason, is_original,
-    label, log_invalid,
+    self, Announced, Origin, Recognized, Request, RequestInfo, TaskEntry, dead_letter_reason, label,
+    log_invalid,
 };
 use crate::shared::Consumer;
 
@@ -44,7 +44,7 @@ pub(super) struct Receiver {
     skips_repeats: bool,
     flags_revoked: bool,
     priorities: Priorities,
-    /// Discards revoked and unregistered tasks, which need no runner.
+    /// Discards revoked, unregistered and invalid tasks, which need no runner.
     discarding: JoinSet<()>,
 }
 
@@ -73,15 +73,11 @@ impl Receiver {
 
     /// Turns a delivery into a request, or handles it otherwise.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
-        let body = delivery.message.body.clone();
         // No copy of the message gets the flag, which would outlast the revoke.
         let is_flagged = self.flags_revoked && delivery.message.headers.remove(REVOKED_HEADER).is_some();
         self.priorities.check(&self.consumer, &delivery);
-        unknown::restore(&self.consumer, &mut delivery);
-        let original = unknown::original(&self.consumer, &delivery).filter(|_| ack.is_from_broker());
         let abandoned_at = abandoned::take_time(&mut delivery).filter(|_| ack.is_from_broker());
-        let observer = self.consumer.observer.as_ref().filter(|observer| observer.minds_rejected()).cloned();
-        let kept = observer.map(|observer| (observer, delivery.message.clone()));
+        let original = delivery.message.clone();
         let decompressed = self.decompress_by_app(&mut delivery.message).await;
         if decompressed == Ok(false) {
             let id = delivery.message.headers.get("id").map_or_else(|| "?".to_owned(), repr::value);
@@ -105,17 +101,12 @@ impl Receiver {
         let mut message = match checked.and(read) {
             Ok(message) => message,
             Err(error) => {
-                self.consumer.counters.invalid.count();
-                log_invalid(&error, &origin, &body, self.consumer.pool.is_native);
-                ack.refuse(false);
-                if let Some((observer, message)) = kept {
-                    notify_rejected(&*observer, message, &origin, &error).await;
-                }
+                Box::pin(self.discard_invalid(original, origin, ack, error)).await;
                 return None;
             }
         };
         // A message of protocol 1 has a new body now.
-        drop((body, kept));
+        drop(original);
         if let Some(reason) = dead_letter_reason(&message.headers) {
             tracing::error!("Task {} is rejected permanently: {reason}", label(&message.headers));
             // It would be held, and come back forever.
@@ -145,10 +136,13 @@ impl Receiver {
         };
         let (task, metrics) = match self.consumer.tasks.get(&message.headers.task) {
             Some(task) => (task, self.consumer.metrics.as_deref()),
-            None if is_flagged => {
-                (TaskEntry::stand_in(&message.headers.task, &self.consumer.settings)?, None)
+            None => {
+                let (settings, connection) =
+                    (&self.consumer.settings, self.consumer.requests.acknowledged.connection());
+                let task = TaskEntry::stand_in(&message.headers.task, settings)?;
+                let info = Arc::new(RequestInfo::new(message, origin, key, connection, task, settings, None));
+                return self.receive_unknown(info, ack, is_flagged);
             }
-            None => return self.receive_unknown(original, (message, origin, ack)),
         };
         // The limit store hands a task over with its first message.
         let continues = !is_from_broker && origin.redelivered && task.task.task.is_resumable();
@@ -184,40 +178,67 @@ impl Receiver {
         self.sort(request, is_from_broker, is_flagged).await
     }
 
-    /// Lets an unregistered task wait if it has an `original` to copy, and otherwise discards it.
+    /// Lets an unregistered task wait if it may, and otherwise discards it.
     fn receive_unknown(
         &mut self,
-        original: Option<Message>,
-        mut parts: (TaskMessage, Origin, AckHandle),
+        info: Arc<RequestInfo>,
+        ack: AckHandle,
+        is_flagged: bool,
     ) -> Option<Received> {
-        if let Some(original) = original {
-            let task = Unknown::new(&self.consumer, original, parts);
-            if !task.left().is_zero() {
-                return Some(Received::Unknown(Box::new(task)));
-            }
-            parts = (task.message, task.origin, task.ack);
+        let task = Box::new(Unknown::new(&self.consumer, info, ack));
+        if is_flagged {
+            self.discard(task.into_request(&self.consumer), Revocation::Id);
+        } else if !task.may_wait() {
+            self.discard_unknown(*task);
+        } else {
+            return self.unless_unknown_is_revoked(*task).map(|task| Received::Unknown(Box::new(task)));
         }
-        self.discard_unknown(parts);
         None
     }
 
-    pub(super) fn discard_unknown(&mut self, (message, origin, mut ack): (TaskMessage, Origin, AckHandle)) {
-        let consumer = &self.consumer;
-        consumer.counters.unregistered.count();
-        let (backend, producer, settings) =
-            (consumer.pool.backend.clone(), consumer.producer.clone(), consumer.settings.clone());
-        let outbox = consumer.pool.outbox.clone();
+    /// A task that waits ends as revoked, as it would on a worker that has it.
+    pub(super) fn unless_unknown_is_revoked(&mut self, task: Unknown) -> Option<Unknown> {
+        let Some(revocation) = self.consumer.revokes.check(&task.info, self.consumer.producer.now()) else {
+            return Some(task);
+        };
+        self.discard(task.into_request(&self.consumer), revocation);
+        None
+    }
+
+    pub(super) fn discard_unknown(&mut self, Unknown { info, mut ack, .. }: Unknown) {
+        self.consumer.counters.unregistered.count();
+        let (backend, unrun) = (self.consumer.pool.backend.clone(), self.consumer.unrun.clone());
         // The handle moves along, so the prefetch limit bounds the number of these tasks.
         self.discarding.spawn(async move {
-            backend.unregistered(&message, &origin).await;
-            if let Some(keeper) = &producer.keeper {
-                let exception =
-                    format!("NotRegistered({})", repr::value(&message.headers.task.as_str().into()));
-                let (queue, worker) = (&*origin.queue, &*settings.hostname);
-                let had_checkpoints = (!origin.redelivered && is_original(&message.headers)).then_some(false);
-                let failed = Failed { queue, worker, exception: &exception, traceback: "", had_checkpoints };
-                keeper.keep_patiently(&outbox, message, failed).await;
+            backend.unregistered(&info.message(), &info.origin).await;
+            let exception = format!("NotRegistered({})", repr::value(&info.headers.task.as_str().into()));
+            unrun.keep_request(&info, &exception, true).await;
+            ack.refuse(false);
+        });
+    }
+
+    async fn discard_invalid(
+        &mut self,
+        message: Message,
+        origin: Origin,
+        mut ack: AckHandle,
+        error: TaskError,
+    ) {
+        let consumer = &self.consumer;
+        consumer.counters.invalid.count();
+        log_invalid(&error, &origin, &message.body, consumer.pool.is_native);
+        if let Some(observer) = consumer.observer.as_ref().filter(|observer| observer.minds_rejected()) {
+            notify_rejected(&**observer, message.clone(), &origin, &error).await;
+        }
+        let (backend, unrun) = (consumer.pool.backend.clone(), consumer.unrun.clone());
+        let may_fail = unrun.is_final && trusts_senders(&consumer.settings.accept);
+        self.discarding.spawn(async move {
+            let ((message, is_named), reason) = (salvage(message), error.to_string());
+            if is_named && may_fail {
+                backend.invalid(&message, &origin, &reason).await;
             }
+            let exception = format!("InvalidTaskError({})", repr::value(&reason.into()));
+            unrun.keep(message, &origin, &exception, true).await;
             ack.refuse(false);
         });
     }
@@ -371,6 +392,12 @@ impl Receiver {
             );
         }
     }
+}
+
+/// Whether the app takes unsigned messages. Otherwise an invalid one must not change the result of any task.
+fn trusts_senders(accept: &Accept) -> bool {
+    let unsigned = ["json", "x-msgpack", "x-yaml", "x-python-serialize"];
+    unsigned.iter().any(|name| accept.names(&format!("application/{name}")))
 }
 
 /// Whether a large body may be of protocol 1, which is decoded on receipt.

@@ -1,179 +1,204 @@
 //! Lets tasks that this worker does not know wait for one that does (`celeriac_wait_for_unknown`).
 //!
-//! The worker holds such a task for a pause, beside its prefetch count like a countdown. Then it replaces the message by a copy at the
-//! end of its queue: a requeued message would use up a delivery limit, and could not tell since when it has waited.
+//! The worker holds such a task for a pause, beside its prefetch count like a countdown. Then it puts the message back, so that any
+//! worker can get it, also one of Celery. A copy could run beside its original, push another task out of a full queue, and needs
+//! permissions.
 
 mod task;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Error, Published};
-use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
-use tokio::time::{Instant, timeout};
+use celeriac_broker::Session;
+use tokio::time::Instant;
 
-pub(super) use self::task::{Unknown, evicts, forget_counts, original, restore};
+pub(super) use self::task::Unknown;
+use super::receive::Receiver;
 use crate::base::backoff::random;
 use crate::dispatch::Machine;
 use crate::request::Request;
 use crate::shared::Consumer;
 
 /// On average, a pause is a quarter of the wait so far, within these limits.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3));
-/// Among many tasks, a pause is this long for each, which makes 200 copies a second.
-const PACE: Duration = Duration::from_millis(5);
-/// The most copies that are on their way. If the worker dies or is cut off, their tasks can run twice.
-const MAX_COPIES: usize = 8;
-/// How long the copies may delay a shutdown.
-const END_TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(20));
+/// Among many tasks, a pause is this long for each, so that a worker returns about ten a second.
+const PACE: Duration = Duration::from_millis(100);
+/// The least time between two rounds of returns, and for how long the worker takes no messages after one.
+const ROUND: Duration = Duration::from_secs(1);
+const STAND_BACK: Duration = Duration::from_millis(50);
+/// The most bytes of bodies that wait here. Beyond these and `worker_eta_task_limit`, a task fails at once.
+const MAX_BYTES: usize = 256 << 20;
+/// The most tasks whose first delivery is remembered.
+const MAX_SEEN: usize = 100_000;
 /// The most names that are logged, and the most characters of one.
 const MAX_NAMES: usize = 100;
 const MAX_NAME: usize = 200;
 
 type Tasks = Machine<Box<Request>>;
 
-/// A task, and what has become of its copy.
-pub(super) type Copied = (Held, Result<Published, Error>);
-
-pub(super) struct Held {
-    task: Unknown,
-    /// Beyond `worker_eta_task_limit`, it counts against the prefetch count, and so hardly pauses.
-    is_exempt: bool,
-}
-
 /// The unknown tasks of one connection. Those that are dropped return to their queues as they came.
 pub(super) struct UnknownTasks {
     consumer: Arc<Consumer>,
-    pausing: BTreeMap<(Instant, u64), Held>,
+    pausing: BTreeMap<(Instant, u64), Unknown>,
     serial: u64,
-    copies: FuturesUnordered<BoxFuture<'static, Copied>>,
+    bytes: usize,
+    /// When it has last put tasks back.
+    round: Option<Instant>,
+    stands_back: bool,
+    seen: Seen,
     logged: HashSet<String>,
-    has_logged_refusal: bool,
+}
+
+/// Since when tasks have waited, for a broker that cannot add that to a message.
+#[derive(Default)]
+struct Seen {
+    since: HashMap<u64, Instant>,
+    order: VecDeque<u64>,
 }
 
 impl UnknownTasks {
     pub(super) fn new(consumer: &Arc<Consumer>) -> Self {
-        let (pausing, copies, logged, has_logged_refusal) = Default::default();
-        UnknownTasks { consumer: consumer.clone(), pausing, serial: 0, copies, logged, has_logged_refusal }
+        let (pausing, seen, logged) = Default::default();
+        UnknownTasks {
+            consumer: consumer.clone(),
+            pausing,
+            serial: 0,
+            bytes: 0,
+            round: None,
+            stands_back: false,
+            seen,
+            logged,
+        }
     }
 
-    pub(super) fn hold(&mut self, mut task: Unknown, machine: &mut Tasks) {
-        let name: String = task.message.headers.task.chars().take(MAX_NAME).collect();
+    pub(super) fn hold(&mut self, mut task: Unknown, machine: &mut Tasks, receiver: &mut Receiver) {
+        task.has_waited(self.seen.note(task.fingerprint(), task.info.origin.redelivered));
+        let is_full = self.pausing.len() >= self.consumer.settings.eta_task_limit || self.bytes > MAX_BYTES;
+        if is_full || task.left().is_zero() {
+            return receiver.discard_unknown(task);
+        }
+        let name: String = task.info.headers.task.chars().take(MAX_NAME).collect();
         if self.logged.len() < MAX_NAMES && !self.logged.contains(&name) {
-            let limit = self.consumer.producer.extra_config().celeriac_wait_for_unknown.as_secs_f64();
             tracing::warn!(
-                "Tasks of type '{}' are not registered here. Each waits up to {limit} s for a worker that has \
+                "Tasks of type '{}' are not registered here. Each waits up to {} s for a worker that has \
                  it (celeriac_wait_for_unknown).",
-                name.escape_debug()
+                name.escape_debug(),
+                task.limit.as_secs_f64()
             );
             self.logged.insert(name);
         }
-        let is_exempt = self.pausing.len() < self.consumer.settings.eta_task_limit;
-        if is_exempt {
-            machine.hold_outside(&mut task.ack.ticket, &task.origin.queue);
-        }
-        let pause = if is_exempt { pause(task.waited(), task.left(), self.pausing.len()) } else { PACE };
-        self.pause(Held { task, is_exempt }, pause);
+        machine.hold_outside(&mut task.ack.ticket, &task.info.origin.queue);
+        self.bytes += task.info.size();
+        self.pause(task);
     }
 
-    fn pause(&mut self, held: Held, pause: Duration) {
+    fn pause(&mut self, task: Unknown) {
         // RabbitMQ serves its consumers in turn. With equal pauses, a task could get the same worker each time.
-        let pause = pause.mul_f64(0.25 + 1.5 * random());
+        let pause = pause(task.waited(), task.limit, self.pausing.len()).mul_f64(0.5 + random());
+        let expires =
+            task.info.headers.expires.and_then(|time| (time - self.consumer.producer.now()).to_std().ok());
+        let pause = expires.into_iter().fold(pause.min(task.left()), Duration::min);
         self.serial += 1;
-        self.pausing.insert((Instant::now() + pause, self.serial), held);
+        self.pausing.insert((Instant::now() + pause, self.serial), task);
     }
 
-    /// Sends the copies that are due, and returns when the next one is.
-    pub(super) fn advance(&mut self, machine: &mut Tasks) -> Option<Instant> {
-        let (first, _) = *self.pausing.keys().next()?;
-        // Without a claim, another worker may have these messages.
-        if !machine.facts.has_claim {
-            return Some(first.max(Instant::now() + PAUSES.0));
-        }
-        self.send(Some(Instant::now()), machine);
-        self.pausing.keys().next().filter(|_| self.copies.len() < MAX_COPIES).map(|(due, _)| *due)
-    }
-
-    fn send(&mut self, until: Option<Instant>, machine: &mut Tasks) {
-        let is_due = |(due, _): &(Instant, u64)| until.is_none_or(|until| *due <= until);
-        while self.copies.len() < MAX_COPIES
-            && let Some(first) = self.pausing.first_entry().filter(|first| is_due(first.key()))
-        {
-            let (held, publisher) = (first.remove(), self.consumer.producer.publisher().clone());
-            if !held.task.ack.is_claimed() {
-                held.release(machine);
-                continue;
-            }
-            let sending = async move {
-                let sent = held.task.send_copy(&publisher).await;
-                (held, sent)
-            };
-            self.copies.push(sending.boxed());
-        }
-    }
-
-    /// Waits until the broker has answered a copy. `None` if none is on its way.
-    pub(super) async fn next_copied(&mut self) -> Option<Copied> {
-        self.copies.next().await
-    }
-
-    /// Returns the task if its wait is over and no copy could take its place.
-    pub(super) fn settle(&mut self, (held, sent): Copied, machine: &mut Tasks) -> Option<Unknown> {
-        if sent == Ok(Published::Accepted) {
-            held.release(machine).ack.ack_now();
+    /// Puts back or ends the tasks that are due, and returns when the next one is.
+    pub(super) fn advance(
+        &mut self,
+        machine: &mut Tasks,
+        receiver: &mut Receiver,
+        session: &dyn Session,
+    ) -> Option<Instant> {
+        if self.pausing.is_empty() && !self.stands_back {
             return None;
         }
-        if !std::mem::replace(&mut self.has_logged_refusal, true) {
-            let reason = sent.map_or_else(|error| error.to_string(), |_| "it is gone".to_owned());
-            tracing::warn!(
-                "Cannot return an unregistered task to the queue {}: {reason}",
-                held.task.origin.queue
-            );
+        let now = Instant::now();
+        // Without a claim, another worker may have these messages.
+        if machine.facts.has_claim && self.round.is_none_or(|round| now >= round + ROUND) {
+            self.settle_due(now, machine, receiver, session);
         }
-        if held.task.left().is_zero() {
-            return Some(held.release(machine)).filter(|task| task.ack.is_claimed());
+        if let Some(until) = self.round.map(|round| round + STAND_BACK).filter(|until| now < *until) {
+            return Some(until);
         }
-        self.pause(held, PAUSES.1);
-        None
+        self.stand_back(false, session);
+        let earliest = if machine.facts.has_claim { self.round } else { Some(now) }.map(|time| time + ROUND);
+        self.pausing.keys().next().map(|(due, _)| earliest.map_or(*due, |earliest| earliest.max(*due)))
     }
 
-    /// Sends all copies now, because a return at the shutdown would count as a delivery.
-    pub(super) async fn pass_on(&mut self, machine: &mut Tasks) {
-        let passing = async {
-            self.send(None, machine);
-            while let Some((held, sent)) = self.copies.next().await {
-                let mut task = held.release(machine);
-                if sent == Ok(Published::Accepted) {
-                    task.ack.ack_now();
-                }
-                self.send(None, machine);
+    fn settle_due(
+        &mut self,
+        now: Instant,
+        machine: &mut Tasks,
+        receiver: &mut Receiver,
+        session: &dyn Session,
+    ) {
+        if self.pausing.keys().next().is_none_or(|(due, _)| *due > now) {
+            return;
+        }
+        let later = self.pausing.split_off(&(now, u64::MAX));
+        for task in std::mem::replace(&mut self.pausing, later).into_values() {
+            let is_revoked = self.consumer.revokes.check(&task.info, self.consumer.producer.now()).is_some();
+            let is_over = is_revoked || task.left().is_zero();
+            if !is_over && task.ack.is_claimed() && !task.may_return(session) {
+                self.pause(task);
+                continue;
             }
-        };
-        let _ = timeout(END_TIMEOUT, passing).await;
+            self.release(&task, machine);
+            if !task.ack.is_claimed() {
+                continue;
+            }
+            if !is_over {
+                self.round = Some(now);
+                self.stand_back(true, session);
+                task.put_back(session);
+            } else if let Some(task) = receiver.unless_unknown_is_revoked(task) {
+                receiver.discard_unknown(task);
+            }
+        }
     }
 
-    /// Returns those that pause to their queues.
-    pub(super) fn give_back(&mut self, machine: &mut Tasks) {
-        std::mem::take(&mut self.pausing).into_values().for_each(|held| drop(held.release(machine)));
+    fn stand_back(&mut self, is_on: bool, session: &dyn Session) {
+        if std::mem::replace(&mut self.stands_back, is_on) != is_on {
+            session.stand_back(is_on);
+        }
+    }
+
+    /// Returns all of them to their queues.
+    pub(super) fn give_back(&mut self, machine: &mut Tasks, session: &dyn Session) {
+        self.stand_back(false, session);
+        for task in std::mem::take(&mut self.pausing).into_values() {
+            self.release(&task, machine);
+            task.put_back(session);
+        }
+    }
+
+    fn release(&mut self, task: &Unknown, machine: &mut Tasks) {
+        machine.release_outside(&task.info.origin.queue);
+        self.bytes -= task.info.size();
     }
 }
 
-impl Held {
-    fn release(self, machine: &mut Tasks) -> Unknown {
-        if self.is_exempt {
-            machine.release_outside(&self.task.origin.queue);
+impl Seen {
+    /// Returns how long ago the task first came here. A message that is new may reuse an id.
+    fn note(&mut self, task: u64, is_redelivered: bool) -> Duration {
+        if let Some(since) = self.since.get(&task).filter(|_| is_redelivered) {
+            return since.elapsed();
         }
-        self.task
+        if self.since.insert(task, Instant::now()).is_none() {
+            self.order.push_back(task);
+        }
+        if self.order.len() > MAX_SEEN {
+            self.order.pop_front().and_then(|oldest| self.since.remove(&oldest));
+        }
+        Duration::ZERO
     }
 }
 
 /// However many tasks the worker holds, other workers get several chances at each.
-fn pause(waited: Duration, left: Duration, held: usize) -> Duration {
+fn pause(waited: Duration, limit: Duration, held: usize) -> Duration {
     let crowd = PACE.saturating_mul(held.try_into().unwrap_or(u32::MAX));
-    (waited / 4).min(PAUSES.1).max(crowd).min(left / 4).max(PAUSES.0)
+    (waited / 4).clamp(PAUSES.0, PAUSES.1).max(crowd).min(limit / 4)
 }
 
 #[cfg(test)]
@@ -182,13 +207,9 @@ mod tests {
 
     #[test]
     fn a_pause_grows_with_the_wait_and_the_crowd_and_leaves_further_chances() {
-        let seconds = |waited, left, held| {
-            pause(Duration::from_secs(waited), Duration::from_secs(left), held).as_secs()
-        };
-        assert_eq!(
-            [seconds(0, 600, 0), seconds(8, 592, 0), seconds(300, 300, 0), seconds(600, 0, 0)],
-            [1, 2, 3, 1]
-        );
-        assert_eq!([seconds(0, 600, 20_000), seconds(0, 60, 20_000)], [100, 15]);
+        let seconds =
+            |waited, held| pause(Duration::from_secs(waited), Duration::from_secs(600), held).as_secs();
+        assert_eq!([seconds(0, 0), seconds(40, 0), seconds(300, 0)], [2, 10, 20]);
+        assert_eq!([seconds(0, 1000), seconds(0, 20_000)], [100, 150]);
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Delivery, Published};
+use celeriac_broker::{Address, Delivery, Published, Queue};
 use celeriac_protocol::{Message, Value};
 use chrono::{DateTime, TimeDelta, Utc};
 use futures_util::future::BoxFuture;
@@ -15,7 +15,6 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::unknown::{evicts, forget_counts};
 use crate::dispatch::{Input, Machine};
 use crate::request::Request;
 use crate::shared::Consumer;
@@ -123,6 +122,20 @@ impl WornCountdowns {
     async fn drain(&mut self) {
         let _ = timeout(END_TIMEOUT, async { while self.next().await.is_some() {} }).await;
     }
+}
+
+/// Whether a queue drops its oldest message when it is full.
+fn evicts(queue: &Queue) -> bool {
+    let argument = |name| queue.arguments.get(name);
+    (argument("x-max-length").is_some() || argument("x-max-length-bytes").is_some())
+        && argument("x-overflow").and_then(Value::as_str).is_none_or(|overflow| overflow == "drop-head")
+}
+
+/// Makes a received message fit to be sent to its queue again, without its counts of deliveries.
+fn forget_counts(copy: &mut Message) {
+    ["x-delivery-count", "x-acquired-count"].into_iter().for_each(|count| drop(copy.headers.remove(count)));
+    // RabbitMQ refuses the name of another user.
+    copy.properties.user_id = None;
 }
 
 impl Countdown {

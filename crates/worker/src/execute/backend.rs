@@ -63,6 +63,10 @@ pub trait Backend: Send + Sync {
     /// Logs, reports and stores that a task is not registered. The caller rejects its delivery.
     async fn unregistered(&self, message: &TaskMessage, origin: &Origin);
 
+    /// Reports and stores the failure of a task whose message is invalid. The caller logs and rejects it.
+    #[doc(hidden)]
+    async fn invalid(&self, _message: &TaskMessage, _origin: &Origin, _reason: &str) {}
+
     /// Stores a task as revoked that no worker reports as such. Fails when the store does.
     async fn mark_revoked(&self, id: &str) -> Result<(), String>;
 

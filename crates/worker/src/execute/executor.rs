@@ -9,6 +9,7 @@ use celeriac_protocol::{Map, Value};
 use tokio::sync::watch;
 
 use super::backend::Backend;
+use super::unrun::Unrun;
 use crate::base::outbox::Outbox;
 use crate::base::shutdown::ShutdownHandle;
 use crate::failed::Failed;
@@ -174,6 +175,8 @@ pub struct ExecutorContext {
     pub shutdown: ShutdownHandle,
     /// Keeps the writes that a server has not taken.
     pub outbox: Arc<Outbox>,
+    /// Keeps the messages that do not run.
+    pub unrun: Arc<Unrun>,
 }
 
 /// An executor, and the backend that belongs to it.
@@ -198,7 +201,7 @@ impl ExecutorContext {
             [&self.settings.hostname, exception, traceback].map(str::to_owned);
         let size = 3 * (info.body.data.len() + traceback.len());
         let keep = async move {
-            if let Some(keeper) = &producer.keeper {
+            if let Some(keeper) = producer.keeper_of_failed() {
                 let failed = Failed::of(&kept, &worker, &exception, &traceback);
                 keeper.keep_patiently(&outbox, kept.message(), failed).await;
             }

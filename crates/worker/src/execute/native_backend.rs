@@ -69,7 +69,7 @@ impl Backend for Arc<Tracer> {
             tracer
                 .events
                 .task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
-            tracer.keep(&info, &shown, "").await;
+            tracer.unrun.keep_request(&info, &shown, true).await;
         };
         if self.outbox.finish(size, end).await != Finish::GivenUp {
             request.end(if is_duplicate { Outcome::Revoked } else { Outcome::Unreadable }, &self.events);
@@ -79,27 +79,13 @@ impl Backend for Arc<Tracer> {
     /// `celery/worker/consumer/consumer.py`, `on_unknown_task`.
     async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {
         log_unregistered(message);
-        let headers = &message.headers;
-        let name = repr::value(&headers.task.as_str().into());
-        let fields =
-            [("uuid", headers.id.as_str().into()), ("exception", format!("NotRegistered({name})").into())];
-        self.events.send("task-failed", Map::from_iter(fields));
-        let exception = Exception::new("NotRegistered", "celery.exceptions", name);
-        let meta = TaskMeta::failure(&headers.id, exception, None);
-        let (tracer, message, again) = (self.clone(), message.clone(), origin.redelivered);
-        let size = message.body.data.len();
-        let end = async move {
-            let TaskMessage { headers, properties, body } = &message;
-            let stores_errors = !headers.ignore_result;
-            if stores_errors {
-                tracer.store(meta.clone(), Report::new(headers, &reply_to(headers, properties))).await;
-            }
-            let reply_to = properties.reply_to.as_deref();
-            tracer
-                .end_workflow(Ended { headers, reply_to, again, settled: true, stores_errors }, body, &meta)
-                .await;
-        };
-        self.outbox.finish(size, end).await;
+        let name = repr::value(&message.headers.task.as_str().into());
+        fail_unrun(self, message, origin, Exception::new("NotRegistered", "celery.exceptions", name)).await;
+    }
+
+    async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str) {
+        fail_unrun(self, message, origin, Exception::new("InvalidTaskError", "celery.exceptions", reason))
+            .await;
     }
 
     async fn has_ended(&self, _task: &str, id: &str) -> Option<bool> {
@@ -154,6 +140,14 @@ impl Backend for Arc<Tracer> {
     fn has_outage(&self) -> bool {
         self.outbox.writes.waiting().for_store > 0
     }
+}
+
+async fn fail_unrun(tracer: &Arc<Tracer>, message: &TaskMessage, origin: &Origin, exception: Exception) {
+    let (size, ending, message, origin) =
+        (message.body.data.len(), tracer.clone(), message.clone(), origin.clone());
+    let end =
+        async move { ending.fail_unrun(&message, &origin, exception, !message.headers.ignore_result).await };
+    tracer.outbox.finish(size, end).await;
 }
 
 /// Stores a task as revoked, unless it has ended or runs: its own worker reports that (Celery 5.7; 5.6

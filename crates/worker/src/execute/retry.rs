@@ -50,7 +50,7 @@ impl Running {
         }
         // The expiration is relative: it is the remaining time from now on.
         let left = message.headers.expires.map(|expires| (expires - now).to_std().unwrap_or_default());
-        message.properties.expiration = left.and_then(expiration);
+        message.properties.expiration = message.properties.expiration.and(left).and_then(expiration);
         self.info.note_retry();
         self.info.note_retry_eta(eta);
         let (origin, write) =

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use celeriac_protocol::codec::Accept;
+use celeriac_protocol::codec::{self, Accept, Foreign, Serializer};
 use celeriac_protocol::result::{Exception, Extended};
-use celeriac_protocol::{Body, EncodedBody, Map, Signature, State, TaskHeaders, TaskMeta, Value, time};
+use celeriac_protocol::{
+    Body, EncodedBody, Map, Signature, State, TaskHeaders, TaskMessage, TaskMeta, Value, time,
+};
 use celeriac_results::{Error, Report, ResultStore};
 
+use super::unrun::Unrun;
 use crate::base::offload;
 use crate::base::outbox::{Outbox, Write};
 use crate::failed::Failed;
@@ -15,7 +18,7 @@ use crate::observe::events::Dispatcher;
 use crate::publish::Producer;
 use crate::publish::canvas::{Chords, Ended, Received, after_failure, describe_failure, stamped_headers};
 use crate::request::revokes::Revokes;
-use crate::request::{Handovers, Origin, RequestInfo};
+use crate::request::{Handovers, Origin, RequestInfo, reply_to};
 use crate::task::Environment;
 
 /// The services that native tasks need around their code (`celery/app/trace.py`, `build_tracer`).
@@ -26,6 +29,7 @@ pub(crate) struct Tracer {
     pub(crate) accept: Accept,
     pub(crate) result_extended: bool,
     pub(crate) outbox: Arc<Outbox>,
+    pub(crate) unrun: Arc<Unrun>,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) chords: Chords,
     pub(crate) producer: Arc<Producer>,
@@ -70,6 +74,31 @@ impl Tracer {
             if !(body.embed.chain.is_empty() || ended.again && has_succeeded().await) {
                 self.chords.abandon(ended, body.embed.chain, meta).await;
             }
+        }
+    }
+
+    /// Fails a task that cannot run here. Its workflow ends as far as its body can be read.
+    pub(super) async fn fail_unrun(
+        &self,
+        message: &TaskMessage,
+        origin: &Origin,
+        exception: Exception,
+        stores_errors: bool,
+    ) {
+        let TaskMessage { headers, properties, body } = message;
+        let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
+        self.events.send("task-failed", Map::from_iter(fields));
+        let meta = TaskMeta::failure(&headers.id, exception, None);
+        if stores_errors {
+            self.store(meta.clone(), Report::new(headers, &reply_to(headers, properties))).await;
+        }
+        let Some(body) = offload::decode(body, &self.accept, readable_part).await else { return };
+        let (reply_to, again) = (properties.reply_to.as_deref(), origin.redelivered);
+        self.end_workflow(Ended { headers, reply_to, again, settled: true, stores_errors }, &body, &meta)
+            .await;
+        if self.unrun.is_final {
+            let errbacks = self.decode(&body).await.map(|body| body.embed.errbacks).unwrap_or_default();
+            self.call_errbacks(headers, origin, &body, &meta, errbacks).await;
         }
     }
 
@@ -150,7 +179,7 @@ impl Tracer {
 
     /// Keeps the message of a task that has failed for good, if `celeriac_keep_failed` is set.
     pub(super) async fn keep(&self, info: &RequestInfo, exception: &str, traceback: &str) {
-        if let Some(keeper) = &self.producer.keeper {
+        if let Some(keeper) = self.producer.keeper_of_failed() {
             let failed = Failed::of(info, &self.hostname, exception, traceback);
             // Boxed, so that the futures of all other tasks stay small.
             Box::pin(keeper.keep_patiently(&self.outbox, info.message(), failed)).await;
@@ -195,6 +224,17 @@ impl Tracer {
             self.result_extended.then(|| offload::decode(body, &self.accept, EncodedBody::decode_lazily))?;
         self.extended(headers, origin, &body.await.unwrap_or_default())
     }
+}
+
+/// A body that can be read: this one, or else one with its workflow alone.
+fn readable_part(body: &EncodedBody, accept: &Accept) -> Option<EncodedBody> {
+    if body.decode(accept).is_ok() {
+        return Some(body.clone());
+    }
+    let parts = codec::decode(body, &accept.with_foreign(Foreign::Keep)).ok()?;
+    let bare =
+        Value::List(vec![Value::List(Vec::new()), Map::new().into(), parts.as_list()?.get(2)?.clone()]);
+    codec::encode(&bare, Serializer::from_content_type(&body.content_type)?, None).ok()
 }
 
 /// A request as its workflow sees it.

@@ -1,12 +1,9 @@
-//! Settles a message whose body Rust cannot decode, such as a pickle. Its errbacks and its next steps are in that body, so
-//! only Python can go on with its workflow.
+//! Settles a message whose body Rust cannot decode. The errbacks and the next steps of a pickle are in that body, so only
+//! Python can go on with its workflow.
 
 use std::sync::Arc;
 
-use celeriac_protocol::codec::check_included;
 use celeriac_protocol::result::Exception;
-use celeriac_protocol::{EncodedBody, TaskMeta};
-use celeriac_results::Report;
 
 use super::tracer::Tracer;
 use crate::base::arguments::without_values;
@@ -31,20 +28,9 @@ async fn end(tracer: &Tracer, mut request: Box<Request>, reason: &str) {
     tracing::error!("Received invalid task message: {}: {logged}", info.label());
     let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
     let shown = exception.repr();
-    if info.policy.store_errors {
-        let meta = TaskMeta::failure(&info.headers.id, exception, None);
-        tracer.store(meta, Report::new(&info.headers, &info.reply_to())).await;
-    }
-    // Like a task that is not registered, it may run in another program.
-    if is_left_out(&info.body) {
-        tracer.keep(&info, &shown, "").await;
-    }
+    tracer.fail_unrun(&info.message(), &info.origin, exception, info.policy.store_errors).await;
+    tracer.unrun.keep_request(&info, &shown, true).await;
     request.end(Outcome::Unreadable, &tracer.events);
-}
-
-/// Whether its format is one that a lean build lacks.
-fn is_left_out(body: &EncodedBody) -> bool {
-    body.compression.iter().chain([&body.content_type]).any(|name| check_included(name).is_err())
 }
 
 /// Sends the call of a moved task to its Python version. Returns the queue.

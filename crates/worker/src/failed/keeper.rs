@@ -1,6 +1,6 @@
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use celeriac_broker::Error;
@@ -26,6 +26,11 @@ const TRIM_PAUSE: Duration = Duration::from_secs(2);
 /// The longest time between two checks of the age.
 const AGE_CHECK: Duration = Duration::from_secs(3600);
 
+/// The largest body of a task without an outcome that is kept, unless `celeriac_failed_max_size` is larger.
+const MAX_UNRUN: usize = 1 << 20;
+/// The bytes of all such tasks of an app.
+const BUDGET: u64 = 64 << 20;
+
 /// Further below the limit, a worker does not wait for its turn to count.
 const MARGIN: u64 = 1000;
 /// An app's tasks have to be counted one by one. All workers together do that about so often while they add the limit's number.
@@ -38,12 +43,31 @@ pub(crate) struct Failed<'a> {
     pub(crate) exception: &'a str,
     pub(crate) traceback: &'a str,
     pub(crate) had_checkpoints: Option<bool>,
+    pub(crate) lacks_outcome: bool,
+    pub(crate) is_refused: bool,
 }
 
 impl<'a> Failed<'a> {
     pub(crate) fn of(info: &'a RequestInfo, worker: &'a str, exception: &'a str, traceback: &'a str) -> Self {
         let had_checkpoints = Some(info.task.task.task.is_resumable());
-        Failed { queue: &info.origin.queue, worker, exception, traceback, had_checkpoints }
+        Failed { traceback, ..Failed::new(&info.origin.queue, worker, exception, had_checkpoints) }
+    }
+
+    pub(crate) fn new(
+        queue: &'a str,
+        worker: &'a str,
+        exception: &'a str,
+        had_checkpoints: Option<bool>,
+    ) -> Self {
+        Failed {
+            queue,
+            worker,
+            exception,
+            traceback: "",
+            had_checkpoints,
+            lacks_outcome: false,
+            is_refused: false,
+        }
     }
 }
 
@@ -57,6 +81,9 @@ pub(crate) struct Keeper {
     added: Notify,
     /// How many tasks it has added since it has last looked at the queue.
     uncounted: AtomicU64,
+    /// How much of the budget these take.
+    unweighed: AtomicU64,
+    is_forbidden: AtomicBool,
 }
 
 impl Keeper {
@@ -69,12 +96,19 @@ impl Keeper {
             max_age: config.celeriac_failed_max_age,
             added: Notify::new(),
             uncounted: AtomicU64::new(0),
+            unweighed: AtomicU64::new(0),
+            is_forbidden: AtomicBool::new(false),
         }
     }
 
     /// Whether a task with a body of this size is kept if it fails.
     pub(crate) fn accepts(&self, size: usize) -> bool {
         size <= self.max_size
+    }
+
+    /// Whether the limits and the broker's permissions allow any task.
+    pub(crate) fn may_keep(&self) -> bool {
+        self.max_count > 0 && !self.is_forbidden.load(Ordering::Relaxed)
     }
 
     /// Returns when the broker has the copy, or it is logged why it never will.
@@ -90,7 +124,7 @@ impl Keeper {
             };
             let add = |_| async { self.store.add(task.clone()).await.map_err(as_refusal) };
             let write = Write::to_queue(QUEUE, "kept message", &task.message.headers);
-            self.note(&label(&task.message.headers), &outbox.writes.insist(write, add).await);
+            self.note(&label(&task.message.headers), task.weight(), &outbox.writes.insist(write, add).await);
         }
     }
 
@@ -98,23 +132,29 @@ impl Keeper {
     pub(crate) async fn keep(&self, message: TaskMessage, failed: Failed<'_>) -> bool {
         let label = label(&message.headers);
         let Some(task) = self.record(message, failed) else { return true };
+        let weight = task.weight();
         let Some(added) = self.store.add_within(KEEP_TIMEOUT, task).await else {
             tracing::error!("Task {label} may not be kept: no answer from the broker in {KEEP_TIMEOUT:?}");
             return false;
         };
-        self.note(&label, &added);
+        self.note(&label, weight, &added);
         !added.is_err_and(|error| error.is_recoverable())
     }
 
-    /// `None` for a task that is too large.
+    /// `None` for a task that is beyond a limit.
     fn record(&self, message: TaskMessage, failed: Failed<'_>) -> Option<FailedTask> {
-        let Failed { queue, worker, exception, traceback, had_checkpoints } = failed;
+        let Failed { queue, worker, exception, traceback, had_checkpoints, lacks_outcome, is_refused } =
+            failed;
         let size = message.body.data.len();
-        if !self.accepts(size) {
-            let (label, limit) = (label(&message.headers), self.max_size);
+        let (label, limit) = (label(&message.headers), self.max_size);
+        if !(self.accepts(size) || lacks_outcome && size <= MAX_UNRUN) {
             tracing::warn!(
                 "Task {label} is not kept: it has {size} bytes, and celeriac_failed_max_size is {limit}"
             );
+            return None;
+        }
+        if lacks_outcome && self.unweighed.load(Ordering::Relaxed) > BUDGET {
+            tracing::warn!("Task {label} is not kept: such tasks come faster than old ones are deleted");
             return None;
         }
         let exception = true_exception(exception, traceback);
@@ -131,21 +171,32 @@ impl Keeper {
             failed,
             expires,
             had_checkpoints,
+            lacks_outcome,
+            is_refused,
         })
     }
 
-    fn note(&self, label: &str, added: &Result<(), Error>) {
+    fn note(&self, label: &str, weight: u64, added: &Result<(), Error>) {
         match added {
             Ok(()) => {
                 self.uncounted.fetch_add(1, Ordering::Relaxed);
+                self.unweighed.fetch_add(weight, Ordering::Relaxed);
                 self.added.notify_one();
             }
-            Err(error) => tracing::error!("Task {label} is not kept: {error}"),
+            Err(error) => {
+                self.is_forbidden.fetch_or(matches!(error, Error::AccessRefused { .. }), Ordering::Relaxed);
+                tracing::error!("Task {label} is not kept: {error}");
+            }
         }
     }
 
-    /// Deletes the app's oldest tasks whenever it has too many, and expired ones from time to time.
-    pub(crate) async fn enforce_limits(&self) -> Infallible {
+    /// Deletes the app's oldest tasks whenever it has too many, and expired ones from time to time. Unless it `expects` tasks,
+    /// it leaves the broker alone until it has added one.
+    pub(crate) async fn enforce_limits(&self, expects: bool) -> Infallible {
+        if !expects {
+            self.added.notified().await;
+            self.added.notify_one();
+        }
         let mut age_check = tokio::time::interval(self.max_age.clamp(TRIM_PAUSE, AGE_CHECK));
         age_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         age_check.reset();
@@ -164,16 +215,10 @@ impl Keeper {
         }
     }
 
-    /// Enforces the limits for a keeper that does not run [`enforce_limits`](Self::enforce_limits).
-    pub(crate) async fn trim_once(&self) {
-        if let Ok(Err(error)) = timeout(KEEP_TIMEOUT, self.trim(false, &mut Plateau::default())).await {
-            tracing::warn!("Cannot delete old failed tasks: {error}");
-        }
-    }
-
     async fn trim(&self, is_age_check: bool, plateau: &mut Plateau) -> Result<(), Error> {
         let added = self.uncounted.swap(0, Ordering::Relaxed);
-        let is_chosen = random() * self.max_count as f64 <= COUNTS * added as f64;
+        let weighs = random() * (BUDGET as f64) < COUNTS * self.unweighed.swap(0, Ordering::Relaxed) as f64;
+        let is_chosen = weighs || random() * self.max_count as f64 <= COUNTS * added as f64;
         // The count lacks the tasks that a reader holds, so it is trusted only far below the limit.
         let Some(count) = self.store.count().await? else { return Ok(()) };
         if !is_age_check
@@ -191,11 +236,11 @@ impl Keeper {
         } else {
             !is_chosen || count > 0 && count + MARGIN < self.max_count
         };
-        if is_needless {
+        if is_needless && !weighs {
             return Ok(());
         }
         let mut reader = if is_chosen { self.store.read().await? } else { self.store.open(1).await? };
-        let deleted = self.delete_oldest(&mut reader, is_chosen).await;
+        let deleted = self.delete_oldest(&mut reader, is_chosen, weighs).await;
         reader.close().await;
         deleted
     }
@@ -206,15 +251,28 @@ impl Keeper {
     }
 
     /// Reading deletes the expired tasks on its way, so it reads at least one.
-    async fn delete_oldest(&self, reader: &mut Reader, counts: bool) -> Result<(), Error> {
-        let mut own = VecDeque::new();
+    async fn delete_oldest(&self, reader: &mut Reader, counts: bool, weighs: bool) -> Result<(), Error> {
+        // The weights by the tags, which count up. `heavy` has those that are not zero.
+        let (mut own, mut heavy, mut bytes) = (BTreeMap::new(), BTreeMap::new(), 0);
         while let Some(task) = reader.next().await? {
-            own.extend(reader.last_tag().filter(|_| self.is_own(&task)));
-            if let Some(oldest) = own.front().copied().filter(|_| own.len() as u64 > self.max_count) {
-                own.pop_front();
-                reader.delete_passed(oldest).await?;
+            if let Some(tag) = reader.last_tag().filter(|_| self.is_own(&task)) {
+                let weight = task.weight();
+                own.insert(tag, weight);
+                heavy.extend((weight > 0).then_some((tag, weight)));
+                bytes += weight;
             }
-            if !counts || own.len() as u64 + reader.left() <= self.max_count {
+            loop {
+                let oldest = match own.len() as u64 > self.max_count {
+                    true => own.first_key_value(),
+                    false => heavy.first_key_value().filter(|_| bytes > BUDGET),
+                };
+                let Some((&tag, &weight)) = oldest else { break };
+                own.remove(&tag);
+                heavy.remove(&tag);
+                bytes -= weight;
+                reader.delete_passed(tag).await?;
+            }
+            if !weighs && (!counts || own.len() as u64 + reader.left() <= self.max_count) {
                 break;
             }
         }

@@ -5,6 +5,8 @@ use crate::request::{HANDOVERS, RETRY_OF, forget_deliveries};
 
 /// The queue of the kept tasks.
 pub const QUEUE: &str = "celeriac.failed";
+/// The name of a kept message that names no task.
+pub const NAMELESS: &str = "(no task)";
 /// The header that says where and why a task has failed. The rest of the message is the original.
 const HEADER: &str = "celeriac_failure";
 /// The most bytes of an exception and of a traceback. All headers have to fit into one frame of AMQP.
@@ -33,6 +35,10 @@ pub struct FailedTask {
     /// Whether it has run as a resumable task. Workers that lack the task may not know, and 0.4.0 does not state it.
     #[doc(hidden)]
     pub had_checkpoints: Option<bool>,
+    /// Whether it has not run, or nobody knows its outcome. Such tasks share a budget of bytes.
+    pub lacks_outcome: bool,
+    /// Whether its worker does not accept its serializer, so that nobody may decode its body.
+    pub is_refused: bool,
 }
 
 impl FailedTask {
@@ -57,6 +63,13 @@ impl FailedTask {
         message
     }
 
+    /// About how many bytes it takes of that budget.
+    pub(super) fn weight(&self) -> u64 {
+        let TaskMessage { headers, body, .. } = &self.message;
+        let size = || body.data.len() + format!("{headers:?}").len() + self.exception.len().min(MAX_TEXT);
+        if self.lacks_outcome { size() as u64 } else { 0 }
+    }
+
     pub(super) fn into_message(self) -> Message {
         let mut message = self.message.into_message();
         let properties = &mut message.properties;
@@ -73,6 +86,8 @@ impl FailedTask {
             ("failed_ms", ((self.failed * 1e3) as i64).into()),
             ("expires_ms", ((self.expires * 1e3) as i64).into()),
             ("checkpoints", self.had_checkpoints.into()),
+            ("lacks_outcome", self.lacks_outcome.into()),
+            ("refused", self.is_refused.into()),
             // On Redis, a priority would change the order of the queue.
             ("priority", properties.priority.take().map(i32::from).into()),
         ]);
@@ -96,7 +111,10 @@ impl FailedTask {
         };
         Some(FailedTask {
             had_checkpoints,
-            message: TaskMessage::decode(message, &Accept::default()).ok()?,
+            lacks_outcome: failure.get("lacks_outcome").is_some_and(Value::is_true),
+            is_refused: failure.get("refused").is_some_and(Value::is_true),
+            // A body that looks like protocol 1 stays as it is.
+            message: TaskMessage::decode(message, &Accept::new([""; 0]).ok()?).ok()?,
             queue: text("queue")?,
             app: text("app"),
             worker: text("worker").unwrap_or_default(),
@@ -142,6 +160,8 @@ mod tests {
             failed: 1.5,
             expires: 9.25,
             had_checkpoints: Some(true),
+            lacks_outcome: true,
+            is_refused: false,
         }
     }
 

@@ -4,7 +4,7 @@ mod deliver;
 mod message;
 mod transaction;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use celeriac_broker::{Address, Error, PublisherConnection, QueueKind, Topology, Transport};
@@ -36,8 +36,9 @@ pub struct Producer {
     pub(super) router: Router,
     /// Tells `failed` and the monitor to which deployment a worker and its tasks belong.
     pub(crate) app: Option<String>,
-    /// Set by `celeriac_keep_failed`.
-    pub(crate) keeper: Option<Keeper>,
+    keeper: OnceLock<Option<Keeper>>,
+    /// `celeriac_keep_failed`.
+    keeps_failed: bool,
     /// Set for an app, whose workers recover each other's tasks.
     pub(crate) recovery: Option<RecoverySettings>,
     /// The released constructors of workers take a producer, but not these settings.
@@ -60,10 +61,12 @@ impl Producer {
             publisher,
             control: None,
             app: None,
-            keeper: None,
+            keeper: OnceLock::new(),
+            keeps_failed: false,
             recovery: None,
             extra_config: ExtraConfig::default(),
-            policy: Policy::default(),
+            // Without the settings of an app, nothing could turn the wait off.
+            policy: Policy { wait_for_unknown: Duration::ZERO, ..Policy::default() },
             testing: None,
             ignored_priorities: None,
             settings,
@@ -115,7 +118,8 @@ impl Producer {
     #[doc(hidden)]
     pub fn keep_failed(mut self, config: &ExtraConfig) -> Result<Self, Error> {
         if config.celeriac_keep_failed {
-            self.keeper = Some(Keeper::new(self.failed_store()?, self.app.clone(), config));
+            self.keeper = Some(Keeper::new(self.failed_store()?, self.app.clone(), config)).into();
+            self.keeps_failed = true;
         }
         Ok(self)
     }
@@ -174,7 +178,18 @@ impl Producer {
     /// Whether workers with this producer keep their failed tasks.
     #[doc(hidden)]
     pub fn keeps_failed(&self) -> bool {
-        self.keeper.is_some()
+        self.keeps_failed
+    }
+
+    /// `None` if neither broker can keep tasks.
+    pub(crate) fn keeper(&self) -> Option<&Keeper> {
+        let new = || Some(Keeper::new(self.failed_store().ok()?, self.app.clone(), &self.extra_config));
+        self.keeper.get_or_init(new).as_ref()
+    }
+
+    /// The same for tasks that have run and failed.
+    pub(crate) fn keeper_of_failed(&self) -> Option<&Keeper> {
+        self.keeps_failed.then(|| self.keeper())?
     }
 
     /// The failed tasks that any worker has kept.
@@ -244,7 +259,7 @@ impl Producer {
         self.deliver(route, message).await
     }
 
-    /// Makes the message of a call, for a caller that publishes it by itself. Returns what must be declared, the address,
+    /// Makes the message of a periodic call, for a scheduler that publishes it by itself. Returns what must be declared, the address,
     /// the message, and what to await once the broker has it.
     ///
     /// # Errors
@@ -255,7 +270,7 @@ impl Producer {
         id: String,
         call: Call,
     ) -> Result<(Topology, Address, Message, impl Future<Output = ()> + Send + use<>), SendError> {
-        let (mut task, route) = self.message(id, call)?;
+        let (mut task, route) = self.message_of(id, call, true)?;
         let (producer, event) = (self.clone(), self.sent_event(&task, &route.address));
         drop(OptionalSpan::sending(&mut task, &route.address));
         let address = self.routes().delayed_address(&route).await.map_err(SendError::Broker)?;

@@ -8,7 +8,7 @@ use super::judge::Evidence;
 use super::other_runs::{OtherRun, Search};
 use crate::base::{offload, wall};
 use crate::execute::Loss;
-use crate::failed::{Failed, Keeper};
+use crate::failed::Failed;
 use crate::request::{Policy, label};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
@@ -155,8 +155,8 @@ pub(crate) async fn fail_lost(
                     (origin.queue.clone(), worker.to_owned(), message.body.data.len());
                 let keep = async move {
                     let (queue, worker, exception) = (&*queue, &*worker, &*exception);
-                    let failed = Failed { queue, worker, exception, traceback: "", had_checkpoints };
-                    if let Some(keeper) = &producer.keeper {
+                    let failed = Failed::new(queue, worker, exception, had_checkpoints);
+                    if let Some(keeper) = producer.keeper() {
                         keeper.keep_patiently(&outbox, message, failed).await;
                     }
                 };
@@ -175,20 +175,18 @@ pub(crate) async fn fail_lost(
 async fn report_unknown(consumer: &Consumer, case: &Case, message: TaskMessage, reason: &str) -> Outcome {
     let label = label(&message.headers);
     tracing::error!("The outcome of task {label} is unknown: {reason}. See `celeriac failed list`.");
-    let Some(store) = consumer.producer.failed_store().ok().filter(|_| case.task.is_whole) else {
+    let Some(keeper) = consumer.producer.keeper().filter(|_| case.task.is_whole) else {
         tracing::warn!("Task {label} is not kept: its arguments were too large to be recorded");
         return Outcome::Closed;
     };
-    let keeper = Keeper::new(store, consumer.producer.app.clone(), consumer.producer.extra_config());
     let exception = &format!("OutcomeUnknown({})", repr::value(&reason.into()));
     let had_checkpoints = consumer.tasks.is_resumable(&message.headers.task);
-    let failed =
-        Failed { queue: &case.task.queue, worker: &case.hostname, exception, traceback: "", had_checkpoints };
-    if !keeper.keep(message, failed).await {
-        return Outcome::TryAgain;
+    let is_refused = !consumer.settings.accept.allows(&message.body.content_type);
+    let failed = Failed::new(&case.task.queue, &case.hostname, exception, had_checkpoints);
+    match keeper.keep(message, Failed { lacks_outcome: true, is_refused, ..failed }).await {
+        true => Outcome::Closed,
+        false => Outcome::TryAgain,
     }
-    keeper.trim_once().await;
-    Outcome::Closed
 }
 
 /// A consumer of the task's queue stores results where its callers look, by whatever URL.

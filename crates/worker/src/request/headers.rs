@@ -6,8 +6,11 @@ use celeriac_protocol::{TaskHeaders, TaskMessage};
 pub const RETRY_OF: &str = "celeriac_retry_of";
 /// The header that counts the handovers of a resumable task.
 pub(crate) const HANDOVERS: &str = "celeriac_handovers";
+/// The header that says since when a task waits for a worker which has it.
+pub(crate) const UNKNOWN_SINCE: &str = "celeriac_unknown_since";
 /// Headers with these beginnings count the deliveries of a message.
-const DELIVERY_COUNTS: [&str; 8] = [
+const DELIVERY_COUNTS: [&str; 9] = [
+    UNKNOWN_SINCE,
     "x-death",
     "x-first-death-",
     "x-last-death-",

@@ -35,7 +35,6 @@ pub(crate) fn log_unregistered(message: &TaskMessage) {
     tracing::error!(
         "Received unregistered task of type '{}'.\n\
          The message has been ignored and discarded. Did you remember to register the task with the app?\n\
-         With celeriac_wait_for_unknown, such a task first waits for a worker that has it.\n\
          The id of the task was: {}",
         message.headers.task,
         shown(message.headers.id.as_bytes()),

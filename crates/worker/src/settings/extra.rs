@@ -38,15 +38,15 @@ settings! {
         celeriac_keep_failed: bool = false, Celeriac "see [failed tasks](../guides/failed-tasks.md)";
         /// How many failed tasks of the app the broker keeps. The oldest are deleted when there are a tenth more.
         celeriac_failed_max_count: u32 = 10_000, Celeriac;
-        /// The largest body of a failed task that is kept, in bytes.
+        /// The largest body of a failed task that is kept, in bytes. For a task without an outcome, it is at least 1 MiB.
         celeriac_failed_max_size: usize = 65_536, Celeriac;
         /// How long a failed task is kept.
         celeriac_failed_max_age: Duration = Duration::from_secs(14 * 86_400), Celeriac;
         /// Whether the broker keeps all revokes, and the pauses of queues.
         /// Unset keeps the revokes of random ids and the pauses, unless the delivery is `celery`.
         celeriac_keep_revokes: bool = false, Celeriac "see [revokes](../guides/revokes.md)";
-        /// How long a task that a worker does not know waits for a worker that does; with 0, it fails at once.
-        celeriac_wait_for_unknown: Duration = Duration::ZERO, Celeriac "see [deployment](../guides/deployment.md#a-deploy-that-adds-a-task)";
+        /// How long a task that a worker does not know waits for a worker that does; with 0, it fails at once. Unless it is set, it is 0 in tests and under the delivery `celery`.
+        celeriac_wait_for_unknown: Duration = Duration::from_secs(600), Celeriac "see [deployment](../guides/deployment.md#a-deploy-that-adds-a-task)";
         /// How long a resumable task runs before it returns to its queue; 0 is no limit.
         celeriac_handover_after: Duration = Duration::from_secs(900), Celeriac "see [resumable tasks](../guides/resumable-tasks.md#handovers)";
         /// URL of the Redis, PostgreSQL or SQLite database in which limited tasks wait; none means the broker, and `False` turns limits off.

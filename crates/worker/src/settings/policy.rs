@@ -27,6 +27,9 @@ pub struct Policy {
     /// The silence after which a worker counts as dead. With zero, only a certain death counts.
     #[serde(skip)]
     pub lost_after: Duration,
+    /// How long an unknown task waits for a worker that has it.
+    #[serde(skip)]
+    pub wait_for_unknown: Duration,
     /// A dead worker's task fails although no stored result would show that it has ended.
     pub fails_when_unsure: bool,
     /// It fails although its queue may hold another call with the same id.
@@ -102,6 +105,7 @@ impl Policy {
             adapts_quorum_queues: config.celeriac_rebalance_quorum,
             recovers,
             lost_after,
+            wait_for_unknown: if has_preset { config.asked_wait() } else { config.celeriac_wait_for_unknown },
             fails_when_unsure: is_strong || recovers && is_shorter,
             fails_despite_backlog: is_strong,
             always_waits: is_strong || waits_for_silent_workers || guards_against_poison,
@@ -154,6 +158,15 @@ impl Default for Policy {
 }
 
 impl ExtraConfig {
+    /// `celeriac_wait_for_unknown` if the app has set it, and otherwise zero.
+    #[doc(hidden)]
+    pub fn asked_wait(&self) -> Duration {
+        let wait = self.celeriac_wait_for_unknown;
+        let is_set =
+            self.written.wait_for_unknown || wait != ExtraConfig::default().celeriac_wait_for_unknown;
+        if is_set { wait } else { Duration::ZERO }
+    }
+
     /// Sets `celeriac_recovery` to `default`.
     #[doc(hidden)]
     pub fn ask_for_default_recovery(&mut self) {
@@ -171,6 +184,7 @@ impl ExtraConfig {
         ExtraConfig {
             celeriac_recovery: policy.recovers,
             celeriac_lost_after: policy.lost_after,
+            celeriac_wait_for_unknown: policy.wait_for_unknown,
             celeriac_early_return: Some(policy.returns_early),
             celeriac_renew_leases: Some(policy.renews_leases),
             celeriac_skip_repeats: Some(policy.skips_repeats),

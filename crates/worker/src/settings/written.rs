@@ -10,6 +10,7 @@ pub(super) struct Written {
     pub lost_after: bool,
     pub backoff: bool,
     pub keep_revokes: bool,
+    pub wait_for_unknown: bool,
 }
 
 impl Written {
@@ -19,6 +20,7 @@ impl Written {
             lost_after: conf.has("celeriac_lost_after"),
             backoff: conf.has("celeriac_recovery_backoff"),
             keep_revokes: conf.has("celeriac_keep_revokes"),
+            wait_for_unknown: conf.has("celeriac_wait_for_unknown"),
         }
     }
 
@@ -32,6 +34,7 @@ impl Written {
             "celeriac_lost_after" => self.lost_after = true,
             "celeriac_recovery_backoff" => self.backoff = true,
             "celeriac_keep_revokes" => self.keep_revokes = true,
+            "celeriac_wait_for_unknown" => self.wait_for_unknown = true,
             _ => {}
         }
         Ok(text)

@@ -18,6 +18,7 @@ use crate::base::shutdown::ShutdownHandle;
 use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::Codec;
 use crate::execute::Pool;
+use crate::execute::Unrun;
 use crate::metrics::TaskMetrics;
 use crate::metrics::counters::Counters;
 use crate::metrics::traffic::ClusterTraffic;
@@ -48,6 +49,7 @@ pub struct Consumer {
     /// `broker_connection_retry`.
     pub(crate) reconnects: bool,
     pub(crate) keeps_rejected: bool,
+    pub(crate) unrun: Arc<Unrun>,
     pub(crate) installed: InstalledCelery,
     /// The queues that [`declare_task_queues`](Self::declare_task_queues) has not found, with the broker's answers.
     pub(crate) missing_queues: Mutex<Vec<(String, Error)>>,

@@ -15,6 +15,7 @@ use crate::broker::connection::BrokerConnection;
 use crate::broker::topology::{ClusterExchange, Codec, ControlSettings};
 use crate::execute::{
     Autoscaler, ExecutorContext, ExecutorFactory, HostedExecutor, NativeExecutor, Pool, Threads, Tracer,
+    Unrun,
 };
 use crate::metrics::counters::Counters;
 use crate::metrics::traffic::ClusterTraffic;
@@ -88,6 +89,8 @@ impl Assembly {
             transport: self.transport.clone(),
             warned: std::sync::Mutex::default(),
         });
+        let outbox = Arc::new(Outbox::new(self.producer.policy().holds_results, settings.result_retry));
+        let unrun = Arc::new(Unrun::new(&self.producer, &outbox, &self.settings, self.keeps_rejected));
         let context = ExecutorContext {
             settings: self.settings.clone(),
             events: events.clone(),
@@ -96,7 +99,8 @@ impl Assembly {
             producer: self.producer.clone(),
             acknowledged: requests.acknowledged.file(),
             shutdown: self.shutdown.clone(),
-            outbox: Arc::new(Outbox::new(self.producer.policy().holds_results, settings.result_retry)),
+            outbox,
+            unrun: unrun.clone(),
         };
         let pool = self.pool(context, &handovers);
         let connection = |transport| Arc::new(BrokerConnection::new(transport));
@@ -142,6 +146,7 @@ impl Assembly {
             handovers,
             reconnects: self.reconnects,
             keeps_rejected: self.keeps_rejected,
+            unrun,
             installed: self.installed,
             missing_queues: std::sync::Mutex::default(),
             revoked_results: RevokedResults::default(),
@@ -205,7 +210,7 @@ impl Assembly {
     }
 
     fn native_executor(&mut self, context: ExecutorContext, handovers: Arc<Handovers>) -> HostedExecutor {
-        let ExecutorContext { settings, events, revokes, counters, producer, outbox, .. } = context;
+        let ExecutorContext { settings, events, revokes, counters, producer, outbox, unrun, .. } = context;
         let chords = Chords {
             producer: producer.clone(),
             store: self.store.clone(),
@@ -221,6 +226,7 @@ impl Assembly {
             self.registry.add(unlock);
         }
         let tracer = Arc::new(Tracer {
+            unrun,
             pid: std::process::id(),
             hostname: settings.hostname.as_str().into(),
             accept: settings.accept.with_foreign(Foreign::Keep),

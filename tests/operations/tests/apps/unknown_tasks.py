@@ -4,10 +4,10 @@ import json
 import os
 from pathlib import Path
 
-from celery import Celery, chain  # noqa: F401
+from celery import Celery, chain, chord  # noqa: F401
 
 app = Celery("proj")
-app.conf.update(celeriac_wait_for_unknown=300, task_acks_late=True)
+app.conf.update(task_acks_late=True)
 app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
 
 

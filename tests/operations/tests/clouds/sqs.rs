@@ -138,7 +138,7 @@ fn check_counts_messages_and_neither_receives_nor_creates() {
 #[test]
 fn an_unknown_task_stays_in_its_queue_if_it_does_with_celery() {
     let outcomes = [Program::Celery, Program::Celeriac].map(|program| {
-        let site = OnSqs::new("options['visibility_timeout'] = 600");
+        let site = OnSqs::new("options['visibility_timeout'] = 600; app.conf.celeriac_wait_for_unknown = 0");
         let worker = site.worker(program, "old@h");
         site.project.in_app("app.send_task('tasks.new'); add.delay(1, 2)");
         worker.wait_for_line("unregistered task", DEADLINE);

@@ -35,7 +35,7 @@ chord([work.s('part').set(task_id='part')], work.s().set(task_id='body')).delay(
 
 #[test]
 fn each_pool_discards_flagged_tasks() {
-    let waiting = || Project::on_postgres(APP).with("CELERIAC_WAIT_FOR_UNKNOWN", "600");
+    let waiting = || Project::on_postgres(APP);
     for pool in ["solo", "threads", "gevent", "asyncio"] {
         revoke_without_a_worker(&waiting(), &["-P", pool]);
     }

@@ -56,6 +56,8 @@ pub enum Lost<'a> {
     },
     /// The task was cancelled and comes again.
     Retry,
+    /// The message cannot be read, for this reason.
+    Unreadable(&'a str),
     /// The app has no such task.
     Unregistered,
     /// For this reason, and the message does not come again, whatever the task's options say.
@@ -214,6 +216,9 @@ pub fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>) -> Writer {
                 None => writer.str("signum").none(),
             };
             writer.str("expired").bool(expired);
+        }
+        Lost::Unreadable(text) => {
+            writer.str("unreadable").dict().str("text").str(text);
         }
         Lost::Retry => {
             writer.str("retry").dict();

@@ -64,6 +64,11 @@ impl TaskQueue {
         self.queue.message_ttl.is_some() || self.queue.arguments.get("x-message-ttl").is_some()
     }
 
+    pub(crate) fn has_dead_letters(&self) -> bool {
+        self.queue.dead_letter_exchange.is_some()
+            || self.queue.arguments.get("x-dead-letter-exchange").is_some()
+    }
+
     pub(crate) fn has_max_length(&self) -> bool {
         ["x-max-length", "x-max-length-bytes"].iter().any(|name| self.queue.arguments.get(name).is_some())
     }

@@ -1,132 +1,134 @@
-//! One task that waits, and what its copy tells the next worker.
-//!
-//! Each header has the number of retries, because a retry inherits all headers.
+//! One task that waits, and what its message tells the next worker.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{
-    Address, Delivery, Error, ExchangeKind, Published, PublisherConnection, Queue, QueueKind, delayed,
-};
-use celeriac_protocol::{Message, TaskMessage, Value};
+use celeriac_broker::{ExchangeKind, QueueKind, Session};
+use celeriac_protocol::Value;
 use tokio::time::Instant;
 
 use crate::acks::AckHandle;
-use crate::request::{Origin, Unregistered, forget_delay};
+use crate::broker::topology::TaskQueue;
+use crate::consume::queue_types::drops_messages;
+use crate::request::{Request, RequestInfo, UNKNOWN_SINCE, Unregistered};
 use crate::shared::Consumer;
 
-/// The header `RETRIES:MILLISECONDS`, with the time of the first delivery.
-const SINCE: &str = "celeriac_unknown_since";
-/// The header of a copy whose task may have run before. A resumable task continues only then.
-const REDELIVERED: &str = "celeriac_redelivered";
+/// RabbitMQ drops a message of a quorum queue after so many returns, unless the queue or a policy says otherwise.
+const DELIVERY_LIMIT: i64 = 20;
+/// A policy can set that limit unseen, so a message that it has counted returns only once more, after half of its wait.
+const RETURNS: i64 = 2;
 
 pub(in crate::consume) struct Unknown {
-    pub message: TaskMessage,
-    pub origin: Origin,
+    pub info: Arc<RequestInfo>,
     pub ack: AckHandle,
-    copy: Message,
-    /// Whether its queue drops its oldest message when it is full.
-    may_evict: bool,
-    /// When it has arrived here, how long it had waited by then, and how long it may.
+    /// How long it may wait in all.
+    pub(super) limit: Duration,
+    /// When it has arrived here, and how long it had waited by then.
     arrival: Instant,
     before: Duration,
-    limit: Duration,
+    stamp: u32,
+    /// Whether its queue could drop it if it returned.
+    is_fragile: bool,
     _counted: Unregistered,
 }
 
-fn limit(consumer: &Consumer) -> Duration {
-    consumer.producer.extra_config().celeriac_wait_for_unknown
-}
-
-/// Whether a queue drops its oldest message when it is full.
-pub(in crate::consume) fn evicts(queue: &Queue) -> bool {
-    let argument = |name| queue.arguments.get(name);
-    (argument("x-max-length").is_some() || argument("x-max-length-bytes").is_some())
-        && argument("x-overflow").and_then(Value::as_str).is_none_or(|overflow| overflow == "drop-head")
-}
-
-/// Makes a received message fit to be sent to its queue again, without its counts of deliveries.
-pub(in crate::consume) fn forget_counts(copy: &mut Message) {
-    ["x-delivery-count", "x-acquired-count"].into_iter().for_each(|count| drop(copy.headers.remove(count)));
-    // RabbitMQ refuses the name of another user.
-    copy.properties.user_id = None;
-}
-
-/// Marks the copy of a redelivered message as redelivered.
-pub(in crate::consume) fn restore(consumer: &Consumer, delivery: &mut Delivery) {
-    if !limit(consumer).is_zero() {
-        let number = |name| delivery.message.headers.get(name).and_then(Value::as_i64);
-        delivery.redelivered |=
-            number(REDELIVERED).is_some_and(|retries| retries == number("retries").unwrap_or(0));
-    }
-}
-
-/// The message of a delivery as it came, if its task may be unknown and may wait.
-pub(in crate::consume) fn original(consumer: &Consumer, delivery: &Delivery) -> Option<Message> {
-    let name = || delivery.message.headers.get("task").and_then(Value::as_str);
-    if limit(consumer).is_zero() || name().is_some_and(|name| consumer.tasks.get(name).is_some()) {
-        return None;
-    }
-    // Other workers have got a broadcast or the message of a stream already.
-    let is_shared = consumer.queues.lock().iter().any(|queue| {
-        *queue.name() == *delivery.queue
-            && queue.exchange.kind != ExchangeKind::Fanout
-            && queue.queue.kind != QueueKind::Stream
-    });
-    let mut message = is_shared.then(|| delivery.message.clone())?;
-    if delayed::has_delayed(&delivery.exchange) {
-        forget_delay(&mut message.headers);
-    }
-    Some(message)
-}
-
 impl Unknown {
-    pub(in crate::consume) fn new(
-        consumer: &Consumer,
-        mut copy: Message,
-        (message, origin, ack): (TaskMessage, Origin, AckHandle),
-    ) -> Self {
-        let (now, retries) = (consumer.producer.now().timestamp_millis(), message.headers.retries);
-        let prefix = format!("{retries}:");
-        let since =
-            copy.headers.get(SINCE).and_then(|since| since.as_str()?.strip_prefix(&prefix)?.parse().ok());
-        // A time in the future comes from another machine's clock.
-        let since = since.map_or(now, |since: i64| since.min(now));
-        copy.headers.insert(SINCE, format!("{prefix}{since}"));
-        if origin.redelivered {
-            copy.headers.insert(REDELIVERED, retries);
-        }
-        forget_counts(&mut copy);
-        let is_its_queue = |queue: &Queue| *queue.name == *origin.queue;
-        let may_evict =
-            consumer.queues.lock().iter().any(|one| is_its_queue(&one.queue) && evicts(&one.queue));
+    pub(in crate::consume) fn new(consumer: &Consumer, info: Arc<RequestInfo>, ack: AckHandle) -> Self {
+        let queue = consumer.queues.lock().iter().find(|queue| *queue.name() == *info.origin.queue).cloned();
+        let queue = queue.filter(|queue| ack.is_from_broker() && can_wait_in(queue, returns(&info)));
+        let limit = queue.as_ref().map_or(Duration::ZERO, |_| consumer.producer.policy().wait_for_unknown);
+        let now = consumer.producer.now().timestamp() as u32;
+        let found = info.headers.other.get(UNKNOWN_SINCE).and_then(|stamp| stamp.as_i64()?.try_into().ok());
+        let (stamp, before) = stamp(found, now, info.headers.retries);
         Unknown {
-            may_evict,
-            _counted: consumer.requests.count_unregistered(&origin.queue),
-            message,
-            origin,
+            is_fragile: consumer.broker.transport.capabilities().expiry
+                && queue.as_ref().is_some_and(drops_messages),
+            _counted: consumer.requests.count_unregistered(&info.origin.queue),
+            info,
             ack,
-            copy,
+            limit,
             arrival: Instant::now(),
-            before: Duration::from_millis(now.abs_diff(since)),
-            limit: limit(consumer),
+            before,
+            stamp,
         }
     }
 
-    pub(super) async fn send_copy(&self, publisher: &PublisherConnection) -> Result<Published, Error> {
-        let queue = &*self.origin.queue;
-        if self.may_evict && publisher.connection().await?.queue_len(queue).await? > 0 {
-            return Err(Error::NotAccepted(
-                "it has a maximum length, and could drop another task".to_owned(),
-            ));
-        }
-        publisher.publish(&Address::queue(queue).mandatory(), self.copy.clone()).await
+    pub(in crate::consume) fn may_wait(&self) -> bool {
+        !self.limit.is_zero()
+    }
+
+    pub(in crate::consume) fn into_request(self, consumer: &Consumer) -> Box<Request> {
+        Request::new(self.info.clone(), self.ack, consumer.requests.list(&self.info))
+    }
+
+    pub(super) fn fingerprint(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(
+            self.info.headers.id.as_bytes(),
+            self.info.headers.retries.into(),
+        )
+    }
+
+    pub(super) fn has_waited(&mut self, time: Duration) {
+        self.before = self.before.max(time);
     }
 
     pub(super) fn waited(&self) -> Duration {
         self.before.saturating_add(self.arrival.elapsed())
     }
 
-    pub(in crate::consume) fn left(&self) -> Duration {
+    pub(super) fn left(&self) -> Duration {
         self.limit.saturating_sub(self.waited())
+    }
+
+    /// Otherwise it stays here until its wait is over or the worker stops.
+    pub(super) fn may_return(&self, session: &dyn Session) -> bool {
+        let returns = returns(&self.info);
+        let is_spared = returns >= RETURNS || returns > 0 && self.waited() < self.left();
+        !(self.is_fragile || is_spared || session.counts_deliveries())
+    }
+
+    pub(super) fn put_back(mut self, session: &dyn Session) {
+        if let Some(tag) = self.ack.tag().filter(|_| self.ack.is_claimed()) {
+            session.keep_fresh(tag, Some((UNKNOWN_SINCE, self.stamp)));
+        }
+        self.ack.put_back();
+    }
+}
+
+fn returns(info: &RequestInfo) -> i64 {
+    let count = info.headers.other.get("x-delivery-count").filter(|_| info.origin.redelivered);
+    count.and_then(Value::as_i64).unwrap_or(0)
+}
+
+/// Whether another worker can get the message, and no other task waits for it.
+fn can_wait_in(TaskQueue { queue, exchange, .. }: &TaskQueue, returns: i64) -> bool {
+    let limit = queue.arguments.get("x-delivery-limit").and_then(Value::as_i64).unwrap_or(DELIVERY_LIMIT);
+    // Other workers have got a broadcast or the message of a stream already.
+    let is_shared = exchange.kind != ExchangeKind::Fanout && queue.kind != QueueKind::Stream;
+    let would_be_dropped = queue.exclusive || queue.auto_delete || (0..=returns).contains(&limit);
+    is_shared && !would_be_dropped && !queue.name.ends_with(".fifo")
+}
+
+/// The header of a message, and the wait that it shows. A returning message can get only one number. Its lowest byte has the retries,
+/// because a retry inherits all headers. The others have the second after the first delivery, which wraps around in 194 days.
+fn stamp(found: Option<u32>, now: u32, retries: u32) -> (u32, Duration) {
+    let at = |second: u32| second << 8 | retries & 0xff;
+    match found.filter(|found| found & 0xff == retries & 0xff) {
+        // A time in the future comes from another machine's clock.
+        Some(found) => (found, Duration::from_secs((at(now).wrapping_sub(found) as i32 >> 8).max(0) as u64)),
+        None => (at(now.wrapping_add(1)), Duration::ZERO),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stamp_shows_the_wait_of_its_own_attempt() {
+        let first = (7 << 24) - 5;
+        let (found, _) = stamp(None, first, 1);
+        let seconds = |now, retries| stamp(Some(found), now, retries).1.as_secs();
+        assert_eq!([seconds(first + 601, 1), seconds(first - 9, 1), seconds(first + 601, 2)], [600, 0, 0]);
     }
 }

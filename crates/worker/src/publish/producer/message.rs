@@ -1,9 +1,9 @@
 //! Turns a call into its message and its route.
 
-use celeriac_broker::Address;
 use celeriac_broker::description::priority_order::UNSTATED;
-use celeriac_protocol::TaskMessage;
+use celeriac_broker::{Address, Queue};
 use celeriac_protocol::codec::{Compression, Serializer};
+use celeriac_protocol::{Embed, TaskMessage};
 
 use super::{Producer, expiration};
 use crate::broker::topology::TaskQueue;
@@ -12,7 +12,17 @@ use crate::publish::call::{Call, CallOptions, Expires};
 use crate::publish::route::Route;
 
 impl Producer {
-    pub(super) fn message(&self, id: String, mut call: Call) -> Result<(TaskMessage, Route), SendError> {
+    pub(super) fn message(&self, id: String, call: Call) -> Result<(TaskMessage, Route), SendError> {
+        self.message_of(id, call, false)
+    }
+
+    /// The calls of a scheduler would pile up in a queue without workers, and nobody waits for their results.
+    pub(super) fn message_of(
+        &self,
+        id: String,
+        mut call: Call,
+        is_periodic: bool,
+    ) -> Result<(TaskMessage, Route), SendError> {
         let unknown = |kind: &str, name: &str| SendError::Encode(format!("unknown {kind} {name:?}"));
         let options = &mut call.options;
         self.router.apply(&call.task, options);
@@ -38,14 +48,22 @@ impl Producer {
         if priority > Some(0) && is_new && self.publisher.transport().quirks().lacks_priority_order {
             return Err(SendError::Encode(UNSTATED.to_owned()));
         }
+        let Embed { errbacks, chain, chord, .. } = &body.embed;
+        let has_workflow = !errbacks.is_empty() || !chain.is_empty() || chord.is_some();
+        let is_awaited = has_workflow || !(headers.ignore_result || is_periodic);
         let mut task = TaskMessage::new(headers, &body, serializer, compression)
             .map_err(|error| SendError::Encode(error.to_string()))?;
         task.properties.priority = priority;
         task.properties.reply_to = Some(reply_to.unwrap_or_default());
-        // The broker drops expired messages itself where it can (`celery/app/amqp.py` passes `expires` as
-        // expiration).
-        task.properties.expiration = left.and_then(expiration);
         let queue = route.queue.as_ref().and_then(|topology| topology.queues.first());
+        // Only a worker can end an expired task as revoked. The broker drops it if nobody waits for that, as Celery asks it to
+        // (`celery/app/amqp.py`), and where the app's queue has a use for its place or for expired messages.
+        let relies_on_expiry = |queue: &Queue| {
+            let queue = TaskQueue::from(queue.clone());
+            queue.has_dead_letters() || queue.has_max_length()
+        };
+        let may_drop = || !is_awaited || self.policy.has_preset || queue.is_some_and(relies_on_expiry);
+        task.properties.expiration = left.filter(|_| may_drop()).and_then(expiration);
         let queue = queue.filter(|_| route.address.exchange.is_empty());
         route.delayed = queue.and_then(|queue| self.delays.of(queue, &mut task));
         Ok((task, route))

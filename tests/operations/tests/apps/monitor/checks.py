@@ -45,7 +45,7 @@ def failed_command():
     process.wait_for(f"{too_large}\\] is not kept")
     until(lambda: kept_ids() == ids[2:])
     assert kept_ids() == ids[2:], "reading changes neither the tasks nor their order"
-    shown = json.loads(celeriac("-A", "proj", "failed", "show", ids[2], "--json"))
+    shown = json.loads(celeriac("-A", "proj", "failed", "show", ids[2], "--json", "--arguments"))
     assert shown["args"] == [f"2{LARGE}"] and "in mail" in shown["traceback"], shown
     assert re.search(f"{ids[3]} +mail.send +celery +ConnectionError", celeriac("failed", "list"))
     assert "no task is kept with the id nothing" in celeriac("failed", "retry", "nothing", code=1)

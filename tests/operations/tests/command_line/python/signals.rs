@@ -15,7 +15,9 @@ fn start(project: &Project, broker: &str) -> Process {
     let args = ["-A", "proj", "worker", "-l", "info", "-c", "1", "-n", "w1@box", "--heartbeat-interval", "1"];
     // RabbitMQ drops an expired message unless it can deliver it at once.
     let args = [&args[..], &["--prefetch-multiplier", "4"]].concat();
-    let worker = Process::start(project.command(Program::Celeriac, &args).env("BROKER", broker));
+    let worker = Process::start(
+        project.command(Program::Celeriac, &args).env("BROKER", broker).env("CELERIAC_WAIT_FOR_UNKNOWN", "0"),
+    );
     worker.wait_for_line(" ready.", DEADLINE);
     worker
 }

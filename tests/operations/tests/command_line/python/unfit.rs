@@ -29,13 +29,12 @@ mod ci {
         client.args(["-c", CLIENT]).current_dir(project.dir.path()).envs(variables);
         let told = client.output().unwrap();
         assert_eq!(String::from_utf8_lossy(&told.stdout), "8\n", "{told:?}{}", worker.log());
-        // Two are too deep, and two cannot be decompressed.
         let failures = || worker.stderr().matches("Task handler raised error").count();
-        eventually(DEADLINE, "four failures", || (failures() >= 4).then_some(()));
+        eventually(DEADLINE, "the failures", || (failures() >= 8).then_some(()));
         assert_eq!(end(&worker, &[Signal::TERM]), Some(0), "{}", worker.log());
         let lines: Vec<_> =
             worker.stderr().lines().filter(|line| line.starts_with('[')).map(str::to_owned).collect();
         let invalid = lines.iter().filter(|line| line.contains("Received invalid task message")).count();
-        assert_eq!((invalid, failures(), lines.len()), (8, 4, 12), "{lines:#?}");
+        assert_eq!((invalid, failures(), lines.len()), (8, 8, 16), "{lines:#?}");
     }
 }

@@ -16,6 +16,7 @@ app = Celery(
 app.conf.update(
     accept_content=["json", "msgpack", "yaml", "pickle"],
     broker_connection_retry_on_startup=True,
+    celeriac_wait_for_unknown=0,
     result_extended=True,
     task_queues=[Queue("celery"), Queue("limited"), Queue("ranked", queue_arguments={"x-max-priority": 9})],
     task_send_sent_event=True,

@@ -23,7 +23,6 @@ RULES = [
     # Where Celery's pool raises what it then stores, and where we do.
     (r'File "[^"]*(billiard/pool|celery/worker/request|celeriac/(limits|lost)).py", line \d+, in \w+\n +raise .*', "<raised by the pool>"),
     (r"KeyError: 'no.such.task'", "celery.exceptions.NotRegistered: 'no.such.task'"),
-    (r"With celeriac_wait_for_unknown, .*\n", ""),
     # Where an unknown name is noticed, and what its delivery is made of.
     (r'File "[^"]*consumer.py", line \d+, in on_task_received\n +strategy = .*\n[ ~^]+', "<raised by the pool>"),
     (r"{'consumer_tag': .*'routing_key': 'celery'}|{'exchange': '', .*'redelivered': False}", "<delivery>"),

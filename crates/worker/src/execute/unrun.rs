@@ -1,0 +1,74 @@
+//! Keeps the messages that a worker rejects without running them. Nothing else remains of their work, so this does not depend on
+//! `celeriac_keep_failed`.
+
+use std::sync::Arc;
+
+use celeriac_protocol::TaskMessage;
+use celeriac_protocol::codec::Accept;
+
+use crate::base::outbox::Outbox;
+use crate::failed::Failed;
+use crate::publish::Producer;
+use crate::request::{Origin, RequestInfo, is_original};
+use crate::settings::Settings;
+
+/// What happens to a message that cannot run here.
+pub struct Unrun {
+    producer: Arc<Producer>,
+    outbox: Arc<Outbox>,
+    hostname: String,
+    accept: Accept,
+    /// Whether it is kept, and its workflow ends. Celery does neither, and some brokers deliver a rejected message again.
+    pub is_final: bool,
+}
+
+impl Unrun {
+    pub(crate) fn new(
+        producer: &Arc<Producer>,
+        outbox: &Arc<Outbox>,
+        settings: &Settings,
+        keeps_rejected: bool,
+    ) -> Self {
+        Unrun {
+            producer: producer.clone(),
+            outbox: outbox.clone(),
+            hostname: settings.hostname.clone(),
+            accept: settings.accept.clone(),
+            is_final: !producer.policy().has_preset && !keeps_rejected,
+        }
+    }
+
+    /// Keeps the message of a request. Call it before the settlement, which `may_reject` the message.
+    pub async fn keep_request(&self, info: &RequestInfo, exception: &str, may_reject: bool) {
+        self.keep(info.message(), &info.origin, exception, may_reject && !info.is_settled()).await;
+    }
+
+    /// Only `celeriac_keep_failed` waits for a broker that is full, because the message holds up others meanwhile.
+    pub(crate) async fn keep(
+        &self,
+        message: TaskMessage,
+        origin: &Origin,
+        exception: &str,
+        is_rejected: bool,
+    ) {
+        let Some(keeper) = self.producer.keeper().filter(|_| !self.producer.is_for_tests()) else { return };
+        let had_checkpoints = (!origin.redelivered && is_original(&message.headers)).then_some(false);
+        let failed = Failed {
+            lacks_outcome: true,
+            is_refused: !self.accept.allows(&message.body.content_type),
+            ..Failed::new(&origin.queue, &self.hostname, exception, had_checkpoints)
+        };
+        if self.producer.keeps_failed() {
+            keeper.keep_patiently(&self.outbox, message, failed).await;
+        } else if self.is_final && keeper.may_keep() && !(is_rejected && self.has_dead_letters(&origin.queue))
+        {
+            keeper.keep(message, failed).await;
+        }
+    }
+
+    /// The exchange of a policy is not visible, so its messages are kept as well.
+    fn has_dead_letters(&self, queue: &str) -> bool {
+        self.producer.publisher().transport().capabilities().dead_letters
+            && self.producer.settings().queues.queue(Some(queue)).has_dead_letters()
+    }
+}
