@@ -15,9 +15,11 @@ SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
 #: The modules of the full package that its folders in this wheel use, and those that importing it installs.
 MODULES = (
     "broadcasts.py",
+    "celerys_limits.py",
     "celerys_worker.py",
     "compat/__init__.py",
     "compat/imports.py",
+    "compat/limit_options.py",
     "compat/own_settings.py",
     "compat/patch.py",
     "compat/signatures.py",

@@ -3,7 +3,6 @@
 PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the package of a plugin.
 """
 
-from .celerys_limits import install as _guard_limits
 from .broadcasts import install as _declare_broadcasts
 from .celerys_worker import install as _await_coroutines
 from .django_tests import install as _follow_tests
@@ -20,7 +19,6 @@ _declare_broadcasts()
 _follow_tests()
 _keep_revokes()
 _keep_secrets()
-_guard_limits()
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

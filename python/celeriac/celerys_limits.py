@@ -4,31 +4,15 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
-from functools import cache, wraps
+from functools import cache
 from typing import Any
 
-from .compat import imports
 from .compat.limit_options import limits_of
 
 REFUSAL = (
     "Celery's worker would ignore the limits of these tasks: {}. Run celeriac's, route them to another queue, or set "
     "celeriac_limits_url to False."
 )
-
-
-def install() -> None:
-    imports.install({"celery.worker.worker": change_worker})
-
-
-def change_worker(module: Any) -> None:
-    original = module.WorkController.start
-
-    @wraps(original)
-    def start(worker: Any, *args: Any, **kwargs: Any) -> Any:
-        check(worker)
-        return original(worker, *args, **kwargs)
-
-    module.WorkController.start = start
 
 
 def check(worker: Any) -> None:

@@ -21,8 +21,9 @@ def change_worker(module: Any) -> None:
 
     @wraps(original)
     def start(worker: Any, *args: Any, **kwargs: Any) -> Any:
-        from . import coroutines
+        from . import celerys_limits, coroutines
 
+        celerys_limits.check(worker)
         coroutines.prepare(worker.app)
         with coroutines.serving(lambda call: coroutines.refuse_if_green(worker.pool_cls, call)):
             return original(worker, *args, **kwargs)

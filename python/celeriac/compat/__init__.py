@@ -9,5 +9,6 @@
 | `preloaded`, `lazy` | load the modules that Celery's worker would have loaded, at once or at their first use |
 | `receivers` | tells the app's signal receivers from Celery's |
 | `own_settings` | reads the settings that Celery does not know |
+| `limit_options` | tells a task's limits from the app's own options |
 | `policy` | has the rules that the messenger makes of those |
 """

@@ -205,7 +205,7 @@ fn check_creates_nothing_and_counts_what_waits() {
     assert_eq!(site.sql(SCHEMAS), "");
 
     site.set("SETUP", "app.conf.task_queue_max_priority = 5");
-    assert_has(&site.check(1), &["has not stated their order"]);
+    assert_has(&site.run("check --timeout 60", 1), &["has not stated their order"]);
     site.set("SETUP", "app.conf.task_queue_max_priority = 5\napp.conf.broker_transport_options['priority_order'] = 'highest_first'");
     site.project.in_app("add.delay(1, 1); add.delay(1, 2); add.apply_async((1, 3), countdown=3600)");
     assert_has(

@@ -81,8 +81,7 @@ mod ci {
     #[test]
     fn priorities_without_an_order_or_against_it_stop_the_start() {
         let app = "import json, os, celery\napp = celery.Celery('proj')\napp.conf.update(json.loads(os.environ['SETTINGS']))";
-        let reversed =
-            r#""task_queue_max_priority": 9, "broker_transport_options": {"priority_order": "lowest_first"}"#;
+        let reversed = r#""broker_transport_options": {"priority_order": "highest_first"}"#;
         for (project, settings, reason) in [
             (Project::on_postgres(app), r#""task_default_priority": 3"#, "has not stated their order"),
             (
@@ -90,10 +89,11 @@ mod ci {
                 r#""task_routes": {"a.*": {"priority": 3}}"#,
                 "has not stated their order",
             ),
-            (Project::on_sqlite(app), reversed, "this broker only has highest_first"),
+            (Project::on_redis(app), reversed, "this broker only has lowest_first"),
         ] {
-            let ended =
-                project.with("SETTINGS", format!("{{{settings}}}")).run(Program::Celeriac, &["worker"]);
+            let ended = project
+                .with("SETTINGS", format!("{{{settings}}}"))
+                .run(Program::Celeriac, &["-A", "proj", "worker"]);
             assert!(ended.code == Some(1) && ended.stderr.contains(reason), "{settings}: {}", ended.stderr);
         }
     }

@@ -11,10 +11,16 @@ class Once(Task):
 @app.task(base=Once, unique='by the base class')
 def own(): return 'ran'";
 
+    fn on_sqlite(app: &str) -> Project {
+        let mut project = Project::on_redis(app);
+        project.broker = format!("sqla+sqlite:///{}", project.dir.path().join("broker.db").display());
+        project
+    }
+
     #[test]
     fn the_broker_is_the_store_of_workers_and_commands() {
         std::thread::scope(|scope| {
-            for on in [Project::on_redis, Project::on_postgres, Project::on_sqlite] {
+            for on in [Project::on_redis, Project::on_postgres, on_sqlite] {
                 scope.spawn(move || {
                     let project = on(APP);
                     let worker = project.limited_worker("only", "2");
@@ -38,7 +44,7 @@ def own(): return 'ran'";
     fn a_broker_that_cannot_be_the_store_stops_the_start_unless_limits_are_off() {
         let project = Project::on_rabbitmq(APP);
         for command in ["worker", "check"] {
-            let ended = project.run(Program::Celeriac, &[command]);
+            let ended = project.run(Program::Celeriac, &["-A", "proj", command]);
             let text = ended.stdout + &ended.stderr;
             assert!(ended.code != Some(0) && text.contains("Set celeriac_limits_url to a Redis"), "{text}");
         }
@@ -53,13 +59,13 @@ def own(): return 'ran'";
     #[test]
     fn check_stores_nothing_and_a_worker_refuses_a_second_store() {
         let mut project = Project::on_redis(APP);
-        let checked = project.run(Program::Celeriac, &["check"]);
+        let checked = project.run(Program::Celeriac, &["-A", "proj", "check"]);
         assert!(checked.stdout.contains("tasks with limits"), "{}{}", checked.stdout, checked.stderr);
         assert_eq!(redis_cli(&project.broker, &["KEYS", "*"]), "");
         project.variables.insert(URL, "sqlite:limits.db".to_owned());
         stop(&project.limited_worker("named", "1"));
         project.variables.remove(URL);
-        let ended = project.run(Program::Celeriac, &["worker", "-c", "1", "--without-mingle"]);
+        let ended = project.run(Program::Celeriac, &["-A", "proj", "worker", "-c", "1", "--without-mingle"]);
         assert!(ended.code == Some(1) && ended.stderr.contains("have used another one"), "{}", ended.stderr);
     }
 
@@ -89,7 +95,7 @@ print(outcome(send(once, headers={'tenant': 'b', 'traceparent': '2'})))",
         );
         assert_eq!(dropped, "TaskRevokedError('duplicate of b')");
         project.started(5);
-        let freed = project.run(Program::Celeriac, &["limits", "free", "k"]);
+        let freed = project.run(Program::Celeriac, &["-A", "proj", "limits", "free", "k"]);
         assert!(freed.stderr.contains("several keys have this name"), "{}", freed.stderr);
         project.release("0");
         [&production, &staging].into_iter().for_each(stop);
@@ -100,8 +106,8 @@ print(outcome(send(once, headers={'tenant': 'b', 'traceparent': '2'})))",
     fn equal_named_templates_stop_the_start_until_the_app_says_what_they_mean() {
         let tasks = "for name in 'ab':
     limited(name=name, unique=True, unique_key='bill:{label}', unique_group=os.environ.get('GROUP'))(work)";
-        let project = Project::on_sqlite(&format!("{APP}\n{tasks}")).with(URL, "sqlite:limits.db");
-        let ended = project.run(Program::Celeriac, &["worker"]);
+        let project = on_sqlite(&format!("{APP}\n{tasks}")).with(URL, "sqlite:limits.db");
+        let ended = project.run(Program::Celeriac, &["-A", "proj", "worker"]);
         assert!(ended.code == Some(1) && ended.stderr.contains("one unique_group"), "{}", ended.stderr);
         let project = project.with("GROUP", "billing");
         let worker = project.limited_worker("only", "2");
@@ -114,7 +120,7 @@ print(outcome(send(once, headers={'tenant': 'b', 'traceparent': '2'})))",
     #[test]
     fn celerys_worker_refuses_the_queue_of_a_limited_task_and_reports_one_that_strays() {
         let project = Project::on_postgres(APP);
-        let ended = project.run(Program::Celery, &["worker", "-P", "solo"]);
+        let ended = project.run(Program::Celery, &["-A", "proj", "worker", "-P", "solo"]);
         assert!(ended.code == Some(1) && ended.stderr.contains("ignore the limits of"), "{}", ended.stderr);
         let apart = project.worker(Program::Celery, &["-P", "solo", "-Q", "other", "--without-mingle"]);
         project.in_app("sync.apply_async(['a'], queue='other')");
