@@ -8,7 +8,7 @@ use crate::project::{DEADLINE, Program, Project, redis_cli, start, stop};
 
 const APP: &str = include_str!("apps/unknown_tasks.py");
 const WAITS: &str = "Tasks of type 'new' are not registered here";
-const FAIL: &str = "print(type(call_new(1).delay().get(100, propagate=False)).__name__)";
+const FAIL: &str = "print(type(app.send_task('new', [1]).get(100, propagate=False)).__name__)";
 
 fn on_servers(test: impl Fn(Project)) {
     [Project::on_rabbitmq, Project::on_redis, Project::on_postgres].into_iter().for_each(|on| test(on(APP)));
@@ -31,7 +31,7 @@ fn after_its_wait_it_fails() {
         let ended = project.in_app(
             "import time
 begun = time.monotonic()
-print(type(call_new(1).delay().get(100, propagate=False)).__name__, time.monotonic() - begun > 2.9)",
+print(type(app.send_task('new', [1]).get(100, propagate=False)).__name__, time.monotonic() - begun > 2.9)",
         );
         assert_eq!(ended, "NotRegistered True");
         old.wait_for_line("Received unregistered task", DEADLINE);
