@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use celeriac_protocol::{Map, Message, Properties, State, Value};
-use celeriac_worker::{ArgumentError, Call, ExtraConfig, Shutdown};
+use celeriac_worker::settings::ExtraConfig;
+use celeriac_worker::{ArgumentError, Call, Shutdown};
 
 use crate::support::{Rig, echo, failure, ints, prepared};
 
