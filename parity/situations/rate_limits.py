@@ -122,6 +122,7 @@ SITUATIONS = [
         calls=[{}, {}],
         reach="received",
         end="sent",
+        intended="A stopping worker discards a revoked task, because the next one may not know of the revoke.",
     ),
     Situation(
         "as many tasks wait for a limit as are prefetched",

@@ -31,6 +31,7 @@ BUSY = Worker(
     concurrency=1,
     steps=[revokes("revoked_while_it_waits_for_a_process"), lets_tasks_end],
 )
+DISCARDS = "A stopping worker discards a revoked task, because the next one may not know of the revoke."
 ENDED = [revokes(), sends("SIGTERM"), ends, starts]
 FORGETS = Worker("forgets", steps=ENDED)
 REMEMBERS = Worker("remembers", options=["--statedb", "revoked"], steps=ENDED)
@@ -62,7 +63,7 @@ SITUATIONS = [
         returns,
         calls=[{"countdown": 20}],
         reach="received",
-        intended="celeriac finds the revoke in the result backend.",
+        intended=DISCARDS,
     ),
     Situation(
         "the worker starts again before its ETA, --statedb",
@@ -71,5 +72,6 @@ SITUATIONS = [
         returns,
         calls=[{"countdown": 20}],
         reach="received",
+        intended=DISCARDS,
     ),
 ]

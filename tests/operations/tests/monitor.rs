@@ -166,6 +166,11 @@ fn a_button_leaves_the_tasks_queues_and_workers_of_another_deployment_alone() {
 }
 
 #[test]
+fn buttons_and_commands_set_and_lift_the_same_pause() {
+    check_shared(&on_redis(), "pauses_of_buttons_and_commands", "");
+}
+
+#[test]
 fn routes_tell_the_stages_of_an_app_apart() {
     check_shared(&on_redis(), "stages_that_differ_in_routes", KEEP);
 }

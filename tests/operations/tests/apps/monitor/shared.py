@@ -130,6 +130,29 @@ def buttons_of_two_stages():
     assert Monitor("--db=b", "--own-queues=idle").act("purge", target="idle") == "Deleted 1 message from idle."
 
 
+def pauses_of_buttons_and_commands():
+    def consumers():
+        return sorted(
+            name for name, queues in app.control.inspect(timeout=60, limit=2).active_queues().items() if queues
+        )
+
+    def is_shown():
+        return "Resume celery" in monitor.page("queues")
+
+    worker("ours@h", "-c", "1")
+    worker("theirs@h", "-c", "1", program=CELERY)
+    monitor = Monitor()
+    until(lambda: len(monitor.api("workers?status=1")) == 2)
+    assert "Paused celery on 2 workers" in monitor.act("pause", target="celery")
+    assert consumers() == []
+    celeriac("control", "resume_queue", "celery")
+    until(lambda: not is_shown() and consumers() == ["ours@h", "theirs@h"])
+    celeriac("control", "pause_queue", "celery")
+    until(lambda: is_shown() and consumers() == [])
+    assert "Resumed celery on 2 workers" in monitor.act("resume", target="celery")
+    assert consumers() == ["ours@h", "theirs@h"]
+
+
 def stages_that_differ_in_routes():
     """Both have the same name and default queue, which their other tasks use."""
     staging, production = (
