@@ -80,12 +80,20 @@ impl Backend for Arc<Tracer> {
     async fn unregistered(&self, message: &TaskMessage, origin: &Origin) {
         log_unregistered(message);
         let name = repr::value(&message.headers.task.as_str().into());
-        fail_unrun(self, message, origin, Exception::new("NotRegistered", "celery.exceptions", name)).await;
+        let shown = format!("NotRegistered({name})");
+        fail_unrun(
+            self,
+            message,
+            origin,
+            (Exception::new("NotRegistered", "celery.exceptions", name), shown),
+        )
+        .await;
     }
 
     async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str) {
-        fail_unrun(self, message, origin, Exception::new("InvalidTaskError", "celery.exceptions", reason))
-            .await;
+        let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
+        let shown = exception.repr();
+        fail_unrun(self, message, origin, (exception, shown)).await;
     }
 
     async fn has_ended(&self, _task: &str, id: &str) -> Option<bool> {
@@ -142,7 +150,12 @@ impl Backend for Arc<Tracer> {
     }
 }
 
-async fn fail_unrun(tracer: &Arc<Tracer>, message: &TaskMessage, origin: &Origin, exception: Exception) {
+async fn fail_unrun(
+    tracer: &Arc<Tracer>,
+    message: &TaskMessage,
+    origin: &Origin,
+    exception: (Exception, String),
+) {
     let (size, ending, message, origin) =
         (message.body.data.len(), tracer.clone(), message.clone(), origin.clone());
     let end =

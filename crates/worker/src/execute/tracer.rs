@@ -77,16 +77,16 @@ impl Tracer {
         }
     }
 
-    /// Fails a task that cannot run here. Its workflow ends as far as its body can be read.
+    /// Fails a task that cannot run here, with an exception and its text for monitors. Its workflow ends as far as its body can be read.
     pub(super) async fn fail_unrun(
         &self,
         message: &TaskMessage,
         origin: &Origin,
-        exception: Exception,
+        (exception, shown): (Exception, String),
         stores_errors: bool,
     ) {
         let TaskMessage { headers, properties, body } = message;
-        let fields = [("uuid", headers.id.as_str().into()), ("exception", exception.repr().into())];
+        let fields = [("uuid", headers.id.as_str().into()), ("exception", shown.into())];
         self.events.send("task-failed", Map::from_iter(fields));
         let meta = TaskMeta::failure(&headers.id, exception, None);
         if stores_errors {

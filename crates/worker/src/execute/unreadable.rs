@@ -28,7 +28,9 @@ async fn end(tracer: &Tracer, mut request: Box<Request>, reason: &str) {
     tracing::error!("Received invalid task message: {}: {logged}", info.label());
     let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
     let shown = exception.repr();
-    tracer.fail_unrun(&info.message(), &info.origin, exception, info.policy.store_errors).await;
+    tracer
+        .fail_unrun(&info.message(), &info.origin, (exception, shown.clone()), info.policy.store_errors)
+        .await;
     tracer.unrun.keep_request(&info, &shown, true).await;
     request.end(Outcome::Unreadable, &tracer.events);
 }
