@@ -15,6 +15,7 @@ SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
 #: The modules of the full package that its folders in this wheel use, and those that importing it installs.
 MODULES = (
     "broadcasts.py",
+    "confirmed_calls.py",
     "celerys_limits.py",
     "celerys_worker.py",
     "compat/__init__.py",

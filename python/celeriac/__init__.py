@@ -5,6 +5,7 @@ PYTEST_DONT_REWRITE: pytest would warn that `celeriac run` has imported the pack
 
 from .broadcasts import install as _declare_broadcasts
 from .celerys_worker import install as _await_coroutines
+from .confirmed_calls import install as _confirm_calls
 from .django_tests import install as _follow_tests
 from .kept_revokes import install as _keep_revokes
 from .postgres import install as _add_postgres
@@ -15,6 +16,7 @@ __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover
 
 _add_postgres()
 _await_coroutines()
+_confirm_calls()
 _declare_broadcasts()
 _follow_tests()
 _keep_revokes()

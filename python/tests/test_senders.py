@@ -29,6 +29,19 @@ class Imported(unittest.TestCase):
 
 
 @in_own_process
+class Confirms(unittest.TestCase):
+    def test_a_sender_has_them_on_rabbitmq_unless_it_chooses_or_is_a_worker(self):
+        def confirms(broker, **options):
+            app = Celery(broker=broker, broker_transport_options=options, set_as_current=False, fixups=[])
+            return app.producer_pool.connections.connection.transport_options.get("confirm_publish")
+
+        found = confirms("amqp://"), confirms("amqps://"), confirms("amqp://", confirm_publish=False)
+        self.assertEqual((*found, confirms("redis://")), (True, True, False, None))
+        Celery(fixups=[]).loader.init_worker()
+        self.assertIsNone(confirms("amqp://"))
+
+
+@in_own_process
 class DjangoChords(unittest.TestCase):
     def test_the_last_part_sends_the_body_when_it_returns_after_a_kill(self):
         database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}

@@ -126,7 +126,8 @@ fn cures(worker: &Worker, policy: &Policy, broker: &dyn Transport, about: &mut A
         // On PostgreSQL every worker renews its leases, also Celery's, so only the early return makes a difference.
         let is_postgres = broker.description().is_some_and(|broker| broker.check == Check::Postgres);
         if applies(*scope) || (is_postgres && *switch == "celeriac_early_return") {
-            let advice = format!("trade-off: {} {switch} = False turns it off.", policy.trade_off(cure));
+            let advice =
+                format!("trade-off: {} {switch} = {} turns it off.", policy.trade_off(cure), cure.off());
             about.add(Status::Ok, "gain", format!("{name}. {cures}")).advise(advice);
         }
     }

@@ -34,7 +34,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files! {
     "__init__.py" "__main__.py" "answers.py" "application.py" "bootstrap.py" "celerys_limits.py" "child.py" "jobs.py"
     "kept_revokes.py" "limits.py" "logs.py" "lost.py"
-    "broadcasts.py" "celerys_worker.py" "django_tests.py"
+    "broadcasts.py" "celerys_worker.py" "confirmed_calls.py" "django_tests.py"
     "options.py" "plain.py" "process.py" "pytest_plugin.py" "request.py" "spawn.py" "statedb.py" "tracebacks.py" "versions.py" "wire.py"
     "aio/__init__.py" "aio/polling.py" "aio/replies.py" "aio/results.py" "aio/sending.py" "aio/subscriptions.py"
     "aio/threads.py" "aio/waiting.py" "aio/watcher.py"

@@ -1,6 +1,6 @@
 //! The cures of the default that can change the outcome of a task, and the preset `celery`, which turns all of them off.
 //!
-//! The list is closed: a new mechanism with a trade-off is opt-in. `docs/reference/guarantees.md` shows this table.
+//! `docs/reference/guarantees.md` shows this table.
 
 use super::policy::Policy;
 
@@ -121,7 +121,30 @@ pub const CURES: &[Cure] = &[
         hurts: "The app's pending command to the old master fails, although that master might have answered \
                 later.",
     },
+    Cure {
+        name: "kept revokes",
+        switch: "celeriac_keep_revokes",
+        is_on: |policy| policy.keeps_revokes,
+        scope: Scope::RecoveryLog,
+        cures: "The revoke of a random id and the pause of a queue outlast all workers.",
+        hurts: "A new call that reuses a revoked UUID as its id does not run, also after a restart.",
+    },
+    Cure {
+        name: "waiting for unknown tasks",
+        switch: "celeriac_wait_for_unknown",
+        is_on: |policy| !policy.wait_for_unknown.is_zero(),
+        scope: Scope::All,
+        cures: "A task that reaches an old worker during a deploy waits for one that has it.",
+        hurts: "A call with a misspelled name fails only after that wait.",
+    },
 ];
+
+impl Cure {
+    /// The value of its switch that turns it off, in Python.
+    pub fn off(&self) -> &'static str {
+        if self.switch == "celeriac_wait_for_unknown" { "0" } else { "False" }
+    }
+}
 
 impl Policy {
     /// The cures that are on.
@@ -181,7 +204,7 @@ mod tests {
     #[test]
     fn each_switch_turns_off_only_its_own_cure() {
         for cure in CURES {
-            let policy = policy(&[(cure.switch, "false")]);
+            let policy = policy(&[(cure.switch, cure.off())]);
             let off = CURES.iter().filter(|other| !(other.is_on)(&policy));
             assert_eq!(Vec::from_iter(off.map(|other| other.name)), [cure.name]);
         }
@@ -201,7 +224,11 @@ mod tests {
 
     #[test]
     fn the_switches_restore_the_standard_delivery_under_the_preset() {
-        let value = |switch| if WITH_TWO_FORMS.contains(&switch) { "default" } else { "true" };
+        let value = |switch| match switch {
+            "celeriac_wait_for_unknown" => "600",
+            _ if WITH_TWO_FORMS.contains(&switch) => "default",
+            _ => "true",
+        };
         // Recovery restores the early return, whose own switch would select the stronger form.
         let switches = CURES.iter().filter(|cure| cure.switch != "celeriac_early_return");
         let switches = Vec::from_iter(switches.map(|cure| (cure.switch, value(cure.switch))));

@@ -17,8 +17,8 @@ pub const MINUTE: u32 = 60;
 const CALM: Duration = Duration::from_secs(10);
 /// The long tasks of a busy worker.
 const SLOTS: usize = 3;
-/// The requests of a start. In a small fleet, each worker's share of the leader's adds up to three.
-const START: f64 = 30.0 + 3.0;
+/// The requests of a start, of which two read the kept revokes. In a small fleet, each worker's share of the leader's adds up to three.
+const START: f64 = 32.0 + 3.0;
 /// A deploy replaces the fleet in so many parts.
 const BATCHES: usize = 10;
 /// A thousand full lists would need 7 GB, so a large fleet shares this many ids.

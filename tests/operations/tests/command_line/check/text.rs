@@ -44,20 +44,20 @@ fn no_other_broker_is_named() {
 fn only_the_prices_that_apply_are_listed() {
     let url = redis().fresh_url();
     for (settings, text, prices) in [
-        ("", "delivery: standard;", 7),
-        ("celeriac_lost_after=300", "celeriac_early_return = False turns it off", 7),
-        ("celeriac_lost_after=90", "fails even if it has just ended", 9),
-        ("celeriac_lost_after=0", "since celeriac_lost_after is set", 8),
-        ("celeriac_recovery=False, celeriac_shield_tasks=False", "renewed leases", 5),
+        ("", "delivery: standard;", 9),
+        ("celeriac_lost_after=300", "celeriac_early_return = False turns it off", 9),
+        ("celeriac_lost_after=90", "fails even if it has just ended", 11),
+        ("celeriac_lost_after=0", "since celeriac_lost_after is set", 10),
+        ("celeriac_recovery=False, celeriac_shield_tasks=False", "renewed leases", 7),
         ("celeriac_delivery='celery'", "delivery: celery;", 0),
         ("celeriac_delivery='celery', celeriac_hold_results=True", "held results", 1),
         ("celeriac_delivery='celery'", "policy: Celery's rules only", 0),
         ("celeriac_delivery='celery', celeriac_hold_results=True", "With True instead of", 1),
         ("celeriac_delivery='celery', celeriac_hold_results='default'", "policy: holds_results\n", 1),
         ("celeriac_delivery='celery', celeriac_recovery='default'", "policy: recovers, returns_early\n", 2),
-        (ADAPTIVE, "delivery: adaptive;", 10),
-        ("celeriac_delivery='adaptive', worker_prefetch_multiplier=2", "fixed prefetch count", 8),
-        ("celeriac_delivery='adaptive', worker_pool='solo'", "enforces time limits", 10),
+        (ADAPTIVE, "delivery: adaptive;", 12),
+        ("celeriac_delivery='adaptive', worker_prefetch_multiplier=2", "fixed prefetch count", 10),
+        ("celeriac_delivery='adaptive', worker_pool='solo'", "enforces time limits", 12),
     ] {
         let out = printed(&url, settings);
         assert!(out.contains(text) && out.contains("known defects: "), "{settings}: {out}");
