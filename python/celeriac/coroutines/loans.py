@@ -1,7 +1,14 @@
 """Shows the `threading.local` values of a task's tracer, such as its tenant, to code that runs in another thread.
 
 That is the coroutine on a shared loop, and a function of `sync_to_async` that cannot have the tracer's thread. The
-borrowing thread serves other tasks too, so it has the values for one step or one function, and then its own again.
+borrowing thread serves other tasks too. So for each step or function, `Loan.run`
+
+1. puts the task's values in place of the thread's own,
+2. runs the code, and copies its changes to the task's values,
+3. gives the thread its own values back.
+
+A name belongs to the task once its tracer has had it, even after a `del`. All other names stay the thread's, because
+libraries keep their connections there.
 """
 
 from __future__ import annotations
@@ -10,6 +17,7 @@ import asyncio
 import sys
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from contextvars import Context
 from typing import Any
 
@@ -25,65 +33,81 @@ Values = dict[str, Any]
 ABSENT: Any = object()
 
 
+class Table:
+    """What a task has in one `threading.local`."""
+
+    def __init__(self, local: Any, values: Values) -> None:
+        self.local, self.values, self.names = local, values, set(values)
+
+
+class Borrowed:
+    """One name of a task while a thread has it. `own` is that thread's dictionary in the same `threading.local`."""
+
+    def __init__(self, table: Table, own: Values, name: str) -> None:
+        self.table, self.own, self.name, self.hidden = table, own, name, own.get(name, ABSENT)
+        value = table.values.get(name, ABSENT)
+        self.is_withheld = is_bound_to_thread(value)  # the borrower opens one for the tenant that it sees
+        self.shown = ABSENT if self.is_withheld else value
+        put(own, name, self.shown)
+
+    def pass_change(self) -> None:
+        """A borrower that chooses another tenant does so for the whole task."""
+        value = self.own.get(self.name, ABSENT)
+        if value is not self.shown and not self.is_withheld and not is_bound_to_thread(value):
+            put(self.table.values, self.name, value)
+            self.shown = value
+
+    def give_back(self) -> None:
+        self.pass_change()
+        put(self.own, self.name, self.hidden)
+
+
 class Loan:
-    """The tracer creates it."""
+    """The tracer creates it, and its thread is the owner."""
 
     def __init__(self, task: Any) -> None:
         self.app, self.owner = task.app, threading.get_ident()
-        self.tables = tables_of_thread(self.app)
+        #: By the identity of their `threading.local`.
+        self.tables: dict[int, Table] = {}
+        #: What each thread has at the moment.
+        self.borrowed: dict[int, list[Borrowed]] = {}
         #: Why the app's code must not run in another thread.
         self.refusal: str | None = None
         if not thread_locals.can_lend() and app_hook(task):
             self.refusal = f"This Python cannot show the thread-local values of the hooks of {task.name} to a thread"
-        #: What each borrowing thread has got, by the owner's values, the thread's values and the name.
-        self.lent: dict[int, list[tuple[Values, Values, str, Any]]] = {}
+        self.update()
 
     def run(self, function: Callable[..., Any], *args: Any) -> Any:
         """In the borrowing thread."""
         if self.refusal:
             raise RuntimeError(self.refusal)
-        before, lent = [], []
-        for local, values in self.tables:
-            if shown := values.copy():
-                try:
-                    own = thread_locals.values_of(local)
-                except Exception:  # the `__init__` of a subclass, which the app's own access meets too
-                    continue
-                for name, value in shown.items():
-                    before.append((own, name, own.get(name, ABSENT)))
-                    if is_bound_to_thread(value):  # the borrower opens one for the tenant that it sees
-                        own.pop(name, None)
-                    else:
-                        own[name] = value
-                        lent.append((values, own, name, value))
-        self.lent[threading.get_ident()] = lent
+        borrowed: list[Borrowed] = []
+        for table in self.tables.copy().values():
+            table.names.update(table.values.copy())  # a function in the owner's thread may have set more
+            if table.names:
+                with suppress(Exception):  # the `__init__` of a subclass, which the app's own access meets too
+                    own = thread_locals.values_of(table.local)
+                    borrowed += [Borrowed(table, own, name) for name in table.names.copy()]
+        self.borrowed[threading.get_ident()] = borrowed
         try:
             return function(*args)
         finally:
-            self.pass_changes()
-            del self.lent[threading.get_ident()]
-            for own, name, value in before:
-                put(own, name, value)
-
-    def pass_changes(self) -> None:
-        """A borrower that chooses another tenant does so for the whole task."""
-        lent = self.lent.get(threading.get_ident(), [])
-        for index, (values, own, name, value) in enumerate(lent):
-            if (new := own.get(name, ABSENT)) is not value and not is_bound_to_thread(new):
-                put(values, name, new)
-                lent[index] = values, own, name, new
+            del self.borrowed[threading.get_ident()]
+            for each in borrowed:
+                each.give_back()
 
     def update(self) -> None:
-        """In the loop's thread, before a function gets what the coroutine has set."""
+        """Brings the task's values up to date with the calling thread, before a function gets them in another."""
         if threading.get_ident() == self.owner:
-            self.tables = tables_of_thread(self.app)
-        self.pass_changes()
+            for local, values in tables_of_thread(self.app):
+                self.tables.setdefault(id(local), Table(local, values))
+        for each in self.borrowed.get(threading.get_ident(), ()):
+            each.pass_change()
 
     def detach(self) -> None:
-        """The owner goes on with other tasks. Code that still runs keeps this one's values, and changes no others."""
-        self.tables = [(local, values.copy()) for local, values in self.tables if values]
-        for lent in self.lent.copy().values():
-            lent.clear()
+        """The owner goes on with other tasks, so code that still runs works on a copy of this one's values."""
+        for table in self.tables.values():
+            table.values = table.values.copy()
 
 
 def lend_to_loop(call: Call, loop: Any) -> None:
