@@ -127,6 +127,18 @@ class OtherThreads(Case):
 
         self.assertEqual(self.on_shared_loop(self.task(body, base=InTenant), "a"), ["other"])
 
+    def test_a_tenant_that_is_deleted_and_set_again_stays_with_its_task(self):
+        async def body(name):
+            del LOCAL.tenant
+            await asyncio.sleep(0)
+            LOCAL.tenant = name
+            await asyncio.to_thread(both.wait, DEADLINE)
+            return LOCAL.tenant
+
+        for shares_thread in None, True:
+            both, task = threading.Barrier(2), self.task(body, base=InTenant, shares_thread=shares_thread)
+            self.assertEqual(self.on_shared_loop(task, "a", "b"), ["a", "b"])
+
     def test_a_hook_may_keep_a_connection_for_each_thread(self):
         def query():
             if not hasattr(cache, "connection"):
@@ -203,10 +215,41 @@ class Blocks(Case):
 
         self.assertTrue(self.result(self.task(decorated(body, finish=asyncio.run))).is_closed())
 
-    def test_a_decorator_that_hides_the_function_fails_the_task(self):
+    def test_a_decorator_may_hide_the_function(self):
         hidden = [look]
-        task = self.task(wraps(look)(lambda name: hidden[0](name)))
-        self.assertRaisesRegex(RuntimeError, "would run without", self.result, task)
+        self.assertEqual(self.result(self.task(wraps(look)(lambda name: hidden[0](name)))), {None})
+
+    def test_a_decorator_still_knows_its_function(self):
+        async def body(name):
+            return name
+
+        def decorate(function):
+            def wrapper(name):
+                function.calls += 1
+                return function(options[function])
+
+            return wraps(function)(wrapper)
+
+        options, body.calls = {body: "option"}, 0
+        self.assertEqual((self.result(self.task(decorate(body))), body.calls), ("option", 1))
+
+    def test_the_function_may_be_any_callable(self):
+        class Service:
+            async def __call__(self, name):
+                return await look()
+
+        for function in Service().__call__, partial(look), Service():
+            self.assertEqual(self.result(self.task(wraps(function)(decorated(function)))), {"shop"}, function)
+
+    def test_context_variables_pass_under_an_async_decorator(self):
+        async def body(name):
+            return VARIABLE.get()
+
+        @wraps(inner := wraps(body)(decorated(body)))
+        async def outer(name):
+            return await inner(name), VARIABLE.get()
+
+        self.assertEqual(self.result(self.task(outer)), ("shop", None))
 
     @unittest.skipUnless(find_spec("django"), "needs Django")
     def test_the_state_of_a_connection_fails_the_task_only_if_it_is_undone(self):

@@ -25,20 +25,18 @@ NO_WATCH = nullcontext()
 
 
 class Awaiting(Wrapper):
-    __slots__ = ("checked", "codes", "has_blocks", "task")
+    __slots__ = ("checked", "has_blocks", "task")
     #: The names of the tasks that `warn_if_unawaited` has seen. A method may serve several.
     checked: set[str]
-    #: Whether it wraps synchronous code around an `async def`, and the code of those that a decorator calls.
+    #: Whether it wraps synchronous code around an `async def`.
     has_blocks: bool
-    codes: list[Any]
     task: Any
 
     @classmethod
     def around(cls, function: Any, task: Any = None) -> Any:
         self = super().around(function)
         self.task, self.checked = task, set()
-        self.codes = [] if task is None else blocks.note_creations(function)
-        self.has_blocks = bool(self.codes) or (task is None and not is_async(function))
+        self.has_blocks = not is_async(function) if task is None else blocks.note_creations(function)
         return self
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
@@ -50,14 +48,11 @@ class Awaiting(Wrapper):
             if not is_ours(task, value, sys._getframe(1), self.task is None or not task.celeriac_has_call):
                 blocks.note_if_first(task)
                 return value
-            moment = watch.take(value, self.codes) if watch else None
+            snapshot = watch.take(value) if watch else None
         if task.name not in self.checked:
             self.checked.add(task.name)
             warn_if_unawaited(task, None if self.task is None else self.__wrapped__)
-        if moment is None:
-            return outcome_of(task, value)
-        with moment.restored_locals():
-            return moment.restored_context().run(outcome_of, task, value)
+        return snapshot.run(outcome_of, task, value) if snapshot else outcome_of(task, value)
 
 
 class AwaitingMethod(Awaiting):

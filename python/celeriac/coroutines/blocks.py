@@ -3,9 +3,12 @@
     with tenant(name):
         return function()    # only creates the coroutine
 
-A decorator may as well run the coroutine itself, so it has to get that, and no outcome. So the state is noted when the
-coroutine is created. If that comes back unawaited, it runs with the context variables and the thread-local values of
-that moment. A transaction or a connection's schema cannot be entered again, so there the task fails.
+1. Python reports no creation of a coroutine. So `note_creations` gives each decorator a `Noting` for its `function`.
+2. The worker calls the decorators within a `Watch`, and the `Noting` leaves a `Snapshot` of the state there.
+3. If a coroutine comes back unawaited, the worker runs it in that state. A decorator may as well run it itself.
+
+Under an `async def` decorator, the call comes after the watch has ended. There `with_variables` does the third step.
+A function that step 1 cannot reach runs as it is.
 """
 
 from __future__ import annotations
@@ -14,84 +17,146 @@ import asyncio
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from contextvars import Context, ContextVar, copy_context
+from contextvars import ContextVar, copy_context
+from functools import partial
 from inspect import iscoroutine
-from types import MethodType
+from types import FunctionType, MethodType
 from typing import Any
 
+from .call import CURRENT
 from .database import connections
-from .functions import Wrapper, is_async_def, layers
+from .functions import Proxy, is_async_def, layers
 from .loans import ABSENT, put, tables_of_thread
 
 WATCH: ContextVar[Watch | None] = ContextVar("celeriac.watch", default=None)
 
 
-class Noting(Wrapper):
-    """Stands for an `async def` within a synchronous decorator."""
+class Noting(Proxy):
+    """Stands for a coroutine function. It equals that and has its attributes, but `is` and `type` tell them apart."""
+
+    def __init__(self, function: Any) -> None:
+        object.__setattr__(self, "function", function)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        coroutine = target(self)(*args, **kwargs)
         if watch := current_watch():
-            watch.moment = Moment(watch.task.app)
-        return self.__wrapped__(*args, **kwargs)
+            watch.snapshot = Snapshot(watch.task.app)
+        elif (call := CURRENT.get(None)) and (first := call.first_context) and asyncio._get_running_loop():
+            now = copy_context().items()
+            changed = {each: value for each, value in now if value is not first.get(each, ABSENT)}
+            return with_variables(changed, coroutine) if changed else coroutine
+        return coroutine
+
+    def __getattribute__(self, name: str) -> Any:
+        return partial(Noting.__call__, self) if name == "__call__" else getattr(target(self), name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        setattr(target(self), name, value)
+
+    def __eq__(self, other: object) -> bool:
+        return bool(target(self) == other)
+
+    def __hash__(self) -> int:
+        return hash(target(self))
 
     def __get__(self, instance: Any, owner: Any = None) -> Any:
         return self if instance is None else MethodType(self, instance)
 
 
-def note_creations(function: Any) -> list[Any]:
-    """Makes the synchronous layers of a function call a `Noting`. Returns the code of each `async def` below them."""
-    codes = []
-    for layer in map(unbound, list(layers(function))):
-        if is_async_def(layer):
-            if layer is unbound(function):
-                return []
-            codes.append(layer.__code__)
-            continue
-        for cell in getattr(layer, "__closure__", None) or ():
-            with suppress(ValueError):  # it is empty
-                if is_async_def(cell.cell_contents):
-                    cell.cell_contents = Noting.around(cell.cell_contents)
-        held = {**getattr(layer, "__dict__", {}), "__wrapped__": getattr(layer, "__wrapped__", None)}
-        for name in [name for name, value in held.items() if is_async_def(value)]:
-            with suppress(AttributeError, TypeError):  # it is read-only
-                setattr(layer, name, Noting.around(held[name]))
-    return codes
+def target(noting: Noting) -> Any:
+    return object.__getattribute__(noting, "function")
+
+
+def note_creations(function: Any) -> bool:
+    """Returns whether the task's function has a synchronous decorator around a coroutine function."""
+    if creates_coroutine(function) and not hasattr(function, "__wrapped__"):
+        return False
+    found = [unbound(layer) for layer in layers(function) if type(layer) is not Noting]
+    decorators = [layer for layer in found if not creates_coroutine(layer)]
+    return sum(map(give_proxies, decorators)) > 0
+
+
+def give_proxies(decorator: Any) -> bool:
+    """A decorator keeps its function in its closure, or in an attribute. Returns whether it now has a proxy."""
+    wrapped, has_proxy = getattr(decorator, "__wrapped__", None), False
+    places = [(cell, "cell_contents") for cell in getattr(decorator, "__closure__", None) or ()]
+    places += [(decorator, name) for name in {*getattr(decorator, "__dict__", ()), "__wrapped__"}]
+    for holder, name in places:
+        with suppress(ValueError, AttributeError, TypeError):  # the place is empty or read-only
+            value = getattr(holder, name)
+            # Another callable object may be anything, such as a client.
+            if creates_coroutine(value) and (value is wrapped or type(value) in (FunctionType, MethodType, partial)):
+                setattr(holder, name, Noting(value))
+            has_proxy |= type(getattr(holder, name)) is Noting
+    return has_proxy
+
+
+def creates_coroutine(value: Any) -> bool:
+    """Whether it is an `async def`, or a method, a partial or a callable object that calls one directly."""
+    if type(value) is partial:
+        return creates_coroutine(value.func)
+    return is_async_def(unbound(value)) or (callable(value) and is_async_def(type(value).__call__))
 
 
 def unbound(function: Any) -> Any:
     return function.__func__ if type(function) is MethodType else function
 
 
-class Moment:
-    """A block may also push its tenant onto a stack, so the content of plain containers counts too."""
+async def with_variables(variables: dict[ContextVar[Any], Any], coroutine: Any) -> Any:
+    """Thread-local values cannot follow, because other coroutines run in this thread meanwhile."""
+    tokens = [each.set(value) for each, value in variables.items() if each.get(ABSENT) is not value]
+    try:
+        return await coroutine
+    finally:
+        with suppress(ValueError):  # the garbage collector closes it in another context
+            for token in tokens:
+                token.var.reset(token)
+
+
+class Saved:
+    """One value. A block may push its tenant onto a stack and pop it, so a list, a dict or a set is copied too."""
+
+    def __init__(self, value: Any) -> None:
+        self.value = value
+        self.copy = value.copy() if type(value) in (list, dict, set) else value
+
+    def as_it_was(self) -> Any:
+        """The app's own object, unless its content has changed."""
+        is_unchanged = self.copy is self.value or identities(self.value.copy()) == identities(self.copy)
+        return self.value if is_unchanged else self.copy
+
+
+def identities(container: Any) -> list[int]:
+    """The app's objects may not be comparable."""
+    return [*map(id, container), *map(id, container.values() if type(container) is dict else ())]
+
+
+class Snapshot:
+    """The context variables, the thread-local values and the state of Django's connections at one moment."""
 
     def __init__(self, app: Any) -> None:
         self.context, self.connections = copy_context(), connections.state()
-        self.variables = {variable: copied(value) for variable, value in self.context.items()}
-        tables = tables_of_thread(app)
-        self.tables = {id(values): (values, values.copy(), copied_all(values)) for _, values in tables}
+        self.variables = {variable: Saved(value) for variable, value in self.context.items()}
+        self.locals = [
+            (values, {name: Saved(value) for name, value in values.copy().items()})
+            for _, values in tables_of_thread(app)
+        ]
 
-    def restored_context(self) -> Context:
-        for variable, content in self.variables.items():
-            if not is_same(self.context[variable], content):
-                self.context.run(variable.set, content)
-        return self.context
-
-    @contextmanager
-    def restored_locals(self) -> Iterator[None]:
-        before = []
-        for values, then, contents in self.tables.values():
-            for name in {*values, *then}:
-                value, content = then.get(name, ABSENT), contents.get(name, ABSENT)
-                value = value if is_same(value, content) else content
-                if value is not values.get(name, ABSENT):
-                    before.append((values, name, values.get(name, ABSENT)))
-                    put(values, name, value)
+    def run(self, function: Any, *args: Any) -> Any:
+        for variable, saved in self.variables.items():
+            self.context.run(variable.set, saved.as_it_was())
+        replaced = []
+        for values, saved_values in self.locals:
+            for name in {*values, *saved_values}:
+                then = saved_values[name].as_it_was() if name in saved_values else ABSENT
+                if then is not (now := values.get(name, ABSENT)):
+                    replaced.append((values, name, now))
+                    put(values, name, then)
         try:
-            yield
+            return self.context.run(function, *args)
         finally:
-            for values, name, value in before:
-                put(values, name, value)
+            for values, name, now in replaced:
+                put(values, name, now)
 
 
 class Watch:
@@ -99,29 +164,25 @@ class Watch:
 
     def __init__(self, task: Any) -> None:
         self.task, self.place, self.connections = task, place(), connections.state()
-        #: That at which the coroutine was created, while nothing has awaited it.
-        self.moment: Moment | None = None
+        #: From the creation of the coroutine, while nothing has awaited that.
+        self.snapshot: Snapshot | None = None
 
-    def take(self, value: Any, codes: list[Any]) -> Moment | None:
-        """Raises if the coroutine would miss a state that the blocks have set and undone."""
-        moment, self.moment = self.moment, None
-        if moment is None:
-            if not (iscoroutine(value) and any(value.cr_code is code for code in codes)):
-                return None
-            lost = "what a decorator has set"  # it keeps the function where `note_creations` cannot reach
-        else:
-            before, now = self.connections, connections.state()
-            changed = (key for key, each in moment.connections.items() if each is not before.get(key, ABSENT))
-            undone = [key for key in changed if moment.connections[key] is not now.get(key, ABSENT)]
-            if not undone:
-                return moment
-            lost = "the {1} of the database connection {0}".format(*undone[0])
-        if iscoroutine(value):
-            value.close()
-        raise RuntimeError(
-            f"{self.task.name} would run without {lost}, because synchronous code has returned its coroutine "
-            'unawaited. Make the wrapper of a decorator an async def, or set awaited_by="worker" for a __call__.'
-        )
+    def take(self, awaitable: Any) -> Snapshot | None:
+        """Raises if the blocks have entered and left a transaction or a schema, which nothing can enter again."""
+        snapshot, self.snapshot = self.snapshot, None
+        if snapshot is None:
+            return None
+        before, after = self.connections, connections.state()
+        for (alias, name), within in snapshot.connections.items():
+            if within is not before.get((alias, name), ABSENT) and within is not after.get((alias, name), ABSENT):
+                if iscoroutine(awaitable):
+                    awaitable.close()
+                raise RuntimeError(
+                    f"{self.task.name} would run without the {name} of the database connection {alias}, because "
+                    "synchronous code has returned its coroutine unawaited. Make the wrapper of a decorator an "
+                    'async def, or set awaited_by="worker" for a __call__.'
+                )
+        return snapshot
 
 
 @contextmanager
@@ -134,14 +195,14 @@ def watching(task: Any) -> Iterator[Watch]:
     try:
         yield watch
     finally:
-        watch.place = watch.moment = None
+        watch.place = watch.snapshot = None
         WATCH.reset(token)
 
 
 def note_if_first(task: Any) -> None:
-    """The task's function returns its coroutine to a `__call__`."""
-    if (watch := current_watch()) and watch.task is task and watch.moment is None:
-        watch.moment = Moment(task.app)
+    """Step 2 for a `__call__`, which gets the coroutine from the worker's own wrapper and so needs no proxy."""
+    if (watch := current_watch()) and watch.task is task and watch.snapshot is None:
+        watch.snapshot = Snapshot(task.app)
 
 
 def current_watch() -> Watch | None:
@@ -152,20 +213,3 @@ def current_watch() -> Watch | None:
 
 def place() -> Any:
     return threading.get_ident(), asyncio._get_running_loop()
-
-
-def copied(value: Any) -> Any:
-    return value.copy() if type(value) in (list, dict, set) else value
-
-
-def copied_all(values: dict[str, Any]) -> dict[str, Any]:
-    return {name: copied(value) for name, value in values.copy().items()}
-
-
-def is_same(value: Any, content: Any) -> bool:
-    """By identity, because the app's objects may not be comparable."""
-
-    def parts(each: Any) -> list[int]:
-        return [*map(id, each), *map(id, each.values() if type(each) is dict else ())]
-
-    return value is content or parts(value.copy()) == parts(content)

@@ -6,7 +6,7 @@ import asyncio
 import concurrent.futures
 import threading
 from collections.abc import Callable, Coroutine
-from contextvars import ContextVar, copy_context
+from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import Any
 
@@ -55,6 +55,8 @@ class Call:
         self.copies: list[tuple[dict[Any, Any], Any]] = []
         self.context = copy_context()
         self.context.run(CURRENT.set, self)
+        #: The variables before the coroutine has set any.
+        self.first_context: Context | None = self.context.copy()
         follow_tracer(_task_stack)
 
     def start(self, loop: asyncio.AbstractEventLoop) -> asyncio.Task[None]:
@@ -104,6 +106,7 @@ class Call:
                 self.awaitable.close()  # it has not begun
             self.task = self.context = self.interruption = None  # type: ignore[assignment]
             self.awaitable = None
+        self.first_context = None
 
 
 class Driver(Coroutine):  # type: ignore[type-arg]

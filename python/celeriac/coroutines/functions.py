@@ -21,6 +21,10 @@ MAX_LAYERS = 32
 WAITERS: list[Callable[[Any], bool]] = []
 
 
+class Proxy:
+    """What a decorator holds in place of its function."""
+
+
 class Wrapper(partial):  # type: ignore[type-arg]
     """`iscoroutinefunction` looks through a `partial`, so the app still finds its `async def`."""
 
@@ -94,7 +98,7 @@ def layers(*functions: Any) -> Iterator[Any]:
             continue
         for cell in getattr(function, "__closure__", None) or ():
             with suppress(ValueError):  # it is empty
-                if issubclass(type(cell.cell_contents), (FunctionType, Wrapper)):
+                if issubclass(type(cell.cell_contents), (FunctionType, Proxy, Wrapper)):
                     found.append(cell.cell_contents)
 
 
@@ -104,4 +108,4 @@ def is_async_def(value: Any) -> bool:
 
 
 def is_async(function: Any) -> bool:
-    return iscoroutinefunction(function) or (callable(function) and iscoroutinefunction(type(function).__call__))
+    return iscoroutinefunction(function) or (callable(function) and iscoroutinefunction(function.__class__.__call__))
