@@ -146,6 +146,48 @@ class WithoutSetting(Senders):
         self.app()
         self.assert_waits_for_commit(lambda: connection.cursor().execute("SET TRANSACTION READ ONLY"))
 
+    def test_seconds_count_from_the_commit(self):
+        self.app()
+        for options in {"countdown": 60}, {"expires": 60}:
+            with transaction.atomic():
+                self.note.apply_async_on_commit(["later"], **options)
+                self.assertEqual(len(connection.run_on_commit), 1)
+                transaction.set_rollback(True)
+        self.note.expires = 60
+        self.assert_waits_for_commit()
+
+    def test_a_long_transaction_keeps_the_task_behind_earlier_callbacks(self):
+        def note_waiting():
+            waiting.extend(self.sql("SELECT due_at > now() + interval '30 min' FROM @.message"))
+
+        self.app()
+        waiting = []
+        with patch.object(setting, "PATIENCE", 3600), transaction.atomic():
+            transaction.on_commit(note_waiting)
+            self.note.delay_on_commit("a")
+            connection.run_on_commit[-1][1].start -= 3600  # an hour passes
+        self.assertEqual((waiting, self.sql("SELECT due_at IS NULL FROM @.message")), ([True], [True]))
+
+    def test_under_a_snapshot_earlier_callbacks_leave_it_to_celery(self):
+        self.app().send_task("note", ["plain"])
+        self.take()
+        with transaction.atomic():
+            connection.cursor().execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+            transaction.on_commit(lambda: self.assertEqual(self.sql("SELECT id FROM @.message"), []))
+            self.note.delay_on_commit("later")
+        self.assertEqual(self.take(), ["later"])
+
+    def test_so_they_do_for_a_role_that_may_only_insert(self):
+        self.app().send_task("note", ["plain"])
+        self.take()
+        self.sql("CREATE ROLE @; GRANT USAGE ON SCHEMA @ TO @; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA @ TO @")
+        self.sql("GRANT SELECT, INSERT ON ALL TABLES IN SCHEMA @ TO @")
+        with transaction.atomic():
+            connection.cursor().execute(f"SET LOCAL ROLE {self.schema}")
+            transaction.on_commit(lambda: self.assertEqual(self.sql("SELECT id FROM @.message"), []))
+            self.note.delay_on_commit("later")
+        self.assertEqual(self.take(), ["later"])
+
     def test_a_wrong_argument_fails_after_the_commit(self):
         self.app()
         committed = []

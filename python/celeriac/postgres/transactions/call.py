@@ -43,9 +43,9 @@ FROM missing"""
 
 
 class Call:
-    def __init__(self, app: Any, task: Any = None) -> None:
-        """`task` is that whose `delay_on_commit` makes the call."""
-        self.task = task
+    def __init__(self, app: Any, task: Any = None, is_optional: bool = False) -> None:
+        """`task` is that whose `delay_on_commit` makes the call. An optional call can leave it to Celery."""
+        self.task, self.is_optional = task, is_optional
         self.broker = broker_of(app.pool.connection)
         self.destination = Destination(self.broker)
         self.parent_id = running_task_id()
@@ -66,6 +66,10 @@ class Call:
         caller.require_transaction()
         self.destination.prepare()
         self.destination.check(caller.fetch(self.destination.question))
+        if self.is_optional and self.delay and not self.destination.can_update:
+            raise TransactionError(
+                "This transaction cannot update its task, which could overtake the callbacks before it"
+            )
         try:
             with self.collecting():
                 result = send()

@@ -1,21 +1,29 @@
 """Keeps a task behind the `on_commit` callbacks that came before it, which may clear a cache that it reads.
 
 Its row waits as for a countdown, and one more callback ends that. If the process dies first, the countdown does.
+The transaction may go on for long, so its last statement starts the countdown again.
 """
 
 from __future__ import annotations
 
+from functools import cache, wraps
 from logging import getLogger
 from time import monotonic
+from typing import Any
 
 from ..commits import TIMEOUT, WAKE
 from ..row import Outgoing
 from ..server import Server
+from .destination import Destination
 
 logger = getLogger(__package__)
 
-#: The longest wait of a task, from its call.
+#: The longest wait of a task, from the commit.
 LONGEST = 5.0
+#: libpq's status of a transaction that can commit.
+IN_TRANSACTION = 2
+RESTART = """/* celeriac sends tasks */
+UPDATE @schema@.message SET due_at = to_timestamp(%s) WHERE task_id = ANY (%s) AND due_at = to_timestamp(%s)"""
 RELEASE = """WITH released AS (
     UPDATE @schema@.message SET due_at = NULL WHERE task_id = ANY ($1) AND due_at = to_timestamp($2) RETURNING queue
 )
@@ -23,8 +31,12 @@ SELECT ARRAY(SELECT DISTINCT queue FROM released), set_config('synchronous_commi
 
 
 class Delay:
-    def __init__(self, server: Server) -> None:
-        self.server = server
+    """It is itself the callback that ends the wait."""
+
+    def __init__(self, server: Server, destination: Destination) -> None:
+        self.server, self.destination = server, destination
+        #: When `due` was set, by this process's clock.
+        self.start = 0.0
         self.task_ids: list[str] = []
         #: By the server's clock. It tells these rows from others with their ids.
         self.due: float | None = None
@@ -33,10 +45,17 @@ class Delay:
         if message.task_id is None or (message.due or 0) > now:
             return message
         self.task_ids.append(message.task_id)
-        self.due = now + LONGEST
+        self.due, self.start = now + LONGEST, monotonic()
         return message._replace(due=self.due)
 
-    def end(self) -> None:
+    def restart(self, connection: Any) -> None:
+        if self.due is not None and self.destination.can_update:
+            due = self.due + (now := monotonic()) - self.start
+            with connection.cursor() as cursor:
+                cursor.execute(self.destination.in_schema(RESTART), [due, self.task_ids, self.due])
+            self.due, self.start = due, now
+
+    def __call__(self) -> None:
         """It raises nothing, because Django would skip the later callbacks."""
         deadline = monotonic() + TIMEOUT
         try:
@@ -45,3 +64,20 @@ class Delay:
                 self.server.call(WAKE, queues, deadline=deadline)
         except Exception as error:
             logger.info("These tasks start within %g s: %r", LONGEST, error)
+
+
+@cache
+def restart_at_commits() -> None:
+    """Django has no hook before a commit. Its list has lost the callbacks of savepoints that were rolled back."""
+    from django.db.backends.base.base import BaseDatabaseWrapper
+
+    original = BaseDatabaseWrapper.commit
+
+    @wraps(original)
+    def commit(connection: Any) -> Any:
+        for _, callback, *_ in connection.run_on_commit:
+            if type(callback) is Delay and connection.connection.info.transaction_status == IN_TRANSACTION:
+                callback.restart(connection)
+        return original(connection)
+
+    BaseDatabaseWrapper.commit = commit

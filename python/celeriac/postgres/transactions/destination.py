@@ -24,6 +24,10 @@ QUESTION = f"""SELECT {IDENTITY}, pg_is_in_recovery(), current_setting('transact
             FROM unnest(ARRAY['binding', 'exchange', 'queue', 'revocation']) AS name)
         AND (SELECT bool_and(has_function_privilege(to_regproc('@schema@.' || name), 'EXECUTE'))
             FROM unnest(ARRAY['has_exchange', 'is_revoked', 'route', 'send']) AS name)
+    END,
+    CASE WHEN has_schema_privilege(CAST(to_regnamespace('@schema@') AS oid), 'USAGE') THEN
+        has_table_privilege(to_regclass('@schema@.message'), 'SELECT')
+        AND has_table_privilege(to_regclass('@schema@.message'), 'UPDATE')
     END"""
 
 
@@ -33,6 +37,8 @@ class Destination:
         self.question = self.in_schema(QUESTION)
         #: Whether the transaction cannot see what others have committed since its start.
         self.has_snapshot = False
+        #: Whether it can update its messages without risk. Under a snapshot, a conflict could fail the commit.
+        self.can_update = False
         #: The server's time at its answer, in seconds since 1970.
         self.now = 0.0
 
@@ -49,7 +55,8 @@ class Destination:
             self.broker.identity = self.broker.server.call(f"SELECT {IDENTITY}")
 
     def check(self, answer: Any) -> None:
-        started, database, is_replica, is_read_only, self.has_snapshot, role, self.now, has_rights = answer
+        started, database, is_replica, is_read_only, self.has_snapshot, role, self.now, has_rights, may_update = answer
+        self.can_update = bool(may_update) and not self.has_snapshot
         if is_replica:
             raise self.refusal("its connection leads to a replica")
         if (started, database) != self.broker.identity:

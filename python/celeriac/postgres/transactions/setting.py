@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 from functools import partial, wraps
+from numbers import Real
 from time import monotonic
 from typing import Any
 
@@ -37,7 +38,8 @@ def joining(name: str, original: Any) -> Any:
     def on_commit(task: Any, /, *args: Any, **kwargs: Any) -> Any:
         send = partial(getattr(task, name), *args, **kwargs)
         if own_setting(task.app, SETTING) is None:
-            has_joined = join_if_possible(task, send)
+            options = kwargs if name == "apply_async" else {}
+            has_joined = not counts_from_send(task, options) and join_if_possible(task, send)
         else:
             has_joined = applies(task.app) and join(task, send)
         return None if has_joined else original(task, *args, **kwargs)
@@ -58,6 +60,12 @@ def applies(app: Any) -> bool:
     return True
 
 
+def counts_from_send(task: Any, options: dict[str, Any]) -> bool:
+    """Celery counts these seconds from the commit, which a message that is built now cannot know."""
+    expires = options.get("expires", task.expires)
+    return bool(options.get("countdown")) or isinstance(expires, Real)
+
+
 def join_if_possible(task: Any, send: Any) -> bool:
     """Whatever has gone wrong here, Celery's method meets it again after the commit, and raises it there."""
     from logging import getLogger
@@ -71,7 +79,7 @@ def join_if_possible(task: Any, send: Any) -> bool:
         return False
     token = LIMIT.set(monotonic() + PATIENCE)
     try:
-        return join(task, send)
+        return join(task, send, is_optional=True)
     except (Error, SoftTimeLimitExceeded):  # the transaction is broken, or its task has to end
         raise
     except Exception as error:
@@ -88,14 +96,14 @@ def has_own_send(task: Any) -> bool:
     return any(each is task or each.__module__.partition(".")[0] not in ("celery", "celeriac") for each in own)
 
 
-def join(task: Any, send: Any) -> bool:
+def join(task: Any, send: Any, is_optional: bool = False) -> bool:
     """Returns false if the call is left to Celery's method."""
     from django.db import transaction
 
     from ..address import warn_once
     from ..errors import Overdue
     from .call import Call, is_sending
-    from .callbacks import Delay
+    from .callbacks import Delay, restart_at_commits
     from .callers import Django
     from .in_tests import is_test
 
@@ -106,15 +114,16 @@ def join(task: Any, send: Any) -> bool:
         return False
     if is_test(task.app, connection) or not may_join(task):
         return False
-    call, callbacks = Call(task.app, task), len(connection.run_on_commit)
-    call.delay = Delay(call.broker.server) if callbacks else None
+    call, callbacks = Call(task.app, task, is_optional), len(connection.run_on_commit)
+    call.delay = Delay(call.broker.server, call.destination) if callbacks else None
     try:
         call.run(Django(connection), send)
     except Overdue:
         if not call.is_stored:
             raise
     if call.rows and call.delay:
-        connection.on_commit(call.delay.end)
+        restart_at_commits()
+        connection.on_commit(call.delay)
     if not call.rows and len(connection.run_on_commit) > callbacks:
         warn_once(f"{SETTING} has no effect on {task.name}, whose own method waits for the commit before it sends")
     return True
