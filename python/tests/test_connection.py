@@ -3,6 +3,7 @@
 import unittest
 from functools import partial
 
+from celeriac.privacy.passwords import MASK, hide
 from celeriac.privacy.servers import NO_CLUSTER
 from celeriac.report.connection import connection_facts
 from kombu import Connection
@@ -19,3 +20,10 @@ class Cluster(unittest.TestCase):
         channel.connection = transport
         with self.assertRaisesRegex(ValueError, "kombu does not know"):
             channel._connparams()
+
+
+class Passwords(unittest.TestCase):
+    def test_an_encoded_login_and_a_password_that_begins_like_a_port_are_hidden(self):
+        self.assertEqual(hide("mssql:///?odbc_connect=UID%3Da%3BPWD%3Dsecret"), f"mssql:///?odbc_connect={MASK}")
+        self.assertEqual(hide("redis://:123/ab@h/0"), f"redis://:{MASK}@h/0")
+        self.assertEqual(hide("amqp://h:5672/a@b"), "amqp://h:5672/a@b")

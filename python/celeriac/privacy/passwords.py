@@ -12,9 +12,9 @@ from typing import Any
 from .wrapping import wrap
 
 MASK = "********"
-#: A password may have any character unescaped. Digits before a path or a query are a port.
-LOGIN = r"(://[^\s:/\[]*:)(?!\d+[/?])(?:(?!://).)*?@(?![^\s/]*@)"
-PARAMETER = r"(?i)([?&;](?:[\w.-]*(?:pass|prox|pwd|secret|token)[\w.-]*|[\w.-]*key)=)[^&\n]*"
+#: A password may have any character unescaped. After a name, digits before a path or a query are a port.
+LOGIN = r"(://:|://[^\s:/\[]+:(?!\d+[/?]))(?:(?!://).)*?@(?![^\s/]*@)"
+PARAMETER = r"(?i)([?&;](?:[\w.-]*(?:odbc_connect|pass|prox|pwd|secret|token)[\w.-]*|[\w.-]*key)=)[^&\n]*"
 SECRET_NAME = "(?i)pass|secret|token"
 
 
