@@ -21,7 +21,8 @@ MEMORY = "memory://"
 SQLITE = re.compile(r"sqla(?:lchemy)?\+sqlite(?:\+\w+)?:///([^?]+)", re.IGNORECASE)
 POSTGRES = re.compile(r"postgres(ql)?(\+psycopg)?://", re.IGNORECASE)
 
-#: The name of each alias's database before the runner has replaced it.
+#: The NAME of each alias as the project has set it. The test runner overwrites that with the test database's name,
+#: and the broker's URL still has the real one.
 _real_names: dict[str, str] = {}
 
 
@@ -30,14 +31,23 @@ def install() -> None:
 
 
 def change_django(_: Any) -> None:
-    from django.conf import settings
-    from django.db.backends.base.base import BaseDatabaseWrapper
     from django.db.backends.base.creation import BaseDatabaseCreation
 
+    note_real_names()
+    for name in ("clone_test_db", "destroy_test_db"):
+        setattr(BaseDatabaseCreation, name, after_leaving(getattr(BaseDatabaseCreation, name)))
+    imports.install({"celery.app.base": change_celery})
+
+
+def note_real_names() -> None:
+    """Reads the settings now. If Django has none yet, the first connection of each alias tells its name."""
+    from django.conf import settings
+    from django.db.backends.base.base import BaseDatabaseWrapper
+
+    # If a test is the first to import the app, the runner has already put "test_" before each name.
+    prefix = "test_" if is_of_django() else ""
     for alias, database in settings.DATABASES.items() if settings.configured else ():
-        name = str(database.get("NAME"))
-        # A test may be the first to import the app.
-        _real_names[alias] = name.removeprefix("test_") if is_of_django() else name
+        _real_names[alias] = str(database.get("NAME")).removeprefix(prefix)
     original = BaseDatabaseWrapper.__init__
 
     @wraps(original)
@@ -46,9 +56,6 @@ def change_django(_: Any) -> None:
         _real_names.setdefault(connection.alias, str(connection.settings_dict.get("NAME")))
 
     BaseDatabaseWrapper.__init__ = init
-    for name in ("clone_test_db", "destroy_test_db"):
-        setattr(BaseDatabaseCreation, name, after_leaving(getattr(BaseDatabaseCreation, name)))
-    imports.install({"celery.app.base": change_celery})
 
 
 def after_leaving(original: Callable[..., Any]) -> Callable[..., Any]:
@@ -79,14 +86,18 @@ def following(original: Any) -> property:
 
 
 def renewed(original: Any, cache: str, app_of: Callable[[Any], Any]) -> property:
-    """A pool is for one URL."""
+    """Celery creates a pool once, and keeps it in the attribute `cache`. This drops it whenever the broker moves.
+
+    The broker moves when the runner creates or destroys a test database. A test that changes the setting itself keeps
+    its pool, as in Celery.
+    """
 
     def pool(owner: Any) -> Any:
         url = app_of(owner).conf.broker_write_url
-        # A test may have changed the setting itself, which never moves Celery's pools.
-        moved = url if type(url) is Followed else None
-        if vars(owner).get("celeriac_followed") != moved:
-            vars(owner).update({"celeriac_followed": moved, cache: None})
+        test_url = url if type(url) is Followed else None
+        if test_url != vars(owner).get("celeriac_test_url"):
+            owner.celeriac_test_url = test_url
+            setattr(owner, cache, None)
         return original.__get__(owner)
 
     return property(pool)
