@@ -29,7 +29,12 @@ pub(super) async fn ack_batch(first: &mut Request, queue: &RunQueue<(Box<Request
     first.until_ack_is_sent().await;
 }
 
+/// The loss of a member of a group could hang a chord.
 fn joins_batch(request: &Request) -> bool {
     let info = &request.info;
-    !info.policy.acks_late && !info.is_settled() && info.task.task.pace.is_short() && request.may_start()
+    !info.policy.acks_late
+        && !info.is_settled()
+        && info.headers.group.is_none()
+        && info.task.task.pace.is_short()
+        && request.may_start()
 }

@@ -141,7 +141,10 @@ impl Executor for NativeExecutor {
         for runner in runners {
             let _ = runner.await;
         }
-        drop(self.shared.queue.with_waiting(std::mem::take));
+        self.discard_waiting();
+        for (acknowledged, _) in self.shared.queue.with_waiting(std::mem::take) {
+            acknowledged.info.progress.abandon();
+        }
     }
 
     /// Does nothing: native tasks have no processes to restart and no modules to reload.
