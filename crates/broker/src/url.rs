@@ -155,7 +155,9 @@ fn sanitize_one(url: &str, mask: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
     let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
     let is_address = |text: &str| {
-        text.rsplit_once(':').is_none_or(|(host, port)| host.starts_with('[') || port.parse::<u16>().is_ok())
+        text.rsplit_once(':').is_none_or(|(host, port)| {
+            host.starts_with('[') || !host.is_empty() && port.parse::<u16>().is_ok()
+        })
     };
     let credentials = match authority.rfind('@') {
         // The text after the colon is not a port, so it is a password with an unescaped slash.
@@ -182,7 +184,8 @@ fn sanitize_one(url: &str, mask: &str) -> String {
 /// Whether the value of a parameter is secret.
 fn is_secret(name: &str) -> bool {
     let name = percent_decode(name).unwrap_or_else(|| name.to_owned()).to_ascii_lowercase();
-    name.ends_with("key") || ["pass", "prox", "pwd", "secret", "token"].iter().any(|word| name.contains(word))
+    name.ends_with("key")
+        || ["odbc_connect", "pass", "prox", "pwd", "secret", "token"].iter().any(|word| name.contains(word))
 }
 
 fn percent_decode(text: &str) -> Option<String> {

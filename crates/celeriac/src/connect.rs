@@ -81,15 +81,19 @@ pub fn description(url: &str) -> Option<&'static Description> {
 /// # Errors
 /// [`ConfigError::Broker`] when the URL is invalid, or this build does not support the broker.
 pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
+    let broker = open(url)?;
+    if let Ok(parsed) = BrokerUrl::parse(url)
+        && let Some(stated) = parsed.parameter(priority_order::OPTION)
+    {
+        priority_order::check(stated, &*broker)
+            .map_err(|reason| ConfigError::Broker { url: parsed.to_string(), reason })?;
+    }
+    Ok(broker)
+}
+
+fn open(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some(open) = broker::opener(url) {
-        let broker = open(url)?;
-        if let Ok(parsed) = BrokerUrl::parse(url)
-            && let Some(stated) = parsed.parameter(priority_order::OPTION)
-        {
-            priority_order::check(stated, &*broker)
-                .map_err(|reason| ConfigError::Broker { url: parsed.to_string(), reason })?;
-        }
-        return Ok(broker);
+        return open(url);
     }
     // Sentinels and the nodes of a cluster are one address together.
     let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();

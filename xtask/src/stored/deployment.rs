@@ -54,7 +54,7 @@ impl<'a> Deployment<'a> {
         };
         let order = if matches!(server, Server::Postgres(_)) { "?priority_order=highest_first" } else { "" };
         let launcher = Launcher::new(&version.python)
-            .env("CELERY_BROKER_URL", &format!("{url}{order}"))
+            .env("CELERY_BROKER_URL", format!("{url}{order}"))
             .env("CELERY_WORKER_REVOKE_EXPIRES", CENTURY)
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .env("PYTHONPATH", apps());
