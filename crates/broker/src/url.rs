@@ -258,6 +258,7 @@ mod tests {
             ("amqp://a:p@h;amqps://b:p@i//", "amqp://a:--@h;amqps://b:--@i//"),
             ("a://a:p@h,b://b:p@i --to c://:p@j?pwd=p", "a://a:--@h,b://b:--@i --to c://:--@j?pwd=--"),
             ("a://h?password=p;b://:p, p@i", "a://h?password=--;b://:--@i"),
+            ("redis://:123/p@h/0?odbc_connect=PWD%3Dp", "redis://:--@h/0?odbc_connect=--"),
             ("amqp://a:p;p@h", "amqp://a:--@h"),
             ("amqp://a:p/p?p#p@h:1/v", "amqp://a:--@h:1/v"),
             ("redis://:p@h/9", "redis://:--@h/9"),

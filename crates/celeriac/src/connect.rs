@@ -81,7 +81,7 @@ pub fn description(url: &str) -> Option<&'static Description> {
 /// # Errors
 /// [`ConfigError::Broker`] when the URL is invalid, or this build does not support the broker.
 pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
-    let broker = open(url)?;
+    let broker = unchecked(url)?;
     if let Ok(parsed) = BrokerUrl::parse(url)
         && let Some(stated) = parsed.parameter(priority_order::OPTION)
     {
@@ -91,7 +91,7 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     Ok(broker)
 }
 
-fn open(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
+fn unchecked(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some(open) = broker::opener(url) {
         return open(url);
     }
