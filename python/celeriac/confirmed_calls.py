@@ -16,18 +16,38 @@ _is_worker = False
 
 
 def install() -> None:
-    imports.install({"celery.app.base": change_app, "celery.loaders.base": change_loader})
+    imports.install(
+        {"celery.app.amqp": change_pool, "amqp.channel": change_channel, "celery.loaders.base": change_loader}
+    )
 
 
-def change_app(module: Any) -> None:
-    wrap(module.Celery, "connection_for_write", confirming)
+def change_pool(module: Any) -> None:
+    """Only the pool of producers changes. A connection that also consumes would hang in a wait within a wait."""
+    original = module.AMQP.producer_pool
+
+    def producer_pool(amqp: Any) -> Any:
+        if amqp._producer_pool is None and not _is_worker:
+            connection = amqp.app.connection_for_write()
+            if connection.transport_cls in ("amqp", "amqps", "pyamqp"):
+                connection.transport_options = {"confirm_publish": True, **connection.transport_options}
+                limit = amqp.app.pool.limit  # the app's pool sets that of all new pools
+                amqp._producer_pool = module.pools.producers[connection]
+                amqp._producer_pool.limit = limit
+        return original.__get__(amqp)
+
+    module.AMQP.producer_pool = property(producer_pool)
 
 
-def confirming(original: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
-    connection = original(*args, **kwargs)
-    if not _is_worker and connection.transport_cls in ("amqp", "amqps", "pyamqp"):
-        connection.transport_options = {"confirm_publish": True, **connection.transport_options}
-    return connection
+def change_channel(module: Any) -> None:
+    wrap(module.Channel, "basic_publish_confirm", in_turn)
+
+
+def in_turn(original: Callable[..., Any], channel: Any, *args: Any, **kwargs: Any) -> Any:
+    """Threads or greenlets may share a producer, but only one can read its socket."""
+    from threading import RLock
+
+    with vars(channel).setdefault("celeriac_turn", RLock()):
+        return original(channel, *args, **kwargs)
 
 
 def change_loader(module: Any) -> None:

@@ -12,13 +12,14 @@ import sys
 from collections.abc import Callable
 from functools import wraps
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, unquote, urlencode
 
 from .compat import imports
 from .postgres.transactions.in_tests import Followed, is_of_django
 
 MEMORY = "memory://"
 SQLITE = re.compile(r"sqla(?:lchemy)?\+sqlite(?:\+\w+)?:///([^?]+)", re.IGNORECASE)
+SQLALCHEMY_POSTGRES = re.compile(r"sqla(?:lchemy)?\+postgresql(?:\+\w+)?://[^/]*/([^?]+)", re.IGNORECASE)
 POSTGRES = re.compile(r"postgres(ql)?(\+psycopg)?://", re.IGNORECASE)
 
 #: The NAME of each alias as the project has set it. The test runner overwrites that with the test database's name,
@@ -111,6 +112,9 @@ def followed(url: Any) -> Any:
     if path := SQLITE.match(url):
         names = (real_name(each) for each in connections.all() if each.vendor == "sqlite")
         return Followed(MEMORY) if os.path.realpath(path[1]) in map(os.path.realpath, names) else url
+    if named := SQLALCHEMY_POSTGRES.match(url):
+        names = (real_name(each) for each in connections.all() if each.vendor == "postgresql")
+        return Followed(MEMORY) if unquote(named[1]) in names else url
     if not POSTGRES.match(url):
         return url
     from .postgres.address import DEFAULTS, read_url

@@ -37,6 +37,7 @@ class Confirms(unittest.TestCase):
 
         found = confirms("amqp://"), confirms("amqps://"), confirms("amqp://", confirm_publish=False)
         self.assertEqual((*found, confirms("redis://")), (True, True, False, None))
+        self.assertEqual(Celery(broker="amqp://", fixups=[]).pool.connection.transport_options, {})
         Celery(fixups=[]).loader.init_worker()
         self.assertIsNone(confirms("amqp://"))
 

@@ -146,6 +146,13 @@ class WithoutSetting(Senders):
         self.app()
         self.assert_waits_for_commit(lambda: connection.cursor().execute("SET TRANSACTION READ ONLY"))
 
+    def test_a_mock_gets_no_call_that_is_rolled_back(self):
+        app = self.app()
+        with patch.object(app, "send_task") as send, transaction.atomic():
+            self.note.delay_on_commit("undone")
+            transaction.set_rollback(True)
+        send.assert_not_called()
+
     def test_seconds_count_from_the_commit(self):
         self.app()
         for options in {"countdown": 60}, {"expires": 60}:
