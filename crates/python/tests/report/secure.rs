@@ -35,7 +35,7 @@ fn options_that_leave_redis_unencrypted_have_a_note() {
          broker_transport_options={'sentinel_kwargs': {'ssl_ca_certs': '/ca.pem'}}",
     )
     .read;
-    assert!(read.url.contains("&ssl=true") && !read.url.contains("sentinel_ssl"), "{}", read.url);
+    assert!(read.url.contains("?ssl=true") && !read.url.contains("sentinel_ssl"), "{}", read.url);
     assert!(matches!(&read.unsupported[..], [note] if note.contains("not encrypted")));
     let read = with("broker_url='rediss://one', broker_use_ssl=True").read;
     assert!(read.url.starts_with("rediss:") && read.url.contains("ssl_cert_reqs=required"), "{}", read.url);
