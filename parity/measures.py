@@ -92,7 +92,7 @@ def queues(site: Site, tasks: Sequence[str]) -> str:
 def exchanges(site: Site, tasks: Sequence[str]) -> str:
     """Which exchanges there are for tasks."""
     found = site.servers.broker.ask("GET", f"exchanges/{site.name}")
-    hidden = re.compile("^$|amq|dead|celeryev|pidbox|reply|celery_delayed")
+    hidden = re.compile("^$|amq|dead|celeryev|pidbox|reply|celery_delayed|^celeriac[.]")
     names = sorted(f"{each['name']} ({each['type']})" for each in found if not hidden.search(each["name"]))
     return "exchanges: " + ", ".join(names)
 

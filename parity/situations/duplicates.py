@@ -7,7 +7,7 @@ from typing import Any
 from parity.bodies import in_turn, raises, requeues, returns, waits
 from parity.situation import Options, Situation, Worker
 from parity.situations.connection_loss import SKIPPED
-from parity.steps import cuts, gets_tasks_again, lets_tasks_end
+from parity.steps import cuts, gets_tasks_again, lets_tasks_end, passes
 
 D = "worker_deduplicate_successful_tasks"
 LATE = {"acks_late": True}
@@ -20,8 +20,8 @@ def twice(task_id: str) -> list[Options]:
 
 
 def cut(name: str, **settings: Any) -> Worker:
-    """One process, whose task comes again while it runs."""
-    return Worker(name, settings=settings, concurrency=1, steps=[cuts, gets_tasks_again, lets_tasks_end])
+    """One process, whose task comes again while it runs. The pause lets the worker read that delivery."""
+    return Worker(name, settings=settings, concurrency=1, steps=[cuts, gets_tasks_again, passes(2), lets_tasks_end])
 
 
 SITUATIONS = [

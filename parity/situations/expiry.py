@@ -77,7 +77,15 @@ SITUATIONS = [
         {"ignore_result": True, "store_errors_even_if_ignored": True},
         calls=[lambda: at(-60)],
     ),
-    Situation("expires is not a valid time", E, PLAIN, returns, message=Message(headers={E: "soon"}), end="settled"),
+    Situation(
+        "expires is not a valid time",
+        E,
+        PLAIN,
+        returns,
+        message=Message(headers={E: "soon"}),
+        end="settled",
+        intended="celeriac fails the task, so that its caller does not wait.",
+    ),
     Situation(
         "expires without a time zone, passed in UTC",
         "enable_utc",
