@@ -112,6 +112,7 @@ fn cures(worker: &Worker, policy: &Policy, broker: &dyn Transport, about: &mut A
     let applies = |scope| match scope {
         Scope::All => true,
         Scope::RecoveryLog => recovers,
+        Scope::Ledgers => broker.has_ledgers() || worker.control_url.is_some(),
         Scope::Leases => broker.visibility_timeout().is_some(),
         Scope::RabbitMq => broker.quirks().speaks_amqp,
         Scope::Sentinel => [&*report.write.url, report.text("result_backend").unwrap_or_default()]

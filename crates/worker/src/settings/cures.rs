@@ -25,6 +25,8 @@ pub enum Scope {
     All,
     /// Their broker can keep the recovery log.
     RecoveryLog,
+    /// Their broker, or their second one, has ledgers.
+    Ledgers,
     /// Their broker has a visibility timeout.
     Leases,
     RabbitMq,
@@ -53,7 +55,7 @@ pub const CURES: &[Cure] = &[
         is_on: |policy| policy.returns_early,
         scope: Scope::Leases,
         cures: "A dead worker's prefetched early tasks, parts of chords and resumable tasks return before the \
-                visibility timeout. SQS needs an explicit True.",
+                visibility timeout. A cloud's queue needs an explicit True.",
         hurts: "Such a part or resumable task can meet a lock that its killed run took. It runs twice if its worker \
                 was only frozen or cut off, and so can the body of its chord.",
     },
@@ -100,7 +102,7 @@ pub const CURES: &[Cure] = &[
         is_on: |policy| policy.holds_results,
         scope: Scope::All,
         cures: "A result or a message that a server refuses at the end of a task waits in the worker, and \
-                RabbitMQ confirms what tasks send.",
+                the broker confirms what tasks send.",
         hurts: "A late-acknowledged task runs again if its worker ends before its writes are made. A \
                 message runs twice if only its confirm is lost.",
     },
@@ -125,7 +127,7 @@ pub const CURES: &[Cure] = &[
         name: "kept revokes",
         switch: "celeriac_keep_revokes",
         is_on: |policy| policy.keeps_revokes,
-        scope: Scope::RecoveryLog,
+        scope: Scope::Ledgers,
         cures: "The revoke of a random id and the pause of a queue outlast all workers.",
         hurts: "A new call that reuses a revoked UUID as its id does not run, also after a restart.",
     },

@@ -137,6 +137,7 @@ def pauses_of_buttons_and_commands():
         )
 
     def is_shown():
+        monitor.page("worker/ours@h")  # otherwise the monitor asks only once a minute
         return "Resume celery" in monitor.page("queues")
 
     worker("ours@h", "-c", "1")
