@@ -1,0 +1,149 @@
+//! Checks what a builder has collected, and creates the app from it.
+
+use std::sync::Arc;
+
+use celeriac_beat::app_id;
+use celeriac_broker::{PublisherConnection, Transport};
+use celeriac_worker::settings::Policy;
+use celeriac_worker::{Producer, RecoverySettings, Registry, Router, StateType};
+use tokio::sync::OnceCell;
+
+use super::{AppBuilder, TEST_LIMITS};
+use crate::app::queues::tasks_by_queue;
+use crate::app::{App, Inner};
+use crate::schedule::resolve;
+use crate::{ConfigError, connect, environment};
+
+impl AppBuilder {
+    /// Creates the app. Variables such as `CELERIAC_BROKER_URL` take precedence over the program's settings. One with a
+    /// value of the wrong type is logged and skipped.
+    ///
+    /// # Errors
+    /// When a setting, a schedule or a limit is invalid, a task takes state that the app lacks, or this build does not support the
+    /// broker or the result store.
+    pub fn build(mut self) -> Result<App, ConfigError> {
+        if self.reads_environment {
+            self = self.read_environment()?;
+        }
+        if let Some(exported) = &self.exported {
+            exported.complete_urls(&mut self.config, &mut self.extra)?;
+        }
+        let transport = connect::transport(&self.config.broker_url)?;
+        self.build_on(transport, |producer| producer)
+    }
+
+    fn read_environment(mut self) -> Result<Self, ConfigError> {
+        if let Some(file) = environment::variable("CELERIAC_CONFIG") {
+            self = self.config_file(file)?;
+        }
+        // The command line reports these with its own exit code, so they are no error here.
+        for invalid in environment::apply(&mut self.config, &mut self.extra) {
+            tracing::warn!("Skipped the variable {invalid}");
+        }
+        if self.exported.is_some() {
+            environment::apply_urls(&mut self.config);
+        }
+        Ok(self)
+    }
+
+    /// Creates the app on a broker, whatever its settings name. `fit` changes its producer.
+    pub(crate) fn build_on(
+        self,
+        transport: Arc<dyn Transport>,
+        fit: impl FnOnce(Producer) -> Producer,
+    ) -> Result<App, ConfigError> {
+        let AppBuilder { name, config, extra, exported, registry, schedule, fitting, .. } = self;
+        check_state(&registry)?;
+        registry.check_limits().map_err(|reason| ConfigError::Setting { setting: "limits", reason })?;
+        let mut with_twins = registry.clone();
+        exported
+            .iter()
+            .for_each(|exported| drop(with_twins.inherit(&exported.twins, &config.task_default_queue)));
+        let broker_as_store = with_twins.has_limits().then_some(&*config.broker_url);
+        let limits = match extra.celeriac_limits_url.as_deref() {
+            Some(TEST_LIMITS) => Some(celeriac_limits::Store::in_memory()),
+            url => connect::limit_store(url, broker_as_store)?,
+        };
+        let routes =
+            [&extra.task_routes[..], exported.as_deref().map_or(&[][..], |exported| &exported.routes)]
+                .concat();
+        let router = Router::new(&routes, &registry)?;
+        let (default_queue, separate) = (&config.task_default_queue, &extra.celeriac_beat_separate);
+        let periodic = resolve(&schedule, &registry, &router, default_queue, separate)?;
+        let (mut settings, mut sending) = (config.worker_settings()?, config.producer_settings()?);
+        let mut missed_tasks = Vec::new();
+        if let Some(exported) = &exported {
+            exported.add_queues(&mut settings.queues);
+            exported.add_queues(&mut sending.queues);
+            missed_tasks = exported.choose_queues(&mut settings, &router, &registry)?;
+        } else if config.task_queues.is_empty() {
+            let named = tasks_by_queue(&registry, &router, &periodic, default_queue).into_keys();
+            for name in named.filter(|name| name != default_queue) {
+                settings.queues.known.push(settings.queues.queue(Some(&name)));
+            }
+        }
+        // Everything is published by this one connection.
+        let publisher = Arc::new(PublisherConnection::new(transport.clone()));
+        let store = connect::result_store(&config, &publisher)?;
+        let mut producer = fit(Producer::new(publisher, sending).route_by(router));
+        if let Some(url) = extra.celeriac_control_url.as_deref().filter(|url| !url.is_empty()) {
+            producer = producer.control_broker(connect::control_transport(url)?);
+        }
+        let broker = transport.display_url();
+        let policy = Policy::new(&extra, None);
+        let of_file = exported.as_ref().and_then(|exported| exported.recovery(&config, &extra, policy));
+        let recovery = of_file.unwrap_or_else(|| {
+            RecoverySettings::new(&app_id(&name, default_queue), Some(&config.result_backend), &extra, policy)
+        });
+        producer = producer
+            .for_workers(extra.clone(), recovery)
+            .keep_failed(&extra)
+            .map_err(|error| ConfigError::Broker { url: broker, reason: error.to_string() })?;
+        extra.as_shown().show_in(&mut settings);
+        settings.events = settings.events.suited(producer.control_publisher().transport().capabilities());
+        let producer =
+            Arc::new(producer.delayed_queue_kind(config.broker_native_delayed_delivery_queue_type));
+        Ok(App(
+            Arc::new(Inner {
+                name,
+                config,
+                extra,
+                exported,
+                missed_tasks,
+                registry,
+                schedule,
+                periodic,
+                settings,
+                transport,
+                store,
+                producer,
+                limits,
+                fitting,
+                counts_chords: OnceCell::new(),
+            }),
+            None,
+        ))
+    }
+}
+
+/// Checks that the app has all state that its tasks take. It adds itself when it creates a worker.
+fn check_state(registry: &Registry) -> Result<(), ConfigError> {
+    if registry.has_state(StateType::of::<App>()) {
+        let reason =
+            "State<App> is always the task's own app; wrap another app in a type of your own".to_owned();
+        return Err(ConfigError::Setting { setting: "state", reason });
+    }
+    for name in registry.names() {
+        let mut states = registry.task(name).into_iter().flat_map(|registered| registered.task.states());
+        if let Some(state) =
+            states.find(|state| !registry.has_state(*state) && *state != StateType::of::<App>())
+        {
+            let reason = format!(
+                "the task {name} takes State<{}>, but the app has no value of exactly this type; add one with `.state(..)`",
+                state.name
+            );
+            return Err(ConfigError::Setting { setting: "state", reason });
+        }
+    }
+    Ok(())
+}
