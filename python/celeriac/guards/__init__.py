@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
-from functools import wraps
+from functools import partial
 from typing import Any
 
 from celery.app import trace
@@ -38,23 +38,22 @@ def install(app: Any, messenger: wire.Packets | None, page: Any = None) -> None:
 
 
 def install_for_celery_pool(app: Any) -> None:
-    """Celery's own pool calls the tracers by itself, and gets only the guards of writes."""
+    """Celery's own requests call the tracers by themselves, and get only the guards of writes."""
+    from celery.worker import request
+
+    global served
+    served = app
     publishing.install(None)
     backend.install(app.backend)
+    for name in ("fast_trace_task", "trace_task", "trace_task_ret"):
+        if not isinstance(function := getattr(request, name), partial):
+            setattr(request, name, partial(trace_guarded, function))
 
-    def build_tracer(name: str, task: Any, *args: Any, **options: Any) -> Any:
-        tracer = build(name, task, *args, **options)
 
-        def trace_task(task_id: Any, *call: Any, **keywords: Any) -> Any:
-            with ending.of(task.app, name, task_id):
-                return tracer(task_id, *call, **keywords)
-
-        return tracer if options.get("eager") else trace_task
-
-    build = trace.build_tracer
-    if not hasattr(build, "celeriac_guards_writes"):
-        trace.build_tracer = wraps(build)(build_tracer)
-        trace.build_tracer.celeriac_guards_writes = True
+def trace_guarded(function: Any, task: Any, task_id: Any, *call: Any, **options: Any) -> Any:
+    """`task` is a task or its name. This is no closure, because a pool pickles it for its children."""
+    with ending.of(served, getattr(task, "name", task), task_id):
+        return function(task, task_id, *call, **options)
 
 
 def guard_store(store: Any) -> None:
