@@ -16,7 +16,7 @@ LIST = "compat/private_names.py"
 DOCUMENTED = {"_current_frames", "_default_manager", "_exit", "_fields", "_getframe", "_make", "_meta", "_replace"}
 DOCUMENTED |= {"_asdict", "_thread", "_xoptions"}
 #: The package's own attributes on other objects, and texts that are only parts of names.
-OWN = {"_gossip", "_impatient", "_orig_", "_proxy", "_REGION", "_twophase"}
+OWN = {"_gossip", "_orig_", "_proxy", "_REGION", "_twophase"}
 #: Celery's private names that look like Python's special ones.
 SPECIAL = {"__header__", "__ident_func__", "__optimize__", "__storage__", "__trace__"}
 

@@ -23,7 +23,7 @@ from .call import Call
 #: That of a soft limit in a child, and that of all interruptions in the pool solo.
 SIGNALS = (signal.SIGUSR1, signal.SIGURG)
 #: After this many seconds without a turn, the loop counts as blocked.
-PATIENCE = 0.1
+BLOCKED_AFTER = 0.1
 
 
 @contextmanager
@@ -69,7 +69,7 @@ class Handler:
 
     def repeat(self) -> None:
         while True:
-            sleep(PATIENCE)
+            sleep(BLOCKED_AFTER)
             with self.repeating:
                 if self.error is None and not self.is_function_interrupted():
                     return

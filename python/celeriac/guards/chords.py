@@ -35,7 +35,7 @@ from .repeats import is_random, mark_body
 PAUSE = 0.2
 #: A claim lasts for all the retries of `task_publish_retry_policy`: 21 s by default, but hours with many retries.
 #: After so many seconds, a waiting part shortens it.
-PATIENCE = 20.0
+SHORTEN_AFTER = 20.0
 #: The seconds that the claim then has left. A worker in Rust renews its own within them.
 SHORTENED_CLAIM = 10
 
@@ -106,7 +106,7 @@ def wait_for_claim(client: Any, key: bytes) -> bool:
     holder, shortens_at = None, math.inf
     while (claim := client.get(key)) not in (None, b"done", "done"):
         if claim != holder:
-            holder, shortens_at = claim, time.monotonic() + PATIENCE
+            holder, shortens_at = claim, time.monotonic() + SHORTEN_AFTER
         elif time.monotonic() >= shortens_at:
             client.expire(key, SHORTENED_CLAIM)
             shortens_at = math.inf  # or several parts would keep it alive

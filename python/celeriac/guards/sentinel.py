@@ -24,7 +24,7 @@ from ..compat import installed
 from ..compat.private_names import SENTINEL
 
 #: After so many seconds of silence, a connection asks for the master, and a question goes to the next sentinel.
-PATIENCE = 1.0
+SHORT_TIMEOUT = 1.0
 #: A socket that is writable takes so many bytes at once.
 PIECE = 8192
 
@@ -40,18 +40,18 @@ def install() -> None:
     def discover_master(self: Any, service_name: str) -> Any:
         """A sentinel often falls silent with its master. If all are slow, they get the app's own timeout."""
         with suppress(redis.RedisError):
-            return discover(impatient(self), service_name)
+            return discover(with_short_timeouts(self), service_name)
         return discover(self, service_name)
 
     def wait(connection: Any, is_ready: Callable[[float], Any], timeout: float | None) -> None:
         pool, deadline = connection.connection_pool, monotonic() + (timeout or float("inf"))
-        while not is_ready(max(0.001, min(PATIENCE, deadline - monotonic()))):
+        while not is_ready(max(0.001, min(SHORT_TIMEOUT, deadline - monotonic()))):
             own = master = connection.host, connection.port
             if monotonic() >= deadline:
                 connection.disconnect()
                 raise redis.TimeoutError(f"Timeout waiting for {connection.host}:{connection.port}")
             with suppress(redis.RedisError):
-                master = discover(impatient(pool.sentinel_manager), pool.service_name)
+                master = discover(with_short_timeouts(pool.sentinel_manager), pool.service_name)
             if tuple(master) != own:
                 connection.disconnect()
                 raise redis.ConnectionError("Sentinel has replaced the master")
@@ -89,10 +89,10 @@ def install() -> None:
             with suppress(socket.timeout):
                 connected.append(super(cls, self)._connect())
             # A slow network needs longer.
-            self.socket_connect_timeout = min(timeout or 30, self.socket_connect_timeout + PATIENCE)
+            self.socket_connect_timeout = min(timeout or 30, self.socket_connect_timeout + SHORT_TIMEOUT)
             return connected
 
-        self.socket_connect_timeout = min(timeout or PATIENCE, PATIENCE)
+        self.socket_connect_timeout = min(timeout or SHORT_TIMEOUT, SHORT_TIMEOUT)
         try:
             # Without a timeout, Linux gives up after about two minutes.
             wait(self, attempt, timeout or 130)
@@ -104,16 +104,16 @@ def install() -> None:
     cls.read_response, cls.send_packed_command, cls._connect = read_response, send_packed_command, _connect
 
 
-def impatient(manager: Any) -> Any:
+def with_short_timeouts(manager: Any) -> Any:
     """The same sentinels, with short timeouts."""
-    if "_impatient" not in vars(manager):
+    if "celeriac_twin" not in vars(manager):
         twin = copy(manager)
-        twin.sentinels = [impatient_client(one.connection_pool) for one in manager.sentinels]
-        manager._impatient = twin
-    return manager._impatient
+        twin.sentinels = [quick_client(one.connection_pool) for one in manager.sentinels]
+        manager.celeriac_twin = twin
+    return manager.celeriac_twin
 
 
-def impatient_client(pool: Any) -> Any:
-    short = {"socket_timeout": PATIENCE, "socket_connect_timeout": PATIENCE, "retry": Retry(NoBackoff(), 0)}
+def quick_client(pool: Any) -> Any:
+    short = {"socket_timeout": SHORT_TIMEOUT, "socket_connect_timeout": SHORT_TIMEOUT, "retry": Retry(NoBackoff(), 0)}
     options = {**pool.connection_kwargs, **short}
     return redis.Redis(connection_pool=redis.ConnectionPool(pool.connection_class, **options))
