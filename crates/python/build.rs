@@ -17,7 +17,7 @@ fn add(path: &Path, name: &str, list: &mut String) -> io::Result<()> {
         for entry in entries {
             add(&entry.path(), &format!("{name}/{}", entry.file_name().display()), list)?;
         }
-    } else if name.ends_with(".py") || name.ends_with(".sql") {
+    } else if [".py", ".sql", ".lua"].iter().any(|ending| name.ends_with(ending)) {
         // A folder changes whenever Python writes its bytecode. A new module comes with a change of its importer.
         println!("cargo::rerun-if-changed={}", path.display());
         _ = writeln!(list, "({name:?}, include_bytes!({path:?})),");

@@ -12,7 +12,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCUMENTS = ("LICENSE-APACHE", "LICENSE-MIT", "python/description.md")
 #: In `pyproject.toml` itself, this would collide with the compiled command.
 SCRIPTS = b'\n[project.scripts]\nceleriac = "celeriac.command:main"\n'
-#: The modules of the full package that its folders in this wheel use, and those that importing it installs.
+#: The files of the full package that its folders in this wheel use, and those that importing it installs.
 MODULES = (
     "broadcasts.py",
     "confirmed_calls.py",
@@ -27,6 +27,7 @@ MODULES = (
     "compat/signatures.py",
     "django_tests.py",
     "kept_revokes.py",
+    "notes.lua",
     "system/__init__.py",
     "system/job_signals.py",
 )

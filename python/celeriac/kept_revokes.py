@@ -17,18 +17,8 @@ REVOKING = ("revoke", "terminate", "revoke_by_stamped_headers")
 KEPT = (*REVOKING, "pause_queue", "resume_queue")
 #: A worker keeps its own keys under the first of these that it may use (`crates/redis/src/namespace.rs`).
 NAMESPACES = ("celeriac.", "_kombu.binding_celeriac.", "_kombu.binding._celeriac.")
-#: Its first write lets it run on a full Redis. `crates/redis/src/lua/notes.lua` has the same limit.
-ADD_NOTE = """
-if ARGV[3] == 'join' and redis.call('EXISTS', KEYS[1]) == 0 then
-    return 0
-end
-redis.call('ZREM', KEYS[1], 'no note')
-redis.call('ZADD', KEYS[1], ARGV[1], ARGV[2])
-for _, oldest in ipairs(redis.call('ZRANGE', KEYS[1], 0, -50001)) do
-    redis.call('ZREM', KEYS[1], oldest)
-end
-return 1
-"""
+#: As `MAX_NOTES` in `crates/broker/src/ledger.rs`.
+MAX_NOTES = 50_000
 
 
 def install() -> None:
@@ -105,15 +95,21 @@ def text_of(request: dict[str, Any], serializer: str) -> str:
 
 
 def leave_note(channel: Any, name: str, text: str, always: bool) -> None:
-    """Leaves it where workers read. With `always`, it otherwise leaves it where they would with this user."""
+    """Adds a note in the first namespace whose notes a worker reads.
+
+    If there is none and `always` is set, it adds the note in the first namespace that this user may write.
+    """
+    from pkgutil import get_data
+
     from redis.exceptions import NoPermissionError
 
+    script = (get_data(__name__, "notes.lua") or b"").decode()  # the package may be in a zip
     keys = [f"{channel.global_keyprefix}{namespace}ledger.{name}.notes" for namespace in NAMESPACES]
     with channel.conn_or_acquire() as client:
         for action in ("join", "add") if always else ("join",):
             for key in keys:
                 with suppress(NoPermissionError):
-                    if client.eval(ADD_NOTE, 1, key, int(time.time() * 1000), text, action):
+                    if client.eval(script, 1, key, action, int(time.time() * 1000), text, MAX_NOTES):
                         return
     if always:
         raise PermissionError(f"this user of Redis may not write {keys[0]} by a script")
