@@ -142,10 +142,6 @@ impl Connection for AmqpConnection {
         Err(Error::Unsupported { transport: "amqp", what: "list bindings" })
     }
 
-    async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        self.hold_or_wait(name, purpose, &|| {}).await
-    }
-
     async fn hold_or_wait(
         &self,
         name: &str,

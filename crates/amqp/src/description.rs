@@ -1,8 +1,6 @@
 //! What the rest of celeriac knows about RabbitMQ.
 
-use celeriac_broker::description::Extra::{
-    DeadLetters, Durable, Expiry, FanoutQueues, Ledgers, Priorities, QueueLimits, QuorumQueues, Streams,
-};
+use celeriac_broker::Capabilities;
 use celeriac_broker::description::kombu::GLOBAL_QOS;
 use celeriac_broker::description::priority_order::{self, HIGHEST_FIRST};
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters, Quirks};
@@ -12,12 +10,27 @@ use celeriac_protocol::Value;
 /// What precedes the name of a client property in a URL.
 pub(crate) const CLIENT_PROPERTY: &str = "client_properties.";
 
-pub(crate) const SCHEMES: [&str; 4] = ["amqp", "pyamqp", "librabbitmq", "amqps"];
-
 /// Other servers of AMQP 0.9.1 count as RabbitMQ.
-pub static DESCRIPTION: Description = Description::new("RabbitMQ", &SCHEMES)
-    .urls(if cfg!(feature = "tls") { &["amqp://", "amqps://"] } else { &["amqp://"] })
-    .quirks(Quirks {
+pub static DESCRIPTION: Description = Description {
+    title: "RabbitMQ",
+    schemes: &["amqp", "pyamqp", "librabbitmq", "amqps"],
+    urls: if cfg!(feature = "tls") { &["amqp://", "amqps://"] } else { &["amqp://"] },
+    capabilities: Capabilities {
+        priorities: true,
+        expiry: true,
+        dead_letters: true,
+        quorum_queues: true,
+        streams: true,
+        durable: true,
+        fanout_queues: true,
+        ledgers: true,
+        queue_limits: true,
+        ..Capabilities::NONE
+    },
+    lacks: &[],
+    read_settings,
+    check: Check::AmqpRights,
+    quirks: Quirks {
         speaks_amqp: true,
         has_policies: true,
         logs_missing_queues: true,
@@ -26,20 +39,8 @@ pub static DESCRIPTION: Description = Description::new("RabbitMQ", &SCHEMES)
         marks_given_back: true,
         celery_has_event_loop: true,
         ..Quirks::NONE
-    })
-    .extras(&[
-        Priorities,
-        Expiry,
-        DeadLetters,
-        QuorumQueues,
-        Streams,
-        Durable,
-        FanoutQueues,
-        Ledgers,
-        QueueLimits,
-    ])
-    .read_settings(read_settings)
-    .check(Check::AmqpRights);
+    },
+};
 
 /// `broker_transport_options` that need no parameter of their own. All messages are confirmed. The retries are those of
 /// kombu's publishers, which tasks still use (`kombu/connection.py`, `_extract_failover_opts`).

@@ -1,3 +1,5 @@
+//! Reads the URL of a RabbitMQ server, and connects to it.
+
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -13,7 +15,7 @@ use futures_util::future::BoxFuture;
 
 use crate::client::{Client, Login};
 use crate::connection::AmqpConnection;
-use crate::description::{CLIENT_PROPERTY, DESCRIPTION, SCHEMES};
+use crate::description::{CLIENT_PROPERTY, DESCRIPTION};
 use crate::password::PasswordProvider;
 use crate::wire::fields::put_table;
 use crate::{io, probe};
@@ -51,9 +53,6 @@ pub struct AmqpTransport {
 }
 
 impl AmqpTransport {
-    /// The schemes that this transport supports.
-    pub const SCHEMES: [&str; 4] = SCHEMES;
-
     /// Reads a URL. It opens nothing.
     ///
     /// # Errors

@@ -15,6 +15,8 @@
 /// | `durable` | queues and messages end with the process |
 /// | `fanout_queues` | events use a fanout exchange whose binding keys are patterns |
 /// | `kept_places` | the prefetch count is fixed, and `worker_disable_prefetch` has no effect; RabbitMQ and SQLite have other means |
+/// | `ledgers` | [`hold`](crate::Connection::hold) is [`Error::Unsupported`](crate::Error::Unsupported) |
+/// | `queue_limits` | the queue argument `x-max-length-bytes` has no effect |
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capabilities {
     /// Queues can order messages by priority, as AMQP defines it: the highest number first.
@@ -37,6 +39,26 @@ pub struct Capabilities {
     /// The transport supports [`Settlement::Keep`](crate::Settlement::Keep) and
     /// [`Prefetch::Nothing`](crate::Prefetch::Nothing).
     pub kept_places: bool,
+    /// Connections can hold [ledgers](crate::ledger).
+    pub ledgers: bool,
+    /// A queue with a size limit drops its oldest messages.
+    pub queue_limits: bool,
+}
+
+impl Capabilities {
+    /// No capability, for constants.
+    pub const NONE: Capabilities = Capabilities {
+        priorities: false,
+        expiry: false,
+        dead_letters: false,
+        quorum_queues: false,
+        streams: false,
+        durable: false,
+        fanout_queues: false,
+        kept_places: false,
+        ledgers: false,
+        queue_limits: false,
+    };
 }
 
 /// A feature that every broker has unless [`Transport::supports`](crate::Transport::supports) denies it, whereas

@@ -1,6 +1,6 @@
 //! The test suite that every transport passes.
 //!
-//! The tests of a transport implement [`Fixture`] and call
+//! The tests of a transport implement [`Fixture`], which provides an empty broker or an unused part of one, and call
 //! `celeriac_broker::conformance_suite!(fixture().await)`, which creates one test for each property:
 //!
 //! | module | properties |

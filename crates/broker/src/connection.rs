@@ -156,10 +156,10 @@ pub trait Connection: Send + Sync {
     /// rows. The name has at most 200 bytes.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] without [`Transport::has_ledgers`](crate::Transport::has_ledgers), which is the default, or
+    /// [`Error::Unsupported`] without [`ledgers`](crate::Capabilities::ledgers), or
     /// on a server that is too old; [`Error::AccessRefused`], [`Error::Lost`].
-    async fn hold(&self, _name: &str, _purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        Err(Error::Unsupported { transport: "broker's", what: "keep a schedule" })
+    async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        self.hold_or_wait(name, purpose, &|| {}).await
     }
 
     /// Like [`hold`](Self::hold). It calls `waiting`, once or more, if the broker shows that another process comes first.
@@ -168,11 +168,11 @@ pub trait Connection: Send + Sync {
     /// Those of [`hold`](Self::hold).
     async fn hold_or_wait(
         &self,
-        name: &str,
-        purpose: Purpose,
+        _name: &str,
+        _purpose: Purpose,
         _waiting: &(dyn Fn() + Send + Sync),
     ) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        self.hold(name, purpose).await
+        Err(Error::Unsupported { transport: "broker's", what: "keep a schedule" })
     }
 
     /// The rows of a ledger, without disturbing its holder. `None` if the broker shows them only to the holder, which is

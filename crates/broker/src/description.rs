@@ -9,12 +9,8 @@ pub use self::parameters::{AppSettings, InvalidSetting, Parameters, escape};
 pub use self::quirks::Quirks;
 use crate::{Capabilities, StandardFeature};
 
-/// Adds the settings of a Python app to the URL of its broker.
-pub type ReadSettings = fn(&dyn AppSettings, &mut Parameters) -> Result<(), InvalidSetting>;
-
 /// One kind of broker. Its crate exports this as `DESCRIPTION`.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Description {
     /// Its name in messages: `RabbitMQ`.
     pub title: &'static str,
@@ -22,33 +18,21 @@ pub struct Description {
     pub schemes: &'static [&'static str],
     /// How its usual URLs start, for the message about an unknown scheme.
     pub urls: &'static [&'static str],
-    pub extras: &'static [Extra],
+    pub capabilities: Capabilities,
     pub lacks: &'static [StandardFeature],
-    /// By default, each of the `broker_transport_options` is reported to have no effect.
-    pub read_settings: ReadSettings,
+    /// Adds the settings of a Python app to the URL of its broker.
+    pub read_settings: fn(&dyn AppSettings, &mut Parameters) -> Result<(), InvalidSetting>,
     pub check: Check,
     pub quirks: Quirks,
 }
 
-/// A feature that a broker has to claim. [`Capabilities`] and [`Transport`](crate::Transport) explain each.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
+/// A question for [`Description::has`].
 pub enum Extra {
-    Priorities,
-    Expiry,
-    DeadLetters,
     QuorumQueues,
-    Streams,
-    Durable,
-    FanoutQueues,
-    KeptPlaces,
-    Ledgers,
-    QueueLimits,
 }
 
 /// How `celeriac check` examines a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Check {
     /// It connects and counts the messages of each queue. This works for any server.
     Queues,
@@ -65,70 +49,13 @@ pub enum Check {
 }
 
 impl Description {
-    /// A broker with the standard features and no others.
-    pub const fn new(title: &'static str, schemes: &'static [&'static str]) -> Self {
-        let read_settings: ReadSettings = |app, parameters| {
-            parameters.add_options(app.options(), |_| false, &[]);
-            Ok(())
-        };
-        Description {
-            title,
-            schemes,
-            urls: &[],
-            extras: &[],
-            lacks: &[],
-            read_settings,
-            check: Check::Queues,
-            quirks: Quirks::NONE,
-        }
-    }
-
-    pub const fn urls(self, urls: &'static [&'static str]) -> Self {
-        Description { urls, ..self }
-    }
-
-    pub const fn extras(self, extras: &'static [Extra]) -> Self {
-        Description { extras, ..self }
-    }
-
-    pub const fn lacks(self, lacks: &'static [StandardFeature]) -> Self {
-        Description { lacks, ..self }
-    }
-
-    pub const fn read_settings(self, read_settings: ReadSettings) -> Self {
-        Description { read_settings, ..self }
-    }
-
-    pub const fn check(self, check: Check) -> Self {
-        Description { check, ..self }
-    }
-
-    pub const fn quirks(self, quirks: Quirks) -> Self {
-        Description { quirks, ..self }
-    }
-
     /// Whether a URL, or the first of several, is one of this broker.
     pub fn serves(&self, url: &str) -> bool {
         let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
         self.schemes.iter().any(|own| own.eq_ignore_ascii_case(scheme))
     }
 
-    pub fn has(&self, extra: Extra) -> bool {
-        self.extras.contains(&extra)
-    }
-}
-
-/// The extras of a transport, in the form that the public API has.
-pub(crate) fn capabilities(description: Option<&Description>) -> Capabilities {
-    let has = |extra| description.is_some_and(|description| description.has(extra));
-    Capabilities {
-        priorities: has(Extra::Priorities),
-        expiry: has(Extra::Expiry),
-        dead_letters: has(Extra::DeadLetters),
-        quorum_queues: has(Extra::QuorumQueues),
-        streams: has(Extra::Streams),
-        durable: has(Extra::Durable),
-        fanout_queues: has(Extra::FanoutQueues),
-        kept_places: has(Extra::KeptPlaces),
+    pub fn has(&self, Extra::QuorumQueues: Extra) -> bool {
+        self.capabilities.quorum_queues
     }
 }

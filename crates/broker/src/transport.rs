@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::description::{self, Description, Extra, Quirks};
+use crate::description::{Description, Quirks};
 use crate::transaction::{self, CallerTransaction, JoinError, Joining};
 use crate::{Capabilities, Connection, Error, LeaseTerms, StandardFeature};
 
@@ -28,11 +28,8 @@ use crate::{Capabilities, Connection, Error, LeaseTerms, StandardFeature};
 ///    and again.
 /// 3. **Describe the broker** in `src/description.rs`: its schemes, its features, how a Python app's settings become
 ///    parameters of its URL, and how `celeriac check` examines it. What callers have to allow for is listed in
-///    `crates/broker/src/description/quirks.rs`. A broker outside celeriac states its features by
-///    [`capabilities`](Transport::capabilities), [`supports`](Transport::supports),
-///    [`has_ledgers`](Transport::has_ledgers) and [`limits_queues`](Transport::limits_queues) instead. Their
-///    documentation says what is lost without each. Only the methods without a default are required, in all three
-///    traits, and [`Connection::bindings`] may return [`Error::Unsupported`].
+///    `crates/broker/src/description/quirks.rs`.
+///    Only the methods without a default are required, in all three traits.
 /// 4. **Implement [`Connection`]**: [`declare`](Connection::declare), [`publish`](Connection::publish),
 ///    `queue_len`, `purge` and `delete_queue`. Three helpers are for brokers without exchanges, headers or
 ///    dead letters of their own: [`ExchangeKind::matches`](crate::ExchangeKind::matches) routes,
@@ -44,22 +41,8 @@ use crate::{Capabilities, Connection, Error, LeaseTerms, StandardFeature};
 ///    has the sessions of a broker that hides received messages for a limited time.
 /// 6. **Keep the connection alive** while tasks block the program's threads: run it on an
 ///    [`IoRuntime`](crate::IoRuntime).
-/// 7. **Run the conformance suite.** A `conformance::Fixture` provides an empty broker, or an unused part of
-///    one, and a macro creates one test for each property:
-///
-///    ```ignore
-///    impl celeriac_broker::conformance::Fixture for MyServer {
-///        fn transport(&self) -> Arc<dyn Transport> {
-///            Arc::new(MyTransport::new(&self.url))
-///        }
-///    }
-///
-///    celeriac_broker::conformance_suite!(MyServer::start().await);
-///    ```
-///
-///    The suite covers declaring, routing, content, settling, prefetch limits, expiry, the end of sessions
-///    and connections, and load. It skips what the capabilities exclude, or checks that it is refused.
-///    Further tests of the crate cover what is special to the broker, such as a server that restarts.
+/// 7. **Run the conformance suite**, as `crates/broker/src/conformance.rs` describes. Further tests of the crate cover
+///    what is special to the broker, such as a server that restarts.
 /// 8. **Add a line to `BROKERS`** in `crates/celeriac/src/connect.rs`, behind a feature of that crate, and a row to
 ///    `docs/brokers/overview.md`.
 ///
@@ -79,8 +62,7 @@ pub trait Transport: Send + Sync + fmt::Debug {
         ""
     }
 
-    /// What one of celeriac's own brokers is. The defaults of the methods about features read it, so a transport that wraps
-    /// such a broker passes it on.
+    /// The kind of its broker. The methods about features read it.
     fn description(&self) -> Option<&'static Description> {
         None
     }
@@ -91,12 +73,12 @@ pub trait Transport: Send + Sync + fmt::Debug {
         self.description().map_or(Quirks::NONE, |broker| broker.quirks)
     }
 
-    /// What this broker can do. By default, it has none of these extras.
+    /// What this broker can do.
     fn capabilities(&self) -> Capabilities {
-        description::capabilities(self.description())
+        self.description().map_or(Capabilities::NONE, |broker| broker.capabilities)
     }
 
-    /// Whether this broker has a feature that most brokers have. By default, it has all of them.
+    /// Whether this broker has a feature that most brokers have.
     fn supports(&self, feature: StandardFeature) -> bool {
         self.description().is_none_or(|broker| !broker.lacks.contains(&feature))
     }
@@ -128,14 +110,14 @@ pub trait Transport: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Whether its connections can [`hold`](Connection::hold) ledgers. By default, they cannot.
+    /// Whether its connections can [`hold`](Connection::hold) ledgers.
     fn has_ledgers(&self) -> bool {
-        self.description().is_some_and(|broker| broker.has(Extra::Ledgers))
+        self.capabilities().ledgers
     }
 
-    /// Whether a queue with the argument `x-max-length-bytes` drops its oldest messages. By default, it does not.
+    /// Whether a queue with the argument `x-max-length-bytes` drops its oldest messages.
     fn limits_queues(&self) -> bool {
-        self.description().is_some_and(|broker| broker.has(Extra::QueueLimits))
+        self.capabilities().queue_limits
     }
 
     /// Opens a connection whose ledgers are free within [`TAKEOVER`](crate::ledger::TAKEOVER) when this process stops

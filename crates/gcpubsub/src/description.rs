@@ -1,24 +1,21 @@
 //! What the rest of celeriac knows about Pub/Sub.
 
+use celeriac_broker::Capabilities;
 use celeriac_broker::StandardFeature::{
     ArgumentChecks, ConsumerTracking, LargeMessages, Order, QueueLengths, RedeliveryMarks, Returns,
     SelectivePurge, TopicExchanges,
 };
-use celeriac_broker::description::Extra::{Durable, KeptPlaces};
-use celeriac_broker::description::{AppSettings, Description, InvalidSetting, Parameters, Quirks, kombu};
+use celeriac_broker::description::{
+    AppSettings, Check, Description, InvalidSetting, Parameters, Quirks, kombu,
+};
 
 /// Of the standard features, it has only broadcasts and stored bindings.
-pub static DESCRIPTION: Description = Description::new("Pub/Sub", &["gcpubsub"])
-    .urls(&["gcpubsub://"])
-    .quirks(Quirks {
-        only_counts_to_dead_letters: true,
-        prefetch_only_grows: true,
-        kombu_sends_in_background: true,
-        kombu_keeps_rejected: true,
-        ..Quirks::NONE
-    })
-    .extras(&[Durable, KeptPlaces])
-    .lacks(&[
+pub static DESCRIPTION: Description = Description {
+    title: "Pub/Sub",
+    schemes: &["gcpubsub"],
+    urls: &["gcpubsub://"],
+    capabilities: Capabilities { durable: true, kept_places: true, ..Capabilities::NONE },
+    lacks: &[
         TopicExchanges,
         Returns,
         ConsumerTracking,
@@ -28,8 +25,17 @@ pub static DESCRIPTION: Description = Description::new("Pub/Sub", &["gcpubsub"])
         QueueLengths,
         SelectivePurge,
         LargeMessages,
-    ])
-    .read_settings(read_settings);
+    ],
+    read_settings,
+    check: Check::Queues,
+    quirks: Quirks {
+        only_counts_to_dead_letters: true,
+        prefetch_only_grows: true,
+        kombu_sends_in_background: true,
+        kombu_keeps_rejected: true,
+        ..Quirks::NONE
+    },
+};
 
 /// The `broker_transport_options` that the transport takes.
 const TAKEN: &[&str] = &[

@@ -179,10 +179,6 @@ impl Connection for PostgresConnection {
         rows.iter().map(binding).collect()
     }
 
-    async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        self.hold_or_wait(name, purpose, &|| {}).await
-    }
-
     async fn hold_or_wait(
         &self,
         name: &str,

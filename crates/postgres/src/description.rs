@@ -1,14 +1,27 @@
 //! What the rest of celeriac knows about PostgreSQL as a broker.
 
+use celeriac_broker::Capabilities;
 use celeriac_broker::StandardFeature::ArgumentChecks;
-use celeriac_broker::description::Extra::{Durable, FanoutQueues, KeptPlaces, Ledgers, Priorities};
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters, Quirks};
 use celeriac_postgres_client::BROKER_OPTIONS;
 
 /// A worker changes the arguments of its queues, so that a deployment needs no new queue for that.
-pub static DESCRIPTION: Description = Description::new("PostgreSQL", &["postgresql", "postgres"])
-    .urls(&["postgresql://"])
-    .quirks(Quirks {
+pub static DESCRIPTION: Description = Description {
+    title: "PostgreSQL",
+    schemes: &["postgresql", "postgres"],
+    urls: &["postgresql://"],
+    capabilities: Capabilities {
+        priorities: true,
+        durable: true,
+        fanout_queues: true,
+        kept_places: true,
+        ledgers: true,
+        ..Capabilities::NONE
+    },
+    lacks: &[ArgumentChecks],
+    read_settings,
+    check: Check::Postgres,
+    quirks: Quirks {
         suits_disabled_prefetch: true,
         celery_has_event_loop: true,
         celery_confirms_sends: true,
@@ -18,11 +31,8 @@ pub static DESCRIPTION: Description = Description::new("PostgreSQL", &["postgres
         is_polled: true,
         may_ignore_priorities: true,
         ..Quirks::NONE
-    })
-    .extras(&[Priorities, Durable, FanoutQueues, KeptPlaces, Ledgers])
-    .lacks(&[ArgumentChecks])
-    .read_settings(read_settings)
-    .check(Check::Postgres);
+    },
+};
 
 /// `broker_transport_options` that hold without a parameter. Every send is confirmed, and the retries are those of kombu's
 /// publishers, which tasks still use.

@@ -1,4 +1,4 @@
-//! The connection as the worker and clients use it.
+//! The trait [`Connection`] on Redis. `connection_state.rs` has the life cycle, and the submodules the larger calls.
 
 mod bindings;
 mod browse;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows, polled};
+use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
 use celeriac_broker::lock::lock;
 use celeriac_broker::parts::{Labels, Marks, Notes};
 use celeriac_broker::{
@@ -50,10 +50,9 @@ impl RedisConnection {
 
     /// Whether a queue has consumers and no messages. Idle workers ask for its length often, so this is one command.
     async fn is_idle(&self, queue: &str) -> Result<bool, Error> {
-        self.state.check()?;
-        let client = &self.state.client;
+        let client = self.state.open_client()?;
         let mut keys: Vec<_> = client.keys.lists(queue).collect();
-        // The consumers count more than all lists together.
+        // `EXISTS` counts a repeated key each time. With this weight, the sum tells the consumers' key from any number of lists.
         let weight = keys.len() + 1;
         keys.extend(std::iter::repeat_n(client.keys.consumers(queue), weight));
         Ok(!self.fanout.has_queue(queue) && client.count_existing(&keys).await? == Some(weight))
@@ -61,8 +60,7 @@ impl RedisConnection {
 
     /// Runs an action of `queue.lua`. `None` when the queue does not exist.
     async fn queue(&self, action: &str, queue: &str) -> Result<Option<u64>, Error> {
-        self.state.check()?;
-        let client = &self.state.client;
+        let client = self.state.open_client()?;
         let mut lists =
             if self.fanout.has_queue(queue) { Vec::new() } else { client.keys.lists(queue).collect() };
         let answer =
@@ -98,7 +96,7 @@ impl Connection for RedisConnection {
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
-        // A queue without consumers would cost two requests, which matters more to a worker that dozes.
+        // The shortcut costs a second request if the queue is not idle. A worker that dozes (`pulse.rs`) avoids that risk.
         if self.state.pulse.doze.is_none() && self.is_idle(queue).await? {
             return Ok(0);
         }
@@ -110,8 +108,7 @@ impl Connection for RedisConnection {
         if self.state.pulse.doze.is_none() && self.is_idle(queue).await? {
             return Ok(QueueLoad { messages: 0, consumers: 1 });
         }
-        self.state.check()?;
-        let client = &self.state.client;
+        let client = self.state.open_client()?;
         let mut keys: Vec<_> = client.keys.lists(queue).chain([client.keys.consumers(queue)]).collect();
         // The script would ask for this key if the queue is not declared, which costs a second request.
         keys.extend(self.state.pulse.doze.map(|_| client.keys.prefixed(&format!("_kombu.binding.{queue}"))));
@@ -124,8 +121,7 @@ impl Connection for RedisConnection {
     }
 
     async fn browse(&self, queue: &str, limit: usize) -> Result<Vec<Message>, Error> {
-        self.state.check()?;
-        browse::browse(&self.state.client, queue, limit).await
+        browse::browse(self.state.open_client()?, queue, limit).await
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
@@ -142,12 +138,7 @@ impl Connection for RedisConnection {
     }
 
     async fn bindings(&self) -> Result<Vec<Binding>, Error> {
-        self.state.check()?;
-        bindings::bindings(&self.state.client).await
-    }
-
-    async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        self.hold_or_wait(name, purpose, &|| {}).await
+        bindings::bindings(self.state.open_client()?).await
     }
 
     async fn hold_or_wait(
@@ -165,7 +156,7 @@ impl Connection for RedisConnection {
     }
 
     fn ledger_notes(&self) -> Option<&dyn Notes> {
-        Some(self)
+        Some(&*self.state)
     }
 
     fn labels(&self) -> Option<&dyn Labels> {
@@ -209,38 +200,18 @@ impl Connection for RedisConnection {
 }
 
 #[async_trait]
-impl Notes for RedisConnection {
-    async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
-        self.state.check()?;
-        notes::leave(&self.state.client, ledger, note, when).await
-    }
-
-    async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error> {
-        self.state.check()?;
-        notes::read(&self.state.client, ledger).await
-    }
-
-    async fn remove_notes(&self, ledger: &str, notes: &[Note]) -> Result<(), Error> {
-        self.state.check()?;
-        notes::remove(&self.state.client, ledger, notes).await
-    }
-}
-
-#[async_trait]
 impl Marks for RedisConnection {
     async fn mark(&self) -> Result<Option<String>, Error> {
-        self.state.check()?;
-        self.state.client.mark().await.map(Some)
+        self.state.open_client()?.mark().await.map(Some)
     }
 
     async fn has_mark(&self, mark: &str) -> Result<bool, Error> {
-        self.state.check()?;
-        self.state.client.has_mark(mark).await
+        self.state.open_client()?.has_mark(mark).await
     }
 
     async fn stamp(&self, name: &str, number: u64) -> Result<Option<u64>, Error> {
-        let (client, key) = (&self.state.client, self.state.client.keys.own(&format!("stamp.{name}")));
-        self.state.check()?;
+        let client = self.state.open_client()?;
+        let key = client.keys.own(&format!("stamp.{name}"));
         let before = crate::reply::text(client.query(redis::cmd("GET").arg(&key)).await?);
         client.query(redis::cmd("SET").arg(&key).arg(number).arg("EX").arg(86_400)).await?;
         Ok(before.and_then(|before| before.parse().ok()))
@@ -250,16 +221,14 @@ impl Marks for RedisConnection {
 #[async_trait]
 impl Labels for RedisConnection {
     async fn set_label(&self, name: &str) -> Result<(), Error> {
-        let client = &self.state.client;
-        self.state.check()?;
+        let client = self.state.open_client()?;
         client.query(redis::cmd("HSET").arg(client.keys.own("labels")).arg(name).arg("")).await.map(drop)
     }
 
     async fn has_label(&self, name: &str) -> Result<bool, Error> {
-        let client = &self.state.client;
-        self.state.check()?;
-        Ok(client.query(redis::cmd("HEXISTS").arg(client.keys.own("labels")).arg(name)).await?
-            == redis::Value::Int(1))
+        let client = self.state.open_client()?;
+        let exists = client.query(redis::cmd("HEXISTS").arg(client.keys.own("labels")).arg(name)).await?;
+        Ok(number(&exists) == Some(1))
     }
 }
 

@@ -1,6 +1,6 @@
 //! What the rest of celeriac knows about Redis as a broker.
 
-use celeriac_broker::description::Extra::{Durable, KeptPlaces, Ledgers};
+use celeriac_broker::Capabilities;
 use celeriac_broker::description::kombu::{QUEUE_EXPIRY, WIDE_WILDCARDS};
 use celeriac_broker::description::priority_order::{self, LOWEST_FIRST};
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters, Quirks};
@@ -9,15 +9,21 @@ use celeriac_protocol::Value;
 use celeriac_redis_client::SCHEMES;
 
 /// Redis lacks AMQP's priorities. It has kombu's instead: four steps, of which the lowest number is served first.
-pub static DESCRIPTION: Description = Description::new("Redis", SCHEMES)
-    .urls(&[
+pub static DESCRIPTION: Description = Description {
+    title: "Redis",
+    schemes: SCHEMES,
+    urls: &[
         "redis://",
         #[cfg(feature = "tls")]
         "rediss://",
         "sentinel://",
         "redis+cluster:// (not for Python apps)",
-    ])
-    .quirks(Quirks {
+    ],
+    capabilities: Capabilities { durable: true, kept_places: true, ledgers: true, ..Capabilities::NONE },
+    lacks: &[],
+    read_settings,
+    check: Check::RedisAcl,
+    quirks: Quirks {
         has_priority_steps: true,
         suits_disabled_prefetch: true,
         needs_more_rights: true,
@@ -27,12 +33,10 @@ pub static DESCRIPTION: Description = Description::new("Redis", SCHEMES)
         kombu_hides_expiry: true,
         leases_outlast_queues: true,
         ..Quirks::NONE
-    })
-    .extras(&[Durable, KeptPlaces, Ledgers])
-    .read_settings(read_settings)
-    .check(Check::RedisAcl);
+    },
+};
 
-/// `broker_transport_options` that the transport takes as they are ([`Options`](crate::Options)).
+/// `broker_transport_options` that the transport takes as they are (`options.rs`).
 pub(crate) const TAKEN: [&str; 20] = [
     QUEUE_EXPIRY,
     WIDE_WILDCARDS,
@@ -56,7 +60,7 @@ pub(crate) const TAKEN: [&str; 20] = [
     "visibility_timeout",
 ];
 
-/// `broker_transport_options` that hold without a parameter: commands share one socket, the app's credential provider
+/// `broker_transport_options` that the transport meets in any case: commands share one socket, the app's credential provider
 /// gets its interval in Python, and a timeout is always followed by another attempt.
 const MET: [&str; 3] = ["max_connections", "reauth_check_interval", "retry_on_timeout"];
 

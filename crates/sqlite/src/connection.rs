@@ -91,10 +91,6 @@ impl Connection for SqliteConnection {
         self.engine.run(|tx| tx.bindings()).await
     }
 
-    async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        self.hold_or_wait(name, purpose, &|| {}).await
-    }
-
     async fn hold_or_wait(
         &self,
         name: &str,

@@ -1,18 +1,22 @@
 //! What the rest of celeriac knows about SQS.
 
+use celeriac_broker::Capabilities;
 use celeriac_broker::StandardFeature::{
     ArgumentChecks, Broadcast, ConsumerTracking, Order, SelectivePurge, StoredBindings,
 };
-use celeriac_broker::description::Extra::{Durable, KeptPlaces};
-use celeriac_broker::description::{AppSettings, Description, InvalidSetting, Parameters, Quirks};
+use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters, Quirks};
 
 /// Large messages also need a bucket.
-pub static DESCRIPTION: Description = Description::new("SQS", &["sqs"])
-    .urls(&["sqs://"])
-    .quirks(Quirks { prefetch_only_grows: true, celery_has_event_loop: true, ..Quirks::NONE })
-    .extras(&[Durable, KeptPlaces])
-    .lacks(&[Broadcast, ConsumerTracking, ArgumentChecks, Order, SelectivePurge, StoredBindings])
-    .read_settings(read_settings);
+pub static DESCRIPTION: Description = Description {
+    title: "SQS",
+    schemes: &["sqs"],
+    urls: &["sqs://"],
+    capabilities: Capabilities { durable: true, kept_places: true, ..Capabilities::NONE },
+    lacks: &[Broadcast, ConsumerTracking, ArgumentChecks, Order, SelectivePurge, StoredBindings],
+    read_settings,
+    check: Check::Queues,
+    quirks: Quirks { prefetch_only_grows: true, celery_has_event_loop: true, ..Quirks::NONE },
+};
 
 /// The `broker_transport_options` that the transport takes, each with all that is nested in it.
 const TAKEN: &[&str] = &[

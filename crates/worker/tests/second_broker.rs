@@ -44,7 +44,7 @@ impl Transport for Unusable {
     }
 
     fn capabilities(&self) -> Capabilities {
-        MemoryTransport::new().capabilities()
+        Capabilities { ledgers: false, ..MemoryTransport::new().capabilities() }
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

@@ -196,7 +196,11 @@ impl Transport for Shim {
 
     fn capabilities(&self) -> Capabilities {
         let inner = self.inner.capabilities();
-        Capabilities { kept_places: inner.kept_places && !self.faults.keeps_no_places, ..inner }
+        Capabilities {
+            kept_places: inner.kept_places && !self.faults.keeps_no_places,
+            ledgers: false,
+            ..inner
+        }
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

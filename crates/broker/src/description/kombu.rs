@@ -40,6 +40,7 @@ enum Before {
     Sets(&'static str, bool),
     /// This transport option has its default in place of 0.
     IgnoresZero(&'static str),
+    /// A rejected message stays with the broker.
     KeepsRejected,
 }
 
@@ -55,7 +56,7 @@ const CHANGES: &[Change] = {
         Change { since, transport, what, before }
     }
     &[
-        // Both names, because released workers and Rust programs know only the new one.
+        // The option uses both names, because Rust programs know only the new one.
         row(V5_4, "sentinel", "Channels have the number of the database in place of `{db}`.", Sets("sentinel_fanout_compat", true)),
         row(V5_4, "redis", "A requeued message keeps its priority.", Same),
         row(V5_4, "redis", "A body may have the encoding `utf-8`.", Same),
@@ -115,6 +116,7 @@ impl Version {
         options.into()
     }
 
+    /// The changes that came after this version.
     fn lacked(self) -> impl Iterator<Item = &'static Change> {
         CHANGES.iter().filter(move |change| self < change.since)
     }
@@ -143,7 +145,8 @@ mod tests {
             _ => &["redis", "rediss", "sentinel"],
         };
         let given = Map::from_iter(given.iter().cloned()).into();
-        let options = Version::read(version).options(&Description::new("", schemes), url, &given);
+        let broker = Description { schemes, ..crate::memory::DESCRIPTION };
+        let options = Version::read(version).options(&broker, url, &given);
         let pairs =
             options.as_map().unwrap().iter().map(|(name, value)| format!("{name}={}", value.is_true()));
         pairs.collect::<Vec<_>>().join(" ")

@@ -28,11 +28,8 @@ pub trait LeasedQueue: Send + Sync {
     fn limits(&self) -> QueueLimits;
 
     /// Whether it may harm a message to be released, for example because the broker counts its deliveries and moves
-    /// it to a dead-letter queue after some. A session then keeps the messages that it has no slot for yet. The
-    /// default is true.
-    fn counts_deliveries(&self) -> bool {
-        true
-    }
+    /// it to a dead-letter queue after some. A session then keeps the messages that it has no slot for yet.
+    fn counts_deliveries(&self) -> bool;
 
     /// The group of a message, if the broker keeps the order within groups. A session delivers one message of a
     /// group at a time, and releases the later ones unless that one is acknowledged.
@@ -53,7 +50,6 @@ pub trait LeasedQueue: Send + Sync {
     }
 
     /// Whether a session keeps the leases of rejected messages until it unsubscribes, instead of calling `reject`.
-    #[doc(hidden)]
     fn holds_rejected(&self) -> bool {
         false
     }

@@ -103,10 +103,6 @@ impl Connection for MemoryConnection {
         self.with(|state| Ok(state.bindings()))
     }
 
-    async fn hold(&self, name: &str, purpose: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        self.hold_or_wait(name, purpose, &|| {}).await
-    }
-
     async fn hold_or_wait(
         &self,
         name: &str,

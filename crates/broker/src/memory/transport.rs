@@ -1,21 +1,35 @@
+//! The transport of `memory://`, with the switches by which tests imitate a broker's failures.
+
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, LazyLock, Mutex};
 
-use crate::lock::lock;
 use async_trait::async_trait;
 
 use super::broker::Broker;
 use super::connection::MemoryConnection;
-use crate::description::Extra::{DeadLetters, Expiry, FanoutQueues, KeptPlaces, Ledgers, Priorities};
-use crate::description::{Check, Description};
-use crate::{Connection, Error, Transport};
+use crate::description::{Check, Description, Quirks};
+use crate::lock::lock;
+use crate::{Capabilities, Connection, Error, Transport};
 
-pub static DESCRIPTION: Description = Description::new("a broker in memory", &["memory"])
-    .urls(&["memory://"])
-    .extras(&[Priorities, Expiry, DeadLetters, FanoutQueues, KeptPlaces, Ledgers])
-    .read_settings(|_, _| Ok(()))
-    .check(Check::Unreachable);
+pub static DESCRIPTION: Description = Description {
+    title: "a broker in memory",
+    schemes: &["memory"],
+    urls: &["memory://"],
+    capabilities: Capabilities {
+        priorities: true,
+        expiry: true,
+        dead_letters: true,
+        fanout_queues: true,
+        kept_places: true,
+        ledgers: true,
+        ..Capabilities::NONE
+    },
+    lacks: &[],
+    read_settings: |_, _| Ok(()),
+    check: Check::Unreachable,
+    quirks: Quirks::NONE,
+};
 
 /// The named brokers. They exist until the process ends.
 static BROKERS: LazyLock<Mutex<HashMap<String, Arc<Broker>>>> = LazyLock::new(Mutex::default);

@@ -40,8 +40,7 @@ fn why_ignored(transport: &dyn Transport, queue: &Queue) -> Option<&'static str>
     let argument = || queue.arguments.get("x-max-priority")?.as_i64().filter(|_| quirks.speaks_amqp);
     match queue.kind {
         _ if quirks.has_priority_steps => None,
-        // A program's own transport may order messages in its own way.
-        _ if !transport.capabilities().priorities => transport.description().map(|_| "The broker has none."),
+        _ if !transport.capabilities().priorities => Some("The broker has none."),
         QueueKind::Stream => Some("A stream has none."),
         // They have priorities since RabbitMQ 4, without a setting.
         QueueKind::Quorum if quirks.speaks_amqp => None,

@@ -224,6 +224,10 @@ impl Connection for Wire {
         self.ask(Request::Other("bindings"), self.inner.bindings()).await
     }
 
+    async fn hold(&self, _: &str, _: Purpose) -> Result<(Box<dyn Ledger>, Rows), Error> {
+        Err(Error::Unsupported { transport: "broker's", what: "keep a schedule" })
+    }
+
     async fn hold_or_wait(
         &self,
         name: &str,
