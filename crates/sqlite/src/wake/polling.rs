@@ -23,7 +23,7 @@ pub(crate) struct Sleeper {
 
 impl Waker {
     /// Call this after sending a command.
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         *lock(&self.is_woken) = true;
         self.condition.notify_one();
     }
@@ -31,18 +31,18 @@ impl Waker {
 
 impl Sleeper {
     /// The caller checks the file whenever [`sleep`](Self::sleep) returns.
-    pub(super) fn new(_database: &Path) -> io::Result<(Arc<Waker>, Self)> {
+    pub(crate) fn new(_database: &Path) -> io::Result<(Arc<Waker>, Self)> {
         let waker = Arc::new(Waker::default());
         Ok((waker.clone(), Sleeper { waker, pause: SHORTEST }))
     }
 
     /// Announces that the thread is about to sleep. Check for commands after this, and only
     /// [`sleep`](Self::sleep) if there are none.
-    pub(super) fn announce_sleep(&mut self) {}
+    pub(crate) fn announce_sleep(&mut self) {}
 
     /// Sleeps until it is woken or the timeout has passed; with `changes`, also until it is time to check the
     /// file.
-    pub(super) fn sleep(&mut self, changes: bool, timeout: Option<Duration>) {
+    pub(crate) fn sleep(&mut self, changes: bool, timeout: Option<Duration>) {
         let pause = if changes { Some(self.pause) } else { None };
         self.pause = (self.pause * 2).min(LONGEST);
         let mut is_woken = lock(&self.waker.is_woken);
@@ -60,10 +60,10 @@ impl Sleeper {
     }
 
     /// Discards the changes that were reported until now.
-    pub(super) fn discard_changes(&mut self) {}
+    pub(crate) fn discard_changes(&mut self) {}
 
     /// Call this after the thread had something to do. The next pause is short then.
-    pub(super) fn note_activity(&mut self) {
+    pub(crate) fn note_activity(&mut self) {
         self.pause = SHORTEST;
     }
 }
