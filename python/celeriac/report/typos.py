@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from difflib import SequenceMatcher, get_close_matches
 from typing import Any
 
 from celery.app.defaults import NAMESPACES, flatten
@@ -24,15 +25,19 @@ def typos(conf: Any) -> Iterator[tuple[str, str]]:
     prefix = conf.prefix or ""
     keys = {key for key in conf.without_defaults() if isinstance(key, str)}
     working = {name: {name, match_case(prefix + name, prefix), *old} for name, old in OLD_NAMES.items()}
+    names = {
+        spelling.lower(): name
+        for name, old in OLD_NAMES.items()
+        for spelling in (name, (prefix or "celery_") + name, *old)
+    }
     for key in sorted(keys.difference(*working.values())):
-        found = may_be_celerys(key, prefix) and nearest(key.lower(), prefix.lower())
-        if not found:
+        if not (may_be_celerys(key, prefix) and (spelling := nearest(key.lower(), names))):
             continue
-        errors, spelling, name = found
+        name = names[spelling]
         # An app may compute a setting from a key of its own, such as `CELERY_BROKER_URL2`.
         is_source_of_setting = keys & working[name] and key.lower().startswith(spelling)
         # A name with the wrong prefix or case does no harm if the setting has its value anyway.
-        is_in_effect = not errors and conf[key] == getattr(conf, name, None)
+        is_in_effect = key.lower() == spelling and conf[key] == getattr(conf, name, None)
         if not (is_source_of_setting or is_in_effect):
             yield key, in_style_of(key, name, prefix)
 
@@ -55,34 +60,16 @@ def may_be_celerys(key: str, prefix: str) -> bool:
     return is_old and prefix.upper() in ("", "CELERY_")
 
 
-def nearest(key: str, prefix: str) -> tuple[int, str, str] | None:
-    """The number of errors, the spelling that was meant, and its setting."""
-    found = (
-        (errors, spelling, name)
-        for name, old in OLD_NAMES.items()
-        for spelling in (name, (prefix or "celery_") + name, *map(str.lower, old))
-        if abs(len(key) - len(spelling)) <= 2 and (errors := typing_errors(key, spelling)) is not None
-    )
-    return min(found, default=None)
+def nearest(key: str, spellings: Iterable[str]) -> str | None:
+    similar = get_close_matches(key, spellings, cutoff=1 - 2 / LONG_WORD)
+    return next((spelling for spelling in similar if is_near_miss(key, spelling)), None)
 
 
-def typing_errors(key: str, name: str) -> int | None:
-    """`None` if the words that differ have too many."""
-    typed, right = key.split("_"), name.split("_")
+def is_near_miss(key: str, spelling: str) -> bool:
+    """Whether one letter is wrong, or two in a `LONG_WORD`. The words that both have at their ends do not count."""
+    typed, right = key.split("_"), spelling.split("_")
     for end in (0, -1):
         while typed and right and typed[end] == right[end]:
             del typed[end], right[end]
-    most = 2 if len("_".join(right)) >= LONG_WORD else 1
-    return next((errors for errors in range(most + 1) if is_within(key, name, errors)), None)
-
-
-def is_within(one: str, other: str, errors: int) -> bool:
-    """An error is a letter that is added, missing, wrong, or swapped with the next."""
-    if not errors or one == other:
-        return one == other
-    while one[:1] == other[:1]:
-        one, other = one[1:], other[1:]
-    rests = [(one[1:], other), (one, other[1:]), (one[1:], other[1:])]
-    if one[:2] == other[1::-1]:
-        rests.append((one[2:], other[2:]))
-    return any(is_within(*rest, errors - 1) for rest in rests)
+    matching = sum(block.size for block in SequenceMatcher(None, key, spelling).get_matching_blocks())
+    return max(len(key), len(spelling)) - matching <= (2 if len("_".join(right)) >= LONG_WORD else 1)
