@@ -5,11 +5,11 @@ Celery declares nothing for such a queue. kombu then takes the exchange for a di
 
 from __future__ import annotations
 
-from functools import wraps
 from typing import Any
 
 from .compat import imports
 from .compat.brokers import described
+from .compat.patch import replace_directly
 
 
 def install() -> None:
@@ -19,9 +19,6 @@ def install() -> None:
 def change_router(module: Any) -> None:
     from kombu.common import Broadcast
 
-    original = module.Router.route
-
-    @wraps(original)
     def route(router: Any, *args: Any, **kwargs: Any) -> Any:
         options = original(router, *args, **kwargs)
         if not isinstance(queue := options.get("queue"), Broadcast) or options.get("declare") is not None:
@@ -30,4 +27,4 @@ def change_router(module: Any) -> None:
         is_needed = described(router.app.pool.connection).needs_fanout_declared
         return {**options, "declare": [queue.exchange]} if is_needed else options
 
-    module.Router.route = route
+    original = replace_directly(module.Router, route)

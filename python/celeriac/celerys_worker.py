@@ -6,41 +6,35 @@ Importing the package installs this, before or after Celery. celeriac's worker h
 from __future__ import annotations
 
 import os
-from functools import wraps
 from typing import Any
 
 from .compat import imports
+from .compat.patch import wrap
 
 
 def install() -> None:
-    imports.install({"celery.worker.worker": change_worker, "celery.loaders.base": change_loader})
+    imports.install(CHANGES)
 
 
-def change_worker(module: Any) -> None:
-    original = module.WorkController.start
+def start(original: Any, worker: Any, /, *args: Any, **kwargs: Any) -> Any:
+    from . import celerys_limits, coroutines
 
-    @wraps(original)
-    def start(worker: Any, *args: Any, **kwargs: Any) -> Any:
-        from . import celerys_limits, coroutines
-
-        celerys_limits.check(worker)
-        coroutines.prepare(worker.app)
-        with coroutines.serving(lambda call: coroutines.refuse_if_green(worker.pool_cls, call)):
-            return original(worker, *args, **kwargs)
-
-    module.WorkController.start = start
+    celerys_limits.check(worker)
+    coroutines.prepare(worker.app)
+    with coroutines.serving(lambda call: coroutines.refuse_if_green(worker.pool_cls, call)):
+        return original(worker, *args, **kwargs)
 
 
-def change_loader(module: Any) -> None:
+def init_process(original: Any, loader: Any) -> None:
     """A child that is spawned, and not forked, imports the app anew, and builds its tracers after this method."""
-    original = module.BaseLoader.init_worker_process
+    original(loader)
+    if os.environ.get("FORKED_BY_MULTIPROCESSING"):
+        from . import coroutines
 
-    @wraps(original)
-    def init_worker_process(loader: Any) -> None:
-        original(loader)
-        if os.environ.get("FORKED_BY_MULTIPROCESSING"):
-            from . import coroutines
+        coroutines.prepare(loader.app)
 
-            coroutines.prepare(loader.app)
 
-    module.BaseLoader.init_worker_process = init_worker_process
+CHANGES = {
+    "celery.worker.worker": lambda module: wrap(module.WorkController, "start", start),
+    "celery.loaders.base": lambda module: wrap(module.BaseLoader, "init_worker_process", init_process),
+}

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .compat import imports
-from .privacy.wrapping import wrap
+from .compat.patch import wrap
 
 _is_worker = False
 

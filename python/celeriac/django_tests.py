@@ -10,11 +10,11 @@ import os
 import re
 import sys
 from collections.abc import Callable
-from functools import wraps
 from typing import Any
 from urllib.parse import quote, unquote, urlencode
 
 from .compat import imports
+from .compat.patch import replace_directly, wrap
 from .postgres.transactions.in_tests import Followed, is_of_django
 
 MEMORY = "memory://"
@@ -36,7 +36,7 @@ def change_django(_: Any) -> None:
 
     note_real_names()
     for name in ("clone_test_db", "destroy_test_db"):
-        setattr(BaseDatabaseCreation, name, after_leaving(getattr(BaseDatabaseCreation, name)))
+        wrap(BaseDatabaseCreation, name, disconnect_first)
     imports.install({"celery.app.base": change_celery})
 
 
@@ -49,27 +49,19 @@ def note_real_names() -> None:
     prefix = "test_" if is_of_django() else ""
     for alias, database in settings.DATABASES.items() if settings.configured else ():
         _real_names[alias] = str(database.get("NAME")).removeprefix(prefix)
-    original = BaseDatabaseWrapper.__init__
 
-    @wraps(original)
-    def init(connection: Any, *args: Any, **kwargs: Any) -> None:
+    def __init__(connection: Any, *args: Any, **kwargs: Any) -> None:
         original(connection, *args, **kwargs)
         _real_names.setdefault(connection.alias, str(connection.settings_dict.get("NAME")))
 
-    BaseDatabaseWrapper.__init__ = init
+    original = replace_directly(BaseDatabaseWrapper, __init__)
 
 
-def after_leaving(original: Callable[..., Any]) -> Callable[..., Any]:
-    """PostgreSQL neither copies nor drops a database that has a connection."""
-
-    @wraps(original)
-    def method(creation: Any, *args: Any, **kwargs: Any) -> Any:
-        name = creation.connection.settings_dict["NAME"]
-        if (module := sys.modules.get(f"{__package__}.postgres.broker")) and is_replaced(creation.connection):
-            module.retire(name)
-        return original(creation, *args, **kwargs)
-
-    return method
+def disconnect_first(original: Callable[..., Any], creation: Any, /, *args: Any, **kwargs: Any) -> Any:
+    """Closes the broker's connections, because PostgreSQL neither copies nor drops a database that has one."""
+    if (module := sys.modules.get(f"{__package__}.postgres.broker")) and is_replaced(creation.connection):
+        module.retire(creation.connection.settings_dict["NAME"])
+    return original(creation, *args, **kwargs)
 
 
 def change_celery(module: Any) -> None:
@@ -105,6 +97,7 @@ def renewed(original: Any, cache: str, app_of: Callable[[Any], Any]) -> property
 
 
 def followed(url: Any) -> Any:
+    """The broker's URL for Django's tests: a `Followed` in place of one that names a database of the project."""
     if not is_of_django() or not isinstance(url, str) or type(url) is Followed:
         return url
     from django.db import connections

@@ -15,13 +15,13 @@ class Caller(unittest.IsolatedAsyncioTestCase):
     async def test_a_wait_outlasts_progress_and_the_timeout_of_another(self):
         app = new_app(backend="cache+memory://")
         result = await aio.send(app.signature("any"), queue="aio")
-        patient = asyncio.create_task(aio.wait(result.id, app=app, timeout=60))
+        long_wait = asyncio.create_task(aio.wait(result.id, app=app, timeout=60))
         app.backend.store_result(result.id, 1, "PROGRESS")
         for kind in TimeoutError, exceptions.TimeoutError:
             with self.assertRaises(kind):
                 await aio.wait(result, timeout=0.03)
         app.backend.mark_as_done(result.id, 2)
-        self.assertEqual(await patient, 2)
+        self.assertEqual(await long_wait, 2)
 
     async def test_eager_tasks_nest_and_fail(self):
         app = new_app(task_always_eager=True)

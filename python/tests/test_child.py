@@ -168,7 +168,7 @@ class Answers(unittest.TestCase):
 
 class Batches(unittest.TestCase):
     def test_answers_of_a_packet_come_together(self):
-        with Host("patient") as host:
+        with Host("holding") as host:
             child = host.fork()
             child.run(*(job(n + 1, "basic.noop") for n in range(16)))
             kind, answers = child.receive()

@@ -16,12 +16,21 @@ class Description(NamedTuple):
     requeues_as_new: bool = False
     #: Whether a sender knows a fanout exchange only if it declares that itself.
     needs_fanout_declared: bool = False
+    #: Whether it answers a message that exceeds one of its limits by dropping the connection.
+    disconnects_at_limits: bool = False
+    #: Whether a send can be part of the caller's database transaction.
+    joins_transactions: bool = False
+    #: Whether its messages exist only in this process.
+    is_in_memory: bool = False
 
 
+DEFAULT = Description()
+RABBITMQ = Description(has_recovery_log=True, disconnects_at_limits=True)
 BY_DRIVER = {
-    "amqp": Description(has_recovery_log=True),
+    "amqp": RABBITMQ._replace(confirms=False),
     "gcpubsub": Description(confirms=False),
-    "postgresql": Description(has_recovery_log=True, may_roll_back=True, requeues_as_new=True),
+    "memory": Description(is_in_memory=True),
+    "postgresql": Description(has_recovery_log=True, may_roll_back=True, requeues_as_new=True, joins_transactions=True),
     "redis": Description(has_recovery_log=True, may_roll_back=True, requeues_as_new=True, needs_fanout_declared=True),
     "sql": Description(has_recovery_log=True),
 }
@@ -29,7 +38,6 @@ BY_DRIVER = {
 
 def described(connection: Any) -> Description:
     driver = connection.transport.driver_type
-    description = BY_DRIVER.get(driver, Description())
-    if driver == "amqp":
-        return description._replace(confirms=bool(connection.transport_options.get("confirm_publish")))
-    return description
+    if driver == "amqp" and connection.transport_options.get("confirm_publish"):
+        return RABBITMQ
+    return BY_DRIVER.get(driver, DEFAULT)

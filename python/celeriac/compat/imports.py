@@ -20,6 +20,12 @@ def install(changes: dict[str, Callable[[Any], None]]) -> None:
         added[name](sys.modules[name])
 
 
+def is_a(value: Any, *classes: str) -> bool:
+    """`isinstance` for dotted names. It imports nothing: without the module, the app has no such value."""
+    places = (name.rpartition(".") for name in classes)
+    return any(isinstance(value, getattr(sys.modules.get(module), name, ())) for module, _, name in places)
+
+
 class Finder:
     """Lets the other finders look for a module, and wraps the loader that they choose."""
 

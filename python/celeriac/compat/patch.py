@@ -1,7 +1,8 @@
-"""Replaces methods of Celery and its libraries, and tells whether the app has replaced one."""
+"""Replaces methods of Celery and its libraries, and tells whether one is *stock*: the app has not replaced it."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import wraps
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
 from typing import Any
@@ -59,6 +60,19 @@ def replace_once(cls: type, function: Any) -> Any:
     return _originals[key]
 
 
+def wrap(owner: Any, name: str, around: Callable[..., Any]) -> None:
+    """`around` gets the original before the arguments. A missing function must not fail the import of its module."""
+    if original := getattr(owner, name, None):
+        setattr(owner, name, wraps(original)(lambda *args, **kwargs: around(original, *args, **kwargs)))
+
+
+def copy_members(source: type, cls: type) -> None:
+    """Changes `cls` in place, so that its instances, its subclasses and earlier imports follow."""
+    for name, member in vars(source).items():
+        if not name.startswith("__"):
+            setattr(cls, name, member)
+
+
 def owner_of(cls: type, name: str) -> type:
     for base in cls.__mro__:
         if name in vars(base):
@@ -76,6 +90,7 @@ def require_stock(owner: Any, *names: str) -> None:
 
 
 def is_patch(member: Any) -> bool:
+    """Whether it is code of the app. A wrapper of celeriac or Sentry is that only if what it wraps is."""
     kind = type(member)
     if not callable(member) or kind is BuiltinFunctionType or issubclass(kind, type):
         return False

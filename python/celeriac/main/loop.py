@@ -17,7 +17,6 @@ from ..compat.own_settings import own_flag
 from ..messenger import link
 from ..messenger.live_stacks import REPORTER
 from ..messenger.program import find_program
-from ..pools.warnings import warn_of_coroutines
 from ..report import report
 from ..report.settings import fetch_policy
 from . import process_signals, state
@@ -71,7 +70,7 @@ class Loop:
                 self.take_process()
                 fetch_policy(worker.app, self.link)
             worker.runner.prepare_coroutines()
-            warn_of_coroutines(worker)
+            worker.runner.warn_of_coroutines()
             guards.follow_failover(worker.app)
             worker.runner.start(self.requests.processes)
             worker.consumer.update_strategies()

@@ -14,6 +14,7 @@ from kombu.asynchronous import Hub, get_event_loop, set_event_loop
 
 from .. import messenger
 from ..compat import preloaded
+from ..compat.patch import copy_members
 from ..pools import choice
 from ..report.options import normalise_options
 from ..steps import blueprint, proxies
@@ -109,9 +110,7 @@ class Worker:
 
 
 def install(cls: Any) -> None:
-    for name, member in vars(Worker).items():
-        if not name.startswith("__"):
-            setattr(cls, name, member)
+    copy_members(Worker, cls)
     setup_defaults = cls.setup_defaults
 
     def note_prefetch_option(worker: Any, *args: Any, **options: Any) -> Any:

@@ -16,6 +16,7 @@ from celery import states
 from kombu.utils.compat import detect_environment
 
 from .. import answers, guards, process, wire
+from ..compat.brokers import described
 from ..guards import ending, publishing, reachability
 from ..guards.backend import may_wait
 from ..guards.ending import Ending
@@ -123,6 +124,6 @@ class Writer:
         if reachability.is_refused_for_now(error) or reachability.is_from_replica(error):
             return False
         if write.kind == writes.MESSAGE:
-            is_amqp = self.app.pool.connection.transport.driver_type == "amqp"
-            return is_amqp and isinstance(error, ConnectionError) and not probes.broker_fault(self.app)
+            may_disconnect = described(self.app.pool.connection).disconnects_at_limits
+            return may_disconnect and isinstance(error, ConnectionError) and not probes.broker_fault(self.app)
         return write.kind in (writes.STATE, writes.FAILURE) and probes.can_read(self.backend)

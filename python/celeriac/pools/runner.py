@@ -10,6 +10,7 @@ from celery._state import _set_task_join_will_block
 from celery.app import trace
 from celery.app.task import Task
 from celery.utils.imports import symbol_by_name
+from celery.utils.log import worker_logger
 from celery.worker.request import Request
 
 from .. import coroutines, fast, guards, versions, wire
@@ -19,6 +20,8 @@ from ..system.processes import Processes
 
 #: Only a name, because importing the module creates its logger (`logs.py`).
 DEFAULT_STRATEGY = "celery.worker.strategy:default"
+#: The most tasks that a warning names.
+MAX_NAMES = 10
 
 
 class Runner:
@@ -47,6 +50,11 @@ class Runner:
 
     def prepare_coroutines(self) -> None:
         coroutines.prepare(self.app, awaits_all=self.name == "asyncio")
+
+    def warn_of_coroutines(self) -> None:
+        is_green = self.name in ("gevent", "eventlet")
+        if is_green and (tasks := list(filter(coroutines.is_coroutine_task, self.app.tasks.values()))):
+            worker_logger.warning("The pool %s cannot run these async def tasks: %s", self.name, names_of(tasks))
 
     def update_tasks(self) -> None:
         """Builds the tracers, at the start and when the app has changed its tasks."""
@@ -95,6 +103,11 @@ class InMainProcess(Runner):
 
     def send_process_init(self) -> None:
         signals.worker_process_init.send(sender=self.worker.hostname if versions.IS_5_7 else None)
+
+
+def names_of(tasks: list[Any]) -> str:
+    names = sorted(task.name for task in tasks)
+    return ", ".join(names[:MAX_NAMES]) + (f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else "")
 
 
 def has_own_strategy(task: Any) -> bool:

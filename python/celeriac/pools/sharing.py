@@ -14,7 +14,7 @@ from celery.utils.threads import get_ident
 
 from ..coroutines import database, is_coroutine_task
 from ..coroutines.hooks import SIGNALS, app_hook, has_code_around
-from .warnings import names_of
+from .runner import names_of
 
 
 class Sharing:

@@ -23,10 +23,10 @@ Each module uses only those that follow it:
 from __future__ import annotations
 
 import re
-from functools import wraps
 from typing import Any
 
 from ..compat import imports
+from ..compat.patch import replace_directly
 from .transactions import setting as _setting
 from .transactions.error import TransactionError
 from .transactions.sending import send_in
@@ -41,15 +41,13 @@ def _register(module: Any) -> None:
 
 def _allow_brackets(module: Any) -> None:
     """kombu takes brackets in a password for an invalid address of IPv6, and shows what is between them."""
-    original = module.Connection.__init__
 
-    @wraps(original)
-    def init(connection: Any, hostname: Any = "localhost", *args: Any, **kwargs: Any) -> None:
+    def __init__(connection: Any, hostname: Any = "localhost", *args: Any, **kwargs: Any) -> None:
         if isinstance(hostname, str) and (login := re.match(r"postgres(ql)?://[^/]*@", hostname, re.IGNORECASE)):
             hostname = login[0].replace("[", "%5B").replace("]", "%5D") + hostname[login.end() :]
         original(connection, hostname, *args, **kwargs)
 
-    module.Connection.__init__ = init
+    original = replace_directly(module.Connection, __init__)
 
 
 def install() -> None:

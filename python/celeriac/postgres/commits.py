@@ -26,7 +26,7 @@ logger = getLogger(__package__)
 FIRST_PAUSE = 0.005
 LONGEST_PAUSE = 0.25
 #: For how long after its last task a transaction is watched, and how many are.
-PATIENCE = 30.0
+WATCH_TIMEOUT = 30.0
 MOST = 4096
 #: The longest wait for the server.
 TIMEOUT = 5.0
@@ -119,5 +119,5 @@ class Commits:
         for _ in range(len(self.arrivals)):
             transaction_id, queues = self.arrivals.popleft()
             known = self.open.pop(transaction_id, (set(), now))[0]
-            self.open[transaction_id] = (known | queues if len(known) < MANY_QUEUES else known, now + PATIENCE)
+            self.open[transaction_id] = (known | queues if len(known) < MANY_QUEUES else known, now + WATCH_TIMEOUT)
         self.open = {one: entry for one, entry in list(self.open.items())[-MOST:] if entry[1] > now}

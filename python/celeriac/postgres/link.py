@@ -19,8 +19,8 @@ from .drivers.base import Failure, Row
 from .errors import Lost, Overdue
 from .waiting import LIMIT, wait
 
-#: The silence after which another connection is tried. The pauses between further ones grow to `LONGEST_PAUSE`.
-PATIENCE = 10.0
+#: While a call gets no answer, a second connection probes the server. The pause before each probe doubles.
+FIRST_PAUSE = 10.0
 LONGEST_PAUSE = 30.0
 #: How long a server that has just resumed may take to answer this connection too.
 HEAD_START = 2.0
@@ -76,7 +76,7 @@ class Link:
 
     def await_server(self, deadline: float, writes: bool) -> None:
         """A silent server may still store what is sent again (`crates/postgres/src/link/silence.rs`)."""
-        pause, began = PATIENCE, monotonic()
+        pause, began = FIRST_PAUSE, monotonic()
         while not self.wait(min(pause, deadline - monotonic()), writes):
             if monotonic() >= deadline:
                 raise Lost(f"The broker {self.address} has not answered in time")

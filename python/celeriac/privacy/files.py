@@ -10,7 +10,7 @@ import sys
 from contextlib import suppress
 from typing import Any
 
-from .wrapping import wrap
+from ..compat.patch import wrap
 
 #: The umask decides about the group, which a web server and a worker may share.
 MODE = 0o660

@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from .wrapping import wrap
+from ..compat.patch import wrap
 
 MASK = "********"
 #: A password may have any character unescaped. After a name, digits before a path or a query are a port.

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from .wrapping import wrap
+from ..compat.patch import wrap
 
 #: `ssl.CERT_NONE` and `ssl.CERT_REQUIRED`. gevent has to patch that module before anybody imports it.
 NONE, REQUIRED = 0, 2

@@ -1,6 +1,6 @@
 """Tasks that continue from their last checkpoint. `crates/worker/src/task/resume.rs` has the same for tasks in Rust.
 
-The pure Python wheel has this package too, so of celeriac it imports only `own_settings`.
+The pure Python wheel has this package too, so of celeriac it imports only `compat`.
 
 | module | job |
 |---|---|

@@ -10,15 +10,13 @@ from time import monotonic
 from typing import Any
 
 from celery.exceptions import SoftTimeLimitExceeded
-from celery.utils.log import get_logger
 
 from . import uncommitted
 from .message import Message, is_random
 from .record import Record
+from .run import logger
 from .store import Store
 from .transactions import django_connections
-
-logger = get_logger("celery.app.trace")
 
 #: The seconds between two writes of a cursor.
 INTERVAL = 2.0

@@ -10,19 +10,16 @@ from time import monotonic
 from typing import Any, TypeVar
 
 from celery.exceptions import Ignore, Retry
-from celery.utils.log import get_logger
 
 from .message import Message
 from .record import Record, new_record
-from .run import CheckpointError, Interrupted, Run
+from .run import CheckpointError, Interrupted, Run, logger
 from .saver import Saver
 from .store import Store
 from .transactions import django_connections
 from .workers import HANDOVER, REVOKED, Worker
 
 T = TypeVar("T")
-
-logger = get_logger("celery.app.trace")
 
 #: Kubernetes kills a worker 30 s after SIGTERM.
 LONG_STEP = 25.0

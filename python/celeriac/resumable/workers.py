@@ -11,12 +11,10 @@ from contextlib import closing, suppress
 from typing import Any, ClassVar, Protocol
 
 from celery.exceptions import Ignore, Reject
-from celery.utils.log import get_logger
 
 from ..compat.brokers import described
 from ..compat.own_settings import own_setting
-
-logger = get_logger("celery.app.trace")
+from .run import logger
 
 HANDOVER, REVOKED = "handover", "revoked"
 #: The default of `celeriac_handover_after`, in seconds.

@@ -24,6 +24,8 @@ from celery.backends import cache as cache_backend
 from kombu.transport import memory
 from kombu.utils.json import dumps, loads
 
+from ..compat.brokers import described
+from ..compat.patch import copy_members
 from ..messenger.program import find_program
 
 QUEUE = "(SELECT id FROM kombu_queue WHERE name = ?)"
@@ -142,7 +144,7 @@ class CacheClient:
 
 def share(worker: Any) -> None:
     """Moves what another process of this worker needs."""
-    if worker._conninfo.transport.driver_type == "memory":
+    if described(worker._conninfo).is_in_memory:
         share_broker()
         # The messenger declares them in the file, but kombu routes by the exchanges that it knows.
         with worker.app.connection_for_read() as connection:
@@ -161,7 +163,7 @@ def share_broker() -> None:
             channel._put(name, message)
     for name, exchange, routing_key in memory.Transport.global_state.bindings:
         channel._queue_bind(exchange, routing_key, None, name)
-    replace_methods(memory.Channel, Channel)
+    copy_members(Channel, memory.Channel)
     memory.Transport.polling_interval = 0.01
 
 
@@ -170,13 +172,7 @@ def share_results() -> None:
     query("CREATE TABLE IF NOT EXISTS cache (key PRIMARY KEY, value)")
     for key, value in cache_backend._DUMMY_CLIENT_CACHE.items():
         CacheClient().set(key, value)
-    replace_methods(cache_backend.DummyClient, CacheClient)
-
-
-def replace_methods(cls: type, source: type) -> None:
-    for name, method in vars(source).items():
-        if not name.startswith("__"):
-            setattr(cls, name, method)
+    copy_members(CacheClient, cache_backend.DummyClient)
 
 
 def replace_in(report: Any) -> None:

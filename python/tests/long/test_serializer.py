@@ -4,7 +4,7 @@ from tests.test_requests import Recoding
 
 
 class TimeLimit(Recoding):
-    app = "impatient"
+    app = "short_timeout"
 
     def test_a_stuck_serializer_is_reported_and_holds_up_nothing(self) -> None:
         self.assertIn("takes longer than 0.5 s", self.decoded("stuck"))

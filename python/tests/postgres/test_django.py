@@ -132,7 +132,7 @@ class WithoutSetting(Senders):
             self.assertEqual(connection.run_on_commit, [])
 
         self.app()
-        with patch.object(setting, "PATIENCE", 3600):
+        with patch.object(setting, "MAX_WAIT", 3600):
             self.nest(self.django, send)
         self.assertEqual(self.take(), KEPT)
 
@@ -169,7 +169,7 @@ class WithoutSetting(Senders):
 
         self.app()
         waiting = []
-        with patch.object(setting, "PATIENCE", 3600), transaction.atomic():
+        with patch.object(setting, "MAX_WAIT", 3600), transaction.atomic():
             transaction.on_commit(note_waiting)
             self.note.delay_on_commit("a")
             connection.run_on_commit[-1][1].start -= 3600  # an hour passes
@@ -226,7 +226,7 @@ class WithoutSetting(Senders):
 
         proxy = self.proxy()
         app = self.app(self.url(proxy.url))
-        with patch.object(setting, "PATIENCE", 0.1):
+        with patch.object(setting, "MAX_WAIT", 0.1):
             for obstacle in silent_broker, busy_connection, empty_pool:
                 self.broker().server.open()
                 self.broker().identity = self.broker().identity if obstacle is empty_pool else ()

@@ -304,7 +304,7 @@ class Wakeups(Senders):
 
     def test_a_transaction_that_stays_open_is_given_up(self):
         self.app()
-        with (caller := self.caller()).transaction(), patch.object(commits, "PATIENCE", 0.05):
+        with (caller := self.caller()).transaction(), patch.object(commits, "WATCH_TIMEOUT", 0.05):
             caller.send(self.note.s("a"))
             eventually(lambda: not self.broker().commits.is_running.locked())
         self.assertEqual(self.take(), ["a"])

@@ -21,7 +21,7 @@ fn passes_on(server: &Postgres, file: &str, variables: &[(&str, String)]) {
 
 #[test]
 fn leases_silences_and_flower() {
-    passes("test_patience.py");
+    passes("test_timeouts.py");
 }
 
 #[test]

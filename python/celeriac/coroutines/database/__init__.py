@@ -50,11 +50,10 @@ def has_one_thread(app: Any) -> bool:
 
 
 @cache
-def import_asgiref() -> bool:
+def import_asgiref() -> None:
     """If a coroutine were the first to import it, its functions would run in asgiref's own thread."""
     with suppress(ImportError):
         import_module("asgiref.sync")
-    return has_asgiref()
 
 
 def has_asgiref() -> bool:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from .callers import Alchemy, Psycopg, is_a
+from ...compat.imports import is_a
+from .callers import Alchemy, Psycopg
 
 
 class AsyncAlchemy:

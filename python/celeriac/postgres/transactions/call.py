@@ -14,6 +14,7 @@ from typing import Any
 from celery import Celery, _state
 from kombu.exceptions import LimitExceeded
 
+from ...compat.brokers import described
 from ..broker import COLLECTOR, Broker, broker_at
 from ..errors import Overdue
 from ..row import MAX_SIZE, Outgoing, batch
@@ -119,7 +120,7 @@ class Call:
 
 
 def require_postgres(connection: Any, what: str) -> None:
-    if connection.transport.driver_type != "postgresql":
+    if not described(connection).joins_transactions:
         raise TransactionError(f"{what} needs PostgreSQL as the broker, and not {connection.transport.driver_type}")
 
 

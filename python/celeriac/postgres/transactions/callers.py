@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from ...compat.imports import is_a
 from . import in_tests
 from .error import TransactionError
 
@@ -119,8 +120,3 @@ def caller_of(given: Any) -> Caller:
         f"send_in() takes a connection of Django or psycopg, or a session or connection of SQLAlchemy, and not "
         f"{type(given).__name__}; celeriac.aio.send_in() takes the asynchronous ones"
     )
-
-
-def is_a(value: Any, *classes: str) -> bool:
-    places = (name.rpartition(".") for name in classes)
-    return any(isinstance(value, getattr(sys.modules.get(module), name, ())) for module, _, name in places)

@@ -15,7 +15,7 @@ from ..waiting import LIMIT
 from .error import TransactionError
 
 #: How long a call waits for the broker's own connection. Open transactions may have all connections of a pooler.
-PATIENCE = 1.0
+MAX_WAIT = 1.0
 #: Clones and replicas share their system identifier, but not the microsecond of their start.
 IDENTITY = "CAST(extract(epoch FROM pg_postmaster_start_time()) * 1000000 AS bigint), CAST(current_database() AS text)"
 QUESTION = f"""{ON_PRIMARY}SELECT {IDENTITY}, pg_is_in_recovery(), current_setting('transaction_read_only') = 'on',
@@ -56,7 +56,7 @@ class Destination:
         def ask() -> None:
             broker.identity = broker.server.call(f"SELECT {IDENTITY}")
 
-        token = LIMIT.set(min(LIMIT.get(), monotonic() + PATIENCE))
+        token = LIMIT.set(min(LIMIT.get(), monotonic() + MAX_WAIT))
         try:
             ask()
         except Overdue:

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from typing import Any
 from weakref import WeakKeyDictionary
 
+from ...compat.brokers import described
+
 Action = Callable[[], Any]
 
 #: Those of SQLAlchemy's sessions and connections.
@@ -25,14 +27,12 @@ def is_of_django() -> bool:
 
 
 def is_test(app: Any, connection: Any = None) -> bool:
-    """Django's tests have a broker in their database, if the app has. But a `TestCase` never commits its connection."""
+    """Whether a test sends after the commit: its broker is not its database, or a `TestCase` never commits."""
     if is_of_django():
-        blocks = getattr(connection, "atomic_blocks", ())
-        if type(app.conf.broker_write_url) is not Followed or any(
-            getattr(each, "_from_testcase", False) for each in blocks
-        ):
+        never_commits = any(getattr(each, "_from_testcase", False) for each in getattr(connection, "atomic_blocks", ()))
+        if type(app.conf.broker_write_url) is not Followed or never_commits:
             return True
-    return bool(app.conf.task_always_eager or app.pool.connection.transport.driver_type == "memory")
+    return bool(app.conf.task_always_eager or described(app.pool.connection).is_in_memory)
 
 
 def frozen(signature: Any, options: dict[str, Any]) -> tuple[Any, Any]:

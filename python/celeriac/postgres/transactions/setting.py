@@ -12,7 +12,9 @@ from time import monotonic
 from typing import Any
 
 from ...compat import imports
+from ...compat.brokers import described
 from ...compat.own_settings import own_flag, own_setting
+from ...compat.patch import wrap
 from .error import TransactionError
 
 SETTING = "celeriac_send_in_transaction"
@@ -21,11 +23,11 @@ DJANGO_TASK = "celery.contrib.django.task"
 LOCKING_CLASSES = ("celery_once.QueueOnce", "celery_singleton.Singleton")
 #: For so many seconds a call without the setting waits for the broker's own connection. Open transactions, this one
 #: among them, may have all connections of a pooler.
-PATIENCE = 2.0
+MAX_WAIT = 2.0
 
 
 def install() -> None:
-    imports.install({DJANGO_TASK: change_task, "celery.worker.worker": change_worker, "celery.beat": change_beat})
+    imports.install(CHANGES)
 
 
 def change_task(module: Any) -> None:
@@ -75,9 +77,9 @@ def join_if_possible(task: Any, send: Any) -> bool:
 
     from ..waiting import LIMIT
 
-    if task.app.pool.connection.transport.driver_type != "postgresql" or has_own_send(task):
+    if not described(task.app.pool.connection).joins_transactions or has_own_send(task):
         return False
-    token = LIMIT.set(monotonic() + PATIENCE)
+    token = LIMIT.set(monotonic() + MAX_WAIT)
     try:
         return join(task, send, is_optional=True)
     except (Error, SoftTimeLimitExceeded):  # the transaction is broken, or its task has to end
@@ -133,11 +135,10 @@ def join(task: Any, send: Any, is_optional: bool = False) -> bool:
 
 def may_join(task: Any) -> bool:
     from ..address import warn_once
-    from .callers import is_a
 
     if not getattr(task, "send_in_transaction", True):
         return False
-    if is_a(task, *LOCKING_CLASSES):
+    if imports.is_a(task, *LOCKING_CLASSES):
         warn_once(
             f"{SETTING} has no effect on {task.name}, because a rollback would leave the lock of its base class. "
             "Use unique=True instead, or set send_in_transaction=False on the task."
@@ -146,28 +147,16 @@ def may_join(task: Any) -> bool:
     return True
 
 
-def change_worker(module: Any) -> None:
-    original = module.WorkController.setup_instance
-
-    @wraps(original)
-    def setup_instance(worker: Any, *args: Any, **kwargs: Any) -> None:
-        original(worker, *args, **kwargs)
-        if check(worker.app) and not has_django_tasks(worker.app):
-            # Logging may not be set up yet.
-            sys.stderr.write(f"Warning: {SETTING} has no effect, because no task derives from Celery's DjangoTask\n")
-
-    module.WorkController.setup_instance = setup_instance
+def set_up_worker(original: Any, worker: Any, /, *args: Any, **kwargs: Any) -> None:
+    original(worker, *args, **kwargs)
+    if check(worker.app) and not has_django_tasks(worker.app):
+        # Logging may not be set up yet.
+        sys.stderr.write(f"Warning: {SETTING} has no effect, because no task derives from Celery's DjangoTask\n")
 
 
-def change_beat(module: Any) -> None:
-    original = module.Service.start
-
-    @wraps(original)
-    def start(service: Any, *args: Any, **kwargs: Any) -> Any:
-        check(service.app)
-        return original(service, *args, **kwargs)
-
-    module.Service.start = start
+def start_beat(original: Any, service: Any, /, *args: Any, **kwargs: Any) -> Any:
+    check(service.app)
+    return original(service, *args, **kwargs)
 
 
 def check(app: Any) -> bool:
@@ -183,3 +172,10 @@ def check(app: Any) -> bool:
 def has_django_tasks(app: Any) -> bool:
     module = sys.modules.get(DJANGO_TASK)
     return module is not None and any(isinstance(task, module.DjangoTask) for task in app.tasks.values())
+
+
+CHANGES = {
+    DJANGO_TASK: change_task,
+    "celery.worker.worker": lambda module: wrap(module.WorkController, "setup_instance", set_up_worker),
+    "celery.beat": lambda module: wrap(module.Service, "start", start_beat),
+}

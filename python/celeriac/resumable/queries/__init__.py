@@ -10,9 +10,9 @@
 
 from __future__ import annotations
 
-import sys
 from typing import Any
 
+from ...compat.imports import is_a
 from ..run import CheckpointError, current
 from .order_check import OrderCheck
 from .pager import Pager
@@ -22,21 +22,16 @@ __all__ = ["OrderCheck", "Pager", "pager_for"]
 
 def pager_for(name: str, source: Any, session: Any) -> Pager | None:
     """Returns `None` if the source is no query."""
-    if is_a(source, "django.db.models.manager", "BaseManager") or is_a(source, "django.db.models", "QuerySet"):
+    if is_a(source, "django.db.models.manager.BaseManager", "django.db.models.QuerySet"):
         from .querysets import QuerysetPager
 
         if session is not None:
             raise CheckpointError(f"{name!r}: session= is for SQLAlchemy; a queryset has using()")
         return QuerysetPager(name, current().warn, source.all())
-    if is_a(source, "sqlalchemy.sql.expression", "ClauseElement") or is_a(source, "sqlalchemy.orm", "Query"):
+    if is_a(source, "sqlalchemy.sql.expression.ClauseElement", "sqlalchemy.orm.Query"):
         from .selects import SelectPager
 
         return SelectPager(name, current().warn, source, session)
-    if is_a(source, "django.db.models.query", "RawQuerySet"):
+    if is_a(source, "django.db.models.query.RawQuerySet"):
         raise CheckpointError(f"{name!r}: raw() cannot be paged; pass a function that returns the rows after a key")
     return None
-
-
-def is_a(value: Any, module: str, name: str) -> bool:
-    """Imports nothing: without the module, the app has no such value."""
-    return isinstance(value, getattr(sys.modules.get(module), name, ()))

@@ -12,7 +12,7 @@ from fixture import CELERY, DEADLINE, Case, eventually, kill
 TASKS = "SELECT id FROM @.message WHERE task_id IS NOT NULL"
 
 
-class Patience(Case):
+class Timeouts(Case):
     def short_lease(self):
         return self.url(more="&visibility_timeout=1")
 
