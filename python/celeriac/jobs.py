@@ -1,4 +1,10 @@
-"""The jobs of a process that runs one task after the other. `Jobs.run` is the life of each."""
+"""Runs the tasks of a child of the pool, or of the pool solo, one after the other. `Jobs.run` is the life of each.
+
+A *job* is a task as the messenger (the Rust process) sends it: a tuple of its number, the *token*, and the arguments of
+Celery's tracer. Several come in one packet. An *answer* says how a job has ended (`answers.py`). Answers are held for
+up to `HOLD`, so that they share a packet too. The *page* is memory that both processes see, so the messenger can read
+there which job runs, even after a crash (`crates/python/src/host/page.rs`).
+"""
 
 from __future__ import annotations
 
@@ -23,13 +29,13 @@ if TYPE_CHECKING:
     from .fast.deferred import Deferred
     from .fast.heap import Heap
 
-#: Answers wait for those of the same packet, unless these take longer than this (in nanoseconds).
+#: The longest time for which an answer waits for those of later jobs, in nanoseconds.
 HOLD = 5_000_000
 #: The longest wait for an acknowledgement, in nanoseconds. Only a messenger that is frozen or gone takes so long.
 ACK_TIMEOUT = 2_000_000_000
 #: After so many milliseconds without a job, the process waits for RabbitMQ's confirms.
 IDLE = 5
-#: Marks a job on the page that is too short to wait for its acknowledgement.
+#: This bit in the page's `UNACKNOWLEDGED` marks a job that is too short to wait for its acknowledgement.
 NO_WAIT = 1 << 63
 #: The size of the page, and where the copy of the held answers starts.
 PAGE, HELD_START = 4096, 80
@@ -38,7 +44,7 @@ Job = tuple[Any, ...]
 
 
 class Jobs:
-    """billiard's loop takes it for its two queues: it gets jobs by `next`, and reports by `put`."""
+    """Stands for both queues of billiard's worker loop, which gets jobs by `next` and reports by `put`."""
 
     def __init__(self, packets: wire.Packets, page: Any, watch_memory: bool = False, exit_state: str = "exit") -> None:
         self.packets, self.page, self.watch_memory, self.exit_state = packets, page, watch_memory, exit_state
@@ -75,15 +81,15 @@ class Jobs:
         elif now - self.held_since > HOLD or not self.copy_answers_to_page():
             self.flush()
             self.held_since = now
-        is_early = page[UNACKNOWLEDGED] & ~NO_WAIT == token
+        is_acked_early = page[UNACKNOWLEDGED] & ~NO_WAIT == token
         page[SINCE] = self.began = now
         page[RUNNING] = token
         page[BEGUN] += 1
-        if is_early:
+        if is_acked_early:
             self.wait_for_acknowledgement(token)
 
     def wait_for_acknowledgement(self, token: int) -> None:
-        """Reports the start. Without `NO_WAIT`, the job runs once its acknowledgement has left: no kill repeats it."""
+        """Reports the start. Unless `NO_WAIT`, it waits until the task is acknowledged, so no kill repeats it."""
         self.packets.send(("began", token, self.began))
         while self.page[UNACKNOWLEDGED] == token and (waited := monotonic_ns() - self.began) < ACK_TIMEOUT:
             if self.poll.poll(5) and self.page[UNACKNOWLEDGED] == token:  # another packet precedes `wake`
@@ -107,25 +113,26 @@ class Jobs:
         self.answers.append(answer)
 
     def put(self, message: tuple[int, Any]) -> None:
+        """billiard reports each job here. Only one that has raised still lacks its answer."""
         kind, arguments = message
-        if kind == READY and not arguments[2][0]:
+        if kind == READY and not arguments[2][0]:  # the token, an unused number, and (returned, value)
             self.end(arguments[0], *arguments[2])
 
     def next(self) -> tuple[int, Any]:
-        """The next job, as billiard frames it. Raises `SystemExit` when there will be none."""
+        """The next job, in billiard's form. Without one, it sends the answers and waits. `SystemExit` ends the loop."""
         if self.memory_error is not None:
             sys.exit(EX_RECYCLE)
-        is_due = self.confirm()
+        awaits_store = self.confirm()
         while not (self.waiting and (job := self.take())):
             self.flush()
             if confirms.trailing:
                 confirms.catch_up(lambda: not self.poll.poll(IDLE))
-            if is_due and self.deferred:
+            if awaits_store and self.deferred:
                 try:
                     self.receive(wait=False)
                 except BlockingIOError:
                     self.deferred.wait(self.packets.socket.fileno())
-                is_due = self.confirm()
+                awaits_store = self.confirm()
             else:
                 try:
                     self.receive()
@@ -135,9 +142,9 @@ class Jobs:
         return TASK, (job[0], None, self.run, self.job, {})
 
     def trim_when_idle(self, heap: Heap | None) -> None:
-        """A timeout of the socket costs no system call for each job. The messenger never waits at this end."""
+        """Makes `receive` time out when a trim is due. Unlike a poll, that costs no system call for each job."""
         self.heap = heap
-        if heap:
+        if heap:  # only this end of the socket gets the timeout, and the messenger never waits at it
             timeout = struct.pack("ll", *divmod(int(heap.delay * 1e6), 10**6))
             with suppress(OSError):  # a sandbox
                 self.packets.socket.setsockopt(SOL_SOCKET, SO_RCVTIMEO, timeout)
@@ -158,7 +165,7 @@ class Jobs:
             raise SystemExit(0)
 
     def take(self) -> Job | None:
-        """The next of the jobs that have been received, unless it is recalled."""
+        """The next job that has been received. If the messenger has recalled it, all that wait go back instead."""
         if not self.waiting or self.waiting[-1][0] == self.page[RECALLED]:
             self.give_back()
             return None
@@ -167,14 +174,14 @@ class Jobs:
         return job
 
     def give_back(self) -> None:
-        """The jobs that wait are the messenger's again: another child may run them by now."""
+        """Returns the jobs that have not begun to the messenger, which gives them to another child."""
         left, self.waiting = self.waiting, []
         if left:
             self.page[RECALLED] = 0
             self.packets.send(("left", tuple(job[0] for job in reversed(left))))
 
     def confirm(self, wait: bool = False) -> bool:
-        """Adds the answers for results that the store has confirmed or refused. Returns whether more are due."""
+        """Adds the answers for results that were stored without waiting (`fast/deferred.py`). True if more are due."""
         if not (self.deferred and self.deferred.is_due()):
             return False
         for answer in self.deferred.outcomes(self.flush, wait):

@@ -1,4 +1,4 @@
-"""Results in stores that announce nothing. An SQL database is asked about many tasks in one query."""
+"""Polls a result store that announces no changes, for `aio.wait`. One query asks an SQL database about many tasks."""
 
 from __future__ import annotations
 

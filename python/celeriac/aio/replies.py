@@ -1,4 +1,4 @@
-"""Results of `rpc://`, which are messages to their sender. All sending threads of an app share one queue for them."""
+"""Receives results of `rpc://` for `aio.wait`. They are messages, for which all threads of an app share one queue."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Replies(Watcher):
         self.recent: deque[Reply] = deque(maxlen=RECENT)
 
     def send(self, signature: Any, options: dict[str, Any], callers_queue: str) -> Any:
-        # The first replies to a large group arrive before its last task is sent.
+        # This list keeps the replies alive: the first ones to a large group arrive before its last task is sent.
         expected = []
 
         def on_task_call(producer: Any, task_id: str) -> None:
@@ -52,7 +52,7 @@ class Replies(Watcher):
             maybe_declare(self.queue(producer.channel), retry=True)
 
         self.start()
-        self.app._local.oid = self.queue.name
+        self.app._local.oid = self.queue.name  # Celery uses it as `reply_to`
         self._redirect(signature, callers_queue)
         with unsubscribed(self.app.backend, on_task_call):
             result = signature.apply_async(**options)

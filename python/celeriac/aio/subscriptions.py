@@ -1,4 +1,4 @@
-"""Results in Redis: one connection hears which keys have changed, and another reads them."""
+"""Watches results in Redis for `aio.wait`: one connection hears which keys have changed, and another reads them."""
 
 from __future__ import annotations
 
@@ -60,6 +60,7 @@ class Subscriber(Watcher):
                 client.connection_pool.disconnect(inuse_connections=False)
 
     def _listen(self, client: Any, pubsub: Any) -> Iterator[None]:
+        """Reads each key that changes, and all keys every `SWEEP`. Raises if a ping has no answer by the next sweep."""
         channels: dict[bytes, str] = {}
         next_sweep, is_answered = monotonic() + SWEEP, True
         while self.is_needed():

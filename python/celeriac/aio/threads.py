@@ -100,7 +100,7 @@ def start(function: Callable[[], None]) -> None:
 
 
 def shared(key: Hashable, create: Callable[[], T]) -> T:
-    """The one object with this key in the process. Those of a parent stay, since their end would close its sockets."""
+    """The process's one object with this key. A fork keeps its parent's unused: their end would close its sockets."""
     key = os.getpid(), key
     return cast(T, _shared.get(key) or _shared.setdefault(key, create()))
 

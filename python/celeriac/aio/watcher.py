@@ -1,4 +1,4 @@
-"""One thread for each result store, which serves the waiters of all loops and outlasts the store's outages."""
+"""The base of `Subscriber`, `Replies` and `Poller`: one thread for each result store tells waiters that tasks ended."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Describes entries to the messenger, and asks the schedules that it cannot compute. Times are in microseconds."""
+"""Describes the entries of `beat_schedule` to the messenger, which decides when they are due. Times are microseconds.
+
+The messenger computes intervals and crontabs. Any other schedule is `external`, and it asks `is_due` about that.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,7 @@ def zone_of(crontab: Any) -> str | None:
 
 
 def details(entry: Any) -> str:
-    """Tells an entry from others of its name. It is the same in every instance, so dynamic routers are not asked."""
+    """A digest of the arguments and the route. It is the same in every instance, so dynamic routers are not asked."""
     app = entry.app
     routes = (router(entry.task) for router in app.amqp.routes if isinstance(router, MapRoute))
     route: Any = next(filter(None, routes), {})
@@ -66,7 +69,7 @@ def details(entry: Any) -> str:
 
 
 def destination(entry: Any) -> str:
-    """Where its tasks go. Stages of an app may differ in nothing else, so its routers are asked."""
+    """A digest of where its tasks go, with all routers. Two deployments of one app may differ in nothing else."""
     app, route = entry.app, None
     task = app.tasks.get(entry.task)
     with suppress(Exception):  # the run reports it

@@ -1,6 +1,13 @@
 """Runs a scheduler class of the app, such as django-celery-beat's, only while this instance holds the lease.
 
-The messenger publishes its tasks, and refuses them once another instance leads (`crates/python/src/beat/lease.rs`).
+The messenger (the Rust process) competes for the lease. A *term* is one period in which this instance holds it. The
+messenger publishes the tasks, and refuses those of an ended term (`crates/python/src/beat/lease.rs`). `link.heard` has
+its last message of each kind:
+
+- `term`: the number of a new term and the last runs that the broker has recorded, or `None` at a term's end;
+- `outcome`: the answer to a request, which is `None` or a refusal;
+- `standalone`: why there is no lease, so the class runs as in Celery;
+- `publishes`: whether the class sends its tasks itself, because they go to another broker.
 """
 
 from __future__ import annotations
@@ -84,7 +91,7 @@ class Lease:
         return link
 
     def begin(self, scheduler: Any, term: tuple[int, list[tuple[str, int]]] | None) -> None:
-        """Brings the scheduler up to date for a new term."""
+        """Begins or ends a term. It replaces a scheduler that is discarded, or whose store others have changed."""
         self.term, self.next_tick = None, 0.0
         if term is None or self.link is None:
             return
@@ -163,7 +170,7 @@ class Lease:
             raise LeaseLost() if refusal[0] == "lost" else ConnectionError(refusal[1])
 
     def before_close(self) -> None:
-        """Only the leader may store what it knows, and only between two runs."""
+        """Keeps the scheduler from storing its state, unless it leads and is between two runs."""
         is_interrupted = self.link is not None and self.link.busy_since is not None
         if (self.term is None or is_interrupted) and not self.is_standalone:
             discard(self.service.scheduler)

@@ -1,6 +1,6 @@
-"""A producer that passes its messages on instead of publishing them (`crates/python/src/beat/captured.rs`).
+"""A kombu producer that hands beat's messages to the messenger to publish (`crates/python/src/beat/captured.rs`).
 
-All before that is the app's: routes, serializers, signing, compression and the signals of publishing.
+It replaces only the last step, so the app's routes, serializers, signing, compression and signals still apply.
 """
 
 from __future__ import annotations

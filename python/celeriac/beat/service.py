@@ -1,4 +1,4 @@
-"""Celery's beat service. Its loop and its signals stay; the scheduler that it ticks is shared with other instances."""
+"""Celery's beat service with its loop and signals, but with a scheduler that several instances can run together."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ from .shared import SharedScheduler
 class Service(beat.Service):
     link: Link | None = None
     lease: Lease | None = None
-    #: What the messenger of `worker -B` has to know besides.
+    #: Further fields of the messenger's first message, for `worker -B`.
     embedding: dict[str, Any] = {}
-    #: A program's scheduler often has the environment of its worker, whose port and file it must not take.
+    #: Hidden from the messenger: a program's scheduler often has its worker's environment, with that port and file.
     workers_variables: tuple[str, ...] = ("CELERIAC_HTTP", "CELERIAC_LIVENESS_FILE")
 
     @cached_property

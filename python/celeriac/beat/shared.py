@@ -1,4 +1,4 @@
-"""Takes the place of Celery's own scheduler classes. The messenger decides what is due, and this makes the messages."""
+"""Replaces Celery's own scheduler classes. The messenger decides what is due, and this class builds the messages."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class SharedScheduler(beat.Scheduler):
             self.install_default_entries(self.schedule)
 
     def tick(self) -> float:
-        """Answers the messenger for at most a second. It starts here, after the receivers of `beat_init` have run."""
+        """Serves the messenger for at most a second. The first tick starts it, after the receivers of `beat_init`."""
         if self.link is None or self.has_changed():
             self.link = self.connect()
         if "last_runs" in self.link.heard:
@@ -82,6 +82,7 @@ class SharedScheduler(beat.Scheduler):
         return link
 
     def describe(self, name: Any, entry: Any, last_run: tuple[int, ...]) -> tuple[Any, ...]:
+        """An entry for the messenger. `last_run` is the time and the number of runs in Celery's file, or empty."""
         try:
             given = dict(self.app.conf.beat_schedule.get(name, ())).get("last_run_at")
             start = given and entries.micros(given)
@@ -144,7 +145,7 @@ class SharedScheduler(beat.Scheduler):
         super().close()
 
     def save(self, last_runs: list[tuple[str, int, int]]) -> None:
-        """A standby knows no last runs. It keeps the file fresh, or makes one without runs."""
+        """Writes Celery's file. An instance that does not lead knows no runs, and only touches a file that exists."""
         if not self.schedule_filename or not last_runs and schedule_file.touch(self.schedule_filename):
             return
         known, stored = {name: (time, count) for name, time, count in last_runs}, {}

@@ -1,4 +1,4 @@
-"""Sets up the app's worker as `celeriac worker` does, reports it, and answers questions instead of running it."""
+"""Sets up the app's worker as `celeriac worker` does, and then only answers the questions of `celeriac check`."""
 
 from __future__ import annotations
 
@@ -41,6 +41,7 @@ FILES: dict[str, Any] = {}
 
 
 def main(run_command: Callable[[], None]) -> None:
+    """Patches each stage of Celery's command, so that it has no side effects and reports failures, and runs it."""
     signals.worker_init.send = lambda *_, **__: []
     backends.by_url = partial(find_backend, backends.by_url)
     application.of = partial(load, application.of)

@@ -1,4 +1,4 @@
-"""Finds what the worker's setup accepts, but its start or its first task would fail on."""
+"""For `celeriac check`: finds mistakes that pass the worker's setup, and would fail its start or its first task."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def problems(worker: Any, files: dict[str, Any], has_skipped_receivers: bool) ->
 
 
 def unwritable_files(files: dict[str, Any], hostname: str) -> Iterator[Problem]:
-    """Only the log is written in place."""
+    """Only the log is written in place. The other files need the right to write to their folder."""
     for option, name in files.items():
         if name and (reason := write_obstacle(node_format(os.fspath(name), hostname), option == "logfile")):
             yield "files", f"--{option}: {reason}", "Name a file in a folder to which the worker's user can write."

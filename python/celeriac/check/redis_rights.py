@@ -1,4 +1,4 @@
-"""Asks Redis what its user may do, without doing it."""
+"""For `celeriac check`: finds the permissions that the Redis user lacks, without running any of the commands."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ OWN_KEYS = ("owners", "queues", "exchanges", "owner.name", "consumers.name", "bo
 
 
 class Rehearsal:
-    """Redis checks a command when a transaction queues it, and this transaction never runs.
+    """Tests permissions. Redis checks a command when a transaction queues it, and this transaction never runs.
 
     For a user without `MULTI`, a script asks instead, which needs Redis 7.
     """
@@ -67,7 +67,7 @@ class Rehearsal:
 
 
 def broker_rights(app: Any, role: str, url: str, host: str, port: int | None, uses: Any, timeout: float) -> Any:
-    """What is missing, in the words of `ACL SETUSER`: of what every worker needs, and for each use (`rights.rs`)."""
+    """The missing rules of `ACL SETUSER`: `basics` for every worker, and a list for each of `uses` (`rights.rs`)."""
     if role == "control":
         connection = Connection(url)
     else:
@@ -134,6 +134,7 @@ def denied_basics(redis: Rehearsal, channel: Any) -> Iterator[str]:
 def denied_steps(
     redis: Rehearsal, channel: Any, topics: Callable[..., list[str]], steps: Iterable[list[str]]
 ) -> Iterator[str]:
+    """Each step is an action on a name: a queue's `lists`, an exchange's `table` of bindings, or its channel."""
     prefix = channel.global_keyprefix
     for action, name, key in steps:
         if action == "lists":

@@ -1,4 +1,4 @@
-"""Examines the app's result backend. It stores no result, and creates no table, index or container."""
+"""Examines the result backend for `celeriac check`. It stores no result, and creates no table, index or container."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ SCRIPTING = {"+evalsha": ("EVALSHA", "0" * 40, 0), "+script|load": ("SCRIPT", "L
 
 
 class Store:
-    """The answer for `store.rs`."""
+    """The findings so far. Its attributes are the answer that `crates/cli/src/check/store.rs` reads."""
 
     def __init__(self) -> None:
         self.server: str | None = None
@@ -82,11 +82,11 @@ def examine_redis(backend: Any, store: Store, timeout: float) -> None:
         store.add_rights("results", ["+multi"], "error")
         return
     key, group = backend.get_key_for_task(str(uuid4())), backend.get_key_for_group(str(uuid4()), ".j")
-    storing = {"GET": 0, "SETEX": 2} if backend.expires else {"GET": 0, "SET": 1}
-    missing = denied(redis, storing, key, backend.task_keyprefix)
+    write, count = ("SETEX", 2) if backend.expires else ("SET", 1)
+    missing = denied(redis, {"GET": 0, write: count}, key, backend.task_keyprefix)
     if redis.denies("PUBLISH", key, ""):
         missing.append(f"+publish &{text_of(backend.task_keyprefix)}*")
-    if not missing and (refusal := redis.refusal_of(list(storing)[-1], key, *[0] * list(storing.values())[-1])):
+    if not missing and (refusal := redis.refusal_of(write, key, *[0] * count)):
         store.add("error", "results", f"Redis stores nothing: {refusal}", "Use a master that has free memory.")
         return
     store.add_rights("results", missing, "error")

@@ -1,4 +1,4 @@
-"""Which queues belong to an app. Stages of one app on a shared broker may differ in nothing else."""
+"""Finds an app's queues. They tell it from other deployments, such as staging, with the same tasks on one broker."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def routed_queues(app: Any) -> list[str]:
 
 
 def queue_of(app: Any, entry: Mapping[str, Any]) -> str | None:
-    """What a periodic task states as its queue. Celery's own ones belong to every stage."""
+    """Where a periodic task goes, as `places_of` names it. Celery's own tasks belong to every deployment."""
     places = [] if str(entry["task"]).startswith("celery.") else places_of(app, entry)
     return places[-1] if places else None
 

@@ -1,4 +1,4 @@
-"""`celeriac export-config`. The messenger checks the settings and writes the file (`crates/cli/src/export.rs`)."""
+"""`celeriac export-config` collects the app's settings for Rust programs. `crates/cli/src/export.rs` writes them."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def run(app: Any, words: list[str]) -> None:
 
 
 def forget_this_machine() -> None:
-    """The clients of clouds take their identity and their proxies from the environment, as the program's will."""
+    """Removes the variables with cloud identities and proxies: the Rust program reads those of its own machine."""
     for name in list(os.environ):
         is_local = name.startswith(("AWS_", "GOOGLE_", "GRPC_", "PUBSUB_")) or name.lower().endswith("_proxy")
         if is_local and not name.endswith("_REGION"):
@@ -56,7 +56,7 @@ def queues_of(app: Any) -> dict[str, str]:
 
 
 def any_connection(app: Any) -> dict[str, Any]:
-    """Celery applies the settings to an address from the environment too, but not the parameters of the app's URL."""
+    """The connection for a placeholder URL. An address from the environment gets the settings, but no URL options."""
     driver = app.connection_for_write().transport.driver_type
     scheme = connection_facts(app.connection_for_write, [])["url"].partition(":")[0]
     kind = scheme if scheme in ("sentinel", "postgres", "postgresql") else driver

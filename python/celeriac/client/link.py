@@ -1,4 +1,4 @@
-"""The messenger of a scheduler or a monitor, and the socket to it (`crates/python/src/client/app.rs`)."""
+"""Starts and serves the messenger (Rust) of a scheduler or a monitor (`crates/python/src/client/app.rs`)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MAX_WAITING = 256
 
 
 class Link:
-    """Starts the messenger. What it says is in the attributes, after `serve` has read it."""
+    """Call `serve` in a loop. It answers the messenger's questions, logs its lines, and keeps the rest in `heard`."""
 
     def __init__(self, command: str, start: dict[str, Any], logger: logging.Logger, hidden: Sequence[str] = ()) -> None:
         """`hidden` names the environment variables that the messenger does not get."""
@@ -67,7 +67,7 @@ class Link:
             self.stream.send(message)
 
     def wait_until_started(self) -> None:
-        """Afterwards it is known who publishes, and that the health checks are served."""
+        """Serves until the messenger says who publishes, or that it cannot work. Its health checks run by then."""
         while self.is_open and not {"publishes", "standalone"} & self.heard.keys():
             self.serve(1)
 
@@ -132,7 +132,7 @@ class Link:
 
     @contextmanager
     def busy(self) -> Iterator[None]:
-        """Marks work that no signal should interrupt, and that should not take for ever."""
+        """Delays SIGTERM and SIGINT during this work. If that takes longer than `HUNG`, the heartbeats stop."""
         if self.busy_since is not None:
             yield
             return

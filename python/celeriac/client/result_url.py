@@ -1,4 +1,4 @@
-"""The app's result backend as one URL of a Rust program's store."""
+"""For `export-config`: writes the app's result backend as the URL of a Rust program's store. `notes` gets warnings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The app's routes as one list, in which an exact name precedes patterns (`crates/worker/src/settings/route.rs`)."""
+"""For `export-config`: the app's routes as one list, exact names first (`crates/worker/src/settings/route.rs`)."""
 
 from __future__ import annotations
 

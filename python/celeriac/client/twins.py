@@ -1,4 +1,4 @@
-"""The options that a task keeps when it moves to Rust (`crates/worker/src/task/twin.rs`)."""
+"""Exports a task's options for its *twin*, a Rust task of the same name (`crates/worker/src/task/twin.rs`)."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def twin_of(task: Any, notes: Notes) -> str:
 
 
 def retry_facts(task: Any, notes: Notes) -> dict[str, Any]:
-    """`celery/app/autoretry.py`"""
+    """The options of automatic retries, as `celery/app/autoretry.py` reads them."""
     facts = {name: getattr(task, name, DEFAULTS[name]) for name in DEFAULTS if name.startswith("retry_")}
     facts["retry_backoff"] = int(max(1, float(facts["retry_backoff"]))) if facts["retry_backoff"] else 0
     facts["retry_backoff_max"] = int(facts["retry_backoff_max"])
@@ -53,7 +53,7 @@ def retry_facts(task: Any, notes: Notes) -> dict[str, Any]:
 
 
 def class_names(task: Any, option: str) -> list[str]:
-    """With their subclasses in their own package and the task's. Others depend on what happens to be imported."""
+    """An option's exceptions, with their subclasses in their package and the task's. Others may not be imported."""
     pending = list(getattr(task, option, None) or ())
     names: dict[str, None] = {}
     if Exception in pending or BaseException in pending:

@@ -55,11 +55,12 @@ def is_on(limit: str, value: Any) -> bool:
 
 
 def is_of_class(task: Any, limit: str) -> bool:
-    """The decorator and annotations put their options into the task's own class."""
+    """Whether a class that the app wrote defines the limit, and not the task's decorator or an annotation."""
     from celery.app.annotations import resolve_all
 
     names = {limit, *LIMITS[limit]}
     own, *bases = type(task).__mro__
     annotated = {name for options in resolve_all(task.app.annotations, task) for name in options}
+    # The decorator makes a class that has `__wrapped__`. It and annotations put their options into the task's class.
     is_in_own = "__wrapped__" not in vars(own) and not (names - annotated).isdisjoint(vars(own))
     return is_in_own or any(not names.isdisjoint(vars(base)) for base in bases)

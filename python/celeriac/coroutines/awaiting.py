@@ -1,4 +1,4 @@
-"""Wraps a task's function, and awaits what it returns to the tracer.
+"""Wraps a task's function, so that Celery's synchronous tracer gets the outcome of its coroutine.
 
 The wrapper is the innermost one, so automatic retries, pydantic and a base class get the outcome. Another one around
 `__call__` takes what has come through unawaited.
@@ -78,6 +78,7 @@ class AwaitingMethod(Awaiting):
 
 
 def install(task: Any, awaits_all: bool) -> None:
+    """Wraps the task's function, and the app's own `__call__` or `run` around it. A second call wraps nothing again."""
     task = task._get_current_object() if hasattr(task, "_get_current_object") else task
     # A task that only returns an awaitable, such as a future, is no coroutine unless the app says so.
     awaits_all = awaits_all or awaited_by(task) == WORKER
@@ -128,6 +129,7 @@ def pydantic_cell(function: Any) -> Any:
 
 
 def is_ours(task: Any, value: Any, is_outermost: bool) -> bool:
+    """Whether the worker awaits this value. If the app has to, `unawaited.py` fails the task or notes the value."""
     # A base class serves tasks without a coroutine too, which `install` has not seen.
     awaiter, is_coroutine = getattr(task, "celeriac_awaited_by", None), isinstance(value, Coroutine)
     if awaiter is None or not (is_coroutine or task.celeriac_awaits_all):
@@ -155,6 +157,7 @@ def warn_if_unawaited(task: Any, function: Any) -> None:
 
 
 def outcome_of(task: Any, awaitable: Any) -> Any:
+    """Runs the awaitable to its end, on the pool's loop if one of `WAITERS` takes it, or else on this thread's."""
     call = Call(task, awaitable)
     try:
         database.prepare(task, call)

@@ -1,4 +1,4 @@
-"""Gives a coroutine the state of the synchronous blocks that have created it, and have ended before it could start.
+"""Runs a coroutine in the state, such as a tenant, that a synchronous decorator had set while it created the coroutine.
 
     with tenant(name):
         return function()    # only creates the coroutine

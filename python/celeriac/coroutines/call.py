@@ -1,4 +1,8 @@
-"""One coroutine of a task: its context, its interruption and its outcome."""
+"""One run of a task's coroutine: its context, its interruption and its outcome.
+
+The *tracer* is Celery's synchronous function around a task. It waits for the coroutine, which may run in another
+thread. Celery keeps the current task and request in stacks by thread, so `ident` gives the coroutine the tracer's key.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ CURRENT: ContextVar[Call] = ContextVar("celeriac.call")
 
 
 class Call:
-    """It is created and left by the tracer. `start` and `interrupt` belong to the loop's thread."""
+    """The tracer creates it, and calls `outcome` and `leave`. The loop's thread calls `start` and `interrupt`."""
 
     task: asyncio.Task[None] | None = None
     loop_thread: int | None = None
@@ -94,7 +98,7 @@ class Call:
         return self.value
 
     def leave(self) -> None:
-        """Background tasks keep this object, but must neither hold the outcome nor see the next task's request."""
+        """Background tasks keep this object, so it drops the outcome and its way to the tracer's later requests."""
         if self.request is not None:
             vars(self.request).pop("celeriac_is_awaited", None)
         self.tracer = self.request = self.value = self.error = None
@@ -135,12 +139,12 @@ class Driver(Coroutine):  # type: ignore[type-arg]
 
 
 def requests_of(task: Any) -> list[Any]:
-    """`Task.__call__` may have put one of its own above the tracer's."""
+    """The task's stack of requests. `Task.__call__` may have put one of its own above the tracer's."""
     return getattr(task.request_stack, "stack", None) or [task.request]
 
 
 def traced_request(requests: list[Any]) -> Any:
-    """That of the innermost tracer, or `None` if the task has only been called directly."""
+    """The request of the innermost tracer, or `None` if the task has only been called directly."""
     for request in reversed(requests):
         if not request.called_directly:
             return request

@@ -1,4 +1,4 @@
-"""Finds a task's functions under their decorators, and tells who awaits them."""
+"""Finds a task's functions under their decorators, the *layers*, and tells who awaits them: the worker or the app."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The app's resources on a loop. This needs no worker, so the same code runs in a web server and on Celery."""
+"""`celeriac.lifespan`: a resource, such as a client, that opens once on each event loop. It needs no worker."""
 
 from __future__ import annotations
 

@@ -25,6 +25,11 @@ CATCH_UP_TURNS = 3
 
 
 def run(task: Any, call: Call) -> None:
+    """Chooses where the coroutine runs, and how its functions of `sync_to_async` get this thread's local values.
+
+    They run in this thread (`TracerThread`) if another can run the loop meanwhile. Otherwise they borrow the values
+    (`Loan`). Neither is needed if the app can keep no state here.
+    """
     with loops.checked_out(call) as loop:
         has_state = tracer_thread.may_have_state(task)
         has_functions = has_state and database.has_asgiref()
@@ -39,6 +44,7 @@ def run(task: Any, call: Call) -> None:
 
 
 def run_in_other_thread(loop: Loop, call: Call, has_functions: bool) -> None:
+    """This thread has a running loop already, so a new one runs the coroutine. This one serves its functions."""
     if call.loan is not None:
         lend_to_loop(call, loop)
     with ThreadPoolExecutor(1) as thread:
@@ -58,7 +64,7 @@ def run_in_other_thread(loop: Loop, call: Call, has_functions: bool) -> None:
 
 
 def run_on(loop: Loop, call: Call, functions: TracerThread | None) -> None:
-    """With `functions`, this is the tracer's thread, and the loop stops for each of them."""
+    """Runs the loop until the call has ended. It stops for each of `functions`, which this thread then runs."""
     is_done = is_cleaning_up = False
 
     def start(turns: int) -> None:
@@ -68,7 +74,7 @@ def run_on(loop: Loop, call: Call, functions: TracerThread | None) -> None:
             call.start(loop).add_done_callback(end)
 
     def end(task: Any) -> None:
-        # They would pause with their locks and transactions, and go on within the next task.
+        # What a failed `gather` has left would pause with its locks and transactions, and go on within the next task.
         if left := [each for each in asyncio.all_tasks(loop) if is_abandoned(each) and each.cancel()]:
             loop.create_task(asyncio.wait(left, timeout=CLOSE_TIMEOUT)).add_done_callback(stop)
         else:

@@ -29,7 +29,7 @@ QUERY_GRACE = 0.5
 
 
 class TracerThread:
-    """`wake` makes the tracer call `run_next`."""
+    """The queue of functions for the tracer's thread. `wake` makes that thread call `run_next`."""
 
     def __init__(self, call: Call, wake: Callable[[], None]) -> None:
         self.name, self.session, self.wake = call.name, call.session, wake
@@ -87,7 +87,7 @@ class TracerThread:
         return (interrupted := self.interrupted) is not None and interrupted[0] is self.running
 
     def raise_if_interrupted(self) -> None:
-        """Only once, so that the function can clean up."""
+        """Raises the interruption in the running function, only once, so that the function can clean up."""
         if (interrupted := self.interrupted) is not None and interrupted[0] is self.running:
             self.interrupted = None
             raise interrupted[1]

@@ -1,4 +1,4 @@
-"""Fails a task whose coroutine the app has got and has not run. Celery would report a success."""
+"""Fails a task whose own code gets its coroutine and never runs it. Celery would report a success."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decides whether a result may be deferred (`deferred.py`). Nobody must be able to notice it, except by the speed."""
+"""Decides whether a child may go on before Redis confirms a result (`deferred.py`). Only the speed may show it."""
 
 from __future__ import annotations
 
@@ -63,6 +63,6 @@ class Rules:
 
 
 def is_first_write(request: Any) -> bool:
-    """A task that has stored a state would wait for the store again at the start of the next one."""
+    """Whether the result is the first state that is stored under the task's id, as far as this process can tell."""
     may_have_state = request.id == redis_states.last_written or repeats.is_redelivered(request.__dict__)
     return type(request.id) is str and not (request.is_eager or may_have_state)

@@ -1,4 +1,4 @@
-"""The tracer's lines of the level INFO, written without a record while logging is as Celery sets it up."""
+"""A fast path that writes the tracer's INFO lines without a `LogRecord`, while logging is as Celery sets it up."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Line:
         self.format = self.formatter._style._fmt
         if others := set(re.findall(r"%\((\w+)\)", self.format)) - FIELDS:
             raise Unavailable(f"worker_log_format has the field {min(others)}")
-        #: A second and a process, with the text of that second and the fields of a record of that process.
+        #: The key (second, process id), that second as text, and the fields that all lines of that process share.
         self.cached: tuple[Any, str, dict[str, Any]] = None, "", {}
 
     def is_the_only_effect(self) -> bool:

@@ -1,4 +1,7 @@
-"""What Celery looks up for every task: its request and own headers, the time, the backend, cached values."""
+"""A fast path: replaces four small methods that Celery calls for every task by cheaper ones with the same result.
+
+`install` first refuses an app that has patched one of them. `stacks.py` does the same for the current task and request.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from ..compat.patch import Unavailable, replace_directly, require_stock
 from . import stacks
 from .path import FastPath
 
-#: Celery's headers that are no attribute of a request.
+#: Celery's headers that are no attribute of a request. Any further header is the app's own.
 HEADERS = frozenset(("lang", "task", "argsrepr", "kwargsrepr", "compression"))
 
 
@@ -30,6 +33,7 @@ def install(app: Any, path: FastPath) -> None:
     usual_names = HEADERS.union(attributes)
 
     def _get_custom_headers(self: Any, *args: Any, **kwargs: Any) -> Any:
+        """Celery removes each name that it knows from the headers. Most requests have no others."""
         if path.state != "on":
             return original_headers(self, *args, **kwargs)
         headers = dict(*args, **kwargs)
@@ -39,6 +43,7 @@ def install(app: Any, path: FastPath) -> None:
         return {name: value for name, value in headers.items() if name in own} if own else None
 
     def now(self: Any) -> Any:
+        """Celery takes the time in UTC, and converts it to the app's zone."""
         return datetime.now(self.timezone) if path.runs() else original_now(self)
 
     def __get__(self: Any, instance: Any, owner: Any = None) -> Any:
@@ -50,7 +55,7 @@ def install(app: Any, path: FastPath) -> None:
         return original_get(self, instance, owner)
 
     def backend(self: Any) -> Any:
-        """Celery asks its property `_backend` twice."""
+        """Returns this thread's backend if it exists. Celery evaluates its property `_backend` twice for that."""
         is_per_thread = type(self)._backend is celerys_backend and self._backend_cache is None
         found = getattr(self._local, "backend", None) if is_per_thread else None
         return original_backend(self) if found is None else found

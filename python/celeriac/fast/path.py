@@ -1,4 +1,4 @@
-"""What all fast paths share: they run only where the code that they replace is Celery's own."""
+"""A *fast path* replaces code of Celery by cheaper code. It switches itself off if the app patches what it skips."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ class FastPath:
     def __init__(self, on_change: Callable[[], None]) -> None:
         self.state = "on"
         self.on_change = on_change
+        #: What it bypasses, in parallel lists: `getattr(owner, name)` has to stay `member`.
         self.owners: list[Any] = []
         self.names: list[str] = []
         self.members: list[Any] = []

@@ -1,4 +1,4 @@
-"""Counts a part of a chord in the round trip that stores it. Celery 5.7 has a script of its own for that."""
+"""Counts a chord's *part*, a task of its header, in the round trip that stores it. Celery 5.7 does so itself."""
 
 from __future__ import annotations
 
@@ -48,6 +48,7 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, value: bytes, result
 
 
 def finish_unanswered_part(backend: Any, request: Any, result: Any) -> None:
+    """The reply is lost, so the script may have run. Celery stores the result, and counts it unless Redis has it."""
     backend.store_result(request.id, result, SUCCESS, request=request)
     part = part_of(backend, request, result)
     with suppress(redis.RedisError):  # the guards keep the count for later

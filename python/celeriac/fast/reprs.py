@@ -1,4 +1,4 @@
-"""The `saferepr` of short plain values: of results, and of the arguments of the tasks that a task sends."""
+"""A fast path for `saferepr` of short plain values: results, and the arguments of the tasks that a task sends."""
 
 from __future__ import annotations
 

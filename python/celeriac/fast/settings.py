@@ -1,4 +1,4 @@
-"""Reads a setting without exceptions. Celery raises one for each spelling that each source lacks.
+"""A fast path that reads a setting without exceptions. Celery raises one for each spelling that each source lacks.
 
 Only the spellings are cached, because the app may change a value at any time.
 """
@@ -29,7 +29,7 @@ def install() -> None:
 
     @lru_cache(maxsize=1024)
     def search(key: str, prefix: str | None, sources: int) -> tuple[list[tuple[int, str]], tuple[Any, ...]]:
-        """Where Celery looks, and its error if it finds nothing. It is asked, because both depend on its version."""
+        """The sources and names that Celery tries, and its final error. Celery's own code runs on empty sources."""
         asked: list[tuple[int, str]] = []
         first, *others = (EmptySource(index, asked) for index in range(sources))
         try:

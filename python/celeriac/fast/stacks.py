@@ -1,4 +1,4 @@
-"""The stacks of the current task and request. Celery reaches each by a failed lookup, and often by an exception."""
+"""A fast path for the stacks of the current task and request. It reads their storage without Celery's exceptions."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def install() -> None:
         return original_len(self)  # type: ignore[no-any-return]
 
     def push(self: Any, obj: Any) -> Any:
-        """It handles the only entry of a stack, and so does `pop`."""
+        """Only a thread's first entry takes the short way, and only its last one in `pop`."""
         if type(local := self._local) is Local and Local.__getattr__ is read and Local.__setattr__ is write:
             storage, thread = local.__storage__, local.__ident_func__()
             if thread not in storage:

@@ -53,7 +53,7 @@ class Tracers:
                 self.unshared.append((name, task))
 
     def adopt(self) -> None:
-        """In a child: Celery's loop over the tasks gets only those without a tracer."""
+        """In a child: replaces `items` for one call, so that Celery's initializer skips the shared tracers."""
 
         def items() -> Any:
             del self.tasks.items
@@ -72,7 +72,7 @@ class Tracers:
         return FunctionType(tracer.__code__, tracer.__globals__, None, tracer.__defaults__, closure)
 
 
-#: What the children call, in their order. The last entry is for all further ones.
+#: What each next child calls before Celery's initializer. The last entry stays, for all further children.
 _preparations: list[Callable[[], None]] = [lambda: None]
 _shared: Tracers | None = None
 
@@ -127,6 +127,7 @@ def may_run_at_fork(app: Any) -> bool:
 
 
 def may_run_in_initializer(app: Any) -> bool:
+    """Whether code of the app runs in Celery's initializer, before that builds the tracers."""
     sent = (signals.setup_logging, signals.after_setup_logger, signals.after_setup_task_logger)
     if "%i" in os.environ.get("CELERY_LOG_FILE", "").lower() and any(signal.receivers for signal in sent):
         return True

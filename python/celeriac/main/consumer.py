@@ -1,4 +1,4 @@
-"""The consumer, which consumer steps, signal receivers and remote control commands get."""
+"""Stands for Celery's consumer in bootsteps, signals and control commands. Its methods call the messenger (Rust)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Does what the messenger asks for, one request after the other. The methods `on_*` are the kinds of requests."""
+"""Handles the requests of the messenger (the Rust process) in the main process, one at a time. `on_x` handles `x`."""
 
 from __future__ import annotations
 
@@ -238,6 +238,6 @@ class Requests:
             self.is_relaying = False
 
     def is_news(self, record: logging.LogRecord) -> bool:
-        """Celery's commands and its default strategy log lines that the messenger has logged already."""
+        """A log filter. The messenger has already logged the lines of Celery's commands and default strategy."""
         is_repeated = self.is_running_builtin or record.funcName == "task_message_handler"
         return self.is_relaying or record.levelno > logging.INFO or not is_repeated

@@ -1,4 +1,4 @@
-"""Stores tasks as revoked (`celery/worker/control.py`, `_revoke`). The messenger has flagged them already."""
+"""Stores the state REVOKED of tasks that the messenger has revoked (`celery/worker/control.py`, `_revoke`)."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ NOT_BEGUN = (states.PENDING, states.RECEIVED, states.RETRY, states.REJECTED)
 class Revokes:
     def __init__(self, app: Any) -> None:
         self.app = app
-        #: It waits for a store that is away, because each attempt can block for minutes.
+        #: The thread that waits for a store that is away. Each attempt can block for minutes.
         self.probe: Thread | None = None
         self.refusals = 0
 
     def store(self, ids: list[str], is_late: bool) -> list[str]:
-        """Returns those that are left. A late revoke replaces no outcome."""
+        """Works for one `TURN`, and returns the ids that are left. With `is_late`, a stored outcome stays."""
         if celery.VERSION < (5, 6):  # it stores a revoke when the task would run
             return []
         if self.probe and self.probe.is_alive():
@@ -51,10 +51,10 @@ class Revokes:
                 break
         return list(left)
 
-    def store_one(self, backend: Any, task_id: str, spares: bool) -> bool:
+    def store_one(self, backend: Any, task_id: str, keeps_begun: bool) -> bool:
         """Returns false if it has to be tried again."""
         try:
-            if not (spares and reachability.can_be_asked(backend)) or backend.get_state(task_id) in NOT_BEGUN:
+            if not (keeps_begun and reachability.can_be_asked(backend)) or backend.get_state(task_id) in NOT_BEGUN:
                 backend.mark_as_revoked(task_id, reason="revoked", store_result=True)
             self.refusals = 0
         except Exception as error:

@@ -50,7 +50,7 @@ def expire(*_: Any) -> NoReturn:
 
 
 def comparable(value: Any) -> Any:
-    """An argument as JSON can carry it. Any other object gets its type and a hash, so no two become the same."""
+    """An argument as JSON, for a limit's key. Any other object becomes its type and a hash, so no two are equal."""
     plains: list[Any] = []
     if isinstance(value, (list, tuple)):
         plains.append([comparable(item) for item in value])
@@ -68,6 +68,8 @@ def comparable(value: Any) -> Any:
 
 
 class Serializer:
+    """Serves a socket in a forked process. Each request names one of the methods after `__call__`."""
+
     def __init__(self, worker: Any, fd: int, parent: int) -> None:
         self.conf = worker.app.conf
         self.pool = worker.runner.name

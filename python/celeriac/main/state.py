@@ -147,7 +147,7 @@ class Clock(LamportClock):
 
 
 def fetching(base: Any, fetch: Callable[[], Any]) -> Any:
-    """A subclass of a container whose methods read a freshly fetched one."""
+    """A subclass of a container. While the worker runs, each read sees a fresh result of `fetch`."""
 
     def reader(name: str) -> Callable[..., Any]:
         def read(self: Any, *args: Any) -> Any:

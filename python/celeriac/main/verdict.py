@@ -1,4 +1,4 @@
-"""Decides by the result store how a task has ended whose own process cannot say it.
+"""Asks the result store how a task has ended when its own process cannot say, and fails the task of a dead worker.
 
 Its whole worker has died (`crates/worker/src/recovery.rs`), or its child has sent a result and gone on
 (`fast/deferred.py`), or its worker has not given up its unique key yet.
@@ -25,7 +25,7 @@ FAILED = ("ack",)
 
 
 def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reason: str) -> list[Any]:
-    """Returns the events to send. After an exception, the messenger tries again."""
+    """Fails a task unless it has ended, and returns the messenger's actions. After an exception, that tries again."""
     actions, task = lost.Actions(), worker.app.tasks.get(name)
     backend = (task or worker.app).backend
     try:
@@ -35,12 +35,12 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
         if isinstance(error, OperationalError):  # the broker
             raise
         if reachability.can_be_asked(backend):
-            stores = not versions.ignores_result(task, call[0])
-            if not probes.can_read(backend) or (
-                stores and stored(backend, task_id)["status"] not in states.READY_STATES
-            ):
+            if not probes.can_read(backend):
                 raise
-        # It comes from an errback, and would again.
+            needs_result = not versions.ignores_result(task, call[0])
+            if needs_result and stored(backend, task_id)["status"] not in states.READY_STATES:
+                raise
+        # The store works, so the error comes from an errback, and another attempt would meet it again.
         get_logger("celery.worker").exception("Cannot follow up the failure of %s[%s]", name, task_id)
     return [*(action for action in actions.wanted if action[0] == "event"), FAILED]
 

@@ -1,4 +1,4 @@
-"""Makes the writes that have waited. `crates/python/src/host/writer.rs` is its other end.
+"""Repeats the results and messages that a server refused at a task's end, for `crates/python/src/host/writer.rs`.
 
 It lives only while writes wait. A silent server would block the main thread, so it is a process or a thread of its own.
 A fork copies the locks that other threads hold, so it is a thread only where the tasks run in threads too.
@@ -72,6 +72,7 @@ class Writer:
             return "failed", answers.cut(repr(failure)), answers.cut(format_exc())
 
     def attempt(self, write: Write) -> Ending:
+        """Makes the write under the guards. What fails for now is in the `writes` of the returned `Ending`."""
         end = Ending(self.app, "", None)
         end.is_writing = end.is_repeated = True
         token = ending.CURRENT.set(end)
@@ -120,7 +121,7 @@ class Writer:
             end.add(write, error)
 
     def is_unexplained(self, write: Write, error: Exception) -> bool:
-        """MySQL and RabbitMQ drop the connection of a write that exceeds one of their limits."""
+        """Whether a working server drops this write's connection, as MySQL and RabbitMQ do at their limits."""
         if reachability.is_refused_for_now(error) or reachability.is_from_replica(error):
             return False
         if write.kind == writes.MESSAGE:

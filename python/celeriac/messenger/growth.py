@@ -1,6 +1,6 @@
-"""Measures by how much each task leaves its process larger than ever. The messenger adds that to the task's event.
+"""Finds memory leaks: measures by how much each task raises its process's peak. The messenger adds that to its event.
 
-Any other change would count garbage for the task that makes it, and its collection for another one.
+The plain change in size would count garbage for the task that makes it, and its collection for another one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The link: the socket on which the messenger sends requests (`crates/python/src/host/link.rs`)."""
+"""The *link* is the socket for the messenger's requests to the main process (`crates/python/src/host/link.rs`)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .program import find_program, start_messenger
 
 
 class Link(wire.Stream):
-    """Besides its socket, it holds the socket for calls, and a pipe whose end kills this process."""
+    """Also holds the socket for calls, and the `lifeline`: a pipe whose closing by the messenger kills this process."""
 
     def __init__(self, fd: int) -> None:
         super().__init__(fd)

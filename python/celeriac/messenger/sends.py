@@ -1,4 +1,4 @@
-"""Which messages of tasks may not have reached the broker. `crates/worker/src/acks/rerun.rs` says why that matters.
+"""Records whether all that tasks have sent is confirmed. `crates/worker/src/acks/rerun.rs` says why that matters.
 
 A task may send from any thread, so a message counts for all tasks that run in its process.
 """

@@ -1,4 +1,7 @@
-"""A write as data, which the messenger holds until another process of the app has made it (`guards/ending.py`)."""
+"""Pickles a *write*, a message or a call of the result backend that has failed for now (`guards/ending.py`).
+
+The messenger (the Rust process) holds it until `main/writer.py` has repeated it.
+"""
 
 from __future__ import annotations
 

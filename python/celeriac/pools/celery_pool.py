@@ -222,7 +222,7 @@ class CeleryPool(Runner):
 
 
 class Delivery:
-    """The messenger's side of one message. Any thread may use it."""
+    """Settles one message through the messenger, which knows it by its `token`. Any thread may use it."""
 
     def __init__(self, token: int) -> None:
         self.token = token

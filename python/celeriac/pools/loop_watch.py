@@ -48,7 +48,7 @@ class LoopWatch:
         self.has_answered = True
 
     def look(self) -> tuple[str, ...]:
-        """The next message."""
+        """The next message: `("loop",)` if the loop moves, or else that with a description and a stack."""
         if self.has_answered:
             self.has_answered, self.step = False, None
             with suppress(RuntimeError):  # the loop is closed, as the next look says

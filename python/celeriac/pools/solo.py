@@ -84,7 +84,7 @@ class Solo(InMainProcess):
         return bool(page[limits.RUNNING] and page[limits.RUNNING] == page[limits.SIGNALLED])
 
     def interrupt(self) -> None:
-        """The page names the job, and the signal that a process of its own would get."""
+        """Handles SIGURG. The shared page (`jobs.py`) names the job, and the signal that a child would get for it."""
         page = self.jobs.page
         if self.is_signalled():
             page[limits.SIGNALLED] = 0

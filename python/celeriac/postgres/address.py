@@ -1,4 +1,4 @@
-"""Reads libpq's URL and the settings of a kombu connection. This needs no driver, so any process can show a URL."""
+"""Parses and checks a PostgreSQL broker's URL and options. It needs no driver, so any process can show a URL."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What all kombu connections of a process share for one broker. A child process begins with nothing."""
+"""What all kombu connections of a process share for one PostgreSQL broker. A forked process creates its own."""
 
 from __future__ import annotations
 
@@ -81,12 +81,12 @@ class Broker:
         return int(copies)
 
     def catch_up(self) -> None:
-        """kombu counts what callers in transactions have left for later as declared."""
+        """Makes the declarations that callers in transactions have left for later. kombu counts them as made."""
         if self.chores.waiting:
             self.chores.run()
 
     def check_priorities(self, queue: str, deadline: float = math.inf) -> None:
-        """The declaration of a worker counts, so only the server knows."""
+        """Warns once if priorities have no effect on a queue. A worker declares that, so only the server knows."""
         needs_maximum = self.server.address.priority_order == HIGHEST_FIRST
         if needs_maximum and queue not in self.prioritized and len(self.prioritized) < REMEMBERED:
             self.prioritized.add(queue)
@@ -96,7 +96,7 @@ class Broker:
                     logger.warning(NO_PRIORITIES, queue)
 
     def end(self, deliveries: list[Delivery], end: End) -> None:
-        """The next poll settles rows. A transient message that returns is sent again, while its queue exists."""
+        """Settles deliveries: stored ones at the next poll. A transient one is deleted, so a requeue sends it again."""
         for delivery in deliveries:
             if delivery.id is not None:
                 self.owner.end(delivery, end)

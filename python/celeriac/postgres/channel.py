@@ -1,4 +1,4 @@
-"""kombu's channel, with the methods of AMQP's. The server routes, so `kombu.transport.virtual` has nothing to add."""
+"""kombu's channel for PostgreSQL, with the methods of AMQP's. The server routes, so this is no virtual transport."""
 
 from __future__ import annotations
 

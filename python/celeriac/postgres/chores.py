@@ -1,4 +1,4 @@
-"""What a caller in an open transaction leaves for later. Such callers may hold all connections of a pooler."""
+"""*Chores* are calls that a sender in a transaction leaves for later. Such senders may hold a pooler's connections."""
 
 from __future__ import annotations
 

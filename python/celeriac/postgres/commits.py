@@ -1,7 +1,7 @@
-"""Wakes the workers when a caller's transaction has committed its tasks. Not every caller has a hook for that.
+"""A thread that watches the transactions in which callers have sent tasks, and wakes the workers after each commit.
 
-A notification within the transaction would keep commits from sharing a flush. Workers poll too, so a failure only logs.
-The same thread does the callers' chores, and sends their events.
+Not every caller has a hook for that, and a notification within the transaction would keep commits from sharing a flush.
+Workers poll too, so a failure only logs. The same thread runs the `Chores`, and sends the callers' events.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Commits:
         self.events: deque[Outgoing] = deque(maxlen=MOST)
         #: The queues of each open transaction, and when it is given up. The latest is last.
         self.open: dict[str, tuple[set[str], float]] = {}
-        #: The thread has it. Nobody waits for it, so a signal's handler may send.
+        #: Locked while the thread runs. Nobody waits for it, so a signal's handler may send.
         self.is_running = threading.Lock()
 
     @cached_property

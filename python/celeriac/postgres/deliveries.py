@@ -1,4 +1,4 @@
-"""What lies between the polls of a process and the callbacks of its kombu connections.
+"""The buffers between the thread that polls PostgreSQL and the callbacks of a process's kombu consumers.
 
 Connections read it without the server's lock, so that a slow call delays no delivery. Each change is one operation.
 """
@@ -57,7 +57,7 @@ class Window:
 
 
 class Inbox:
-    """A kombu connection has one."""
+    """The arrivals of one kombu connection. Its `bell` is a socket that wakes the connection's wait."""
 
     def __init__(self) -> None:
         #: The subscription of each delivery that has arrived.
@@ -113,6 +113,7 @@ class Subscription:
         return not self.no_ack and self.window.prefetch_count > 0
 
     def room(self, now: float) -> int:
+        """How many messages the next poll may claim for it."""
         if now > self.inbox.wanted_until:
             return 0
         if self.shares_window:

@@ -1,4 +1,4 @@
-"""libpq's parameters for each server of an address. libpq would block on names, and take a standby's first address."""
+"""libpq's parameters for each IP address of a broker. libpq would block on DNS, and leave a name at a standby."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def servers_of(parameters: dict[str, str]) -> list[dict[str, str]]:
 
 
 def authorities(parameters: dict[str, str]) -> dict[str, str]:
-    """The worker's own connections trust the system's. The libpq of a wheel has none, or looks for them elsewhere."""
+    """Has `verify-full` trust the system's certificates, as the Rust side does. A wheel's libpq does not find them."""
     named, own = given(parameters, "sslrootcert", "PGSSLROOTCERT"), os.path.expanduser("~/.postgresql/root.crt")
     mode = given(parameters, "sslmode", "PGSSLMODE") or ("verify-full" if named == "system" else "")
     trusts_system = named == "system" or not (named or os.path.exists(own))

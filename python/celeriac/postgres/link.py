@@ -75,7 +75,10 @@ class Link:
             raise
 
     def await_server(self, deadline: float, writes: bool) -> None:
-        """A silent server may still store what is sent again (`crates/postgres/src/link/silence.rs`)."""
+        """Waits until the deadline, or until the server has forgotten the call (`crates/postgres/src/link/silence.rs`).
+
+        It gives up no sooner, because a silent server may still store a message that the caller would send again.
+        """
         pause, began = FIRST_PAUSE, monotonic()
         while not self.wait(min(pause, deadline - monotonic()), writes):
             if monotonic() >= deadline:
@@ -95,6 +98,7 @@ class Link:
         return is_ready
 
     def judge(self, failure: Failure) -> Exception:
+        """The exception for an SQLSTATE: `Refused` for rights, `ChannelError` for bad data, or else `Lost`."""
         code = failure.code
         if not code or code.startswith(ENDS):
             self.close()

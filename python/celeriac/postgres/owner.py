@@ -1,7 +1,10 @@
-"""The subscriptions and the claimed rows of a process, which has one lease for them all.
+"""The subscriptions of a process and the messages that it has claimed in PostgreSQL. An *owner* is its lease on them.
 
-After a failed poll, or when the lease has lapsed, an heir takes the owner's place. It keeps the rows that the process
-knows, and the others return to their queues. All methods need the server's lock, except `end`, `due` and `wake`.
+One call of `poll` renews the lease, settles messages and claims new ones. After a failed poll, or when the lease has
+lapsed, the server may disagree with this process. A new owner, the *heir*, then subscribes anew and ends its
+*predecessors*. It keeps the rows that the process knows, and the others return to their queues.
+
+All methods need the server's lock, except `end`, `due` and `wake`.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ class Owner:
         self.takes_turns = server.address.queue_order not in ("priority", "sorted")
         self.id: int | None = None
         self.predecessors: list[int] = []
-        #: Whether the server may not agree with what follows.
+        #: Whether the server's state is in doubt. It is also set during each call, so that an exception leaves it set.
         self.needs_heir = True
         #: A queue was deleted, or a subscription has ended in the middle of a poll. An heir mends both.
         self.has_changed = False
@@ -47,6 +50,7 @@ class Owner:
         self.held: dict[int, Delivery] = {}
         #: The deliveries whose ends the server has yet to confirm.
         self.ended: deque[Delivery] = deque()
+        #: Whether this owner has asked to `LISTEN`, whether the server allows that, and whether the poller does it.
         self.wants_notifications = self.may_listen = self.listens = False
         self.polled_at = self.rests_until = -math.inf
 
@@ -55,7 +59,7 @@ class Owner:
         return not (self.subscriptions or self.held)
 
     def is_outdated(self) -> bool:
-        """Only a new owner can take one of the places for listeners, or give it back."""
+        """Whether an heir is due. Only a new owner can take one of the places for listeners, or give it back."""
         wishes = [one.wants_notifications for one in self.subscriptions]
         return self.needs_heir or (bool(wishes) and any(wishes) != self.wants_notifications)
 
@@ -112,7 +116,7 @@ class Owner:
         answers = self.exchange(requests)
         room = 0
         for taker, (_, allowed), (deliveries, wait) in zip(takers, requests, answers):
-            room = (room if allowed is None else allowed) - len(deliveries)
+            room = (room if allowed is None else allowed) - len(deliveries)  # what is left for the next queue
             if room <= 0:
                 found = Found.ENOUGH
             elif deliveries:
@@ -148,7 +152,7 @@ class Owner:
         self.ended.clear()
 
     def wanted(self, now: float, only: Window | None) -> tuple[list[Subscription], list[Request]]:
-        """Those that share a prefetch count follow each other, in the order of `queue_order_strategy`."""
+        """What to poll. Subscriptions with one prefetch count are adjacent, ordered by `queue_order_strategy`."""
         takers = [one for one in self.subscriptions if only in (None, one.window) and one.pace.goes_along(now)]
         is_sorted = self.server.address.queue_order == "sorted"
         takers.sort(key=lambda one: (id(one.window), one.shares_window, one.queue if is_sorted else ""))
@@ -202,7 +206,7 @@ class Owner:
         self.held.update((delivery.id, delivery) for delivery in deliveries if delivery.id is not None)
 
     def succeed(self) -> None:
-        """The heir subscribes before its predecessor ends, or a queue that ends with its consumers would be gone."""
+        """Registers an heir. It subscribes before its predecessor ends, or a queue with `auto_delete` would go."""
         is_direct = self.server.open()
         self.retire()
         self.id = secrets.randbits(63)

@@ -1,4 +1,4 @@
-"""The thread that polls, listens and renews the lease of a process, also while a task blocks Celery's loop."""
+"""The thread that polls PostgreSQL, listens and renews the lease (`owner.py`), also while a task blocks Celery."""
 
 from __future__ import annotations
 
@@ -40,6 +40,7 @@ class Poller:
         self.bell: Bell | None = None
         self.thread: threading.Thread | None = None
         self.listener: Link | None = None
+        #: Whether a call of the owner is under way. A signal's handler may interrupt it on the same thread.
         self.is_inside = False
         self.failures = 0
         #: The time at which the thread wakes by itself.
@@ -48,7 +49,7 @@ class Poller:
 
     @contextmanager
     def turn(self) -> Iterator[None]:
-        """Lends the owner to a caller, after which the thread looks at it."""
+        """Gives a caller the owner under the server's lock. Afterwards it starts or wakes the thread if needed."""
         with self.server.turn():
             if self.is_inside:
                 raise Lost("A signal's handler cannot consume while it interrupts a poll")
@@ -118,7 +119,7 @@ class Poller:
             self.is_inside = False
 
     def forget_outage(self) -> None:
-        """A client need not learn of one that is over. A green worker restarts its mailbox only if it does."""
+        """Drops the unread error of a past outage for clients. A green worker needs it, to restart its mailbox."""
         workers = {one.inbox for one in self.owner.subscriptions if not one.no_ack}
         for inbox in {one.inbox for one in self.owner.subscriptions} - workers:
             if isinstance(inbox.error, Lost):
@@ -169,7 +170,7 @@ class Poller:
 
 
 def twice(poll: Callable[[], Any]) -> Any:
-    """The second poll is an heir's, so a cut connection or a lapsed lease disturbs nobody."""
+    """Repeats a failed poll, which takes a new lease. So a cut connection or a lapsed lease disturbs nobody."""
     try:
         return poll()
     except Lost as error:

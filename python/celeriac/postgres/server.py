@@ -36,7 +36,7 @@ class Server:
 
     @contextmanager
     def turn(self, deadline: float = math.inf) -> Iterator[None]:
-        """Holds the lock. Those who have waited behind a failed attempt to connect fail with it."""
+        """Takes the lock by the deadline or `LIMIT`. Whoever has waited behind a failed connect fails with it."""
         asked, end = monotonic(), min(deadline, LIMIT.get())
         if asked >= LIMIT.get():
             raise Overdue
@@ -44,7 +44,7 @@ class Server:
             raise Overdue if end < deadline else Lost(f"The broker {self.address} has not answered in time")
         with self.lock:
             if end < math.inf:
-                self.lock.release()
+                self.lock.release()  # the lock is reentrant, and the timed wait has taken it once more
             if self.failure[0] > asked:
                 raise Lost(self.failure[1])
             yield

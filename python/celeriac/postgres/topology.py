@@ -1,4 +1,4 @@
-"""Declares exchanges, queues and bindings, and remembers them for a consumer whose queue is deleted."""
+"""Declares exchanges, queues and bindings in PostgreSQL. It remembers them, to restore a consumer's deleted queue."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class Queue:
 
 
 class Topology:
-    """A declaration for `later` becomes a chore. Until that is done, messages carry what they need of it."""
+    """With `later`, a declaration waits in `Chores`. Until it is made, messages carry what they need of it."""
 
     def __init__(self, server: Server, chores: Chores) -> None:
         self.server, self.chores = server, chores
@@ -108,7 +108,7 @@ class Topology:
             known.bindings.add((exchange, routing_key))
 
     def facts_of(self, exchange: str, has_snapshot: bool) -> dict[str, Any]:
-        """What a transaction may not see of this process's declarations: those that wait, and under a snapshot all."""
+        """The exchange's declarations that a transaction may not see: those that wait, and under a snapshot all."""
 
         def may_lack(*key: str) -> bool:
             return has_snapshot or key in self.chores.waiting

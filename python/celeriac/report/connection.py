@@ -1,4 +1,4 @@
-"""The connection to the broker, as kombu resolves it. The messenger never sees a URL as the app has spelled it."""
+"""Describes the broker's connection to the messenger (Rust), as kombu resolves it from the URL and the settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The limits of a task for the whole cluster. `crates/limits` checks them, and makes the keys."""
+"""Reports a task's limits for the whole cluster, and warns of options without effect. `crates/limits` checks them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds out what Python would write for the messenger's log lines, which the messenger compares with its own."""
+"""Logs sample records into a buffer. If the messenger (Rust) formats them alike, it writes its lines without Python."""
 
 from __future__ import annotations
 

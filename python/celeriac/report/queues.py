@@ -1,4 +1,4 @@
-"""The app's queues."""
+"""Reports the app's queues to the messenger (Rust). `notes` gets a warning for each option that it ignores."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The app's settings."""
+"""Reports the app's settings to the messenger (Rust). A *reader* brings one value into a form that Rust reads."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ READERS: dict[str, Reader] = {
 
 
 def fetch_policy(app: Any, link: Any) -> None:
-    """Call it just before the report, so that both have the same settings."""
+    """Has the messenger resolve the `policy`. Call it just before the report, so that both have the same settings."""
     link.send(("settings", plain(normalised({name: own_setting(app, name) for name in REPORTED}, READERS, []))))
     (_, rules), _ = link.receive()
     policy.adopt(app, rules)

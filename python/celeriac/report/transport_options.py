@@ -1,4 +1,4 @@
-"""`broker_transport_options`, for each kind of broker."""
+"""Reports `broker_transport_options` to the messenger (Rust), as kombu reads them for each kind of broker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The worker: its options, the signals that have receivers, and what it cannot run."""
+"""Reports the worker to the messenger (Rust): its options, the signals that have receivers, and what it cannot run."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ def prefetch_is_open(worker: Any) -> bool:
     conf, name = worker.app.conf, "worker_prefetch_multiplier"
     if worker.has_prefetch_option or worker.prefetch_multiplier != conf[name]:
         return False
-    # Only Celery's own look-up knows older names and an app's prefix: is what it finds the default, or the same number?
+    # The app may have set the same number under any name. So the default is marked, and Celery's look-up finds one.
     defaults = conf.maps[-1]
     key = name if name in defaults else "CELERYD_PREFETCH_MULTIPLIER"
     usual = defaults[key]

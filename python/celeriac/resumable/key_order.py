@@ -1,4 +1,4 @@
-"""Notices a source that filters by its key and orders by something else.
+"""Notices a loop's source function that filters by its key but orders by something else, and so skips items.
 
 Keys in no order prove nothing, since a service may look an id up to continue after it. But a source that compares them
 returns some again, and has then skipped others.
@@ -22,7 +22,7 @@ MAX_KEYS = 10_000
 class KeyOrder:
     def __init__(self, name: str, key: Callable[[Any], Any], warn: Callable[[str], None]) -> None:
         self.name, self.key, self.warn = name, key, warn
-        #: The last keys of the current answer, and whether each has risen.
+        #: The last keys of the source's current answer, and the directions between them. Both mean no order.
         self.keys: deque[Any] = deque(maxlen=MAX_KEYS)
         self.rises: set[bool] = set()
         #: The keys of the answer before, if they were in no order.
@@ -34,6 +34,7 @@ class KeyOrder:
         self.rises.clear()
 
     def repeats(self, item: Any, key: Any) -> bool:
+        """Whether the key was in the previous answer, whose keys had no order."""
         if type(key) not in COMPARABLE:
             return False
         return any(map(self.add, self.keys_of_rows(item, key))) if type(item) is list else self.add(key)

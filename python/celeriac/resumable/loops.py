@@ -1,4 +1,4 @@
-"""Loops with a cursor."""
+"""`celeriac.each`: a loop that stores the key of its last finished item, the *cursor*, and continues after that."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells a message that continues a call from a new call with the same id.
+"""Tells a message that continues a resumable task from a new call with the same id.
 
 A call that is killed, revoked or purged cannot remove its checkpoints. So it is the next call that has to ignore them.
 """

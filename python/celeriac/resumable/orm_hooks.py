@@ -1,4 +1,4 @@
-"""Tells `uncommitted` of the writes, commits and rollbacks of Django, in every thread, and reads statements."""
+"""Reports Django's writes, commits and rollbacks to `uncommitted.py`, and tells by its SQL what a statement does."""
 
 from __future__ import annotations
 

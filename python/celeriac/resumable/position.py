@@ -1,4 +1,9 @@
-"""How far a loop has come: its cursor, its states, and the checkpoints inside its current item."""
+"""How far one loop of `each` has come: its cursor, its states, and the checkpoints inside its current item.
+
+The loop sets `key` before each item, and calls `advance` after it and `finish` at its end. Only at a checkpoint does
+`write` copy the cursor into the `scope` around the loop, whose tables `record.py` describes. An item is *begun* if it
+has steps or loops of its own, and is not finished. Its scope is stored in the table `inner`.
+"""
 
 from __future__ import annotations
 
@@ -71,6 +76,7 @@ class Position:
         return self.inner
 
     def data_of_item(self) -> Record:
+        """The stored scope of the current item, or a new one. It becomes the last entry of the loop's `inner`."""
         item = self.run.copy(self.name, self.source.identity(self.key))
         before = self.states.storable(self.run, self.finished[1])
         begun: list[Record] = self.data["inner"].get(self.name, [])

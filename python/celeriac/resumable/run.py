@@ -1,4 +1,8 @@
-"""One run of a resumable task, and the rules that hold whether or not its checkpoints are stored."""
+"""One *run* of a resumable task: from the call of its function to its end, or to its stop at a checkpoint.
+
+`Run` tracks the open steps and loops, refuses those that could not be resumed, and keeps their values in `record`
+(`record.py`). `StoredRun` adds what only a worker does: it stores that record, and stops.
+"""
 
 from __future__ import annotations
 

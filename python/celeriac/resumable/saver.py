@@ -1,4 +1,7 @@
-"""Loads, saves and removes the record of one run, in a store that may fail and that other runs write to."""
+"""Loads, saves and removes a resumable task's checkpoints, its *record*. The store may fail, and have other writers.
+
+A *final* record is that of a call that has ended. It expires like a result.
+"""
 
 from __future__ import annotations
 
@@ -120,7 +123,7 @@ class Saver:
         self.due = monotonic() + INTERVAL
 
     def is_of_later_message(self, found: Record | None) -> bool:
-        """A kill or a lost connection during a handover leaves both the message and its copy."""
+        """Whether a later message of the call wrote it. A kill or a lost connection in a handover leaves two."""
         if not (found and self.stored and is_random(self.message.id)):
             return False
         return bool(found["call"] == self.message.call and found["message"] > self.message.number)

@@ -30,6 +30,8 @@ PAGE = 2000
 
 
 class Source:
+    """The loop calls `fetch` while `has_more`. Each call gives the pairs of item and key that follow `last`."""
+
     #: What the cursor means, unless it is the task's own key.
     order: str | None = None
     has_more = True

@@ -1,4 +1,7 @@
-"""Tells `uncommitted` and `transactions` of the writes, commits and rollbacks of SQLAlchemy, in every thread."""
+"""Listens to SQLAlchemy's writes, commits and rollbacks, so that no checkpoint gets ahead of an open transaction.
+
+It reports to `uncommitted.py`, and to the run's `Transactions`. An *owner* is a session or a connection.
+"""
 
 from __future__ import annotations
 

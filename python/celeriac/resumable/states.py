@@ -1,4 +1,4 @@
-"""The small values that are stored with a cursor."""
+"""The `state` of a loop of `each`: a small value, such as a total, that is stored together with its cursor."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Named steps."""
+"""`celeriac.step`: calls a function once for all runs of a task, and stores its value under a name."""
 
 from __future__ import annotations
 
@@ -69,6 +69,7 @@ async def perform_async(run: Run, name: str, function: Any, args: Any, kwargs: A
 
 @contextmanager
 def within(run: Run, scope: Scope, name: str) -> Iterator[None]:
+    """Surrounds a step: notes that it has begun, and refuses one that changes the state of a loop around it."""
     states = run.loops[-1].states if run.loops and not run.steps else None
     before, begun = states and states.snapshot(), len(scope.names)
     run.steps[name], token = False, WITHIN_STEP.set(run)

@@ -1,4 +1,4 @@
-"""Keeps the checkpoints of a call as one result, so that a store cannot lose only some of them."""
+"""Keeps all checkpoints of a resumable task as one result, `ID.checkpoint`, so that a store cannot lose only some."""
 
 from __future__ import annotations
 

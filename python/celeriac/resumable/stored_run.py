@@ -1,4 +1,8 @@
-"""A run on a worker: when it saves its checkpoints, where it stops, and how it ends."""
+"""A run of a resumable task on a worker: when it saves its checkpoints, where it stops, and how it ends.
+
+At each checkpoint, it asks the worker whether to stop. At a *handover*, the task returns to its queue, and any worker
+continues it. That needs stored progress, no running step and no uncommitted writes.
+"""
 
 from __future__ import annotations
 
@@ -127,6 +131,8 @@ class StoredRun(Run):
                 self.has_progress = has_advanced and self.saver.store.is_shared
 
     def hold_back(self, is_final: bool) -> None:
+        """Stores nothing new, because the record counts writes as done that are not committed yet."""
+
         def make_checkpoint_due() -> None:
             self.due = 0.0
 

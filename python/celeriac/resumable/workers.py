@@ -1,4 +1,4 @@
-"""How a task learns that it should stop, how it returns to its queue, and how it warns the monitor."""
+"""What a resumable task needs of celeriac's or Celery's worker: when to stop, how to requeue, and how to warn."""
 
 from __future__ import annotations
 

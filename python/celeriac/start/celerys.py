@@ -1,4 +1,7 @@
-"""Runs Celery's own command, such as `inspect` or `shell` (`crates/cli/src/python/celery.rs`)."""
+"""Runs one of Celery's own commands, such as `inspect` or `shell` (`crates/cli/src/python/celery.rs`).
+
+If the app cannot be loaded or cannot use its broker, `Fallback` runs celeriac's own form of the command instead.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,7 @@ class Fallback:
 
 
 def prepare(own: str, program: str) -> Callable[[], None]:
-    """`own` is celeriac's program. `program` is the same, or empty if the command needs the app."""
+    """`own` is the path of celeriac. `program` is the same for the fallback, or empty if the command needs the app."""
     fallback = Fallback(program, tuple(sys.argv[1:]))
     # Last for now: it may have plugins, and must hide none of Celery's modules.
     current = [] if getattr(sys.flags, "safe_path", False) else [os.getcwd()]

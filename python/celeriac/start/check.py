@@ -1,4 +1,4 @@
-"""Starts the app's process of `check`. The package `celeriac.check` does the rest."""
+"""Starts the Python process of `celeriac check`, which loads the app. The package `celeriac.check` does the rest."""
 
 from __future__ import annotations
 

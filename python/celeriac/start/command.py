@@ -62,7 +62,7 @@ def words_of(option: Any, given: dict[str, Any]) -> list[str]:
 
 
 def adjust(values: dict[str, Any], conf: Any, given: dict[str, Any]) -> None:
-    """Does what Celery's command would do differently, or only from version 5.4 on."""
+    """Corrects the parsed options where Celery's command would act differently, or does so only from version 5.4 on."""
     for name in ("logfile", "pidfile", "uid", "gid", "umask"):
         values[name] = values[name] or conf.get(f"worker_{name}")
     for name in ("logfile", "pidfile", "statedb"):

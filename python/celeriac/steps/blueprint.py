@@ -1,4 +1,4 @@
-"""Celery's blueprint with the app's steps only. The messenger does the work of Celery's own steps."""
+"""Celery's blueprint, which orders and starts bootsteps, for the app's steps. The messenger replaces Celery's own."""
 
 from __future__ import annotations
 

@@ -52,6 +52,7 @@ class ConsumerSteps:
             raise
 
     def is_connection_error(self, error: Exception) -> bool:
+        """Whether the steps' connection has failed. A step's own `OSError` at its start does not count."""
         consumer = self.consumer
         retried = consumer.channel_errors if consumer.app.conf.broker_channel_error_retry else ()
         return error is not self.start_error and isinstance(error, consumer.connection_errors + retried)

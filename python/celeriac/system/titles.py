@@ -26,7 +26,7 @@ def setproctitle(title: str) -> None:
 
 
 def show(title: str, words: list[str]) -> None:
-    """An installed setproctitle comes first, and gets the title: it stops working once the command line has changed."""
+    """Gives an installed setproctitle the title, or else writes the words. It stops working after such a write."""
     try:
         import setproctitle as library
     except ImportError:

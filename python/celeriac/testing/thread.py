@@ -1,4 +1,4 @@
-"""Starts a worker in a thread, and stops it (`celery/contrib/testing/worker.py`)."""
+"""Runs celeriac's worker in a thread of a test, in place of that of `celery/contrib/testing/worker.py`."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def running(
 
 @contextmanager
 def tracing(worker: Any) -> Iterator[None]:
-    """Celery's tracer knows one app and one node name in a process."""
+    """Lets several workers share a process, although Celery's tracer knows only one app and one node name."""
     if not WORKERS:
         _shared.enter_context(patch.object(trace, "fast_trace_task", by_hostname(trace.fast_trace_task)))
         _shared.enter_context(patch.object(trace, "_localized", []))

@@ -67,7 +67,7 @@ def thread_bound() -> list[Any]:
 
 
 def prepare(task: Any, call: Call) -> None:
-    """In the tracer's thread."""
+    """Runs in the tracer's thread before the coroutine starts, and lends it that thread's connections."""
     if "asgiref.sync" not in sys.modules:
         return
     if connections.are_configured():
@@ -78,7 +78,7 @@ def prepare(task: Any, call: Call) -> None:
 
 
 def begin(app: Any, call: Call) -> None:
-    """In the coroutine."""
+    """Runs first in the coroutine. Where the task needs it, `sync_to_async` then uses the loop's `QueryThreads`."""
     if call.thread != threading.get_ident():
         # asgiref hides the values of another thread, such as the language that `task_prerun` has activated.
         getattr(sys.modules["asgiref.sync"], "_restore_context", id)(copy_context())
@@ -105,7 +105,7 @@ def forget_outer_threads() -> None:
 
 
 def finish(call: Call) -> None:
-    """In the tracer's thread. After a hard limit, the coroutine may still be running."""
+    """Takes the connections back in the tracer's thread. After a hard limit, the coroutine may still be running."""
     if call.tracer_thread is not None:
         call.tracer_thread.close()
         if call.session is not None:
@@ -138,7 +138,7 @@ def forget(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def call_blocking(task: Any, name: str, /, *args: Any, **kwargs: Any) -> Any:
-    """Django refuses queries where a loop is running. These methods block it with every other result store, too."""
+    """Calls a method of `STORING` as if no loop ran, since Django refuses queries there. It blocks with any store."""
     method = partial(bound(task, name), *args, **kwargs)
     loop, call = asyncio._get_running_loop(), CURRENT.get(None)
     if loop is None or call is None or (call.is_eager and name != "update_state"):  # these would run tasks

@@ -1,4 +1,4 @@
-"""Reads and replaces the connections of a thread. They are Django's wrappers, which outlast what they open."""
+"""Reads and replaces the Django connections of a thread. These are Django's wrappers, each open or closed."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def shared(connections: Iterable[Any]) -> Iterator[None]:
 
 
 def substitute(connection: Any) -> Any:
-    """A closed one with the attributes that the app or its backend has added, such as a tenant."""
+    """A new, closed connection with the attributes that the app or its backend has added, such as a tenant."""
     new = type(connection)(connection.settings_dict, connection.alias)
     vars(new).update(added_to(connection))
     close([new])  # a backend then forgets what it has set in the database's session

@@ -1,4 +1,9 @@
-"""The connections of one task. Its queries use its tracer's, as under `async_to_sync`, with whatever a hook has set."""
+"""The Django connections of one `async def` task. Its queries use those of its tracer, with whatever a hook has set.
+
+The tracer, Celery's synchronous code around the task, *lends* them. `run` installs them in the thread of each function
+of `sync_to_async`. `give_back` returns them, or *abandons* them to a query that outlasts the task. Between two queries,
+`slots.py` may close them for another task, unless they hold a transaction, a cursor or other state.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +33,9 @@ RUNNING = threading.local()
 
 
 class Session:
-    """The tracer lends its connections, and takes them back. In between, one thread at a time runs queries."""
+    """Only one thread at a time runs its queries."""
 
+    #: Whether a function has run, and whether a statement may have left something in a connection, such as a lock.
     has_begun = has_state = False
     #: The `Slots` of its loop, if other tasks use that too.
     slots: Any = None
@@ -47,7 +53,7 @@ class Session:
         self.raise_if_interrupted: Callable[[], None] = lambda: None
 
     def leave_to_others(self) -> None:
-        """The connections of a shared thread are no single task's."""
+        """On a thread that tasks share, it borrows only the connections that are in a transaction."""
         self.lent = {alias: self.lent[alias] for alias in self.in_transaction}
         self.connections = dict(self.lent)
 
@@ -75,7 +81,7 @@ class Session:
             self.slots.note(self, is_idle)
 
     def run_on_loop(self, function: Callable[[], Any], is_tracer: bool) -> Any:
-        """Blocks the loop. It cannot wait for the task's queries, which may need the loop."""
+        """Blocks the loop. The task's queries may need that, so it uses substitutes in place of waiting for them."""
         if is_tracer and not self.is_busy():
             return function()
         kept = {alias: self.lent[alias] for alias in self.in_transaction if is_tracer}
@@ -170,7 +176,7 @@ def follow_connections() -> None:
 
 @contextmanager
 def preparing() -> Iterator[None]:
-    """A new connection gets again what is set in here, such as the schema of django-tenants."""
+    """Marks statements that leave no state: a new connection repeats them, as django-tenants does for its schema."""
     outer, RUNNING.is_preparing = getattr(RUNNING, "is_preparing", False), True
     try:
         yield

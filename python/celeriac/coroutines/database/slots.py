@@ -1,4 +1,7 @@
-"""Bounds how many tasks of a loop have connections at once. A task waits in its own thread, just before it connects."""
+"""Bounds how many tasks of a loop have Django connections at once. Each of these *holders* has one *slot*.
+
+A task waits for a slot in its own thread, just before it connects. It may take that of an idle holder.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The threads in which `sync_to_async` runs for one loop. Everything here happens on that loop."""
+"""The executor of `sync_to_async` for one loop: it chooses the thread of each function. Only that loop calls it."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ class QueryThreads(Executor):
         self.users: dict[Session, ThreadPoolExecutor] = {}
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        """A task's function runs in its tracer's thread if it has that, or with Django in a thread for its session."""
         call, function = CURRENT.get(None), partial(function, *args, **kwargs)
         if call is None or call.task is None or call.task.done():
             return self.submit_without_task(function)

@@ -1,4 +1,4 @@
-"""A job in a greenlet. Time limits reach only its task's body, so that the tracer stores results and sends links."""
+"""A task in a greenlet. Time limits interrupt only its own function, the *body*, so the tracer stores and sends on."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ class GreenJob:
         self.task_name = task_name
         self.greenlet = greenlet
         self.phase = Phase.BEFORE_BODY
+        #: A time limit that has passed before the body, which raises it at its start.
         self.early_limit: BaseException | None = None
+        #: Whether it has got a `GreenletExit`, and whether a signal has raised one whose message has yet to come.
         self.is_unwinding = self.has_raised = False
         self.connections: list[OwnConnections] = []
 
@@ -47,6 +49,7 @@ class GreenJob:
             self.throw(error)
 
     def raise_if_current(self, error: BaseException) -> None:
+        """For the handler of a signal, which is the only way to stop a body that never yields."""
         if self.phase is Phase.BODY and self.greenlet is getcurrent() and not self.is_unwinding:
             self.is_unwinding = self.has_raised = True
             raise error

@@ -1,4 +1,7 @@
-"""One explicit call: it collects the tasks that Celery publishes for it, and has the statement that inserts them."""
+"""One send in a caller's transaction. `Call` collects the messages that Celery publishes, and inserts them at once.
+
+While `COLLECTOR` is set, `Broker.send` offers each message to `Call.take` in place of storing it.
+"""
 
 from __future__ import annotations
 
@@ -78,6 +81,7 @@ class Call:
         return self.depth <= 1 and not self.has_ended and running_task_id() == self.parent_id
 
     def take(self, broker: Broker, message: Outgoing) -> bool:
+        """Returns whether it keeps the message: a task for the insert, or its event `task-sent` for afterwards."""
         if not self.is_own():
             return False
         if "task_id" not in message.facts:
@@ -159,7 +163,7 @@ def send_task(app: Any, /, *args: Any, **options: Any) -> Any:
 
 
 def free_connection(app: Any) -> Any:
-    """Those who have all of the pool may wait for the caller's place in a pooler. kombu's own wait has no end."""
+    """Waits for a connection of the pool until `LIMIT`. kombu has no such limit, and the holders may wait for us."""
     while monotonic() < LIMIT.get():
         try:
             return app.pool.acquire(block=False)

@@ -1,4 +1,4 @@
-"""Keeps a task behind the `on_commit` callbacks that came before it, which may clear a cache that it reads.
+"""Delays a task until Django's earlier `on_commit` callbacks have run, which may clear a cache that it reads.
 
 Its row waits as for a countdown, and one more callback ends that. If the process dies first, the countdown does.
 The transaction may go on for long, so its last statement starts the countdown again.

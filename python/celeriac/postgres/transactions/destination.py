@@ -1,4 +1,4 @@
-"""Checks where the caller's connection leads, by a statement that cannot fail and so keeps its transaction usable."""
+"""Checks that the caller's transaction can write to the broker. The query cannot fail, so that stays usable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests often have no broker in their database. Their tasks are sent in the usual way, after the commit."""
+"""Imitates a send in a transaction for tests whose broker is not their database: it sends after the commit."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Followed(str):
 
 
 def is_of_django() -> bool:
-    """Django's test runner and pytest-django set that state. They move the models to another database."""
+    """Whether Django's tests are running. Its test runner and pytest-django set this state."""
     return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
 

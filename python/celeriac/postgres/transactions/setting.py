@@ -1,6 +1,6 @@
-"""Makes Django's `delay_on_commit` and `apply_async_on_commit` insert in the open transaction.
+"""Makes Django's `delay_on_commit` and `apply_async_on_commit` *join* the open transaction: insert their task in it.
 
-Without the setting they do so where they can. With it, an obstacle is an error.
+If `SETTING` is not set, they join where they can. If it is true, an obstacle is an error. If false, they never join.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def applies(app: Any) -> bool:
 
 
 def counts_from_send(task: Any, options: dict[str, Any]) -> bool:
-    """Celery counts these seconds from the commit, which a message that is built now cannot know."""
+    """Whether the call has a countdown or a relative expiry. Those count from the commit, whose time is unknown."""
     expires = options.get("expires", task.expires)
     return bool(options.get("countdown")) or isinstance(expires, Real)
 
@@ -92,7 +92,7 @@ def join_if_possible(task: Any, send: Any) -> bool:
 
 
 def has_own_send(task: Any) -> bool:
-    """Such a method may do what a rollback does not undo, or read what only the commit shows."""
+    """Whether the app replaces a method that sends. That may do what no rollback undoes, or read committed rows."""
     if any(hasattr(method, "assert_called") for method in (task.apply_async, task.app.send_task)):
         return True  # a rollback does not take back the call of a test's mock
     owners = (task, *task.__class__.__mro__)

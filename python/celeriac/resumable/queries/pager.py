@@ -1,7 +1,8 @@
-"""Keyset paging, apart from any ORM.
+"""Keyset paging for `each`, apart from any ORM: a page has the rows that follow the *cursor*, the last finished key.
 
-A row's *key* holds its values for the terms of the order: a tuple, or the value itself if there is one term. They are
-the driver's values, because an ORM's conversions may round them or change their format.
+A *term* is one expression of the order, and its *place* is its index there. `unique` has the places that identify a
+row. A row's *key* holds its values for the terms: a tuple, or the value itself if there is one term. They are the
+driver's values, because an ORM's conversions may round them or change their format.
 
 A plain `for` never meets the rows that its body adds. So a loop notes the *ends* of its keys at its first page, and
 leaves out the rows beyond them.
@@ -47,7 +48,7 @@ class Pager(ABC):
         self.has_more = True
         #: How many finished rows in succession have moved ahead. The cursor has it, since a run may see only one.
         self.moves = 0
-        #: Pairs of a place in the order and an encoded value.
+        #: Pairs of a place and the encoded last value there. It is `None` until the first page is read.
         self.ends: list[list[Any]] | None = None
 
     def fetch(self, cursor: Any, size: int) -> Page:
@@ -118,7 +119,7 @@ class Pager(ABC):
         return pairs
 
     def fetch_again(self, cursors: list[Any]) -> Page:
-        """The rows of a begun item with their old keys, also if its steps have taken them out of the filter."""
+        """The rows of an unfinished item with their old keys, also if its steps have taken them out of the filter."""
         rows, self.moves = [self.parse(cursor)[0] for cursor in cursors], self.parse(cursors[-1])[1]
         self.keys, self.has_more = rows if len(self.terms) > 1 else [row[0] for row in rows], True
         found: dict[str, Any] = {}

@@ -1,4 +1,4 @@
-"""Pages of a Django queryset."""
+"""The `Pager` for a Django queryset: finds its order and its unique columns, and reads the rows after a cursor."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pages of an SQLAlchemy `select` or `Query`."""
+"""The `Pager` for SQLAlchemy's `select` or `Query`: finds its order and unique columns, and reads its pages."""
 
 from __future__ import annotations
 
