@@ -12,7 +12,7 @@ pub struct Claim {
     created: Instant,
     /// In milliseconds since `created`.
     until: AtomicU64,
-    /// The last tag that it does not cover.
+    /// The deliveries up to this tag are no longer the session's, whatever the time.
     forfeited: AtomicU64,
 }
 

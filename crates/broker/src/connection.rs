@@ -15,7 +15,6 @@ const STALL: Duration = Duration::from_millis(3900);
 
 /// What a connection knows about itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ConnectionState {
     Open,
     /// The broker lives, but takes nothing now. Calls wait, and a new connection would fare no better.
@@ -141,9 +140,6 @@ pub trait Connection: Send + Sync {
     async fn purge(&self, queue: &str) -> Result<u64, Error>;
 
     /// Deletes a queue with its messages and bindings. It is no error if the queue does not exist.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     async fn delete_queue(&self, queue: &str) -> Result<(), Error>;
 
     /// All bindings of the broker.
@@ -162,10 +158,8 @@ pub trait Connection: Send + Sync {
         self.hold_or_wait(name, purpose, &|| {}).await
     }
 
-    /// Like [`hold`](Self::hold). It calls `waiting`, once or more, if the broker shows that another process comes first.
-    ///
-    /// # Errors
-    /// Those of [`hold`](Self::hold).
+    /// Like [`hold`](Self::hold), and with its errors. It calls `waiting`, once or more, if the broker shows that another
+    /// process comes first.
     async fn hold_or_wait(
         &self,
         _name: &str,

@@ -7,14 +7,12 @@ use celeriac_protocol::{Map, Message, Value};
 pub enum DeathReason {
     /// It was rejected, not requeued.
     Rejected,
-    /// It has expired.
     Expired,
 }
 
 /// Why and where a message left its queue.
 #[derive(Debug, Clone, Copy)]
 pub struct Death<'a> {
-    /// The reason.
     pub reason: DeathReason,
     /// The queue that it was in.
     pub queue: &'a str,
@@ -44,16 +42,14 @@ impl Death<'_> {
             Some(Value::List(deaths)) => deaths,
             _ => Vec::new(),
         };
-        let field = |death: &Value, name: &str| {
-            death.as_map().and_then(|death| death.get(name)).and_then(Value::as_str).map(str::to_owned)
+        let has = |death: &Value, name: &str, text: &str| {
+            death.as_map().and_then(|death| death.get(name)?.as_str()) == Some(text)
         };
         let reason = self.reason.as_str();
-        let known = deaths.iter().position(|death| {
-            field(death, "queue").as_deref() == Some(self.queue)
-                && field(death, "reason").as_deref() == Some(reason)
-        });
+        let known =
+            deaths.iter().position(|death| has(death, "queue", self.queue) && has(death, "reason", reason));
         let rejected = self.reason == DeathReason::Rejected
-            || deaths.iter().any(|death| field(death, "reason").as_deref() == Some("rejected"));
+            || deaths.iter().any(|death| has(death, "reason", "rejected"));
         if known.is_some() && !rejected {
             return false;
         }

@@ -23,7 +23,6 @@ const HEAD_START: Duration = Duration::from_millis(250);
 
 /// How to connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Dialer {
     pub timeout: Duration,
     pub tcp: TcpOptions,

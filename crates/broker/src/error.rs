@@ -1,3 +1,5 @@
+//! The error of all brokers.
+
 /// An error of a broker or of the connection to it.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum Error {
@@ -53,7 +55,8 @@ pub enum Error {
     Storage(String),
 }
 
-/// How the reason of [`Error::login_failed`] begins. The enum is exhaustive, so it can get no variant for that.
+/// How the reason of [`Error::login_failed`] begins. Programs match on the variants and their fields, so a new variant or
+/// field would change their meaning. Only this file reads the two prefixes.
 const LOGIN_FAILED: &str = "the login failed: ";
 /// The same for [`Error::unfit`].
 const UNFIT: &str = "it cannot be encoded: ";

@@ -1,6 +1,5 @@
 //! The runtime that serves all connections of a transport in this process.
 
-use std::future::Future;
 use std::sync::OnceLock;
 
 use tokio::runtime::{Builder, Handle};

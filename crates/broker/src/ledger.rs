@@ -44,7 +44,6 @@ pub enum Leave {
 
 /// What a ledger is for. All users of one name must agree on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Purpose {
     /// Processes take turns: the holder learns that another one waits. The rows stay for good.
     Storage,
@@ -55,7 +54,6 @@ pub enum Purpose {
 
 /// A new value for a row, and the message that belongs to it.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct Change {
     /// The key of the row.
     pub key: String,

@@ -1,4 +1,7 @@
-//! What only some brokers can do. A session or a connection that has such a part offers it, as by [`Session::credit`](crate::Session::credit).
+//! What only some brokers can do. Each such *part* is a trait without defaults.
+//!
+//! A session or a connection that has a part offers it, as by [`Session::credit`](crate::Session::credit). Each method
+//! that returns a `Result` fails with [`Error::Lost`](crate::Error::Lost) once the connection is lost.
 
 mod of_connections;
 mod of_sessions;

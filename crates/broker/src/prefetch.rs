@@ -43,7 +43,6 @@ pub const PREFETCH_REFUSED: &str = "the broker refuses the prefetch count";
 
 /// Whether the queues of a session share one limit, on a broker that usually limits each consumer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SharedPrefetch {
     #[default]
     No,

@@ -1,3 +1,5 @@
+//! The one connection over which a program publishes. `slot` opens and replaces it, and this file makes the calls.
+
 mod slot;
 
 use std::sync::Arc;
@@ -9,8 +11,6 @@ use tokio::sync::Mutex;
 use self::slot::Slot;
 use crate::{Address, Connection, ConnectionState, Error, Published, Queue, QueueKind, Topology, Transport};
 
-/// The connection over which a program publishes everything.
-///
 /// It opens when it is first needed, and again after a loss. Each call tries once: callers decide whether to
 /// try again.
 pub struct PublisherConnection {
@@ -26,7 +26,6 @@ impl PublisherConnection {
         PublisherConnection { transport, slot: Arc::default(), turn: Mutex::default() }
     }
 
-    /// The broker.
     pub fn transport(&self) -> &Arc<dyn Transport> {
         &self.transport
     }
@@ -120,6 +119,7 @@ impl PublisherConnection {
         self.declare_once(&format!("delayed {}", queue.name), &queues, Some(kind)).await
     }
 
+    /// With `delayed`, it declares the delayed delivery to `needs`, with queues of that type.
     async fn declare_once(
         &self,
         key: &str,

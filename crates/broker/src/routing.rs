@@ -28,30 +28,23 @@ fn topic_matches(pattern: &str, key: &str) -> bool {
     let pattern: Vec<&str> = pattern.split('.').collect();
     let key: Vec<&str> = if key.is_empty() { Vec::new() } else { key.split('.').collect() };
     let (mut at, mut word) = (0, 0);
-    let mut retry: Option<(usize, usize)> = None;
+    // The position of the last `#`, and the first word of the key that it has not taken.
+    let mut last_hash: Option<(usize, usize)> = None;
     loop {
-        match (pattern.get(at), key.get(word)) {
-            (Some(&"#"), _) => {
-                retry = Some((at, word));
+        match (pattern.get(at), key.get(word), last_hash) {
+            (Some(&"#"), ..) => {
+                last_hash = Some((at, word));
                 at += 1;
-                continue;
             }
-            (Some(&"*"), Some(_)) => {
-                (at, word) = (at + 1, word + 1);
-                continue;
+            (Some(&wanted), Some(&found), _) if wanted == "*" || wanted == found => {
+                (at, word) = (at + 1, word + 1)
             }
-            (Some(wanted), Some(found)) if wanted == found => {
-                (at, word) = (at + 1, word + 1);
-                continue;
-            }
-            (None, None) => return true,
+            (None, None, _) => return true,
             // An empty pattern is a single empty word, and matches only the empty key.
-            (Some(&""), None) if pattern.len() == 1 => return true,
-            _ => {}
-        }
-        match retry {
-            Some((hash, from)) if from < key.len() => {
-                retry = Some((hash, from + 1));
+            (Some(&""), None, _) if pattern.len() == 1 => return true,
+            // After a mismatch, the last `#` takes one more word.
+            (_, _, Some((hash, from))) if from < key.len() => {
+                last_hash = Some((hash, from + 1));
                 (at, word) = (hash + 1, from + 1);
             }
             _ => return false,

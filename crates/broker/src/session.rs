@@ -11,6 +11,7 @@ use crate::{Claim, Error, Prefetch, Settlement, Subscription};
 ///
 /// Deliveries come out of the [`Inbox`](crate::Inbox) that was returned with the session. Their tags count up
 /// from 1 in the order of delivery, whatever queue they come from. A session that is dropped closes.
+/// After its end, each call fails with [`Error::Lost`].
 #[async_trait]
 pub trait Session: Send + Sync {
     /// Starts to consume a queue. Subscribing again to the same queue has no effect.
@@ -22,9 +23,6 @@ pub trait Session: Send + Sync {
 
     /// Stops consuming a queue. Its unsettled deliveries can still be settled, and a few that were already on
     /// their way may still arrive.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     async fn unsubscribe(&self, queue: &str) -> Result<(), Error>;
 
     /// Changes the prefetch limit. When it is lowered, a few more deliveries may arrive.
@@ -52,9 +50,6 @@ pub trait Session: Send + Sync {
     ///
     /// Returns false if the transport does not support this, which is the default. The caller then raises the
     /// prefetch limit instead.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     async fn exempt_from_prefetch(&self, _changes: &[(Arc<str>, isize)]) -> Result<bool, Error> {
         Ok(false)
     }

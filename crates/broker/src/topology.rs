@@ -1,3 +1,5 @@
+//! Exchanges, queues and bindings as data, with the meanings that they have in AMQP.
+
 use std::time::Duration;
 
 use celeriac_protocol::Map;

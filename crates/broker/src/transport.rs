@@ -86,13 +86,10 @@ pub trait Transport: Send + Sync + fmt::Debug {
     /// Opens a connection.
     ///
     /// # Errors
-    /// [`Error::Connect`] or [`Error::AccessRefused`].
+    /// [`Error::Connect`] or [`Error::AccessRefused`], as for the other methods that connect.
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error>;
 
     /// Opens the connection of a worker. The terms apply where clients decide when others take its deliveries.
-    ///
-    /// # Errors
-    /// Those of [`connect`](Transport::connect).
     #[doc(hidden)]
     async fn connect_for_tasks(&self, _terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
         self.connect().await
@@ -122,9 +119,6 @@ pub trait Transport: Send + Sync + fmt::Debug {
 
     /// Opens a connection whose ledgers are free within [`TAKEOVER`](crate::ledger::TAKEOVER) when this process stops
     /// responding. By default, that is any connection.
-    ///
-    /// # Errors
-    /// Those of [`connect`](Transport::connect).
     async fn connect_for_ledgers(&self) -> Result<Arc<dyn Connection>, Error> {
         self.connect().await
     }

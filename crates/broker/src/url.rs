@@ -31,7 +31,6 @@ pub struct BrokerUrl {
 pub struct UrlError {
     /// The URL with its password hidden.
     pub url: String,
-    /// What is wrong with it.
     pub reason: String,
 }
 
@@ -58,15 +57,12 @@ impl BrokerUrl {
             None => (Some(credentials).filter(|user| !user.is_empty()), None),
         };
         let (host, port) = match address.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            Some((host, rest)) => (host, rest.strip_prefix(':')),
-            None => match address.split_once(':') {
-                Some((host, port)) => (host, Some(port)),
-                None => (address, None),
-            },
+            Some((host, rest)) => (host, rest.strip_prefix(':').unwrap_or_default()),
+            None => address.split_once(':').unwrap_or((address, "")),
         };
         let port = match port {
-            None | Some("") => None,
-            Some(digits) => {
+            "" => None,
+            digits => {
                 let port = digits.parse().ok().filter(|port| *port > 0);
                 Some(port.ok_or_else(|| fail("its port must be a number from 1 to 65535"))?)
             }
@@ -122,6 +118,7 @@ impl fmt::Debug for BrokerUrl {
 /// Hides the passwords in one URL, or in several with semicolons, commas or spaces between them: each one becomes
 /// `mask`, before the host or in the parameters. Text that is not a URL is returned unchanged.
 pub fn sanitize(urls: &str, mask: &str) -> String {
+    // The current URL begins at `start`, and the current piece at `at`. A piece with a scheme begins the next URL.
     let (mut shown, mut start, mut at) = (String::new(), 0, 0);
     for piece in urls.split([';', ',', ' ', '\n']) {
         // After an @, the separator was a part of a password.
@@ -168,16 +165,14 @@ fn sanitize_one(url: &str, mask: &str) -> String {
         Some((user, _)) => format!("{user}:{mask}"),
         None => credentials.to_owned(),
     };
-    let (address, query) =
-        rest.split_once('?').map_or((rest, None), |(address, query)| (address, Some(query)));
-    let query = query.map(|query| {
-        let pairs = query.split('&').map(|pair| match pair.split_once('=') {
-            Some((name, _)) if is_secret(name) => format!("{name}={mask}"),
-            _ => pair.to_owned(),
-        });
-        format!("?{}", pairs.collect::<Vec<_>>().join("&"))
+    let Some((address, query)) = rest.split_once('?') else {
+        return format!("{scheme}://{credentials}{rest}");
+    };
+    let pairs = query.split('&').map(|pair| match pair.split_once('=') {
+        Some((name, _)) if is_secret(name) => format!("{name}={mask}"),
+        _ => pair.to_owned(),
     });
-    format!("{scheme}://{credentials}{address}{}", query.unwrap_or_default())
+    format!("{scheme}://{credentials}{address}?{}", pairs.collect::<Vec<_>>().join("&"))
 }
 
 /// Whether the value of a parameter is secret.
@@ -187,23 +182,11 @@ fn is_secret(name: &str) -> bool {
         || ["odbc_connect", "pass", "prox", "pwd", "secret", "token"].iter().any(|word| name.contains(word))
 }
 
+/// `None` if a `%` lacks its two digits, or the result is not UTF-8.
 fn percent_decode(text: &str) -> Option<String> {
-    if !text.contains('%') {
-        return Some(text.to_owned());
-    }
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, tail @ ..] = rest {
-        if *first != b'%' {
-            bytes.push(*first);
-            rest = tail;
-            continue;
-        }
-        let digits = std::str::from_utf8(tail.get(..2)?).ok()?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        rest = tail.get(2..)?;
-    }
-    String::from_utf8(bytes).ok()
+    let is_escape = |rest: &str| matches!(rest.as_bytes(), [high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit());
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8().ok()?;
+    text.split('%').skip(1).all(is_escape).then(|| decoded.into_owned())
 }
 
 #[cfg(test)]

@@ -1,3 +1,5 @@
+//! The candidate for a [polled ledger](celeriac_broker::ledger::polled). Each of its calls is one job of the database thread.
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -10,7 +12,6 @@ use crate::engine::DatabaseHandle;
 use crate::store::{EncodedMessage, Transaction};
 use crate::transaction_error::TransactionError;
 
-/// A candidate for a ledger.
 pub(crate) struct SqliteCandidate {
     engine: Arc<DatabaseHandle>,
     name: Arc<str>,
@@ -61,7 +62,7 @@ impl Candidate for SqliteCandidate {
     }
 
     async fn commit(&self, change: Change) -> Result<(), Error> {
-        let Change { key, value, message, .. } = change;
+        let Change { key, value, message } = change;
         let message = message.map(|(address, message)| EncodedMessage::new(address, message)).transpose()?;
         let committing = self.with_lease(move |tx, lease, name, token| {
             lease.check(token)?;

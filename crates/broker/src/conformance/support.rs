@@ -1,3 +1,5 @@
+//! The steps and assertions that the properties share.
+
 use std::sync::Arc;
 use std::time::Duration;
 

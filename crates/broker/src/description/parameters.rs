@@ -25,7 +25,6 @@ pub trait AppSettings {
 
 /// A setting that no worker can use.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct InvalidSetting {
     pub name: String,
     pub reason: String,
@@ -38,7 +37,6 @@ impl InvalidSetting {
 }
 
 /// A URL, and the parameters that are added to it.
-#[non_exhaustive]
 pub struct Parameters {
     pub scheme: String,
     /// Whether the URL keeps its own parameters beside the added ones. Otherwise kombu has read them already.

@@ -1,4 +1,7 @@
 //! The task of a session: it carries out what [`SlotTable`] decides.
+//!
+//! Each round hands out the deliveries that fit, starts the calls to the transport that are due, and waits for a command, for
+//! messages, for the end of a call or for a deadline.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,7 +49,6 @@ pub(super) struct Driver {
     supplied: mpsc::UnboundedReceiver<(DemandId, Vec<Leased>)>,
     /// Numbers sources and demands.
     counter: u64,
-    last_tag: u64,
     /// Whether any queue counts deliveries. The handle of the session reads it.
     pub counts_deliveries: Arc<AtomicBool>,
     pub claim: Arc<Claim>,
@@ -62,7 +64,6 @@ impl Driver {
             supplies,
             supplied,
             counter: 0,
-            last_tag: 0,
             counts_deliveries: Arc::default(),
             claim: Arc::default(),
         }
@@ -147,7 +148,7 @@ impl Driver {
         self.table.sources.retain(|_, source| !source.is_finished());
         for source in self.table.sources.values_mut() {
             if source.take_expiry(now) {
-                self.claim.forfeit(self.last_tag);
+                self.claim.forfeit(self.table.last_tag);
                 source.leases.release_undelivered(now);
             }
             source.advance(now);
@@ -157,7 +158,6 @@ impl Driver {
         let terms = self.table.sources.values().map(Source::certain_term);
         self.claim.extend(now + terms.min().unwrap_or_default());
         while let Some(delivery) = self.table.next_delivery(now) {
-            self.last_tag = delivery.tag;
             let _ = self.events.send(Event::Delivery(delivery));
         }
         for (&key, source) in &mut self.table.sources {

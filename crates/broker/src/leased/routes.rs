@@ -37,10 +37,7 @@ impl Routes {
         Ok(())
     }
 
-    /// The type of an exchange.
-    ///
-    /// # Errors
-    /// [`Error::NotFound`].
+    /// The type of an exchange, or [`Error::NotFound`].
     pub fn kind(&self, exchange: &str) -> Result<ExchangeKind, Error> {
         self.exchanges.get(exchange).copied().ok_or_else(|| Error::NotFound(format!("exchange {exchange}")))
     }

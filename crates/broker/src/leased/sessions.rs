@@ -36,10 +36,6 @@ impl Sessions {
         Sessions { transport, runtime, queues, close_timeout, ended, running }
     }
 
-    /// Opens a session.
-    ///
-    /// # Errors
-    /// Those of [`check`](Self::check).
     pub fn open(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
         self.check()?;
         let (events, inbox) = mpsc::unbounded_channel();
@@ -60,10 +56,7 @@ impl Sessions {
         Ok((Arc::new(session), inbox))
     }
 
-    /// Checks that the connection is open.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
+    /// Fails with [`Error::Lost`] once the connection has ended.
     pub fn check(&self) -> Result<(), Error> {
         match self.ended.borrow().clone() {
             None => Ok(()),

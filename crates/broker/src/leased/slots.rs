@@ -1,4 +1,6 @@
 //! The tags and slots of a session, and how its queues share them. No I/O.
+//!
+//! A *slot* is one place of the prefetch limit. A delivery takes it until it is settled.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,7 @@ pub(super) struct SlotTable {
     pub sources: BTreeMap<u64, Source>,
     /// By tag.
     slots: BTreeMap<u64, Slot>,
-    last_tag: u64,
+    pub last_tag: u64,
 }
 
 struct Slot {
@@ -52,7 +54,8 @@ impl SlotTable {
         Some(Delivery { tag, redelivered, exchange, routing_key, queue: source.name.clone(), message })
     }
 
-    /// The queue to ask next, and for how many messages.
+    /// The queue to ask next, and for how many messages. Busy queues divide the free slots of a session among them, and
+    /// the queue that was asked longest ago comes first.
     pub(super) fn next_demand(&self) -> Option<(u64, usize)> {
         let reserved: usize = self.sources.values().map(Source::reserved).sum();
         let asking = || self.sources.iter().filter(|(_, source)| source.may_demand());

@@ -24,7 +24,6 @@ pub const STANDBY: Duration = Duration::from_millis(1200);
 
 /// The answer to an attempt to take a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Attempt {
     /// The caller holds the ledger, which has these rows.
     Taken(Rows),
@@ -62,7 +61,6 @@ pub fn taken_over() -> Error {
 
 /// Who holds a ledger and who is next, each until a time in milliseconds. An empty token is nobody.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Lease {
     /// The holder.
     pub holder: (String, i64),
@@ -85,19 +83,13 @@ impl Lease {
     }
 
     /// See [`Candidate::renew`].
-    ///
-    /// # Errors
-    /// [`taken_over`].
     pub fn renew(&mut self, token: &str, now: i64) -> Result<bool, Error> {
         self.check(token)?;
         self.holder.1 = now + millis(LEASE);
         Ok(lasts(&self.next, now))
     }
 
-    /// Checks that nobody else has taken the lease.
-    ///
-    /// # Errors
-    /// [`taken_over`].
+    /// Fails with [`taken_over`] if another candidate has taken the lease.
     pub fn check(&self, token: &str) -> Result<(), Error> {
         if self.holder.0 == token { Ok(()) } else { Err(taken_over()) }
     }

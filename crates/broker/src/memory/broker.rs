@@ -1,13 +1,14 @@
+//! The lock around the broker's state, and the timer of its expiry.
+
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::lock::lock;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::state::State;
 use crate::Error;
+use crate::lock::lock;
 
-/// The broker: one lock around its whole state.
 #[derive(Default)]
 pub(super) struct Broker {
     state: Mutex<State>,
@@ -26,15 +27,8 @@ impl Broker {
             tokio::select! {
                 _ = closed.wait_for(Option::is_some) => return,
                 _ = timer.changed() => {}
-                () = until(next) => self.lock().expire(Instant::now()),
+                () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => self.lock().expire(Instant::now()),
             }
         }
-    }
-}
-
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline).await,
-        None => std::future::pending().await,
     }
 }

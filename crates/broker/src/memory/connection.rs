@@ -1,3 +1,5 @@
+//! The connections and sessions of the broker in memory. Each call locks the broker, and changes its state.
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -34,8 +36,7 @@ impl MemoryConnection {
         let (id, closed) = {
             let mut state = broker.lock();
             if state.down {
-                let reason = "the broker is down".to_owned();
-                return Err(Error::Connect { broker: url(), reason });
+                return Err(Error::Connect { broker: url(), reason: "the broker is down".to_owned() });
             }
             state.connect()
         };
@@ -125,10 +126,8 @@ impl Connection for MemoryConnection {
 
     async fn closed(&self) -> Error {
         let mut closed = self.closed.clone();
-        match closed.wait_for(Option::is_some).await {
-            Ok(reason) => reason.clone().unwrap_or_else(session_closed),
-            Err(_) => session_closed(),
-        }
+        let reason = closed.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+        reason.unwrap_or_else(session_closed)
     }
 
     async fn close(&self) {

@@ -1,4 +1,5 @@
-use std::collections::BTreeMap;
+//! Subscriptions, deliveries and settlements of the broker in memory.
+
 use std::sync::Arc;
 
 use tokio::time::Instant;
@@ -12,13 +13,9 @@ impl State {
         if subscription.offset.is_some() {
             return Err(Error::Unsupported { transport: "memory", what: "start at an offset" });
         }
-        let name = subscription.queue.as_str();
+        let name: Arc<str> = subscription.queue.as_str().into();
         let session = self.sessions.get_mut(&id).ok_or_else(session_closed)?;
-        let Some((name, _)) = self.queues.get_key_value(name) else {
-            return Err(Error::NotFound(format!("queue {name}")));
-        };
-        let name = name.clone();
-        let Some(queue) = self.queues.get_mut(&name) else { return Ok(()) };
+        let queue = self.queues.get_mut(&name).ok_or_else(|| Error::NotFound(format!("queue {name}")))?;
         if queue.owner.is_some_and(|owner| owner != session.connection) {
             return Err(refused(&name));
         }
@@ -39,11 +36,9 @@ impl State {
         let session = self.sessions.get_mut(&id).ok_or_else(session_closed)?;
         if session.remove_subscription(name) {
             if self.counts_by_queue {
-                session
-                    .held
-                    .values_mut()
-                    .filter(|held| *held.queue == *name)
-                    .for_each(|held| held.counts = false);
+                for held in session.held.values_mut().filter(|held| *held.queue == *name) {
+                    held.counts = false;
+                }
                 session.held_by_queue.remove(name);
                 session.exempt.remove(name);
             }
@@ -61,15 +56,12 @@ impl State {
         for id in std::mem::take(&mut queue.consumers) {
             let Some(session) = self.sessions.get_mut(&id) else { continue };
             session.remove_subscription(name);
-            let held = std::mem::take(&mut session.held);
-            let (of_queue, others) = held.into_iter().partition(|(_, held)| *held.queue == *name);
-            session.held = others;
-            taken.extend(BTreeMap::into_values(of_queue));
+            taken.extend(session.held.extract_if(.., |_, held| *held.queue == *name));
             session.held_by_queue.remove(name);
             session.exempt.remove(name);
             session.send(Event::Cancelled { queue: name.to_owned() });
         }
-        for held in taken {
+        for (_, held) in taken {
             self.requeue(held);
         }
     }
@@ -180,6 +172,7 @@ impl State {
     /// Delivers the messages of a queue to consumers with free slots, in turn.
     pub(super) fn dispatch(&mut self, name: &Arc<str>) {
         let Some(queue) = self.queues.get_mut(name) else { return };
+        // How many consumers in a row had no free slot.
         let mut passed = 0;
         while passed < queue.consumers.len() && queue.len() > 0 {
             queue.consumers.rotate_left(1);

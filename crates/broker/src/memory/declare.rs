@@ -1,3 +1,5 @@
+//! Declares and deletes the exchanges, queues and bindings of the broker in memory.
+
 use tokio::time::Instant;
 
 use super::queue_state::QueueState;
@@ -7,12 +9,9 @@ use crate::{Binding, Error, Event, Queue, QueueKind, Topology};
 impl State {
     pub(super) fn declare(&mut self, connection: u64, topology: &Topology) -> Result<(), Error> {
         for exchange in topology.exchanges.iter().filter(|exchange| !exchange.name.is_empty()) {
-            match self.exchanges.get(&exchange.name) {
-                None => {
-                    self.exchanges.insert(exchange.name.clone(), exchange.clone());
-                }
-                Some(known) if known == exchange => {}
-                Some(_) => return Err(Error::Precondition(format!("exchange {}", exchange.name))),
+            let known = self.exchanges.entry(exchange.name.clone()).or_insert_with(|| exchange.clone());
+            if known != exchange {
+                return Err(Error::Precondition(format!("exchange {}", exchange.name)));
             }
         }
         for queue in &topology.queues {

@@ -1,3 +1,5 @@
+//! Messages and queues that expire in the broker in memory.
+
 use tokio::time::Instant;
 
 use super::queue_state::QueueState;
@@ -13,11 +15,8 @@ impl State {
         for name in names {
             // A message that is dead-lettered into another queue expires there in the next round at the
             // earliest.
-            let mut expired = Vec::new();
             let Some(queue) = self.queues.get_mut(&name) else { continue };
-            while let Some(entry) = queue.pop_expired(now) {
-                expired.push(entry);
-            }
+            let expired: Vec<_> = std::iter::from_fn(|| queue.pop_expired(now)).collect();
             let ended = queue.expires_at().is_some_and(|end| end <= now);
             for entry in expired {
                 self.dead_letter(&name, entry, DeathReason::Expired);

@@ -1,3 +1,5 @@
+//! The [ledgers](crate::ledger) of the broker in memory, and their notes.
+
 use std::sync::Arc;
 
 use async_trait::async_trait;

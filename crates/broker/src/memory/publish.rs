@@ -1,3 +1,5 @@
+//! Routes published and dead-lettered messages into the queues of the broker in memory.
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -20,13 +22,9 @@ impl State {
 
     /// The queues that receive a message, each once.
     fn route(&self, exchange: &str, routing_key: &str) -> Result<Vec<Arc<str>>, Error> {
+        let stored_name = |name: &str| self.queues.get_key_value(name).map(|(name, _)| name.clone());
         if exchange.is_empty() {
-            return Ok(self
-                .queues
-                .get_key_value(routing_key)
-                .map(|(name, _)| name.clone())
-                .into_iter()
-                .collect());
+            return Ok(stored_name(routing_key).into_iter().collect());
         }
         let kind = self.exchanges.get(exchange).map(|exchange| exchange.kind);
         let kind: ExchangeKind = kind.ok_or_else(|| Error::NotFound(format!("exchange {exchange}")))?;
@@ -36,7 +34,7 @@ impl State {
             .filter(|binding| kind.matches(&binding.routing_key, routing_key))
             .map(|binding| binding.queue.as_str())
             .collect();
-        Ok(names.into_iter().filter_map(|name| Some(self.queues.get_key_value(name)?.0.clone())).collect())
+        Ok(names.into_iter().filter_map(stored_name).collect())
     }
 
     fn enqueue(&mut self, mut queues: Vec<Arc<str>>, entry: Entry) {

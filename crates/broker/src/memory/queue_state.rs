@@ -1,3 +1,5 @@
+//! One queue of the broker in memory: its messages by priority and age, and when they expire.
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -40,13 +42,8 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(message: Message, exchange: &str, routing_key: &str) -> Self {
-        Entry {
-            message,
-            exchange: exchange.to_owned(),
-            routing_key: routing_key.to_owned(),
-            redelivered: false,
-            deadline: None,
-        }
+        let (exchange, routing_key) = (exchange.to_owned(), routing_key.to_owned());
+        Entry { message, exchange, routing_key, redelivered: false, deadline: None }
     }
 }
 
@@ -113,7 +110,6 @@ impl QueueState {
         std::mem::take(&mut self.ready).len()
     }
 
-    /// Records that the queue is in use.
     pub(super) fn mark_used(&mut self, now: Instant) {
         self.unused_since = now;
     }

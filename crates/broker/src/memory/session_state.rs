@@ -1,3 +1,5 @@
+//! One session of the broker in memory: what it consumes, and the deliveries that count towards its prefetch limit.
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -6,7 +8,6 @@ use tokio::sync::mpsc;
 use super::queue_state::{Entry, Position};
 use crate::{Delivery, Error, Event, Prefetch, Settlement, Subscription};
 
-/// A session as the broker sees it.
 pub(super) struct SessionState {
     pub connection: u64,
     pub prefetch: Prefetch,
@@ -81,6 +82,7 @@ impl SessionState {
         }));
     }
 
+    /// Removes the deliveries whose slots a settlement frees.
     pub(super) fn take(&mut self, settlement: Settlement) -> Vec<Held> {
         let taken: Vec<Held> = match settlement {
             Settlement::Keep(tag) => {
@@ -93,8 +95,7 @@ impl SessionState {
                 self.held.remove(&tag).into_iter().collect()
             }
             Settlement::AckThrough(tag) => {
-                let rest = tag.checked_add(1).map(|next| self.held.split_off(&next)).unwrap_or_default();
-                std::mem::replace(&mut self.held, rest).into_values().collect()
+                self.held.extract_if(..=tag, |_, _| true).map(|(_, held)| held).collect()
             }
         };
         for held in taken.iter().filter(|held| held.counts) {

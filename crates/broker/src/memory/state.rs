@@ -1,3 +1,5 @@
+//! All that the broker in memory knows, and how its connections begin and end.
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -10,7 +12,6 @@ use crate::ledger::Rows;
 use crate::ledger::polled::Lease;
 use crate::{Binding, Error, Exchange};
 
-/// Everything that the broker knows.
 #[derive(Default)]
 pub(super) struct State {
     pub exchanges: HashMap<String, Exchange>,
@@ -51,10 +52,12 @@ impl State {
         (id, receiver)
     }
 
-    /// Ends a connection. Its sessions requeue what they hold, and its exclusive queues are deleted.
+    /// Ends a connection. Its sessions requeue what they hold, and its exclusive queues are deleted. With `lost`,
+    /// the sessions receive the reason as an event.
     pub(super) fn disconnect(&mut self, connection: u64, reason: Error, lost: bool) {
         let Some(sender) = self.connections.remove(&connection) else { return };
-        let mut sessions: Vec<u64> = self.sessions_of(connection);
+        let own = self.sessions.iter().filter(|(_, session)| session.connection == connection);
+        let mut sessions: Vec<u64> = own.map(|(id, _)| *id).collect();
         sessions.sort_unstable();
         for session in sessions {
             self.close_session(session, lost.then(|| reason.clone()));
@@ -66,11 +69,6 @@ impl State {
             self.delete_queue(&queue);
         }
         sender.send_replace(Some(reason));
-    }
-
-    fn sessions_of(&self, connection: u64) -> Vec<u64> {
-        let own = |(_, session): &(&u64, &SessionState)| session.connection == connection;
-        self.sessions.iter().filter(own).map(|(id, _)| *id).collect()
     }
 
     /// Ends every connection, as when the broker is lost.

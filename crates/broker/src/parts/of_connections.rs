@@ -1,4 +1,7 @@
-//! The parts of a connection.
+//! What the connections of only some brokers can do.
+//!
+//! Methods that declare have the errors of [`declare`](crate::Connection::declare), others that write have those of
+//! [`publish`](crate::Connection::publish), and notes and labels may be [`Error::AccessRefused`].
 
 use std::time::Duration;
 
@@ -27,27 +30,15 @@ pub struct Countdowns {
 #[async_trait]
 pub trait TaskRows: Send + Sync {
     /// The countdowns of a queue, with up to `limit` messages.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     async fn countdowns(&self, queue: &str, limit: usize) -> Result<Countdowns, Error>;
 
     /// Whether one of them, in any queue, has this task id.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     async fn has_countdown(&self, task_id: &str) -> Result<bool, Error>;
 
     /// Has the broker flag the tasks with these ids or [stamps](crate::revocation) for some time.
-    ///
-    /// # Errors
-    /// Those of [`publish`](crate::Connection::publish).
     async fn revoke(&self, ids: &[String], stamps: &[Stamp], lifetime: Duration) -> Result<(), Error>;
 
-    /// Ends that for some ids. The empty one stands for all.
-    ///
-    /// # Errors
-    /// Those of [`publish`](crate::Connection::publish).
+    /// Ends the revokes of these ids. The empty id stands for all.
     async fn undo_revoke(&self, ids: &[String]) -> Result<(), Error>;
 }
 
@@ -55,16 +46,10 @@ pub trait TaskRows: Send + Sync {
 #[async_trait]
 pub trait Amqp: Send + Sync {
     /// Lets the exchange `to` get all messages of the fanout `from`.
-    ///
-    /// # Errors
-    /// Those of [`declare`](crate::Connection::declare).
     async fn bind_exchange(&self, from: &str, to: &str) -> Result<(), Error>;
 
     /// Stops delayed messages with the keys of these bindings from reaching their exchanges. It follows
     /// [`declare_delayed`](crate::Connection::declare_delayed).
-    ///
-    /// # Errors
-    /// Those of [`declare`](crate::Connection::declare).
     async fn unbind_delayed(&self, bindings: &[Binding]) -> Result<(), Error>;
 
     /// What becomes of a limit that [`keep_consumers`](crate::parts::Credit::keep_consumers) shares.
@@ -74,9 +59,6 @@ pub trait Amqp: Send + Sync {
     fn keeps_consumer_limits(&self) -> bool;
 
     /// Whether a queue that is declared without a type is a classic one. Its virtual host may have another default.
-    ///
-    /// # Errors
-    /// Those of [`declare`](crate::Connection::declare).
     async fn is_classic(&self, queue: &Queue) -> Result<bool, Error>;
 }
 
@@ -84,21 +66,12 @@ pub trait Amqp: Send + Sync {
 #[async_trait]
 pub trait Notes: Send + Sync {
     /// Leaves a note at a ledger, whoever holds it.
-    ///
-    /// # Errors
-    /// Those of [`peek`](crate::Connection::peek).
     async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error>;
 
     /// The notes of a ledger, oldest first.
-    ///
-    /// # Errors
-    /// Those of [`leave_note`](Self::leave_note).
     async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error>;
 
     /// Removes these notes, except those that have got a later time.
-    ///
-    /// # Errors
-    /// Those of [`leave_note`](Self::leave_note).
     async fn remove_notes(&self, ledger: &str, notes: &[Note]) -> Result<(), Error>;
 }
 
@@ -106,21 +79,12 @@ pub trait Notes: Send + Sync {
 #[async_trait]
 pub trait Marks: Send + Sync {
     /// Leaves a mark that a restart of the broker erases.
-    ///
-    /// # Errors
-    /// Those of [`publish`](crate::Connection::publish).
     async fn mark(&self) -> Result<Option<String>, Error>;
 
     /// Whether the broker still has a [`mark`](Self::mark).
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     async fn has_mark(&self, mark: &str) -> Result<bool, Error>;
 
     /// Stores a number for a day, and returns the one before.
-    ///
-    /// # Errors
-    /// Those of [`publish`](crate::Connection::publish).
     async fn stamp(&self, name: &str, number: u64) -> Result<Option<u64>, Error>;
 }
 
@@ -128,15 +92,9 @@ pub trait Marks: Send + Sync {
 #[async_trait]
 pub trait Labels: Send + Sync {
     /// Leaves a name for good.
-    ///
-    /// # Errors
-    /// Those of [`declare`](crate::Connection::declare).
     async fn set_label(&self, name: &str) -> Result<(), Error>;
 
     /// Whether the broker has a [label](Self::set_label).
-    ///
-    /// # Errors
-    /// [`Error::AccessRefused`], [`Error::Lost`].
     async fn has_label(&self, name: &str) -> Result<bool, Error>;
 }
 

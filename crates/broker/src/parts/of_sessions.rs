@@ -1,4 +1,4 @@
-//! The parts of a session.
+//! What the sessions of only some brokers can do.
 
 use std::sync::Arc;
 
@@ -12,9 +12,6 @@ use crate::{Delivery, Error, Prefetch};
 pub trait Credit: Send + Sync {
     /// Replaces the consumer of a queue by one with this limit, or by none. Earlier deliveries do not count for it, and its
     /// own carry this very `queue`. With `drains`, the old one first gets what is in flight.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     async fn renew(&self, queue: Arc<str>, limit: Prefetch, drains: bool) -> Result<(), Error>;
 
     /// Has a new limit replace no consumer. It applies to later ones, or with `shares` to all queues together. Call it before
@@ -22,9 +19,6 @@ pub trait Credit: Send + Sync {
     async fn keep_consumers(&self, shares: bool);
 
     /// Takes up to so many waiting messages of a queue, whatever the limit is. They are settled like other deliveries.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     async fn fetch(&self, queue: Arc<str>, count: usize) -> Result<Vec<Delivery>, Error>;
 
     /// Has the requeueing of these deliveries count towards the delivery limit of their queues, because their tasks have failed.
@@ -88,9 +82,8 @@ pub struct HeldRow {
     pub schema: String,
     /// Who has claimed the row.
     pub owner: i64,
-    /// Its id.
     pub id: i64,
 }
 
-/// Says which they are now.
+/// Returns the current [`Unsettled`] deliveries of a lost session.
 pub type AskUnsettled = Arc<dyn Fn() -> Unsettled + Send + Sync>;

@@ -9,15 +9,15 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use crate::lock::lock;
 use futures_util::future::{BoxFuture, Either, FutureExt, Shared, ready};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
+use crate::lock::lock;
 use crate::{Connection, ConnectionState, Error, Transport};
 
 /// The longest silence before a new connection is tried. RabbitMQ's heartbeats are up to 60 s apart.
-const PATIENCE: Duration = Duration::from_secs(100);
+const MAX_SILENCE: Duration = Duration::from_secs(100);
 /// How long a broker that has just resumed may take to answer the old connection too.
 const HEAD_START: Duration = Duration::from_secs(2);
 /// The least time between the starts of two attempts beside a silent connection.
@@ -36,9 +36,9 @@ struct State {
     declared: HashSet<String>,
     attempt: Option<Attempt>,
     attempted_at: Option<Instant>,
-    /// An attempt from before the last close keeps its connection out of the slot.
+    /// Counts the calls of `take`. An attempt from before the last one keeps its connection out of the slot.
     closes: u64,
-    patience: Option<Duration>,
+    max_silence: Option<Duration>,
 }
 
 impl Slot {
@@ -52,6 +52,7 @@ impl Slot {
             .filter(|state| state.connection.as_ref().is_some_and(|own| Arc::ptr_eq(own, connection)))
     }
 
+    /// The current connection, or else the outcome of an attempt. Beside a silent one, an attempt starts in the background.
     pub(super) fn connection(
         self: &Arc<Self>,
         transport: &Arc<dyn Transport>,
@@ -97,7 +98,7 @@ impl Slot {
     }
 
     pub(super) fn limit_silence(&self, limit: Duration) {
-        self.lock().patience = Some(limit.min(PATIENCE));
+        self.lock().max_silence = Some(limit.min(MAX_SILENCE));
     }
 
     pub(super) fn is_declared(&self, connection: &Arc<dyn Connection>, key: &str) -> bool {
@@ -126,7 +127,7 @@ impl Slot {
 
 impl State {
     fn is_silent(&self) -> bool {
-        self.connection.as_ref().is_some_and(|open| open.silence() >= self.patience.unwrap_or(PATIENCE))
+        self.connection.as_ref().is_some_and(|open| open.silence() >= self.max_silence.unwrap_or(MAX_SILENCE))
     }
 
     /// Ends an attempt, and returns the connection that is not needed.

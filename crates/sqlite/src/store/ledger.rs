@@ -1,3 +1,5 @@
+//! The leases, rows and notes of [ledgers](celeriac_broker::ledger).
+
 use celeriac_broker::ledger::polled::Lease;
 use celeriac_broker::ledger::{Leave, MAX_NOTES, Note, Rows, UNUSED};
 use rusqlite::params;
@@ -52,9 +54,7 @@ impl Transaction<'_> {
     pub(crate) fn ledger_lease(&self, ledger: &str) -> rusqlite::Result<Lease> {
         let sql = "SELECT holder, holder_until, next, next_until FROM celeriac_ledger WHERE name = ?1";
         let lease = self.row(sql, [ledger], |row| {
-            let mut lease = Lease::default();
-            (lease.holder, lease.next) = ((row.get(0)?, row.get(1)?), (row.get(2)?, row.get(3)?));
-            Ok(lease)
+            Ok(Lease { holder: (row.get(0)?, row.get(1)?), next: (row.get(2)?, row.get(3)?) })
         });
         Ok(lease?.unwrap_or_default())
     }
@@ -66,7 +66,7 @@ impl Transaction<'_> {
         lease: &Lease,
     ) -> rusqlite::Result<()> {
         let sql = "INSERT OR REPLACE INTO celeriac_ledger VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-        let Lease { holder, next, .. } = lease;
+        let Lease { holder, next } = lease;
         self.execute(sql, params![ledger, expires, holder.0, holder.1, next.0, next.1]).map(drop)
     }
 
@@ -82,10 +82,8 @@ impl Transaction<'_> {
         key: &str,
         value: Option<&str>,
     ) -> rusqlite::Result<()> {
-        let (set, delete) = (
-            "INSERT OR REPLACE INTO celeriac_ledger_row VALUES (?1, ?2, ?3)",
-            "DELETE FROM celeriac_ledger_row WHERE ledger = ?1 AND key = ?2",
-        );
+        let set = "INSERT OR REPLACE INTO celeriac_ledger_row VALUES (?1, ?2, ?3)";
+        let delete = "DELETE FROM celeriac_ledger_row WHERE ledger = ?1 AND key = ?2";
         match value {
             Some(value) => self.execute(set, [ledger, key, value]).map(drop),
             None => self.execute(delete, [ledger, key]).map(drop),
