@@ -1,6 +1,5 @@
 //! A connection, as the worker and clients use it.
 
-mod channel_pool;
 mod declare;
 mod delayed;
 mod operation_channel;
@@ -18,7 +17,7 @@ use celeriac_broker::{
 };
 use celeriac_protocol::Message;
 
-use self::channel_pool::ChannelPool;
+use self::operation_channel::OperationChannel;
 use crate::client::Client;
 use crate::declared_queues::DeclaredQueues;
 use crate::ledger::Declared;
@@ -40,44 +39,33 @@ const DELAYS_RETURNS: (u32, u32) = (4, 3);
 /// `qos_semantics_matches_spec`).
 const WITHOUT_GLOBAL_QOS: (u32, u32) = (4, 0);
 
-/// A handle to a connection, which closes when the handle is dropped.
-pub(crate) struct AmqpConnection(Arc<Inner>);
-
-struct Inner {
+/// It closes when it is dropped.
+pub(crate) struct AmqpConnection {
     client: Client,
     link: Link,
-    channels: ChannelPool,
     publishers: Arc<Publishers>,
     declared: DeclaredQueues,
+    /// The URL's answer to whether the worker asks for one prefetch count for its whole channel.
     global_qos: Option<bool>,
 }
 
 impl AmqpConnection {
     pub(crate) fn new(client: Client, max_message_size: Arc<AtomicUsize>, global_qos: Option<bool>) -> Self {
         let link = Link::new(client.clone());
-        let channels = ChannelPool::new(link.clone());
         let publishers = Arc::new(Publishers::new(link.clone(), max_message_size));
-        AmqpConnection(Arc::new(Inner {
-            client,
-            link,
-            channels,
-            publishers,
-            declared: DeclaredQueues::default(),
-            global_qos,
-        }))
+        AmqpConnection { client, link, publishers, declared: DeclaredQueues::default(), global_qos }
     }
 }
 
 #[async_trait]
 impl Connection for AmqpConnection {
     async fn declare(&self, topology: &Topology) -> Result<(), Error> {
-        let topology = topology.clone();
-        let inner = self.0.clone();
-        io::run(async move { declare::declare(&inner.channels, &inner.declared, &topology).await }).await
+        let (link, declared, topology) = (self.link.clone(), self.declared.clone(), topology.clone());
+        io::run(async move { declare::declare(&link, &declared, &topology).await }).await
     }
 
     fn shares_transient_queues(&self) -> bool {
-        let server = self.0.client.terms();
+        let server = self.client.terms();
         !server.is_rabbitmq() || version(&server.version) < DENIES_TRANSIENT
     }
 
@@ -86,18 +74,16 @@ impl Connection for AmqpConnection {
     }
 
     async fn declare_delayed(&self, kind: QueueKind, queues: &Topology) -> Result<(), Error> {
-        let queues = queues.clone();
-        let inner = self.0.clone();
-        io::run(async move { delayed::declare_delayed(&inner.channels, kind, &queues).await }).await
+        let (link, queues) = (self.link.clone(), queues.clone());
+        io::run(async move { delayed::declare_delayed(&link, kind, &queues).await }).await
     }
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
-        self.0.publishers.publish(address, message).await
+        self.publishers.publish(address, message).await
     }
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
-        let (session, inbox) =
-            AmqpSession::open(self.0.link.clone(), self.0.declared.clone(), prefetch).await?;
+        let (session, inbox) = AmqpSession::open(self.link.clone(), self.declared.clone(), prefetch).await?;
         Ok((Arc::new(session), inbox))
     }
 
@@ -107,30 +93,26 @@ impl Connection for AmqpConnection {
 
     async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
         let queue = queue.to_owned();
-        let inner = self.0.clone();
-        io::run(async move { inner.channels.with(async move |channel| channel.count(&queue).await).await })
+        io::run(OperationChannel::with(self.link.clone(), async move |channel| channel.count(&queue).await))
             .await
     }
 
     async fn declare_and_count(&self, queue: &Queue) -> Result<QueueLoad, Error> {
-        let (inner, queue) = (self.0.clone(), queue.clone());
-        io::run(async move { declare::declare_and_count(&inner.channels, &inner.declared, queue).await })
-            .await
+        let (link, declared, queue) = (self.link.clone(), self.declared.clone(), queue.clone());
+        io::run(async move { declare::declare_and_count(&link, &declared, queue).await }).await
     }
 
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
         let queue = queue.to_owned();
-        let inner = self.0.clone();
-        io::run(async move { inner.channels.with(async move |channel| channel.purge(&queue).await).await })
+        io::run(OperationChannel::with(self.link.clone(), async move |channel| channel.purge(&queue).await))
             .await
     }
 
     async fn delete_queue(&self, queue: &str) -> Result<(), Error> {
         let queue = queue.to_owned();
-        let inner = self.0.clone();
-        io::run(
-            async move { inner.channels.with(async move |channel| channel.delete_queue(&queue).await).await },
-        )
+        io::run(OperationChannel::with(self.link.clone(), async move |channel| {
+            channel.delete_queue(&queue).await
+        }))
         .await
     }
 
@@ -148,14 +130,14 @@ impl Connection for AmqpConnection {
         purpose: Purpose,
         waiting: &(dyn Fn() + Send + Sync),
     ) -> Result<(Box<dyn Ledger>, Rows), Error> {
-        let server = self.0.client.terms();
+        let server = self.client.terms();
         if !server.is_rabbitmq() || version(&server.version) < HAS_LEDGERS {
             return Err(Error::Unsupported {
                 transport: "amqp",
                 what: "keep a schedule without RabbitMQ 3.8",
             });
         }
-        let Inner { link, publishers, .. } = &*self.0;
+        let AmqpConnection { link, publishers, .. } = self;
         let queue = ledger::declaration(name, purpose);
         let (name, may_delay) = (queue.name.clone(), version(&server.version) >= DELAYS_RETURNS);
         let declaring = async {
@@ -176,67 +158,64 @@ impl Connection for AmqpConnection {
     }
 
     fn state(&self) -> ConnectionState {
-        self.0.client.state()
+        self.client.state()
     }
 
     fn silence(&self) -> Duration {
-        self.0.client.silence()
+        self.client.silence()
     }
 
     /// A queue may never confirm a message while the broker takes all others, so silence does not show that.
     fn is_stalled(&self) -> bool {
-        self.0.publishers.is_holding_back()
+        self.publishers.is_holding_back()
     }
 
     async fn closed(&self) -> Error {
-        self.0.link.ended().await
+        self.link.ended().await
     }
 
     async fn close(&self) {
-        if self.0.client.ensure_open().is_err() {
+        if self.client.ensure_open().is_err() {
             return;
         }
-        self.0.client.close();
+        self.client.close();
         // A broker that does not answer must not delay the end of the program.
-        let _ = tokio::time::timeout(Duration::from_secs(5), self.0.client.finished()).await;
+        let _ = tokio::time::timeout(Duration::from_secs(5), self.client.finished()).await;
     }
 }
 
 #[async_trait]
 impl Amqp for AmqpConnection {
     async fn bind_exchange(&self, from: &str, to: &str) -> Result<(), Error> {
-        let (inner, from, to) = (self.0.clone(), from.to_owned(), to.to_owned());
-        io::run(async move {
-            let channel = inner.channels.take().await?;
-            channel.bind_exchange(&from, &to, "").await?;
-            inner.channels.keep(channel);
-            Ok(())
-        })
+        let (from, to) = (from.to_owned(), to.to_owned());
+        io::run(OperationChannel::with(self.link.clone(), async move |channel| {
+            channel.bind_exchange(&from, &to, "").await
+        }))
         .await
     }
 
     async fn unbind_delayed(&self, bindings: &[Binding]) -> Result<(), Error> {
-        let (inner, bindings) = (self.0.clone(), bindings.to_vec());
-        io::run(async move { delayed::unbind_delayed(&inner.channels, &bindings).await }).await
+        let (link, bindings) = (self.link.clone(), bindings.to_vec());
+        io::run(async move { delayed::unbind_delayed(&link, &bindings).await }).await
     }
 
     /// The version decides only whether to ask. Any server may be set up to refuse the request, or to ignore it.
     fn shares_prefetch(&self) -> SharedPrefetch {
-        let server = self.0.client.terms();
-        let asks = self.0.global_qos.unwrap_or(version(&server.version) < WITHOUT_GLOBAL_QOS);
+        let server = self.client.terms();
+        let asks = self.global_qos.unwrap_or(version(&server.version) < WITHOUT_GLOBAL_QOS);
         if asks || !server.is_rabbitmq() { SharedPrefetch::Perhaps } else { SharedPrefetch::No }
     }
 
     fn keeps_consumer_limits(&self) -> bool {
-        self.0.client.terms().is_rabbitmq()
+        self.client.terms().is_rabbitmq()
     }
 
     async fn is_classic(&self, queue: &Queue) -> Result<bool, Error> {
-        if !self.0.client.terms().is_rabbitmq() {
+        if !self.client.terms().is_rabbitmq() {
             return Ok(true);
         }
-        let (inner, queue) = (self.0.clone(), queue.clone());
-        io::run(async move { declare::is_classic(&inner.channels, queue).await }).await
+        let (link, queue) = (self.link.clone(), queue.clone());
+        io::run(async move { declare::is_classic(&link, queue).await }).await
     }
 }
 
@@ -247,12 +226,11 @@ impl Labels for AmqpConnection {
     }
 
     async fn has_label(&self, name: &str) -> Result<bool, Error> {
-        let (inner, label) = (self.0.clone(), label_exchange(name));
-        match io::run(async move {
-            inner.channels.with(async move |channel| channel.find_exchange(&label).await).await
-        })
-        .await
-        {
+        let label = label_exchange(name);
+        let finding = OperationChannel::with(self.link.clone(), async move |channel| {
+            channel.find_exchange(&label).await
+        });
+        match io::run(finding).await {
             Err(Error::NotFound(_)) => Ok(false),
             found => found.map(|()| true),
         }
@@ -261,7 +239,7 @@ impl Labels for AmqpConnection {
 
 impl Drop for AmqpConnection {
     fn drop(&mut self) {
-        self.0.client.close();
+        self.client.close();
     }
 }
 

@@ -1,3 +1,5 @@
+//! What a connection remembers of its declarations, because it decides how a session may replace a queue's consumer.
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 

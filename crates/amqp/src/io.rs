@@ -1,8 +1,6 @@
 //! The runtime that serves all AMQP connections of the process: by default one on a thread of its own, so
 //! that tasks which block the program's threads delay no heartbeat.
 
-use std::future::Future;
-
 use celeriac_broker::{Error, IoRuntime};
 
 /// The stack size in bytes for the thread, which reads nested values recursively. Only pages that are used take memory.

@@ -3,6 +3,9 @@
 //! A broker that is blocked or frozen reads the rest when it resumes, so giving up would only repeat messages. A request
 //! therefore fails only once the broker has answered a later one. Whether the connection is dead is for the socket and
 //! the heartbeats to say.
+//!
+//! A request without an answer fails after three steps: [`REQUEST_TIMEOUT`] passes, the broker answers a ping, and at least
+//! [`GRACE`] passes.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,7 +21,7 @@ use crate::wire::method;
 /// How long an answer may take before it is late.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
 /// How much longer it may take if the broker reads the connection.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(25);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A connection, as its channels use it.
 #[derive(Clone)]
@@ -73,35 +76,35 @@ impl Link {
         method: &str,
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        self.ask_within(PATIENCE, method, request).await
+        self.ask_within(REQUEST_TIMEOUT, method, request).await
     }
 
-    /// Like [`ask`](Self::ask), for a request that may take another time.
+    /// Like [`ask`](Self::ask), with `limit` in place of [`REQUEST_TIMEOUT`].
     pub(crate) async fn ask_within<T>(
         &self,
-        patience: Duration,
+        limit: Duration,
         method: &str,
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         tokio::select! {
             biased;
             answer = request => answer,
-            error = self.overdue(patience, method) => Err(error),
+            error = self.overdue(limit, method) => Err(error),
         }
     }
 
     /// Waits until the deadline of a request that was just sent, and returns its error.
-    pub(crate) async fn overdue(&self, patience: Duration, method: &str) -> Error {
+    pub(crate) async fn overdue(&self, limit: Duration, method: &str) -> Error {
         let waiting = async {
-            sleep(patience).await;
+            sleep(limit).await;
             let asked = Instant::now();
             self.round_trip().await;
             // A broker that has just resumed has a backlog.
-            sleep(asked.elapsed().clamp(GRACE, PATIENCE)).await;
+            sleep(asked.elapsed().clamp(GRACE, REQUEST_TIMEOUT)).await;
         };
         tokio::select! {
             error = self.ended() => error,
-            () = waiting => Error::Lost(format!("the broker has not answered {method} for {:?}", GRACE + patience)),
+            () = waiting => Error::Lost(format!("the broker has not answered {method} for {:?}", GRACE + limit)),
         }
     }
 
@@ -139,7 +142,7 @@ impl Link {
     }
 }
 
-/// The queue was consumed a moment ago. Whatever is wrong with it now, the caller has to connect again.
+/// Turns any error about a consumed queue into [`Error::Lost`]. Whatever is wrong with it now, the caller has to connect again.
 pub(crate) fn as_loss(error: Error) -> Error {
     if matches!(error, Error::Lost(_)) { error } else { Error::Lost(error.to_string()) }
 }

@@ -29,11 +29,13 @@ use crate::declared_queues::DeclaredQueues;
 use crate::io;
 use crate::link::{Link, as_loss};
 
-/// A handle to a session, which closes when the handle is dropped.
-pub(crate) struct AmqpSession(Arc<ConsumingChannel>, Arc<Claim>);
+/// It closes when it is dropped.
+pub(crate) struct AmqpSession {
+    channel: Arc<ConsumingChannel>,
+    claim: Arc<Claim>,
+}
 
 impl AmqpSession {
-    /// Opens a session, whose channel has this link.
     pub(crate) async fn open(
         link: Link,
         declared: DeclaredQueues,
@@ -52,7 +54,7 @@ impl AmqpSession {
         let claim = Arc::<Claim>::default();
         claim.extend(Instant::now() + claim::term(&link));
         io::spawn(claim::keep(Arc::downgrade(&claim), link.clone()));
-        Ok((AmqpSession(Arc::new(channel), claim), inbox))
+        Ok((AmqpSession { channel: Arc::new(channel), claim }, inbox))
     }
 }
 
@@ -70,19 +72,17 @@ fn limit(prefetch: Prefetch) -> Result<u16, Error> {
 #[async_trait]
 impl Session for AmqpSession {
     async fn subscribe(&self, subscription: &Subscription) -> Result<(), Error> {
-        let subscription = subscription.clone();
-        let channel = self.0.clone();
+        let (channel, subscription) = (self.channel.clone(), subscription.clone());
         io::run(async move { channel.subscribe(subscription).await }).await
     }
 
     async fn unsubscribe(&self, queue: &str) -> Result<(), Error> {
-        let queue = queue.to_owned();
-        let channel = self.0.clone();
+        let (channel, queue) = (self.channel.clone(), queue.to_owned());
         io::run(async move { channel.unsubscribe(&queue).await }).await
     }
 
     async fn set_prefetch(&self, prefetch: Prefetch) -> Result<(), Error> {
-        let channel = self.0.clone();
+        let channel = self.channel.clone();
         io::run(async move { channel.set_limit(limit(prefetch)?).await }).await
     }
 
@@ -91,12 +91,12 @@ impl Session for AmqpSession {
     }
 
     async fn exempt_from_prefetch(&self, changes: &[(Arc<str>, isize)]) -> Result<bool, Error> {
-        let (channel, changes) = (self.0.clone(), changes.to_vec());
+        let (channel, changes) = (self.channel.clone(), changes.to_vec());
         io::run(async move { channel.exempt(changes).await.map(|()| true) }).await
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error> {
-        self.0.settle(settlements).await
+        self.channel.settle(settlements).await
     }
 
     fn settles_without_round_trip(&self) -> bool {
@@ -108,32 +108,32 @@ impl Session for AmqpSession {
     }
 
     fn claim(&self) -> Option<Arc<Claim>> {
-        Some(self.1.clone())
+        Some(self.claim.clone())
     }
 
     async fn close(&self) {
-        self.0.close().await;
+        self.channel.close().await;
     }
 }
 
 #[async_trait]
 impl Credit for AmqpSession {
     fn mark_failed(&self, tags: &[u64]) {
-        self.0.mark_failed(tags);
+        self.channel.mark_failed(tags);
     }
 
     async fn renew(&self, queue: Arc<str>, prefetch: Prefetch, drains: bool) -> Result<(), Error> {
-        let channel = self.0.clone();
+        let channel = self.channel.clone();
         io::run(async move { channel.renew(queue, limit(prefetch).ok(), drains).await.map_err(as_loss) })
             .await
     }
 
     async fn keep_consumers(&self, shares: bool) {
-        self.0.keep_consumers(shares).await;
+        self.channel.keep_consumers(shares).await;
     }
 
     async fn fetch(&self, queue: Arc<str>, count: usize) -> Result<Vec<Delivery>, Error> {
-        let channel = self.0.clone();
+        let channel = self.channel.clone();
         io::run(async move { channel.fetch(queue, count).await.map_err(as_loss) }).await
     }
 }

@@ -43,6 +43,7 @@ pub struct AmqpTransport {
     dialer: Dialer,
     heartbeat: u16,
     global_qos: Option<bool>,
+    /// Makes sure that unknown parameters are logged once.
     warning: Arc<Once>,
     password: Option<Arc<PasswordProvider>>,
     /// The size in bytes up to which the broker is expected to accept messages. Once it has refused a message, this
@@ -110,7 +111,7 @@ impl AmqpTransport {
         self,
         ask: impl Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync + 'static,
     ) -> Self {
-        AmqpTransport { password: Some(Arc::new(PasswordProvider::new(Box::new(ask)))), ..self }
+        AmqpTransport { password: Some(Arc::new(PasswordProvider(Box::new(ask)))), ..self }
     }
 
     fn host(&self) -> &str {

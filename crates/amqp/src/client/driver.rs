@@ -1,4 +1,7 @@
 //! The task of a connection, and what it shares with the callers.
+//!
+//! The task writes the callers' frames, or a heartbeat when there are none, and passes the broker's frames to [`State`]. It
+//! ends when either side has closed the connection, the socket fails, or nothing arrives for two heartbeat intervals.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,13 +19,14 @@ use crate::wire::method::{
     CONNECTION_BLOCKED, CONNECTION_CLOSE, CONNECTION_CLOSE_OK, CONNECTION_UNBLOCKED, Method,
 };
 
-/// The bytes of one read, and the most that an empty buffer keeps.
+/// The bytes of one read.
 const READ: usize = 16 << 10;
+/// The most bytes that an empty buffer keeps, and that one write has.
 const KEPT: usize = 64 << 10;
 /// How long the answer to the broker's `connection.close` may take to leave.
-const FAREWELL: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the broker may take to answer ours. During an alarm it never reads it, but goes on sending heartbeats.
-const LINGER: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const LOST: &str = "the broker closed the connection or does not answer";
 pub(crate) const ALARM_ADVICE: &str =
@@ -98,12 +102,12 @@ pub(super) fn run(
         let mut reading = std::pin::pin!(read(shared, input, unread));
         let given_up = async {
             drop(shared.ended.subscribe().wait_for(Option::is_some).await);
-            tokio::time::sleep(LINGER).await;
+            tokio::time::sleep(CLOSE_TIMEOUT).await;
         };
         let ended = tokio::select! {
             biased;
             // The broker's reason may still be in the socket.
-            _ = write(shared, &mut output) => timeout(FAREWELL, &mut reading).await.unwrap_or_else(|_| Err(lost())),
+            _ = write(shared, &mut output) => timeout(FLUSH_TIMEOUT, &mut reading).await.unwrap_or_else(|_| Err(lost())),
             ended = &mut reading => ended,
             () = given_up => return,
         };
@@ -111,7 +115,8 @@ pub(super) fn run(
             return shared.end(error, None);
         }
         let rest = shared.with(|state| std::mem::take(&mut state.output));
-        let _ = timeout(FAREWELL, async { output.write_all(&rest).await.and(output.shutdown().await) }).await;
+        let _ = timeout(FLUSH_TIMEOUT, async { output.write_all(&rest).await.and(output.shutdown().await) })
+            .await;
     }
 }
 
@@ -146,7 +151,9 @@ async fn read(shared: &Shared, mut input: impl AsyncRead + Unpin, mut unread: Ve
             used += frame.size();
             if frame.channel != 0 {
                 shared.with(|state| state.receive(&frame)).ok_or_else(invalid)?;
-            } else if frame.kind == METHOD && is_last(shared, Reader(frame.payload)).ok_or_else(invalid)? {
+            } else if frame.kind == METHOD
+                && receive_method(shared, Reader(frame.payload)).ok_or_else(invalid)?
+            {
                 return Ok(());
             }
         }
@@ -170,8 +177,8 @@ async fn read(shared: &Shared, mut input: impl AsyncRead + Unpin, mut unread: Ve
     }
 }
 
-/// Handles a method of the connection itself.
-fn is_last(shared: &Shared, mut method: Reader<'_>) -> Option<bool> {
+/// Handles a method of the connection itself, and returns whether it ends the connection. `None` if it is invalid.
+fn receive_method(shared: &Shared, mut method: Reader<'_>) -> Option<bool> {
     let id = (method.u16()?, method.u16()?);
     match id {
         CONNECTION_CLOSE => {

@@ -28,7 +28,7 @@ pub(crate) struct Login {
     pub vhost: String,
     /// In seconds, or 0 for none. The broker may choose a shorter interval.
     pub heartbeat: u16,
-    /// They replace those that the client has anyway.
+    /// The URL's client properties, which replace the defaults.
     pub properties: Map,
 }
 

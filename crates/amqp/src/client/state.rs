@@ -81,6 +81,7 @@ enum Recipient {
 }
 
 impl State {
+    /// Returns the next free number after the last one, up to `most`.
     pub(super) fn add_channel(
         &mut self,
         most: u16,
@@ -123,6 +124,7 @@ impl State {
             BODY => channel.arriving.as_mut().filter(|one| one.size.is_some())?.body.extend(frame.payload),
             _ => return Some(()),
         }
+        // The message is complete once its body has the size that its header has announced.
         let whole = channel.arriving.take_if(|one| one.size <= Some(one.body.len() as u64));
         let Some(Arriving { recipient, mut delivered, body, .. }) = whole else { return Some(()) };
         delivered.message.body = body.into();

@@ -1,16 +1,21 @@
 //! Declares exchanges, queues and bindings.
+//!
+//! The broker refuses to declare a queue that exists with other arguments. Two refusals are no errors here:
+//! - A classic queue is wanted, but a quorum queue exists, or the other way round. The queue is used as it is.
+//! - A queue with priorities names no type. It is declared again with the type `classic`.
 
 use celeriac_broker::{Error, Queue, QueueKind, QueueLoad, Topology};
 
-use super::channel_pool::ChannelPool;
+use super::operation_channel::OperationChannel;
 use crate::declared_queues::DeclaredQueues;
+use crate::link::Link;
 
 pub(super) async fn declare(
-    channels: &ChannelPool,
+    link: &Link,
     declared: &DeclaredQueues,
     topology: &Topology,
 ) -> Result<(), Error> {
-    let mut channel = channels.take().await?;
+    let mut channel = OperationChannel::take(link).await?;
     for exchange in topology.exchanges.iter().filter(|exchange| !exchange.name.is_empty()) {
         channel.declare_exchange(exchange).await?;
     }
@@ -20,11 +25,11 @@ pub(super) async fn declare(
                 if queue.kind == QueueKind::Classic && differs_in_type(&reason) =>
             {
                 tracing::debug!("the queue {} is used as it is: {reason}", queue.name);
-                channel = channels.take().await?;
+                channel = OperationChannel::take(link).await?;
                 channel.count(&queue.name).await?;
             }
             Err(refusal @ Error::Precondition(_)) if has_priorities_without_type(queue) => {
-                channel = channels.take().await?;
+                channel = OperationChannel::take(link).await?;
                 let declared = channel.declare_queue(&as_classic(queue)).await;
                 declared.map_err(|error| if error.is_recoverable() { error } else { refusal })?;
             }
@@ -35,21 +40,22 @@ pub(super) async fn declare(
     for binding in topology.bindings.iter().filter(|binding| !binding.exchange.is_empty()) {
         channel.bind(binding).await?;
     }
-    channels.keep(channel);
+    channel.keep();
     Ok(())
 }
 
 /// The answer to a declaration has the counts, so this usually takes one request.
 pub(super) async fn declare_and_count(
-    channels: &ChannelPool,
+    link: &Link,
     declared: &DeclaredQueues,
     queue: Queue,
 ) -> Result<QueueLoad, Error> {
-    match channels.with(async |channel| channel.declare_and_count(&queue).await).await {
+    match OperationChannel::with(link.clone(), async |channel| channel.declare_and_count(&queue).await).await
+    {
         Err(Error::Precondition(_)) => {
             let name = queue.name.clone();
-            declare(channels, declared, &Topology { queues: vec![queue], ..Topology::default() }).await?;
-            channels.with(async |channel| channel.count(&name).await).await
+            declare(link, declared, &Topology { queues: vec![queue], ..Topology::default() }).await?;
+            OperationChannel::with(link.clone(), async |channel| channel.count(&name).await).await
         }
         load => load.inspect(|_| declared.add(&queue)),
     }
@@ -70,11 +76,11 @@ fn as_classic(queue: &Queue) -> Queue {
 }
 
 /// AMQP tells the type of a queue only by refusing a declaration with another one.
-pub(super) async fn is_classic(channels: &ChannelPool, queue: Queue) -> Result<bool, Error> {
+pub(super) async fn is_classic(link: &Link, queue: Queue) -> Result<bool, Error> {
     if !queue.durable || queue.auto_delete || queue.exclusive {
         return Ok(true);
     }
-    let declaring = channels.with(async |channel| {
+    let declaring = OperationChannel::with(link.clone(), async |channel| {
         // The first one creates a missing queue with the default type.
         channel.declare_queue(&queue).await?;
         channel.declare_queue(&as_classic(&queue)).await
@@ -92,6 +98,7 @@ pub(super) async fn is_classic(channels: &ChannelPool, queue: Queue) -> Result<b
     }
 }
 
+/// The part of a refusal that names the queue's present value of the argument.
 fn current_value(reason: &str) -> &str {
     reason.rsplit_once("but current is ").map_or("", |(_, current)| current)
 }

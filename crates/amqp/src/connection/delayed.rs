@@ -5,53 +5,51 @@ use std::time::Duration;
 use celeriac_broker::delayed::{EXCHANGE, LEVELS, LONGEST_KEY, level, pattern, queue_key};
 use celeriac_broker::{Binding, Error, Exchange, ExchangeKind, Queue, QueueKind, Topology};
 
-use super::channel_pool::ChannelPool;
+use super::operation_channel::OperationChannel;
+use crate::link::Link;
 use crate::wire::method::Method;
 
 /// The declarations of so many levels wait for one answer. For all levels, a busy broker would exceed the timeout.
 const TOGETHER: usize = 4;
 
-pub(super) async fn declare_delayed(
-    channels: &ChannelPool,
-    kind: QueueKind,
-    queues: &Topology,
-) -> Result<(), Error> {
-    match declare_levels(channels, Some(kind)).await {
+pub(super) async fn declare_delayed(link: &Link, kind: QueueKind, queues: &Topology) -> Result<(), Error> {
+    match declare_levels(link, Some(kind)).await {
         // The queues exist with another type, which the first worker or client has chosen.
         Err(Error::Precondition(reason)) if reason.contains("inequivalent arg") => {
             tracing::debug!("the queues of delayed delivery are used as they are: {reason}");
-            declare_levels(channels, None).await?;
+            declare_levels(link, None).await?;
         }
         declared => declared?,
     }
+    // A refusal for one queue does not keep the other queues from their bindings.
     let mut refused = None;
     for queue in &queues.queues {
-        match bind_queue(channels, &queue.name, queues).await {
-            Err(error) if !error.is_recoverable() => refused = refused.or(Some(error)), // the others need theirs
+        match bind_queue(link, &queue.name, queues).await {
+            Err(error) if !error.is_recoverable() => refused = refused.or(Some(error)),
             bound => bound?,
         }
     }
     refused.map_or(Ok(()), Err)
 }
 
-pub(super) async fn unbind_delayed(channels: &ChannelPool, bindings: &[Binding]) -> Result<(), Error> {
+pub(super) async fn unbind_delayed(link: &Link, bindings: &[Binding]) -> Result<(), Error> {
     for Binding { exchange, routing_key, .. } in bindings {
         // With `no-wait`, because the id of its answer is irregular. The next command reports a refusal.
         let unbind =
             Method::new("exchange.unbind", (40, 40)).u16(0).short("the exchange's name", exchange)?;
         let unbind = unbind.short("the exchange's name", EXCHANGE)?;
         let unbind = unbind.short("the binding's key", &pattern(routing_key))?.bytes(&[1]).long(&[]);
-        let channel = channels.take().await?;
+        let channel = OperationChannel::take(link).await?;
         channel.channel.send([unbind])?;
         channel.find_exchange(&Exchange::new(EXCHANGE, ExchangeKind::Topic)).await?;
-        channels.keep(channel);
+        channel.keep();
     }
     Ok(())
 }
 
 /// Binds a queue to the exchanges that deliver its delayed messages.
-async fn bind_queue(channels: &ChannelPool, queue: &str, queues: &Topology) -> Result<(), Error> {
-    let channel = channels.take().await?;
+async fn bind_queue(link: &Link, queue: &str, queues: &Topology) -> Result<(), Error> {
+    let channel = OperationChannel::take(link).await?;
     let own = queue_key(queue);
     let short = key(0, &own);
     // No message can have a longer key.
@@ -76,13 +74,13 @@ async fn bind_queue(channels: &ChannelPool, queue: &str, queues: &Topology) -> R
             channel.bind(&Binding::new(queue, exchange, key)).await?;
         }
     }
-    channels.keep(channel);
+    channel.keep();
     Ok(())
 }
 
 /// Declares the exchanges and queues of all levels. Without a type, the queues exist already.
-async fn declare_levels(channels: &ChannelPool, kind: Option<QueueKind>) -> Result<(), Error> {
-    let mut channel = channels.take().await?;
+async fn declare_levels(link: &Link, kind: Option<QueueKind>) -> Result<(), Error> {
+    let mut channel = OperationChannel::take(link).await?;
     for number in (0..LEVELS).rev() {
         channel.no_wait = number % TOGETHER != 0;
         channel.declare_exchange(&Exchange::new(level(number), ExchangeKind::Topic)).await?;
@@ -99,7 +97,7 @@ async fn declare_levels(channels: &ChannelPool, kind: Option<QueueKind>) -> Resu
     channel.no_wait = false;
     channel.declare_exchange(&Exchange::new(EXCHANGE, ExchangeKind::Topic)).await?;
     channel.bind_exchange(&level(0), EXCHANGE, &key(0, "0.#")).await?;
-    channels.keep(channel);
+    channel.keep();
     Ok(())
 }
 

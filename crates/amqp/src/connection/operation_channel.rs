@@ -1,3 +1,8 @@
+//! The channel of a declaration or another single operation.
+//!
+//! The broker closes a channel when it refuses a command, so no two operations share one at a time. After a success, the
+//! [`Link`] keeps the channel for the next operation.
+
 use std::time::Duration;
 
 use celeriac_broker::{Binding, Error, Exchange, Queue, QueueLoad};
@@ -13,13 +18,38 @@ const DELETING: Duration = Duration::from_secs(600).saturating_sub(GRACE);
 /// A channel for one operation, which may need several commands.
 pub(super) struct OperationChannel {
     pub channel: Channel,
-    pub link: Link,
+    link: Link,
     /// Whether declarations are sent without waiting for their answers. The next command that waits reports
     /// their failure.
     pub no_wait: bool,
 }
 
 impl OperationChannel {
+    /// Runs an operation that needs one channel.
+    pub(super) async fn with<T>(
+        link: Link,
+        run: impl AsyncFnOnce(&OperationChannel) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let channel = Self::take(&link).await?;
+        let answer = run(&channel).await?;
+        channel.keep();
+        Ok(answer)
+    }
+
+    pub(super) async fn take(link: &Link) -> Result<Self, Error> {
+        link.ensure_open()?;
+        let channel = match link.take_spare() {
+            Some(channel) => channel,
+            None => link.open_channel(drop).await?,
+        };
+        Ok(OperationChannel { channel, link: link.clone(), no_wait: false })
+    }
+
+    /// Keeps the channel of a successful operation for the next one.
+    pub(super) fn keep(self) {
+        self.link.keep_spare(self.channel);
+    }
+
     async fn declare(&self, method: Method) -> Result<(), Error> {
         if self.no_wait {
             return self.channel.send([method]);

@@ -1,7 +1,8 @@
 //! Waits for a ledger, and reads its log.
 //!
-//! RabbitMQ does not tell a consumer that it is active. So each one publishes knocks, which go to the holder. Whoever
-//! receives anything is the holder, and has read the whole log when its own marker comes back.
+//! RabbitMQ does not tell a consumer that it is active, so a candidate finds out by two entries that change no row:
+//! - It publishes *knocks*, which go to the holder. Whoever receives anything is the holder.
+//! - It then publishes a *marker*. It has read the whole log when that comes back.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::log::{Entry, Log, Part};
 use super::queue::{CREATED, Delivery, LedgerQueue};
-use crate::link::{GRACE, PATIENCE};
+use crate::link::{GRACE, REQUEST_TIMEOUT};
 
 /// How often a process that waits for its turn knocks. The holder may change meanwhile.
 const KNOCK: Duration = Duration::from_millis(200);
@@ -28,7 +29,7 @@ const MAX_OTHERS: usize = 250;
 pub(super) enum Progress {
     /// It expects an answer of the broker.
     Asking,
-    /// It pauses between two knocks.
+    /// It pauses between two knocks. `is_behind` means that another consumer is known to hold the ledger.
     Pausing { is_behind: bool },
 }
 
@@ -82,7 +83,7 @@ pub(super) async fn read(
     if !found.is_complete() && queue.may_delay {
         // The marker is delayed as long as the log was, so it comes back after it.
         queue.requeue(delivery.0)?;
-        found.read_on(queue, GRACE + PATIENCE, |_, entry| entry == Some(&marker)).await?;
+        found.read_on(queue, GRACE + REQUEST_TIMEOUT, |_, entry| entry == Some(&marker)).await?;
         if found.has_snapshot() {
             tracing::warn!("Each handover of {} waits for RabbitMQ's policy delayed-retry-min", queue.name);
         }
@@ -107,10 +108,11 @@ pub(super) async fn read(
 #[derive(Default)]
 struct Found {
     parts: Vec<Part>,
-    /// Of the parts.
+    /// The tags of the parts.
     tags: Vec<u64>,
     /// The tags of all else.
     others: Vec<u64>,
+    /// Whether the queue was just created, so that no snapshot is missing.
     is_new: bool,
 }
 

@@ -40,9 +40,9 @@ pub(super) struct Holder<'a> {
     queue: &'a mut LedgerQueue,
     pub log: Log,
     id: String,
-    /// Of the deliveries that make up the log.
+    /// The tags of the deliveries that make up the log.
     tags: Vec<u64>,
-    /// Those that have accepted their last message.
+    /// The exchanges that have accepted their last message.
     exchanges: HashSet<String>,
     state: &'a watch::Sender<State>,
     /// The bytes of the last snapshot.
@@ -127,6 +127,7 @@ impl<'a> Holder<'a> {
         self.queue.acknowledge(&old)
     }
 
+    /// Publishes the messages, and then logs the changes whose messages were accepted. The outer error ends the ledger.
     async fn commit(&mut self, mut changes: Vec<Change>) -> Result<Vec<Result<(), Error>>, Error> {
         let messages = changes
             .iter_mut()
@@ -146,10 +147,9 @@ impl<'a> Holder<'a> {
         }
         let mut outcomes = vec![Ok(()); changes.len()];
         for (index, outcome, exchange) in published {
-            if outcome.is_ok() {
-                self.exchanges.insert(exchange)
-            } else {
-                self.exchanges.remove(&exchange)
+            match outcome {
+                Ok(()) => self.exchanges.insert(exchange),
+                Err(_) => self.exchanges.remove(&exchange),
             };
             outcomes[index] = outcome;
         }

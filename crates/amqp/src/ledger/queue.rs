@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::log::Entry;
 use crate::client::{Channel, Delivered, Notice};
-use crate::link::{GRACE, Link, PATIENCE, as_loss};
+use crate::link::{GRACE, Link, REQUEST_TIMEOUT, as_loss};
 use crate::publish::Publishers;
 use crate::wire::method;
 
@@ -25,7 +25,7 @@ pub(super) const CREATED: &str = "created";
 /// The tag of a delivery, and its content if that is an entry.
 pub(super) type Delivery = (u64, Option<Entry>);
 
-/// The queue of the ledger with this name. RabbitMQ would refuse released versions if the arguments changed.
+/// The queue of the ledger with this name. Its arguments must not change: RabbitMQ compares them with the stored queue's.
 pub(crate) fn declaration(name: &str, purpose: Purpose) -> Queue {
     let mut queue = Queue::new(format!("celeriac.ledger.{name}"));
     queue.kind = QueueKind::Quorum;
@@ -104,7 +104,7 @@ impl LedgerQueue {
     /// Like [`next`](Self::next), for a message that the broker has confirmed.
     pub(super) async fn next_soon(&mut self) -> Result<Delivery, Error> {
         let missing = Error::Lost(format!("{} does not deliver", self.name));
-        timeout(GRACE + PATIENCE, self.next()).await.unwrap_or(Err(missing))
+        timeout(GRACE + REQUEST_TIMEOUT, self.next()).await.unwrap_or(Err(missing))
     }
 
     pub(super) async fn publish(&self, entry: &Entry) -> Result<(), Error> {

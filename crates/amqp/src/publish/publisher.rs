@@ -10,7 +10,7 @@ use tokio::sync::{Notify, oneshot};
 use super::unconfirmed::{Outcome, Unconfirmed, UnconfirmedMessage};
 use crate::client::{Channel, Notice};
 use crate::io;
-use crate::link::{GRACE, Link, PATIENCE};
+use crate::link::{GRACE, Link, REQUEST_TIMEOUT};
 use crate::wire::method;
 
 /// A channel in confirm mode.
@@ -59,7 +59,7 @@ impl Publisher {
 
     /// Fails the unconfirmed messages up to this number. Later ones may still be confirmed.
     pub(super) fn give_up_through(&self, number: u64) {
-        let reason = format!("the broker has not confirmed a message for {:?}", GRACE + PATIENCE);
+        let reason = format!("the broker has not confirmed a message for {:?}", GRACE + REQUEST_TIMEOUT);
         tracing::warn!("Publishing on a new channel: {reason}");
         let mut unconfirmed = lock(&self.unconfirmed);
         unconfirmed.has_given_up = true;

@@ -1,4 +1,9 @@
 //! Notices when the broker does not confirm messages, and gives them up at their deadline.
+//!
+//! Each round watches the messages that were published before it began:
+//! 1. It waits [`GRACE`] for their confirms. Without them, the publisher is *stalled*.
+//! 2. It holds further messages back until the broker answers a ping, and logs the stall.
+//! 3. It waits [`REQUEST_TIMEOUT`] more, and then fails the messages that are still unconfirmed.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -9,10 +14,10 @@ use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::publisher::Publisher;
-use crate::link::{GRACE, Link, PATIENCE};
+use crate::link::{GRACE, Link, REQUEST_TIMEOUT};
 
 /// How long the log waits to learn whether the broker reads the connection.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often late messages are checked.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -21,7 +26,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Stalls {
     /// Whether the log says that the broker confirms nothing.
     is_logged: AtomicBool,
-    /// Shared by the publishers that wait for a sign of the broker.
+    /// Each publisher that holds messages back has a read lock.
     waiting: RwLock<()>,
 }
 
@@ -36,41 +41,40 @@ pub(super) async fn run(publisher: Weak<Publisher>, link: Link, stalls: Arc<Stal
     let Some((order, changed)) = publisher.upgrade().map(|open| (open.order.clone(), open.changed())) else {
         return;
     };
-    let is_stalled = &stalls.is_logged;
     while let Some(last) = publisher.upgrade().map(|open| open.last_number()) {
-        let waits = || publisher.upgrade().is_some_and(|open| open.waits_through(last));
-        if !waits() {
+        let is_unconfirmed = || publisher.upgrade().is_some_and(|open| open.waits_through(last));
+        if !is_unconfirmed() {
             changed.notified().await;
             continue;
         }
         let confirmed = async {
-            while waits() {
+            while is_unconfirmed() {
                 changed.notified().await;
             }
         };
-        if timeout(GRACE, confirmed).await.is_ok() || !waits() {
+        if timeout(GRACE, confirmed).await.is_ok() || !is_unconfirmed() {
             continue;
         }
         // Further messages wait outside the socket, where their callers can still withdraw them. Old heartbeats would
         // arrive after the stall otherwise.
-        let mut reading = pin!(async {
+        let mut ping = pin!(async {
             let _held = (stalls.waiting.read().await, order.lock().await);
             link.round_trip().await;
         });
-        let responds = timeout(ANSWER_TIMEOUT, &mut reading).await.is_ok();
-        if waits() && !link.is_blocked() && !is_stalled.swap(true, Relaxed) {
+        let responds = timeout(PING_TIMEOUT, &mut ping).await.is_ok();
+        if is_unconfirmed() && !link.is_blocked() && !stalls.is_logged.swap(true, Relaxed) {
             log_stall(responds);
         }
         if !responds {
-            reading.await;
+            ping.await;
         }
-        let deadline = Instant::now() + PATIENCE;
-        while waits() && Instant::now() < deadline {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        while is_unconfirmed() && Instant::now() < deadline {
             sleep(INTERVAL).await;
         }
-        let was_stalled = is_stalled.swap(false, Relaxed);
+        let was_stalled = stalls.is_logged.swap(false, Relaxed);
         match publisher.upgrade() {
-            Some(publisher) if waits() => publisher.give_up_through(last),
+            Some(publisher) if is_unconfirmed() => publisher.give_up_through(last),
             _ if was_stalled => tracing::info!("The broker accepts messages again"),
             _ => {}
         }

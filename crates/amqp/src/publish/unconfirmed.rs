@@ -85,24 +85,21 @@ impl Unconfirmed {
 
     /// Completes the message with this number; with `multiple`, also all before it.
     pub(super) fn complete(&mut self, number: u64, multiple: bool, outcome: impl Fn() -> Outcome) {
-        let mut completed = BTreeMap::new();
-        if multiple {
-            // Zero means all messages (AMQP 0-9-1, `basic.ack`), and there is none after the highest number.
-            let next = number.checked_add(1).filter(|next| *next > 1);
-            let later = next.map(|next| self.messages.split_off(&next)).unwrap_or_default();
-            completed = std::mem::replace(&mut self.messages, later);
-        } else if let Some(message) = self.messages.remove(&number) {
-            completed.insert(number, message);
-        }
-        if self.messages.is_empty() {
-            self.changed.notify_one();
-        }
-        for (_, message) in completed {
+        let numbers = match (multiple, number) {
+            // Zero means all messages (AMQP 0-9-1, `basic.ack`).
+            (true, 0) => 0..=u64::MAX,
+            (true, _) => 0..=number,
+            (false, _) => number..=number,
+        };
+        for (_, message) in self.messages.extract_if(numbers, |_, _| true) {
             let outcome = match outcome() {
                 Ok(_) if message.is_returned => Ok(Published::Returned),
                 outcome => outcome,
             };
             let _ = message.sender.send(outcome);
+        }
+        if self.messages.is_empty() {
+            self.changed.notify_one();
         }
     }
 

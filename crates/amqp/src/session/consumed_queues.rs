@@ -1,3 +1,5 @@
+//! The state that a session shares with the callback of its channel, which learns of consumers that the broker ends.
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};

@@ -35,7 +35,7 @@ pub(super) struct Consumers {
     /// Whether the queue should be consumed. It is true from the subscription until the broker ends a
     /// consumer.
     pub is_wanted: bool,
-    /// Whether the caller decides which consumer it has.
+    /// Whether the caller replaces its consumer by `renew`, so that `next_step` starts none.
     pub is_renewed: bool,
     sorter: Arc<DeliverySorter>,
     running: Vec<Consumer>,
@@ -76,16 +76,14 @@ impl Consumer {
 
 impl Consumers {
     pub(super) fn new(subscription: Subscription, is_single_active: bool) -> Self {
-        let (running, ended) = (Vec::new(), Vec::new());
-        let sorter = Arc::default();
         Consumers {
             subscription,
             is_single_active,
             is_wanted: false,
             is_renewed: false,
-            sorter,
-            running,
-            ended,
+            sorter: Arc::default(),
+            running: Vec::new(),
+            ended: Vec::new(),
             settled: 0,
         }
     }
@@ -158,10 +156,9 @@ impl Consumers {
         Some(Step::Start(u16::try_from(smallest - surplus).unwrap_or(u16::MAX)))
     }
 
-    /// Leaves the limit to the caller. Returns the tag and the credit of its consumer, unless the broker has ended that.
-    pub(super) fn renewing(&mut self) -> Option<Option<(String, Arc<Credit>)>> {
-        self.is_renewed = true;
-        self.is_wanted.then(|| self.running.first().map(|old| (old.tag.clone(), old.credit.clone())))
+    /// The tag and the credit of the oldest running consumer.
+    pub(super) fn first(&self) -> Option<(String, Arc<Credit>)> {
+        self.running.first().map(|old| (old.tag.clone(), old.credit.clone()))
     }
 
     /// Also those that the broker has ended, which may deliver again.

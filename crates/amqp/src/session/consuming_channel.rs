@@ -1,3 +1,10 @@
+//! The channel of a session: it starts and cancels consumers, and sends settlements.
+//!
+//! The prefetch limit reaches the broker in one of three ways:
+//! - By default, `adapt` starts and cancels consumers until each queue has the wanted limit, as `consumers` decides.
+//! - After `keep_consumers`, a queue keeps its first consumer, and only the caller replaces that, by `renew`.
+//! - After `keep_consumers(true)`, one limit also applies to the whole channel, and `set_limit` changes it in place.
+
 mod renew;
 
 use std::collections::HashSet;
@@ -17,7 +24,7 @@ use super::deliveries::{forward, read};
 use crate::client::{Channel, Notice};
 use crate::declared_queues::DeclaredQueues;
 use crate::io;
-use crate::link::{Link, PATIENCE, as_loss};
+use crate::link::{Link, REQUEST_TIMEOUT, as_loss};
 use crate::wire::frame::check_short_string;
 use crate::wire::method::{self, Method};
 
@@ -44,6 +51,7 @@ pub(super) struct ConsumingChannel {
 }
 
 /// Prefetch limits; 0 is no limit.
+#[derive(Default)]
 struct Limits {
     /// The limit that each queue should have.
     wanted: u16,
@@ -79,12 +87,7 @@ impl ConsumingChannel {
             events: std::sync::Mutex::new(Some(events)),
             queues,
             declared,
-            limits: Mutex::new(Limits {
-                wanted: limit,
-                next: None,
-                keeps_consumers: false,
-                is_shared: false,
-            }),
+            limits: Mutex::new(Limits { wanted: limit, ..Limits::default() }),
             next_consumer: AtomicU64::new(1),
             failed: std::sync::Mutex::default(),
         })
@@ -101,7 +104,7 @@ impl ConsumingChannel {
         let error = tokio::select! {
             biased;
             answer = request(channel) => return answer,
-            error = self.link.overdue(PATIENCE, method) => error,
+            error = self.link.overdue(REQUEST_TIMEOUT, method) => error,
         };
         drop(slot);
         if let Some(events) = &*lock(&self.events) {
@@ -129,8 +132,8 @@ impl ConsumingChannel {
             return Ok(());
         };
         let tag = format!("celeriac-{}", self.next_consumer.fetch_add(1, Ordering::Relaxed));
-        // No limit applies to a consumer without acknowledgements.
         let events = lock(&self.events).clone().ok_or_else(closed)?;
+        // No limit applies to a consumer without acknowledgements.
         let is_new = !subscription.no_ack && limits.next.replace(limit) != Some(limit);
         let qos = if limits.is_shared { self.shared_qos(limit) } else { method::qos(limit) };
         let qos = is_new.then(|| self.ask("basic.qos", async |channel| channel.call(qos).await));
@@ -260,6 +263,7 @@ impl ConsumingChannel {
         }
         let methods = settlements.iter().map(|settlement| self.method_for(*settlement));
         self.channel.read().await.as_ref().ok_or_else(closed)?.send(methods)?;
+        // Only `AckThrough` shows that all deliveries of an ended consumer are settled.
         if self.queues.have_ended.load(Ordering::Relaxed) {
             for settlement in settlements {
                 if let Settlement::AckThrough(tag) = *settlement {

@@ -7,11 +7,11 @@ use celeriac_broker::Settlement;
 use celeriac_broker::lock::lock;
 use tokio::sync::watch;
 
-/// The limit of a consumer less its unsettled deliveries. A consumer without a limit has none, and keeps no tags.
+/// The limit of a consumer less its unsettled deliveries. A consumer without a limit has no credit, and keeps no tags.
 #[derive(Default)]
 pub(super) struct Credit {
     limit: usize,
-    /// In ascending order.
+    /// The tags of its unsettled deliveries, in ascending order.
     unsettled: Mutex<VecDeque<u64>>,
     /// Wakes those who wait for a delivery.
     has_delivered: watch::Sender<()>,

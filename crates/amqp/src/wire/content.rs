@@ -41,6 +41,7 @@ pub(crate) fn read_header(payload: &[u8]) -> Option<(u64, Message)> {
     Some((size, Message { headers, properties, ..Message::default() }))
 }
 
+/// Reads the properties in their order. Each call takes the next bit, and reads a value only if that is set.
 struct Present<'a> {
     bits: u16,
     input: Reader<'a>,

@@ -193,7 +193,7 @@ pub(crate) fn select_confirms() -> Method {
     Method::new("confirm.select", (85, 10)).flags(&[])
 }
 
-/// They include those that have a field of their own.
+/// The arguments of a queue, with those for which [`Queue`] has a field.
 fn queue_arguments(queue: &Queue) -> Map {
     let mut map = queue.arguments.clone();
     let millis = |time: Duration| Value::from(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));

@@ -17,11 +17,19 @@ const RECOUNT: Duration = Duration::from_millis(50);
 const MAX_WAIT: Duration = Duration::from_secs(15);
 
 impl ConsumingChannel {
+    /// See [`Credit::renew`](celeriac_broker::parts::Credit::renew). Without a `limit`, no new consumer starts.
     pub(crate) async fn renew(&self, queue: Arc<str>, limit: Option<u16>, drains: bool) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
-        let Some(old) = self.queues.lock().get_mut(&*queue).and_then(|consumers| consumers.renewing()) else {
-            return Ok(());
+        let old = {
+            let mut queues = self.queues.lock();
+            let Some(consumers) = queues.get_mut(&*queue) else { return Ok(()) };
+            consumers.is_renewed = true;
+            if !consumers.is_wanted {
+                return Ok(());
+            }
+            consumers.first()
         };
+        // A settlement would give the old consumer new credit, so settlements wait until the requests are sent.
         let settling = self.settling.lock().await;
         if let Some((_, credit)) = old.as_ref().filter(|_| drains) {
             self.drain(&queue, credit).await?;
