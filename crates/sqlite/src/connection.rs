@@ -1,3 +1,5 @@
+//! The connections and sessions of the SQLite broker. Each call becomes a closure that the database thread runs.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,13 +14,12 @@ use celeriac_protocol::Message;
 use tokio::sync::mpsc;
 
 use crate::candidate::SqliteCandidate;
-use crate::database_file::DatabaseFile;
 use crate::engine::DatabaseHandle;
 use crate::store::EncodedMessage;
 
 /// A handle to a connection, which closes when the handle is dropped.
 pub(crate) struct SqliteConnection {
-    engine: Arc<DatabaseHandle>,
+    pub engine: Arc<DatabaseHandle>,
 }
 
 /// A handle to a session, which closes when the handle is dropped.
@@ -26,13 +27,6 @@ struct SqliteSession {
     engine: Arc<DatabaseHandle>,
     id: u64,
     progress: Arc<AtomicU64>,
-}
-
-impl SqliteConnection {
-    pub(crate) async fn open(file: &DatabaseFile) -> Result<Self, Error> {
-        let engine = DatabaseHandle::open(file).await?;
-        Ok(SqliteConnection { engine: Arc::new(engine) })
-    }
 }
 
 #[async_trait]
@@ -50,7 +44,7 @@ impl Connection for SqliteConnection {
     }
 
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error> {
-        countable(prefetch)?;
+        refuse_zero(prefetch)?;
         let (sender, inbox) = mpsc::unbounded_channel();
         let id = self.engine.open_session(prefetch, sender)?;
         Ok((Arc::new(SqliteSession { engine: self.engine.clone(), id, progress: Arc::default() }), inbox))
@@ -167,7 +161,7 @@ impl Session for SqliteSession {
     }
 
     async fn set_prefetch(&self, prefetch: Prefetch) -> Result<(), Error> {
-        countable(prefetch)?;
+        refuse_zero(prefetch)?;
         let id = self.id;
         self.engine.run(move |tx| tx.set_prefetch(id, prefetch)).await
     }
@@ -233,7 +227,7 @@ impl Drop for SqliteSession {
     }
 }
 
-fn countable(prefetch: Prefetch) -> Result<(), Error> {
+fn refuse_zero(prefetch: Prefetch) -> Result<(), Error> {
     match prefetch {
         Prefetch::Nothing => {
             Err(Error::Unsupported { transport: "sqlite", what: "use a prefetch count of zero messages" })

@@ -1,6 +1,7 @@
+//! The file of a broker, and how durable its commits are.
+
 use std::path::PathBuf;
 
-/// The file of a broker, and how to write it.
 #[derive(Debug, Clone)]
 pub(crate) struct DatabaseFile {
     pub path: PathBuf,
@@ -9,7 +10,7 @@ pub(crate) struct DatabaseFile {
 
 /// What a commit waits for (SQLite's `PRAGMA synchronous`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Synchronous {
+pub(crate) enum Synchronous {
     /// For the operating system. Commits survive the end of processes; a power failure can lose the last
     /// ones.
     Normal,

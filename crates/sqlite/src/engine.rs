@@ -8,7 +8,6 @@
 //! If a transaction fails, it is rolled back and each of its jobs runs again in a transaction of its own. A
 //! job that cannot succeed therefore does not affect the others.
 
-mod command;
 mod database_thread;
 mod handle;
 mod job;

@@ -30,7 +30,7 @@
 //! # Durability
 //!
 //! Committed messages survive the end of every process. Persistent ones also survive a power failure, which never
-//! damages the file; see [`Synchronous`]. The file must be on a local disk, as SQLite's write-ahead log requires.
+//! damages the file; see `database_file`. The file must be on a local disk, as SQLite's write-ahead log requires.
 //!
 //! This crate is internal, and any release may change it. Programs use the crate `celeriac`.
 
@@ -51,6 +51,5 @@ mod transaction_error;
 mod transport;
 mod wake;
 
-pub use database_file::Synchronous;
 pub use description::DESCRIPTION;
 pub use transport::SqliteTransport;

@@ -1,3 +1,5 @@
+//! Payloads in kombu's table that are no envelopes.
+
 use bytes::Bytes;
 use celeriac_broker::Envelope;
 

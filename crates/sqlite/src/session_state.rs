@@ -1,7 +1,11 @@
+//! What each session consumes and holds. Only the database thread has this state, and changes it after each commit.
+//!
+//! `store/countdowns.rs` explains the *marks* of countdowns.
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use celeriac_broker::{Delivery, Envelope, Error, Event, Prefetch};
+use celeriac_broker::{Delivery, Envelope, Event, Prefetch};
 use tokio::sync::mpsc;
 
 use crate::lease::{FetchedMessage, Lease, Source};
@@ -11,15 +15,14 @@ use crate::raw_message;
 const MAX_COUNTDOWNS: usize = u16::MAX as usize;
 
 /// The sessions of a connection, by their numbers.
-#[derive(Default)]
-pub(crate) struct Sessions(BTreeMap<u64, Session>);
+pub(crate) type Sessions = BTreeMap<u64, Session>;
 
-/// A session as the database thread sees it.
 pub(crate) struct Session {
     pub prefetch: Prefetch,
     pub sources: Vec<Source>,
     /// Whether tasks pass a backlog of countdowns. Otherwise it gets every message in its turn.
     pub passes_countdowns: bool,
+    /// Whether it takes no messages for now, so that other consumers get those which it returns.
     pub stands_back: bool,
     /// The unsettled deliveries, by their tags.
     pub held: BTreeMap<u64, Lease>,
@@ -33,44 +36,6 @@ pub(crate) struct Session {
     last_tag: u64,
     /// The source that is served first.
     turn: usize,
-}
-
-impl Sessions {
-    pub(crate) fn find(&self, id: u64) -> Result<&Session, Error> {
-        self.0.get(&id).ok_or_else(|| Error::Lost("the session is closed".to_owned()))
-    }
-
-    pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut Session> {
-        self.0.get_mut(&id)
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&u64, &Session)> {
-        self.0.iter()
-    }
-
-    pub(crate) fn insert(&mut self, id: u64, session: Session) {
-        self.0.insert(id, session);
-    }
-
-    pub(crate) fn remove(&mut self, id: u64) {
-        self.0.remove(&id);
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Whether any session has free slots.
-    pub(crate) fn want_messages(&self) -> bool {
-        self.0.values().any(|session| session.sources.iter().any(|source| session.room(source) > 0))
-    }
-
-    /// Tells all sessions that they are lost.
-    pub(crate) fn lose(&mut self, error: &Error) {
-        for session in std::mem::take(&mut self.0).into_values() {
-            session.send(Event::Lost(error.clone()));
-        }
-    }
 }
 
 impl Session {
@@ -97,6 +62,11 @@ impl Session {
 
     pub(crate) fn source_named(&self, queue: &str) -> Option<&Source> {
         self.sources.iter().find(|source| *source.queue == *queue)
+    }
+
+    /// Whether any of its queues has a free slot.
+    pub(crate) fn has_room(&self) -> bool {
+        self.sources.iter().any(|source| self.room(source) > 0)
     }
 
     /// The number of free slots for messages of a queue.
@@ -132,7 +102,6 @@ impl Session {
         ahead.iter().chain(behind)
     }
 
-    /// Delivers messages.
     pub(crate) fn deliver(&mut self, queue: &Arc<str>, messages: Vec<FetchedMessage>) {
         self.turn = self.turn.wrapping_add(1);
         for message in messages {
@@ -197,7 +166,7 @@ impl Session {
     }
 
     /// If nobody reads the inbox any more, the session is about to close.
-    fn send(&self, event: Event) {
+    pub(crate) fn send(&self, event: Event) {
         let _ = self.inbox.send(event);
     }
 }

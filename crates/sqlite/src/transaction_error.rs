@@ -1,6 +1,7 @@
+//! The two ways in which an operation in a transaction fails.
+
 use celeriac_broker::Error;
 
-/// The reason why an operation in a transaction failed.
 #[derive(Debug)]
 pub(crate) enum TransactionError {
     /// The operation was refused. The rest of the transaction can be committed.

@@ -1,3 +1,5 @@
+//! Reads the URL of an SQLite broker, and opens its file.
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +12,7 @@ use celeriac_broker::{BrokerUrl, Connection, Error, Transport};
 use crate::connection::SqliteConnection;
 use crate::database_file::{DatabaseFile, Synchronous};
 use crate::description::DESCRIPTION;
+use crate::engine::DatabaseHandle;
 
 /// A broker in an SQLite file.
 #[derive(Debug, Clone)]
@@ -23,13 +26,8 @@ impl SqliteTransport {
         SqliteTransport { file: DatabaseFile { path: path.into(), synchronous: Synchronous::default() } }
     }
 
-    /// Sets what a commit waits for.
-    pub fn with_synchronous(self, synchronous: Synchronous) -> Self {
-        SqliteTransport { file: DatabaseFile { synchronous, ..self.file } }
-    }
-
     /// Reads `sqlite:file`, `sqlite:///relative` and `sqlite:////absolute`, also with `sqla+sqlite` as in
-    /// Celery. `?synchronous=` selects a [`Synchronous`].
+    /// Celery. `?synchronous=` selects what a commit waits for.
     ///
     /// # Errors
     /// When the URL names no file or a host, or when `synchronous` is neither `normal` nor `full`.
@@ -52,7 +50,7 @@ impl SqliteTransport {
             Some("full") => Synchronous::Full,
             Some(_) => return Err(fail("synchronous must be normal or full")),
         };
-        Ok(SqliteTransport::open(&url.path).with_synchronous(synchronous))
+        Ok(SqliteTransport { file: DatabaseFile { path: PathBuf::from(&url.path), synchronous } })
     }
 }
 
@@ -70,13 +68,13 @@ impl Transport for SqliteTransport {
         Some(&DESCRIPTION)
     }
 
-    /// kombu never delivers them again.
+    /// kombu never delivers the messages of a dead worker again.
     fn redelivery_delay(&self) -> Duration {
         Duration::MAX
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {
-        Ok(Arc::new(SqliteConnection::open(&self.file).await?))
+        Ok(Arc::new(SqliteConnection { engine: Arc::new(DatabaseHandle::open(&self.file).await?) }))
     }
 }
 

@@ -1,17 +1,22 @@
+//! The thread that owns a connection's SQLite file. Each round has three steps:
+//!
+//! 1. `collect` takes the waiting jobs, and sleeps while there is nothing to do.
+//! 2. `run_jobs` runs them in one transaction, which also fetches messages for sessions with free slots.
+//! 3. `sweep`, when it is due, requeues the messages of dead processes and deletes what has expired.
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError};
 use std::time::{Duration, Instant};
 
-use celeriac_broker::Error;
+use celeriac_broker::{Error, Event};
 use rusqlite::Connection;
 
-use super::command::Command;
-use super::job::Job;
+use super::job::{Command, Job};
 use crate::database_file::{DatabaseFile, Synchronous};
 use crate::owner::Owner;
 use crate::schema;
-use crate::session_state::Sessions;
+use crate::session_state::{Session, Sessions};
 use crate::store::{self, Effect, Transaction};
 use crate::transaction_error::{TransactionError, is_busy, storage};
 use crate::wake::{Sleeper, Waker};
@@ -80,7 +85,9 @@ impl DatabaseThread {
                 Ok(false) => break Error::Lost("closed by the client".to_owned()),
                 Err(error) => {
                     tracing::error!(%error, file = %self.path.display(), "the embedded broker failed");
-                    self.sessions.lose(&error);
+                    for session in std::mem::take(&mut self.sessions).into_values() {
+                        session.send(Event::Lost(error.clone()));
+                    }
                     break error;
                 }
             }
@@ -108,7 +115,7 @@ impl DatabaseThread {
         Ok(go_on)
     }
 
-    /// Takes the waiting jobs. Sleeps if there is nothing to do at all.
+    /// Returns the waiting jobs, and whether the connection stays open. Sleeps if there is nothing to do at all.
     fn collect(&mut self) -> (Vec<Box<dyn Job>>, bool) {
         let mut jobs = Vec::new();
         let mut has_announced_sleep = false;
@@ -127,16 +134,19 @@ impl DatabaseThread {
                     self.with_session(id, |state| state.stands_back = is_on)
                 }
                 Ok(Command::Stop) | Err(TryRecvError::Disconnected) => return (jobs, false),
+                Err(TryRecvError::Empty)
+                    if !jobs.is_empty() || self.may_have_messages || self.sweep_is_due() =>
+                {
+                    break;
+                }
+                // A command that is sent before the announcement wakes nobody, so the channel is checked once more.
+                Err(TryRecvError::Empty) if !has_announced_sleep => {
+                    has_announced_sleep = true;
+                    self.sleeper.announce_sleep();
+                }
                 Err(TryRecvError::Empty) => {
-                    if !jobs.is_empty() || self.may_have_messages || self.sweep_is_due() {
-                        break;
-                    }
-                    if !std::mem::replace(&mut has_announced_sleep, true) {
-                        self.sleeper.announce_sleep();
-                        continue;
-                    }
                     has_announced_sleep = false;
-                    let wants_messages = self.sessions.want_messages();
+                    let wants_messages = self.sessions.values().any(Session::has_room);
                     let timeout = self.next_sweep.map(|at| at.saturating_duration_since(Instant::now()));
                     self.sleeper.sleep(wants_messages, timeout);
                     self.notice_changes();
@@ -207,7 +217,7 @@ impl DatabaseThread {
         if is_busy(error) { Ok(()) } else { Err(storage(error)) }
     }
 
-    /// Runs one transaction, and applies its effects after the commit.
+    /// Runs the jobs and `then` in one transaction, and applies its effects after the commit.
     fn transact(
         &mut self,
         jobs: &mut [Box<dyn Job>],
@@ -261,17 +271,17 @@ impl DatabaseThread {
             }
             Effect::Settled { session, tags } => self.with_session(session, |state| state.settled(&tags)),
             Effect::Fetched { session, queue, messages } => {
-                if let Some(state) = self.sessions.get_mut(session) {
+                if let Some(state) = self.sessions.get_mut(&session) {
                     state.deliver(&queue, messages);
                 }
             }
-            Effect::Closed { session } => self.sessions.remove(session),
+            Effect::Closed { session } => drop(self.sessions.remove(&session)),
         }
     }
 
     /// Changes a session. It may have free slots after that.
-    fn with_session(&mut self, id: u64, change: impl FnOnce(&mut crate::session_state::Session)) {
-        if let Some(session) = self.sessions.get_mut(id) {
+    fn with_session(&mut self, id: u64, change: impl FnOnce(&mut Session)) {
+        if let Some(session) = self.sessions.get_mut(&id) {
             change(session);
             self.may_have_messages = true;
         }
@@ -296,7 +306,7 @@ impl DatabaseThread {
         }
         self.notice_changes();
         // A countdown that has stayed in its queue may be due now.
-        self.may_have_messages |= self.sessions.iter().any(|(_, session)| session.horizon().is_some());
+        self.may_have_messages |= self.sessions.values().any(|session| session.horizon().is_some());
         let tx = Transaction::new(&self.db, &self.path, self.owner.id, &self.sessions);
         let state = tx.check_registered().and_then(|()| Ok((tx.dead_owners()?, tx.next_expiry()?)));
         let (dead, expiry) = match state {

@@ -1,3 +1,5 @@
+//! The handle by which connections and sessions use their database thread.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -6,16 +8,14 @@ use celeriac_broker::{Error, Event, Prefetch};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{oneshot, watch};
 
-use super::command::Command;
 use super::database_thread::DatabaseThread;
-use super::job::Closure;
+use super::job::{Closure, Command};
 use crate::database_file::DatabaseFile;
 use crate::session_state::Session;
 use crate::store::Transaction;
 use crate::transaction_error::TransactionError;
 use crate::wake::Waker;
 
-/// Sends commands to the database thread of a connection.
 pub(crate) struct DatabaseHandle {
     commands: mpsc::Sender<Command>,
     waker: Arc<Waker>,
@@ -41,9 +41,7 @@ impl DatabaseHandle {
                     thread.release();
                 }
             }
-            Err(reason) => {
-                let _ = opened.send(Err(reason));
-            }
+            Err(reason) => drop(opened.send(Err(reason))),
         };
         let fail = |reason: String| Error::Connect { broker: file.url(), reason };
         let builder = std::thread::Builder::new().name("celeriac-sqlite".to_owned());
@@ -79,12 +77,8 @@ impl DatabaseHandle {
         &self,
         run: impl FnMut(&mut Transaction<'_>) -> Result<(), TransactionError> + Send + 'static,
     ) {
-        let _ = self.send(Command::Job(Box::new(Closure {
-            run,
-            is_persistent: false,
-            result: None,
-            reply: None,
-        })));
+        let job = Closure { run, is_persistent: false, result: None, reply: None };
+        let _ = self.send(Command::Job(Box::new(job)));
     }
 
     pub(crate) fn open_session(
@@ -139,7 +133,7 @@ mod tests {
     use celeriac_testkit::TempDir;
 
     use super::*;
-    use crate::Synchronous;
+    use crate::database_file::Synchronous;
 
     #[tokio::test]
     async fn only_the_commit_of_a_persistent_message_waits_for_the_disk_by_default() {

@@ -1,8 +1,22 @@
+//! What callers send to the database thread: jobs, which need a transaction, and changes of a session, which need none.
+
+use std::sync::Arc;
+
 use celeriac_broker::Error;
 use tokio::sync::oneshot;
 
+use crate::session_state::Session;
 use crate::store::Transaction;
 use crate::transaction_error::TransactionError;
+
+pub(super) enum Command {
+    Job(Box<dyn Job>),
+    Open { id: u64, session: Box<Session> },
+    Exempt { id: u64, changes: Vec<(Arc<str>, isize)> },
+    PassCountdowns { id: u64 },
+    StandBack { id: u64, is_on: bool },
+    Stop,
+}
 
 /// Work for a transaction. If the transaction fails, the job runs again in another one.
 pub(crate) trait Job: Send {

@@ -15,11 +15,8 @@ impl Transaction<'_> {
 
     pub(crate) fn refused(&self, queue: &str) -> TransactionError {
         let broker = format!("sqlite:///{}", self.path.display());
-        Error::AccessRefused {
-            broker,
-            reason: format!("queue {queue} is in exclusive use by another connection"),
-        }
-        .into()
+        let reason = format!("queue {queue} is in exclusive use by another connection");
+        Error::AccessRefused { broker, reason }.into()
     }
 
     pub(crate) fn queue_len(&mut self, name: &str) -> Result<u64, TransactionError> {
@@ -91,10 +88,10 @@ impl Transaction<'_> {
         if subscription.offset.is_some() {
             return Err(Error::Unsupported { transport: "sqlite", what: "start at an offset" }.into());
         }
-        self.sessions.find(session)?;
+        let state = self.session(session)?;
         let name = subscription.queue.as_str();
         let id = self.queue_id(name)?;
-        if self.sessions.find(session)?.consumes(id) {
+        if state.consumes(id) {
             return Ok(());
         }
         let taken = |tx: &Self| -> rusqlite::Result<bool> {
@@ -104,6 +101,7 @@ impl Transaction<'_> {
             Ok(taken.unwrap_or(false))
         };
         if taken(self)? {
+            // The other connection may be dead. Its exclusive queue is then deleted with it.
             self.reap()?;
             self.queue_id(name)?;
             if taken(self)? {
@@ -123,8 +121,7 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn unsubscribe(&mut self, session: u64, name: &str) -> Result<(), TransactionError> {
-        let Some(queue_id) = self.sessions.find(session)?.source_named(name).map(|source| source.queue_id)
-        else {
+        let Some(queue_id) = self.session(session)?.source_named(name).map(|source| source.queue_id) else {
             return Ok(());
         };
         self.effects.push(Effect::Unsubscribed { session, queue_id });
@@ -155,14 +152,14 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn set_prefetch(&mut self, session: u64, prefetch: Prefetch) -> Result<(), TransactionError> {
-        self.sessions.find(session)?;
+        self.session(session)?;
         self.effects.push(Effect::Prefetch { session, prefetch });
         Ok(())
     }
 
     /// Ends a session: requeues what it holds, and removes its consumers.
     pub(crate) fn close_session(&mut self, session: u64) -> Result<(), TransactionError> {
-        let Ok(state) = self.sessions.find(session) else { return Ok(()) };
+        let Ok(state) = self.session(session) else { return Ok(()) };
         for lease in state.held.values() {
             self.requeue(lease)?;
         }

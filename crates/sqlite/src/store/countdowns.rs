@@ -46,7 +46,7 @@ impl Transaction<'_> {
     pub(super) fn has_backlog(&self, queue_id: i64) -> rusqlite::Result<bool> {
         let sql = "SELECT 1 FROM kombu_message INDEXED BY celeriac_by_due \
                    WHERE queue_id = ?1 AND visible = 1 AND celeriac_due > ?2 LIMIT 1 OFFSET ?3";
-        Ok(self.row(sql, [queue_id, self.now + LEAD, BACKLOG], |_| Ok(()))?.is_some())
+        self.exists(sql, [queue_id, self.now + LEAD, BACKLOG])
     }
 
     /// Whether a message is due, or has an ETA before `horizon`.

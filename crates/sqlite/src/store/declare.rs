@@ -1,3 +1,5 @@
+//! Declares exchanges, queues and bindings. Each row keeps its declaration as JSON, to which later ones are compared.
+
 use celeriac_broker::{Binding, Error, Exchange, ExchangeKind, Queue, QueueKind, Topology};
 use celeriac_protocol::codec::{self, Accept, Serializer};
 use celeriac_protocol::{EncodedBody, Map, Value};
@@ -21,7 +23,7 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn has_exchange(&self, name: &str) -> Result<bool, TransactionError> {
-        Ok(self.row("SELECT 1 FROM celeriac_exchange WHERE name = ?1", [name], |_| Ok(()))?.is_some())
+        Ok(self.exists("SELECT 1 FROM celeriac_exchange WHERE name = ?1", [name])?)
     }
 
     fn declare_exchange(&self, exchange: &Exchange) -> Result<(), TransactionError> {
@@ -90,8 +92,7 @@ impl Transaction<'_> {
     }
 
     fn bind(&self, binding: &Binding) -> Result<(), TransactionError> {
-        let sql = "SELECT 1 FROM celeriac_exchange WHERE name = ?1";
-        if self.row(sql, [&binding.exchange], |_| Ok(()))?.is_none() {
+        if !self.has_exchange(&binding.exchange)? {
             return Err(Error::NotFound(format!("exchange {}", binding.exchange)).into());
         }
         let queue = self.queue_id(&binding.queue)?;

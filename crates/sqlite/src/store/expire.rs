@@ -14,17 +14,16 @@ impl Transaction<'_> {
     pub(crate) fn expire_messages(&mut self) -> Result<(), TransactionError> {
         let sql =
             "SELECT id, queue_id FROM celeriac_message WHERE expires_at <= ?1 AND owner IS NULL LIMIT ?2";
+        let read = |row: &rusqlite::Row<'_>| Ok(Lease { message: row.get(0)?, queue_id: row.get(1)? });
         let due: Vec<Lease> = self
             .db
             .prepare_cached(sql)?
-            .query_map([self.now, MAX_MESSAGES], |row| {
-                Ok(Lease { message: row.get(0)?, queue_id: row.get(1)? })
-            })?
+            .query_map([self.now, MAX_MESSAGES], read)?
             .collect::<Result<_, _>>()?;
         for lease in &due {
             // A message that kombu has taken belongs to kombu.
             let sql = "SELECT 1 FROM kombu_message WHERE id = ?1 AND visible = 1";
-            if self.row(sql, [lease.message], |_| Ok(()))?.is_some() {
+            if self.exists(sql, [lease.message])? {
                 self.dead_letter(lease, DeathReason::Expired)?;
             } else {
                 self.execute("DELETE FROM celeriac_message WHERE id = ?1", [lease.message])?;

@@ -1,3 +1,8 @@
+//! Leases messages to sessions with free slots.
+//!
+//! A *lane* is a query for the next messages of a queue in one order. A fetch reads its lanes one after another until the slots
+//! are full: usually by priority and then by age. In a backlog of countdowns (`countdowns.rs`), these have a lane of their own.
+
 use celeriac_broker::Prefetch;
 use rusqlite::params_from_iter;
 
@@ -56,13 +61,13 @@ impl Transaction<'_> {
     /// Whether there is a message for a session with free slots, or a session whose queue was deleted.
     pub(crate) fn has_work(&self) -> Result<bool, TransactionError> {
         let sql = "SELECT EXISTS (SELECT 1 FROM kombu_message WHERE queue_id = ?1 AND visible = 1)";
-        for (_, session) in self.sessions.iter() {
+        for session in self.sessions.values() {
             for source in &session.sources {
                 let ready = || match session.horizon() {
                     None => self.row(sql, [source.queue_id], |row| row.get(0)).map(Option::unwrap_or_default),
                     Some(horizon) => self.has_any_before(source.queue_id, horizon),
                 };
-                if !self.exists(source.queue_id)? || (session.room(source) > 0 && ready()?) {
+                if !self.has_queue(source.queue_id)? || (session.room(source) > 0 && ready()?) {
                     return Ok(true);
                 }
             }
@@ -70,14 +75,14 @@ impl Transaction<'_> {
         Ok(false)
     }
 
-    fn exists(&self, queue_id: i64) -> rusqlite::Result<bool> {
-        Ok(self.row("SELECT 1 FROM kombu_queue WHERE id = ?1", [queue_id], |_| Ok(()))?.is_some())
+    fn has_queue(&self, queue_id: i64) -> rusqlite::Result<bool> {
+        self.exists("SELECT 1 FROM kombu_queue WHERE id = ?1", [queue_id])
     }
 
     /// Fetches for each session as many messages as it has free slots.
     pub(crate) fn fetch(&mut self) -> Result<(), TransactionError> {
         self.expire_messages()?;
-        for (id, session) in self.sessions.iter() {
+        for (id, session) in self.sessions {
             if self.is_ending(*id) {
                 self.effects.push(Effect::Ready);
             } else {
@@ -97,7 +102,7 @@ impl Transaction<'_> {
     fn fetch_for(&mut self, id: u64, session: &Session) -> Result<(), TransactionError> {
         let mut taken = 0;
         for source in session.sources_in_turn() {
-            if !self.exists(source.queue_id)? {
+            if !self.has_queue(source.queue_id)? {
                 self.effects.push(Effect::Cancelled { session: id, queue_id: source.queue_id });
                 continue;
             }
@@ -181,6 +186,7 @@ impl Transaction<'_> {
         Ok(rows.into_iter().filter(|row| seen.insert(row.id)).take(limit).map(|row| row.payload).collect())
     }
 
+    /// Reads a lane, and adds the sizes of its messages to `bytes`.
     fn select(
         &self,
         sql: &str,
@@ -197,20 +203,14 @@ impl Transaction<'_> {
         let values = [queue_id, limit as i64, horizon.unwrap_or(i64::MAX)];
         let values = values.into_iter().take(statement.parameter_count());
         let mut found = statement.query(params_from_iter(values))?;
-        while let Some(row) = found.next()? {
+        while *bytes < MAX_BYTES
+            && let Some(row) = found.next()?
+        {
             let payload = row.get_ref(1)?.as_bytes_or_null().ok().flatten().unwrap_or_default().to_vec();
             *bytes += payload.len();
             let deliveries = row.get::<_, Option<i64>>(2)?.unwrap_or(0);
-            rows.push(Row {
-                id: row.get(0)?,
-                payload,
-                deliveries,
-                due: row.get(3)?,
-                expires_at: row.get(4)?,
-            });
-            if *bytes >= MAX_BYTES {
-                break;
-            }
+            let (id, due, expires_at) = (row.get(0)?, row.get(3)?, row.get(4)?);
+            rows.push(Row { id, payload, deliveries, due, expires_at });
         }
         Ok(rows)
     }
@@ -235,7 +235,6 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Deletes a message.
     pub(crate) fn delete_message(&self, message: i64) -> Result<(), TransactionError> {
         self.execute("DELETE FROM celeriac_message WHERE id = ?1", [message])?;
         self.execute("DELETE FROM kombu_message WHERE id = ?1", [message])?;

@@ -1,4 +1,4 @@
-//! Owners: connections that hold leases.
+//! Registers this connection as an [owner](crate::owner) of leases, and takes back what dead owners held.
 
 use celeriac_broker::Error;
 
@@ -7,7 +7,6 @@ use crate::owner;
 use crate::transaction_error::TransactionError;
 
 impl Transaction<'_> {
-    /// Registers this connection as an owner.
     pub(crate) fn register(&self) -> Result<(), TransactionError> {
         self.execute("INSERT INTO celeriac_owner (id) VALUES (?1)", [self.owner])?;
         // Rows of messages that kombu has taken or deleted in the meantime. Countdowns may be too many to look up.
@@ -67,7 +66,7 @@ impl Transaction<'_> {
     pub(crate) fn reap_for_temporary_queue(&mut self, queue: &str) -> Result<(), TransactionError> {
         let sql = "SELECT 1 FROM celeriac_queue q JOIN kombu_queue k ON k.id = q.id \
                    WHERE k.name = ?1 AND (q.auto_delete OR q.owner <> ?2)";
-        if self.row(sql, rusqlite::params![queue, self.owner], |_| Ok(()))?.is_some() {
+        if self.exists(sql, rusqlite::params![queue, self.owner])? {
             self.reap()?;
         }
         Ok(())

@@ -1,3 +1,5 @@
+//! Routes a message, and stores a row for it in each of its queues.
+
 use celeriac_broker::{Address, Envelope, Error, ExchangeKind, Published};
 use celeriac_protocol::Message;
 use rusqlite::params;
@@ -84,7 +86,6 @@ impl Transaction<'_> {
         Ok(queues)
     }
 
-    /// Stores a message in a queue.
     fn store(&mut self, queue: i64, encoded: &EncodedMessage) -> Result<(), TransactionError> {
         let EncodedMessage { ref payload, priority, expiration, eta, .. } = *encoded;
         let sql = "SELECT max_priority, message_ttl FROM celeriac_queue WHERE id = ?1";

@@ -1,8 +1,10 @@
+//! Acknowledges, requeues and dead-letters the messages that this connection has leased.
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use celeriac_broker::{Address, Death, DeathReason, Envelope, Settlement};
-use rusqlite::{OptionalExtension, params};
+use rusqlite::params;
 
 use super::{Effect, EncodedMessage, Transaction};
 use crate::lease::Lease;
@@ -16,7 +18,7 @@ impl Transaction<'_> {
         settlements: &[Settlement],
         progress: &AtomicU64,
     ) -> Result<(), TransactionError> {
-        let state = self.sessions.find(session)?;
+        let state = self.session(session)?;
         let mut tags = Vec::with_capacity(settlements.len());
         for settlement in settlements {
             progress.fetch_add(1, Ordering::Relaxed);
@@ -53,7 +55,7 @@ impl Transaction<'_> {
         tag: u64,
         header: Option<(&str, u32)>,
     ) -> Result<(), TransactionError> {
-        let Some(lease) = self.sessions.find(session)?.held.get(&tag) else { return Ok(()) };
+        let Some(lease) = self.session(session)?.held.get(&tag) else { return Ok(()) };
         let sql = "UPDATE celeriac_message SET deliveries = deliveries - 1 WHERE id = ?1 AND owner = ?2";
         if let (1.., Some((name, value))) = (self.execute(sql, [lease.message, self.owner])?, header) {
             let sql = "UPDATE kombu_message SET payload = json_set(payload, '$.headers.' || ?2, ?3) \
@@ -105,15 +107,10 @@ impl Transaction<'_> {
             Ok((row.get::<_, String>(0)?, row.get::<_, String>(1)?, row.get::<_, Option<String>>(2)?))
         })?;
         if let Some((queue, exchange, routing_key)) = target {
-            let payload = self
-                .db
-                .prepare_cached("SELECT payload FROM kombu_message WHERE id = ?1")?
-                .query_row([lease.message], |row| {
-                    Ok(row.get_ref(0)?.as_bytes_or_null()?.map(Bytes::copy_from_slice))
-                })
-                .optional()?
-                .flatten();
-            if let Some(payload) = payload {
+            let sql = "SELECT payload FROM kombu_message WHERE id = ?1";
+            let read =
+                |row: &rusqlite::Row<'_>| Ok(row.get_ref(0)?.as_bytes_or_null()?.map(Bytes::copy_from_slice));
+            if let Some(payload) = self.row(sql, [lease.message], read)?.flatten() {
                 self.send_to_exchange(payload, &queue, exchange, routing_key, reason)?;
             }
         }

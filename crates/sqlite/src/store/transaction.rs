@@ -1,12 +1,14 @@
+//! A transaction of one connection, and its shortcuts for queries. The files beside this one add its operations.
+
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use celeriac_broker::Error;
 use rusqlite::{Connection, OptionalExtension};
 
 use super::effect::Effect;
-use crate::session_state::Sessions;
+use crate::session_state::{Session, Sessions};
 
-/// A transaction of one connection. The files beside this one add its operations.
 pub(crate) struct Transaction<'a> {
     pub db: &'a Connection,
     pub path: &'a Path,
@@ -28,6 +30,10 @@ impl<'a> Transaction<'a> {
         Transaction { db, path, owner, now: now(), sessions, effects: Vec::new() }
     }
 
+    pub(crate) fn session(&self, id: u64) -> Result<&'a Session, Error> {
+        self.sessions.get(&id).ok_or_else(|| Error::Lost("the session is closed".to_owned()))
+    }
+
     pub(crate) fn execute(&self, sql: &str, params: impl rusqlite::Params) -> rusqlite::Result<usize> {
         self.db.prepare_cached(sql)?.execute(params)
     }
@@ -40,6 +46,11 @@ impl<'a> Transaction<'a> {
         read: impl FnOnce(&rusqlite::Row<'_>) -> rusqlite::Result<T>,
     ) -> rusqlite::Result<Option<T>> {
         self.db.prepare_cached(sql)?.query_row(params, read).optional()
+    }
+
+    /// Whether a query finds a row.
+    pub(crate) fn exists(&self, sql: &str, params: impl rusqlite::Params) -> rusqlite::Result<bool> {
+        self.db.prepare_cached(sql)?.exists(params)
     }
 
     /// The first column of every row.

@@ -1,3 +1,5 @@
+//! On Linux, the database thread sleeps on an eventfd for commands, and on inotify for the commits of other processes.
+
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -52,10 +54,7 @@ impl Sleeper {
 
     /// Sleeps until it is woken or the timeout has passed; with `changes`, also until the file changes.
     pub(crate) fn sleep(&mut self, changes: bool, timeout: Option<Duration>) {
-        let timeout = timeout.map(|time| Timespec {
-            tv_sec: time.as_secs().try_into().unwrap_or(i64::MAX),
-            tv_nsec: time.subsec_nanos().into(),
-        });
+        let timeout = timeout.and_then(|time| Timespec::try_from(time).ok());
         let mut fds =
             [PollFd::new(&self.waker.event, PollFlags::IN), PollFd::new(&self.changes, PollFlags::IN)];
         let count = if changes { 2 } else { 1 };

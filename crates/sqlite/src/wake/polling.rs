@@ -1,3 +1,5 @@
+//! Without inotify, the database thread sleeps on a condition variable, and checks the file after growing pauses.
+
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -43,19 +45,12 @@ impl Sleeper {
     /// Sleeps until it is woken or the timeout has passed; with `changes`, also until it is time to check the
     /// file.
     pub(crate) fn sleep(&mut self, changes: bool, timeout: Option<Duration>) {
-        let pause = if changes { Some(self.pause) } else { None };
+        let pause = changes.then_some(self.pause);
         self.pause = (self.pause * 2).min(LONGEST);
-        let mut is_woken = lock(&self.waker.is_woken);
-        is_woken = match [pause, timeout].into_iter().flatten().min() {
-            Some(time) => {
-                let waited = self.waker.condition.wait_timeout_while(is_woken, time, |is_woken| !*is_woken);
-                waited.unwrap_or_else(PoisonError::into_inner).0
-            }
-            None => {
-                let waited = self.waker.condition.wait_while(is_woken, |is_woken| !*is_woken);
-                waited.unwrap_or_else(PoisonError::into_inner)
-            }
-        };
+        let time = [pause, timeout].into_iter().flatten().min().unwrap_or(Duration::MAX);
+        let waited =
+            self.waker.condition.wait_timeout_while(lock(&self.waker.is_woken), time, |is_woken| !*is_woken);
+        let (mut is_woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
         *is_woken = false;
     }
 
