@@ -65,6 +65,7 @@ impl Leases {
         Ok(refused)
     }
 
+    /// Sends a request again with the receipts that were refused for the moment, until none is left.
     async fn change_batch<Q: Routed>(
         &self,
         method: &'static str,

@@ -32,7 +32,7 @@ pub(crate) struct Options {
     pub holds_rejected: bool,
     pub ack_deadline: Duration,
     pub expiration: Duration,
-    /// Whether the URL sets that.
+    /// Whether the URL sets `expiration_seconds`.
     pub has_expiration: bool,
     /// The deadline of a pull.
     pub wait_time: Duration,
@@ -40,8 +40,8 @@ pub(crate) struct Options {
     pub bulk_max_messages: usize,
     pub ack_modify_batch_size: usize,
     pub exactly_once: bool,
-    /// The names of the options that the URL has.
-    pub given: Vec<String>,
+    /// The options that also change existing subscriptions: those of the URL, unless it turns that off.
+    pub updating: Vec<String>,
 }
 
 impl Options {
@@ -74,7 +74,7 @@ impl Options {
             bulk_max_messages: 32,
             ack_modify_batch_size: 1000,
             exactly_once: false,
-            given: url.query.iter().map(|(name, _)| name.clone()).collect(),
+            updating: url.query.iter().map(|(name, _)| name.clone()).collect(),
         };
         for (name, value) in &url.query {
             options.set(name, value).map_err(|reason| format!("{name} {reason}"))?;
@@ -103,6 +103,7 @@ impl Options {
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let seconds = |range| number(value, range).map(Duration::from_secs_f64);
+        let flag = || value.to_ascii_lowercase().parse::<bool>().map_err(|_| "must be true or false");
         match name {
             "ack_deadline_seconds" => self.ack_deadline = seconds(10..=600)?,
             "expiration_seconds" => self.expiration = seconds(600..=365 * DAY)?,
@@ -110,15 +111,9 @@ impl Options {
             "retry_timeout_seconds" => self.retry_timeout = seconds(0..=DAY)?,
             "bulk_max_messages" => self.bulk_max_messages = number(value, 1..=1000)? as usize,
             "ack_modify_batch_size" => self.ack_modify_batch_size = number(value, 1..=2500)? as usize,
-            "enable_exactly_once_delivery" => {
-                self.exactly_once =
-                    value.to_ascii_lowercase().parse().map_err(|_| "must be true or false")?;
-            }
-            UPDATE_SUBSCRIPTIONS => {
-                if !value.to_ascii_lowercase().parse::<bool>().map_err(|_| "must be true or false")? {
-                    self.given.clear();
-                }
-            }
+            "enable_exactly_once_delivery" => self.exactly_once = flag()?,
+            UPDATE_SUBSCRIPTIONS if flag()? => {}
+            UPDATE_SUBSCRIPTIONS => self.updating.clear(),
             "queue_name_prefix" => value.clone_into(&mut self.queue_name_prefix),
             "api_endpoint" => self.endpoint = endpoint("https", value)?,
             "emulator_host" => self.endpoint = endpoint("http", value)?,

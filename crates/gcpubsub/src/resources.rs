@@ -1,4 +1,12 @@
 //! Exchanges as topics, and queues as subscriptions (`Channel._queue_bind`).
+//!
+//! | kind of queue | its subscription |
+//! |---|---|
+//! | *shared*, for tasks | is one for all workers, and expires only if the URL says so |
+//! | *private*, for replies | has a single reader, and is deleted when that stops |
+//! | of a *fanout* exchange | is one for each connection, and is deleted with it |
+//!
+//! The last two are *temporary*.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -42,11 +50,9 @@ pub(crate) struct Resources {
 #[derive(Default)]
 struct Known {
     exchanges: Routes,
-    /// Queues of fanout exchanges. Each connection has a subscription of its own for them.
     fanout: HashSet<String>,
-    /// Queues with a single reader, such as those for replies.
     private: HashSet<String>,
-    /// The bindings of the other queues, and when their subscriptions were last seen.
+    /// The bindings of the shared queues, and when their subscriptions were last seen.
     shared: HashMap<String, (Binding, Instant)>,
     cache: HashMap<String, Arc<Subscription>>,
 }
@@ -230,7 +236,7 @@ impl Resources {
     /// kombu, a failure is only logged.
     async fn update(&self, found: &Subscription, wanted: Subscription) {
         let mut paths = Vec::new();
-        for option in &self.client.options.given {
+        for option in &self.client.options.updating {
             match option.as_str() {
                 "ack_deadline_seconds" if found.ack_deadline_seconds != wanted.ack_deadline_seconds => {
                     paths.push(option.clone())

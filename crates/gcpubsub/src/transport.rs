@@ -1,4 +1,4 @@
-//! The transport, and what it can do.
+//! Reads the URL of Pub/Sub, and connects to it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -22,19 +22,15 @@ use crate::sdk::Sdk;
 pub(crate) struct Directory {
     pub options: Arc<Options>,
     sdk: Sdk,
-    /// Those of the worker, if this is one.
+    /// The worker's terms. A program that only sends has none.
     terms: OnceLock<LeaseTerms>,
     pub longest_timeout: Arc<AtomicU32>,
 }
 
 impl Directory {
     pub(crate) async fn load(options: Arc<Options>) -> Result<Self, RequestError> {
-        Ok(Directory {
-            sdk: Sdk::load(options.clone()).await?,
-            options,
-            terms: OnceLock::new(),
-            longest_timeout: Arc::default(),
-        })
+        let sdk = Sdk::load(options.clone()).await?;
+        Ok(Directory { options, sdk, terms: OnceLock::new(), longest_timeout: Arc::default() })
     }
 
     pub(crate) fn set_terms(&self, terms: LeaseTerms) {
@@ -46,8 +42,8 @@ impl Directory {
         }
     }
 
-    /// Half of a lease is always left, so it outlasts the worker's silence. A shorter one than 120 s would not outlast a stall
-    /// of SQS.
+    /// The longest lease with which a dead worker's tasks restart in time. It is twice `lost_after`, because half of a lease
+    /// is always left and has to outlast the worker's silence. A shorter one than 120 s would not outlast a stall of SQS.
     fn max_lease(&self) -> Duration {
         let early = self.terms.get().filter(|terms| terms.restarts_early && terms.renews);
         Duration::from_secs(

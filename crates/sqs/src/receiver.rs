@@ -1,4 +1,6 @@
-//! Receives the messages of one queue, and settles them.
+//! Receives the messages of one queue by long polls, and settles them.
+//!
+//! A message whose body is in S3 is downloaded before the session sees it, so this file extends its lease meanwhile.
 
 mod details;
 mod message;
@@ -124,7 +126,8 @@ impl LeasedQueue for Receiver {
         }
     }
 
-    /// A backoff policy counts them too. A message that the worker may not release would stay hidden for long.
+    /// A redrive policy and a backoff policy count deliveries. A message that the worker may not release would stay hidden
+    /// for long.
     fn counts_deliveries(&self) -> bool {
         let (policy, own) = (&self.settler.policy, self.queue.options.predefined.get(&self.queue.name));
         policy.may_redrive()
@@ -154,6 +157,7 @@ impl LeasedQueue for Receiver {
             let _ = timeout(pause, demand.withdrawn()).await;
             return Ok(());
         }
+        // Plain messages do not wait for downloads, unless the queue has an order.
         let is_ordered = is_fifo(&self.queue.name);
         let (later, plain) = messages.into_iter().partition(|one| is_ordered || one.is_in_s3());
         demand.supply(self.read(plain).await?);

@@ -83,6 +83,7 @@ impl Sender {
     }
 }
 
+/// Waits for a free request, and fills it with the messages that wait by then. `next` is the first that did not fit.
 async fn send_batches(queue: Arc<SqsQueue>, mut outgoing: mpsc::Receiver<Outgoing>) {
     let requests = Arc::new(Semaphore::new(if is_fifo(&queue.name) { 1 } else { REQUESTS }));
     let mut next = outgoing.recv().await;

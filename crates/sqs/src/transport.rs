@@ -1,4 +1,4 @@
-//! The transport.
+//! Reads the URL of SQS. A connection only checks that there are credentials and that SQS responds.
 
 use std::fmt;
 use std::sync::Arc;

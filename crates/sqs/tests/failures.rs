@@ -18,7 +18,7 @@ pub async fn scripted(
     mut script: impl FnMut(&str, &Value) -> Response + Send + 'static,
 ) -> Arc<dyn Connection> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("sqs://test:test@{}?{PATIENT}&{options}", listener.local_addr().unwrap());
+    let url = format!("sqs://test:test@{}?{LONG_TIMEOUT}&{options}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for mut socket in listener.incoming().flatten() {
             let Some((action, input)) = read_request(&socket) else { continue };

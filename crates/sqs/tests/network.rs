@@ -12,7 +12,7 @@ fn serving(tls: &Tls, name: &str) -> Value {
 }
 
 async fn outcome(url: &str) -> String {
-    let connected = transport(&format!("{url}&{PATIENT}&{ONCE}")).connect().await;
+    let connected = transport(&format!("{url}&{LONG_TIMEOUT}&{ONCE}")).connect().await;
     connected.map_or_else(|error| error.to_string(), |_| "connected".to_owned())
 }
 
@@ -92,7 +92,7 @@ async fn requests_go_through_the_proxy_to_the_endpoints_of_the_partition() {
 
     for (region, sqs, s3) in endpoints {
         let large = "large_payload_bucket=large&large_payload_threshold=0";
-        let url = format!("sqs://test:test@?{options}&{region}&{large}&{PATIENT}");
+        let url = format!("sqs://test:test@?{options}&{region}&{large}&{LONG_TIMEOUT}");
         let connection = transport(&url).connect().await.unwrap();
         gateway.wait_for_line(&format!("sqs:ListQueues at {sqs} in "), DEADLINE);
         if !s3.is_empty() {

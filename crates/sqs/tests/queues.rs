@@ -79,7 +79,8 @@ async fn predefined_queues_are_neither_created_nor_deleted() {
     let url =
         moto().boto("print(boto3.client('sqs', 'eu-west-1').create_queue(QueueName='far')['QueueUrl'])");
     let options = format!("predefined_queues.a-b.url={url}&predefined_queues.a-b.region=eu-west-1");
-    let connection = transport(&format!("{}?{PATIENT}&{options}", moto().url())).connect().await.unwrap();
+    let connection =
+        transport(&format!("{}?{LONG_TIMEOUT}&{options}", moto().url())).connect().await.unwrap();
     send(&connection, "a.b", "").await;
     connection.delete_queue("a.b").await.unwrap();
     assert_eq!(connection.queue_len("a.b").await, Ok(1));

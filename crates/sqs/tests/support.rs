@@ -13,7 +13,7 @@ pub use celeriac_testkit::moto;
 
 pub const DEADLINE: Duration = Duration::from_secs(120);
 /// On a busy machine, a timeout would repeat a request that has had its effect.
-pub const PATIENT: &str = "client-config.read_timeout=100";
+pub const LONG_TIMEOUT: &str = "client-config.read_timeout=100";
 
 pub struct Namespace {
     pub prefix: String,
@@ -39,7 +39,7 @@ impl Fixture for Namespace {
     fn transport(&self) -> Arc<dyn Transport> {
         let Namespace { prefix, options } = self;
         transport(&format!(
-            "{}?region=us-east-1&wait_time_seconds=1&queue_name_prefix={prefix}&{PATIENT}\
+            "{}?region=us-east-1&wait_time_seconds=1&queue_name_prefix={prefix}&{LONG_TIMEOUT}\
              &s3_endpoint_url=http://127.0.0.1:{}&{options}",
             moto().url(),
             moto().port()

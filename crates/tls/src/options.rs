@@ -18,6 +18,7 @@ const VERSIONS: [(&str, &str, SslVersion); 4] = [
 pub struct Tls {
     pub(crate) verifies: bool,
     pub(crate) checks_host: bool,
+    /// Replaces the host as the name that is sent to the server, and that its certificate must have.
     pub(crate) server_hostname: Option<String>,
     pub(crate) ca_certs: Vec<String>,
     pub(crate) ca_paths: Vec<String>,
@@ -97,11 +98,6 @@ impl Tls {
             min_version: version("min_version")?.unwrap_or(SslVersion::TLS1_2),
             max_version: version("max_version")?,
         })
-    }
-
-    /// The name that is sent to the server at `host`, and that its certificate must have.
-    pub fn server_name<'a>(&'a self, host: &'a str) -> &'a str {
-        self.server_hostname.as_deref().unwrap_or(host)
     }
 }
 

@@ -25,7 +25,7 @@ impl Tls {
         host: &str,
         socket: S,
     ) -> io::Result<(impl AsyncRead + AsyncWrite + Send + Unpin + use<S>, Option<Vec<u8>>)> {
-        let name = self.server_name(host);
+        let name = self.server_hostname.as_deref().unwrap_or(host);
         let mut ssl = Ssl::new(&*self.load().await?)?;
         if name.parse::<IpAddr>().is_err() && !name.contains('\0') {
             ssl.set_hostname(name)?;
@@ -50,6 +50,7 @@ impl Tls {
     }
 }
 
+/// The hash of a certificate by the digest of its signature. RFC 5929 replaces MD5 and SHA-1 by SHA-256.
 fn end_point(certificate: &X509) -> Option<Vec<u8>> {
     let own = certificate.signature_algorithm().object().nid().signature_algorithms()?.digest;
     let digest = if [Nid::MD5, Nid::SHA1].contains(&own) { Nid::SHA256 } else { own };

@@ -14,7 +14,7 @@ pub(crate) struct ClientConfig {
     pub fips: Option<bool>,
     pub dual_stack: Option<bool>,
     pub ignores_endpoints: Option<bool>,
-    /// With the first one.
+    /// The attempts of a request, including the first.
     total_attempts: Option<u32>,
     retries: Option<u32>,
     pub is_adaptive: Option<bool>,

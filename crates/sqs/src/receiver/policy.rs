@@ -15,8 +15,9 @@ use crate::queue::SqsQueue;
 const MAX_AGE: Duration = Duration::from_secs(300);
 
 pub(super) struct Policy {
-    /// It is true as long as that is unknown.
+    /// Whether the queue has a redrive policy, or its attributes are unknown.
     may_redrive: AtomicBool,
+    /// False while SQS refuses `ChangeMessageVisibility`.
     may_change_visibility: AtomicBool,
     next_reading: Mutex<Instant>,
 }

@@ -92,16 +92,14 @@ impl Settler {
         self.delete(unwanted).await
     }
 
-    /// A refusal is no failure: kombu needs no such permission, and relies on the queue's timeout.
+    /// One attempt of [`hide`](Self::hide). A refusal is no failure: kombu needs no such permission, and relies on the queue's timeout.
     async fn try_hide(&self, entries: &[(&str, u32)]) -> Outcomes {
         let outcomes = self.queue.change_visibility(entries).await;
-        let mut errors = outcomes
-            .iter()
-            .flatten()
-            .map(Result::as_ref)
-            .filter_map(Result::err)
-            .chain(outcomes.as_ref().err());
-        let Some(refusal) = errors.find(|error| error.may_be_refusal()) else {
+        let refusal = match &outcomes {
+            Ok(each) => each.iter().filter_map(|one| one.as_ref().err()).find(|error| error.may_be_refusal()),
+            Err(error) => error.may_be_refusal().then_some(error),
+        };
+        let Some(refusal) = refusal else {
             if outcomes.as_ref().is_ok_and(|outcomes| !outcomes.is_empty()) {
                 self.policy.allow_visibility(true);
             }
