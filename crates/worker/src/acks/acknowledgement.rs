@@ -14,7 +14,7 @@ pub(crate) struct Acknowledgement {
 }
 
 impl Acknowledgement {
-    /// Whether its connection is lost by now.
+    /// Whether its connection is lost by now, so that the broker may not have got it.
     pub(crate) fn may_be_lost(&self) -> bool {
         self.was_void || self.delivery.as_ref().is_some_and(|(acks, _)| acks.is_void())
     }

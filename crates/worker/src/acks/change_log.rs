@@ -1,4 +1,4 @@
-//! The last changes of the acknowledgement history, in memory.
+//! The last changes of the acknowledgement history, in memory. A *twin* is another message with the same key.
 //!
 //! Every task adds two changes, but only redelivered messages are looked for. So the changes are a list, and the index
 //! is brought up to date when somebody looks: keeping it so for each task would cost several accesses to memory that is
@@ -20,8 +20,9 @@ pub(super) enum Change {
     /// It was delivered for the first time. If its key is known, it has a twin.
     Delivered,
     /// It was acknowledged; `is_lost` says that its connection was lost by then.
-    Acknowledged { is_lost: bool },
-    /// It has a twin: another message with the same key.
+    Acknowledged {
+        is_lost: bool,
+    },
     Twin,
 }
 
@@ -69,7 +70,6 @@ impl ChangeLog {
         self.connected = self.next();
     }
 
-    /// What is known of a key.
     pub(super) fn find(&mut self, key: MessageKey) -> Option<Known> {
         self.update_index();
         self.known_at(*self.index.get(&key)?)

@@ -1,4 +1,6 @@
-//! The right to settle one delivery.
+//! The right to settle one delivery, whether it has come from the broker or from the limit store.
+//!
+//! The handle also carries the task's [`Ticket`], so it reports each settlement and each end to the dispatch machine.
 
 use std::sync::Arc;
 
@@ -29,12 +31,12 @@ pub(crate) struct AckHandle {
 
 enum Kind {
     Session(Tagged),
-    Other(Box<dyn Receipt>),
+    Store(Box<dyn Receipt>),
     /// Its message came by a session that is lost, and the broker may not have it any more.
     Detached,
 }
 
-/// The same for a message that does not come from the broker.
+/// Settles a message from the limit store. The methods match those of [`AckHandle`].
 pub(crate) trait Receipt: Send + Sync {
     fn ack(&mut self);
     fn refuse(&mut self, requeue: bool);
@@ -42,14 +44,13 @@ pub(crate) trait Receipt: Send + Sync {
     /// Sends its settlement at once. The channel closes when that has left.
     fn send(&self) -> oneshot::Receiver<()>;
     fn probe(&self) -> AckProbe;
-    /// Puts off what its drop does until the result is dropped too.
+    /// Returns a guard that keeps the task's permit, even after this receipt is dropped.
     fn keep(&self) -> Arc<dyn Send + Sync>;
 }
 
 /// The place of an acknowledged task in the dispatch machine, which is free when this is dropped.
 pub(crate) struct Place(Arc<Reports>, Ticket);
 
-/// A delivery of a session.
 struct Tagged {
     acks: Arc<SessionAcks>,
     tag: u64,
@@ -72,7 +73,7 @@ impl SessionAcks {
 
 impl AckHandle {
     pub(crate) fn of(receipt: impl Receipt + 'static) -> Self {
-        AckHandle::new(Kind::Other(Box::new(receipt)))
+        AckHandle::new(Kind::Store(Box::new(receipt)))
     }
 
     /// A handle whose settlement goes nowhere.
@@ -88,7 +89,7 @@ impl AckHandle {
         AckHandle { kind, ticket: Ticket::default(), reports: None, released: None, queue: None }
     }
 
-    /// Has its settlement and its end reported.
+    /// Reports its settlement and its end to the dispatch machine from now on.
     pub(crate) fn track(&mut self, ticket: Ticket, reports: &Arc<Reports>) {
         (self.ticket, self.reports) = (ticket, Some(reports.clone()));
     }
@@ -112,14 +113,14 @@ impl AckHandle {
 
     /// See [`Receipt::keep`].
     pub(crate) fn keep(&self) -> Option<Arc<dyn Send + Sync>> {
-        if let Kind::Other(receipt) = &self.kind { Some(receipt.keep()) } else { None }
+        if let Kind::Store(receipt) = &self.kind { Some(receipt.keep()) } else { None }
     }
 
     /// Whether the session is lost: the broker delivers the message again, whatever is settled here.
     pub(crate) fn is_void(&self) -> bool {
         match &self.kind {
             Kind::Session(tagged) => !tagged.is_settled && tagged.acks.is_void(),
-            Kind::Other(receipt) => receipt.is_void(),
+            Kind::Store(receipt) => receipt.is_void(),
             Kind::Detached => false,
         }
     }
@@ -136,7 +137,7 @@ impl AckHandle {
         self.session().is_some_and(|acks| acks.may_roll_back)
     }
 
-    /// Leaves the acknowledgement that follows open, until the result is concluded.
+    /// Marks the coming acknowledgement as that of a running task, until [`Acknowledgement::conclude`] is called.
     pub(crate) fn leave_open(&mut self) -> Acknowledgement {
         if let Kind::Session(tagged) = &mut self.kind {
             tagged.rerun_reason = Some(RerunReason::Running);
@@ -147,11 +148,10 @@ impl AckHandle {
         }
     }
 
-    /// Acknowledges the delivery.
     pub(crate) fn ack(&mut self) {
         match &mut self.kind {
             Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.ack(tagged.tag, tagged.rerun_reason)),
-            Kind::Other(receipt) => receipt.ack(),
+            Kind::Store(receipt) => receipt.ack(),
             Kind::Detached => {}
         }
         self.report_settlement();
@@ -163,7 +163,7 @@ impl AckHandle {
         self.session().inspect(|acks| acks.flush_now());
     }
 
-    /// Keeps the acknowledgement that follows back, until the result is dropped.
+    /// Delays the coming acknowledgement until the returned guard is dropped.
     pub(crate) fn withhold(&mut self) -> Withheld {
         let (withheld, released) = Withheld::new(self.session().cloned().zip(self.tag()));
         self.released = Some(released);
@@ -175,7 +175,7 @@ impl AckHandle {
         let released = self.released.clone();
         let sent = match &self.kind {
             Kind::Session(tagged) => tagged.acks.clone().until_sent().left_future(),
-            Kind::Other(receipt) => {
+            Kind::Store(receipt) => {
                 timeout(SEND_TIMEOUT, receipt.send()).map(drop).left_future().right_future()
             }
             Kind::Detached => std::future::ready(()).right_future().right_future(),
@@ -192,7 +192,7 @@ impl AckHandle {
     pub(crate) fn probe(&self) -> Option<AckProbe> {
         match &self.kind {
             Kind::Session(tagged) => Some(AckProbe::Session(tagged.acks.clone(), tagged.tag)),
-            Kind::Other(receipt) => Some(receipt.probe()),
+            Kind::Store(receipt) => Some(receipt.probe()),
             Kind::Detached => None,
         }
     }
@@ -203,7 +203,7 @@ impl AckHandle {
         match &mut self.kind {
             Kind::Session(tagged) if requeue => tagged.settle(|tags, tagged| tags.fail(tagged.tag)),
             Kind::Session(tagged) => tagged.settle(|tags, tagged| tags.refuse(tagged.tag, false)),
-            Kind::Other(receipt) => receipt.refuse(requeue),
+            Kind::Store(receipt) => receipt.refuse(requeue),
             Kind::Detached => {}
         }
         self.report_settlement();
@@ -230,7 +230,7 @@ impl AckHandle {
     }
 
     fn report(&mut self, report: Option<Report>) {
-        if let Some((reports, report)) = self.reports.as_ref().zip(report) {
+        if let (Some(reports), Some(report)) = (&self.reports, report) {
             let is_last = report.next.is_none();
             reports.push(Report { queue: self.queue.clone(), ..report });
             self.reports.take_if(|_| is_last);

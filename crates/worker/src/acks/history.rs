@@ -16,7 +16,6 @@ use super::change_log::{Change, ChangeLog, Known};
 use super::journal::{Journal, Line};
 use super::message_key::MessageKey;
 
-/// The messages that were acknowledged last.
 #[derive(Default)]
 pub(crate) struct AckHistory {
     log: Mutex<ChangeLog>,
@@ -68,7 +67,6 @@ impl AckHistory {
         lock(&self.log).reconnected();
     }
 
-    /// Identifies the current connection.
     pub(crate) fn connection(&self) -> u32 {
         self.connection.load(Ordering::Relaxed)
     }
@@ -107,7 +105,6 @@ impl AckHistory {
         lock(&self.log).find(key) == Some(Known::Twins)
     }
 
-    /// The file, if there is one.
     pub(crate) fn file(&self) -> Option<Arc<File>> {
         self.journal.as_ref().map(|journal| journal.file().clone())
     }

@@ -24,7 +24,6 @@ const LARGE: u64 = 8 << 20;
 
 pub(super) static SPOOL: Spool = Spool::new("celeriac-acks");
 
-/// A line of the file.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Line {
     /// A message was acknowledged.
@@ -33,7 +32,6 @@ pub(super) enum Line {
     Twins(MessageKey),
 }
 
-/// The open file.
 pub(super) struct Journal {
     file: Arc<File>,
     rewriting: Mutex<()>,
@@ -117,7 +115,6 @@ impl Line {
     }
 }
 
-/// The line that says that a message was acknowledged.
 pub(crate) fn acknowledgement_line(key: MessageKey) -> String {
     Line::Acknowledged(key).text()
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::session::{SessionAcks, Transit};
 
-/// It keeps neither the request nor its permit.
+/// Reads the [`Transit`] of one acknowledgement. It keeps neither the request nor its permit alive.
 pub(crate) enum AckProbe {
     Session(Arc<SessionAcks>, u64),
     Other(Box<dyn Fn() -> Transit + Send + Sync>),

@@ -1,4 +1,7 @@
 //! Sends the settlements of a session to the broker, many together in few frames.
+//!
+//! A *flush* takes the waiting settlements from the [`DeliveryTags`] and sends them. It comes when a batch is full, when a task
+//! asks for it, or after [`LINGER`]. Flushes are numbered, so that a task can see whether its own has left.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -27,6 +30,13 @@ pub(crate) enum Transit {
     Safe,
 }
 
+#[derive(Default)]
+struct Limit {
+    wanted: Option<Prefetch>,
+    /// Whether the broker has yet to get it.
+    is_new: bool,
+}
+
 /// The acknowledgements of one session. `acks/handle.rs` registers deliveries.
 #[derive(Default)]
 pub(crate) struct SessionAcks {
@@ -36,13 +46,12 @@ pub(crate) struct SessionAcks {
     /// Sends them within [`LINGER`].
     soon: Notify,
     end: Notify,
-    /// The number of settlements that are sent without waiting for others.
+    /// So many waiting settlements cause a flush at once.
     batch: AtomicUsize,
-    /// The prefetch limit, and whether the session has it.
-    limit: Mutex<Option<(Prefetch, bool)>>,
+    limit: Mutex<Limit>,
     /// The number of the last flush that has left.
     sent: watch::Sender<u64>,
-    /// The same for the last one that the transport has carried out.
+    /// The number of the last flush that the transport has carried out.
     settled: AtomicU64,
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
@@ -54,10 +63,9 @@ pub(crate) struct SessionAcks {
 impl SessionAcks {
     /// For a session that has this limit.
     pub(crate) fn new(session: &dyn Session, limit: Prefetch) -> Arc<Self> {
-        let (limit, claim) = (Mutex::new(Some((limit, true))), session.claim());
         Arc::new(SessionAcks {
-            limit,
-            claim,
+            limit: Mutex::new(Limit { wanted: Some(limit), is_new: false }),
+            claim: session.claim(),
             may_roll_back: session.leases().is_some_and(|leases| leases.may_roll_back()),
             ..SessionAcks::default()
         })
@@ -67,14 +75,12 @@ impl SessionAcks {
         lock(&self.tags)
     }
 
-    /// Marks the session as lost.
     pub(crate) fn void(&self) {
         self.void.store(true, Ordering::Relaxed);
         // Wakes the tasks that wait in `until_sent`.
         self.sent.send_modify(|_| {});
     }
 
-    /// Whether the session is lost.
     pub(crate) fn is_void(&self) -> bool {
         self.void.load(Ordering::Relaxed)
     }
@@ -100,7 +106,7 @@ impl SessionAcks {
     pub(crate) fn set_limit(&self, prefetch: Prefetch, batch: usize) {
         self.batch.store(batch, Ordering::Relaxed);
         let mut limit = lock(&self.limit);
-        *limit = Some((prefetch, *limit == Some((prefetch, true))));
+        limit.is_new |= limit.wanted.replace(prefetch) != Some(prefetch);
         self.flush_now();
     }
 
@@ -190,7 +196,7 @@ impl SessionAcks {
         self.end.notify_one();
     }
 
-    /// Sends a new limit and the settlements.
+    /// Sends a new limit and the settlements. [`DeliveryTags::flush`] explains `scattered`.
     pub(crate) async fn send(&self, session: &dyn Session, scattered: usize) -> Result<(), Error> {
         let (settlements, failed, number) = {
             let mut tags = self.tags();
@@ -199,10 +205,10 @@ impl SessionAcks {
         if let Some(credit) = session.credit().filter(|_| !failed.is_empty()) {
             credit.mark_failed(&failed);
         }
-        let is_new = |(limit, is_applied): &mut (Prefetch, bool)| {
-            (!std::mem::replace(is_applied, true)).then_some(*limit)
+        let limit = {
+            let mut limit = lock(&self.limit);
+            limit.wanted.filter(|_| std::mem::take(&mut limit.is_new))
         };
-        let limit = lock(&self.limit).as_mut().and_then(is_new);
         let sending = async {
             match limit {
                 Some(limit) => session.settle_within(&settlements, limit).await,
@@ -212,10 +218,10 @@ impl SessionAcks {
         };
         let mut sending = std::pin::pin!(maybe_done(sending));
         // No task waits for the broker's answer. The transport writes while this yields.
-        if !session.settles_without_round_trip() {
-            poll_immediate(&mut sending).await;
+        if session.settles_without_round_trip() {
+            (&mut sending).await;
         } else {
-            (&mut sending).await
+            poll_immediate(&mut sending).await;
         }
         if self.sent.receiver_count() > 0 {
             tokio::task::yield_now().await;

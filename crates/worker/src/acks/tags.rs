@@ -29,7 +29,7 @@ pub(super) struct DeliveryTags {
     seen_above: BTreeSet<u64>,
     /// Delivered tags that nobody has settled yet.
     held: BTreeSet<u64>,
-    /// The held tags whose acknowledgements wait for their records.
+    /// The held tags whose acknowledgements wait until the recovery log has their tasks.
     pub withheld: BTreeSet<u64>,
     /// Tags to acknowledge with the next flush.
     done: BTreeMap<u64, Option<RerunReason>>,
@@ -41,8 +41,8 @@ pub(super) struct DeliveryTags {
     last_refusal: u64,
     /// The requeued tags whose tasks have failed, until the session knows them.
     pub failed: Vec<u64>,
-    /// The number of flushes so far, and whether a task waits for the next one.
     pub flushes: u64,
+    /// Whether a task waits for the next flush.
     pub is_urgent: bool,
     /// While this is set, nothing is flushed.
     pub is_gathering: bool,
@@ -97,7 +97,6 @@ impl DeliveryTags {
         }
     }
 
-    /// The number of deliveries that nobody has settled yet.
     pub(super) fn held(&self) -> usize {
         self.held.len()
     }
@@ -129,8 +128,8 @@ impl DeliveryTags {
             self.last_refusal = self.flushes;
         }
         let mut settlements = std::mem::take(&mut self.refused);
-        let limit = self.held.first().map_or(u64::MAX, |held| *held).min(self.seen + 1);
-        let later = self.done.split_off(&limit);
+        let first_gap = self.held.first().map_or(u64::MAX, |held| *held).min(self.seen + 1);
+        let later = self.done.split_off(&first_gap);
         settlements.extend(self.done.keys().next_back().map(|last| Settlement::AckThrough(*last)));
         self.flushed.clear();
         self.flushed.extend(std::mem::take(&mut self.done));

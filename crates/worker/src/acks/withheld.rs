@@ -1,4 +1,4 @@
-//! Keeps an early acknowledgement back until the task's record has left.
+//! Keeps an early acknowledgement back until the task's record has left for the recovery log.
 
 use std::sync::Arc;
 

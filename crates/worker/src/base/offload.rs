@@ -35,6 +35,7 @@ pub async fn run<T: Send + 'static>(is_long: bool, work: impl FnOnce() -> T + Se
 /// Does work on another thread, unless the system refuses one.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let shared = Arc::new(Mutex::new(Some(work)));
+    // A failed spawn drops its closure, so the work stays in a cell from which this thread can take it back.
     let thread = {
         let (mut work, shared) = (lock(&shared), shared.clone());
         let spawn = || spawn_blocking(move || lock(&shared).take().map(|work| work()));

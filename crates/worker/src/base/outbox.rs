@@ -1,7 +1,7 @@
 //! Keeps all that the end of a task writes until its server takes it.
 //!
 //! The end of a task is one future that makes its writes in their order, and settles the message last. A write that fails
-//! only delays that future.
+//! only delays that future. While it waits, it may *leave its slot*: it goes on in the background, and the next task starts.
 //!
 //! | file | job |
 //! |---|---|
@@ -23,13 +23,13 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::write::{Obstacle, Write, WriteError};
-use self::writes::Writes;
+use self::writes::{Waiting, Writes};
 
 /// The most bytes of the ends that have left their slots. Further ones keep them, so the worker takes no more tasks.
 const ROOM: u32 = 128 << 20;
 /// With so many messages that wait for the broker itself, the worker takes no more tasks. A restart for a new password would
 /// lose those of early tasks.
-const MAX_AT_STAKE: usize = 100;
+const MAX_UNSENT: usize = 100;
 /// The memory of an end besides its future and its data.
 const OVERHEAD: usize = 4 << 10;
 /// How long a warm shutdown waits for writes of which none succeeds. Kubernetes kills a worker after 30 s.
@@ -41,6 +41,7 @@ const CHECK: Duration = Duration::from_millis(500);
 /// The ends of tasks whose writes wait.
 pub struct Outbox {
     pub(crate) writes: Writes,
+    /// One permit for each free byte of [`ROOM`].
     room: Arc<Semaphore>,
     /// The number of ends that the executor counts as its load.
     in_slots: AtomicUsize,
@@ -60,6 +61,7 @@ pub(crate) enum Finish {
     GivenUp,
 }
 
+/// Counts an end in `in_slots` until it is dropped.
 struct InSlot<'a>(&'a AtomicUsize);
 
 impl Outbox {
@@ -87,11 +89,8 @@ impl Outbox {
         let mut end = Box::pin(end);
         let room = async {
             let mut waiting = self.writes.waiting.subscribe();
-            drop(
-                waiting
-                    .wait_for(|waiting| self.writes.holds && waiting.for_store + waiting.for_room > 0)
-                    .await,
-            );
+            let may_leave = |waiting: &Waiting| self.writes.holds && waiting.for_store + waiting.for_room > 0;
+            drop(waiting.wait_for(may_leave).await);
             self.room.clone().acquire_many_owned(size).await.ok()
         };
         let room = self.in_slot(async {
@@ -135,21 +134,16 @@ impl Outbox {
         self.writes.insist(write, attempt).await
     }
 
-    /// Whether a write waits for the result store.
     pub fn waits_for_store(&self) -> bool {
         self.writes.waiting().for_store > 0
     }
 
     /// Whether no further task may start.
     pub(crate) fn is_full(&self) -> bool {
-        match self.room.available_permits() {
-            0 => true,
-            room => {
-                let has_many = room < ROOM as usize && self.writes.waiting().for_broker >= MAX_AT_STAKE;
-                // A broker that is only slow may have an alarm, which consuming ends.
-                has_many && self.writes.is_broker_away()
-            }
-        }
+        let room = self.room.available_permits();
+        let has_many_unsent = || room < ROOM as usize && self.writes.waiting().for_broker >= MAX_UNSENT;
+        // A broker that is only slow may have an alarm, which consuming ends.
+        room == 0 || has_many_unsent() && self.writes.is_broker_away()
     }
 
     /// Runs an end that the executor counts as its load. Returns `None` if a shutdown has given it up.
@@ -164,14 +158,15 @@ impl Outbox {
         self.room.available_permits() == ROOM as usize
     }
 
-    /// Waits for that. No end leaves its slot meanwhile.
+    /// Waits until they are. No end leaves its slot meanwhile.
     pub(crate) async fn empty(&self) {
         drop(self.room.acquire_many(ROOM).await);
     }
 
     /// During a shutdown, gives up the ends once they are all that the executor has, and their writes make no progress.
     ///
-    /// Celery's shutdown waits for all `retries` of a message, so each counts for a second here.
+    /// Celery's shutdown waits for all `retries` of a message, so each counts for a second here. `load` is the
+    /// executor's number of tasks, and `before` runs before the ends are dropped.
     pub(crate) async fn give_up_when_stuck(
         &self,
         retries: u32,
@@ -184,10 +179,10 @@ impl Outbox {
             sleep(CHECK).await;
             let before_check = std::mem::replace(&mut progress, self.writes.progress.load(Relaxed));
             let waiting = self.writes.waiting();
-            let patience = Duration::from_secs(if waiting.for_broker > 0 { retries.into() } else { 0 });
+            let retry_time = Duration::from_secs(if waiting.for_broker > 0 { retries.into() } else { 0 });
             if progress != before_check || waiting.total() == 0 || load() > self.in_slots.load(Relaxed) {
                 since = Instant::now();
-            } else if since.elapsed() >= GRACE.max(patience) {
+            } else if since.elapsed() >= GRACE.max(retry_time) {
                 before();
                 self.give_up();
                 since = Instant::now();

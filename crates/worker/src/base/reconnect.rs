@@ -27,7 +27,6 @@ pub struct Reconnect {
 }
 
 impl Reconnect {
-    /// Before the first attempt.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
         let pauses = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
         Reconnect { transport, pauses, checks: Backoff::new(CHECK, LONGEST_CHECK), was_away: false }
@@ -43,19 +42,18 @@ impl Reconnect {
     pub async fn wait(&mut self, pause: Duration) -> bool {
         let end = Instant::now() + pause;
         loop {
-            match self.transport.is_reachable().await {
-                true if std::mem::take(&mut self.was_away) => {
+            if self.transport.is_reachable().await {
+                let is_back = std::mem::take(&mut self.was_away);
+                if is_back {
                     self.pauses.reset();
                     spread().await;
-                    return true;
-                }
-                // The broker runs but refuses the connection: wait for the whole pause.
-                true => {
+                } else {
+                    // The broker runs but refuses the connection: wait for the whole pause.
                     tokio::time::sleep_until(end).await;
-                    return false;
                 }
-                false => self.was_away = true,
+                return is_back;
             }
+            self.was_away = true;
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return false;

@@ -29,10 +29,10 @@ const ATOMIC: usize = 4096;
 /// A destination has stalled if it takes longer for that many bytes.
 const STALL: Duration = Duration::from_secs(5);
 /// How long callers wait for slow writes within a second. Clients of remote control wait for a whole one.
-const PATIENCE: Duration = Duration::from_millis(300);
+const MAX_WAIT: Duration = Duration::from_millis(300);
 /// A shorter wait is the switch between the threads.
 const SLOW: Duration = Duration::from_millis(1);
-/// How many routine texts are awaited within a second. Waiting for more would slow short tasks down.
+/// For how many routine texts callers wait within a second. Waiting for more would slow short tasks down.
 const AWAITED: u32 = 100;
 /// How long further ones gather, because waking the thread costs more than a write.
 const LINGER: Duration = Duration::from_millis(1);
@@ -84,6 +84,7 @@ struct State {
 struct Piece {
     destination: Arc<dyn Destination>,
     text: String,
+    /// The number of texts that were dropped after this one.
     dropped_after: u64,
 }
 
@@ -96,9 +97,8 @@ struct Second {
 
 impl Spool {
     pub(crate) const fn new(name: &'static str) -> Self {
-        let queue = VecDeque::new();
         let state = State {
-            queue,
+            queue: VecDeque::new(),
             added: 0,
             written: 0,
             stalls_at: None,
@@ -150,8 +150,8 @@ impl Spool {
         if state.is_behind {
             return;
         }
-        let patience = PATIENCE.saturating_sub(state.second().waited);
-        let waited = self.written.wait_timeout_while(state, patience, |state| state.written < last);
+        let timeout = MAX_WAIT.saturating_sub(state.second().waited);
+        let waited = self.written.wait_timeout_while(state, timeout, |state| state.written < last);
         let (mut state, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
         state.is_behind |= outcome.timed_out();
         if start.elapsed() > SLOW {

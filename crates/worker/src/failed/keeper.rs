@@ -1,3 +1,8 @@
+//! Adds a worker's failed tasks to the queue, and deletes the app's oldest ones beyond its limits.
+//!
+//! The limits are a count, an age, and a [`BUDGET`] of bytes for the tasks without an outcome. A task's *weight* is its share of that
+//! budget. A check has to read the queue, so each worker makes one only by chance ([`Keeper::draw`]).
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,10 +37,10 @@ const BUDGET: u64 = 64 << 20;
 
 /// Further below the limit, a worker does not wait for its turn to count.
 const MARGIN: u64 = 1000;
-/// An app's tasks have to be counted one by one. All workers together do that about so often while they add the limit's number.
+/// All workers together make about so many checks while they add as much as a limit allows.
 const CHECKS: f64 = 10.0;
 
-/// Where and why a task has failed.
+/// Where and why a task has failed. [`FailedTask`] explains the fields.
 pub(crate) struct Failed<'a> {
     pub(crate) queue: &'a str,
     pub(crate) worker: &'a str,
@@ -70,7 +75,6 @@ impl<'a> Failed<'a> {
     }
 }
 
-/// Keeps the failed tasks of a worker.
 pub(crate) struct Keeper {
     store: FailedStore,
     app: Option<String>,
@@ -160,19 +164,15 @@ impl Keeper {
             tracing::warn!("Task {label} is not kept: such tasks come faster than old ones are deleted");
             return None;
         }
-        let exception = true_exception(exception, traceback);
-        let [queue, worker, exception, traceback] = [queue, worker, exception, traceback].map(str::to_owned);
-        let (failed, expires) = (now(), now() + self.max_age.as_secs_f64());
-        let app = self.app.clone();
         Some(FailedTask {
             message,
-            queue,
-            app,
-            worker,
-            exception,
-            traceback,
-            failed,
-            expires,
+            queue: queue.to_owned(),
+            app: self.app.clone(),
+            worker: worker.to_owned(),
+            exception: true_exception(exception, traceback).to_owned(),
+            traceback: traceback.to_owned(),
+            failed: now(),
+            expires: now() + self.max_age.as_secs_f64(),
             had_checkpoints,
             lacks_outcome,
             is_refused,
@@ -193,12 +193,12 @@ impl Keeper {
         }
     }
 
-    /// Deletes the app's oldest tasks whenever it has too many, and expired ones from time to time. Unless it `expects` tasks,
+    /// Deletes the app's oldest tasks whenever it has too many, and expired ones from time to time. Without `keeps_failed`,
     /// it leaves the broker alone until it has added one.
     pub(crate) async fn enforce_limits(&self) -> ! {
         if !self.keeps_failed {
             self.added.notified().await;
-            self.added.notify_one();
+            self.added.notify_one(); // for the loop
         }
         let mut age_check = tokio::time::interval(self.max_age.clamp(TRIM_PAUSE, AGE_CHECK));
         age_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -1,3 +1,6 @@
+//! Reads the kept tasks, oldest first. A task that is read and not deleted is *passed*: it stays unacknowledged, and returns
+//! to the queue when the reader closes.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +16,7 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// After this many of those in a row, it gives up.
 const MAX_SILENCES: usize = 15;
 
-/// Goes through the kept tasks. Those that it does not delete stay, however it ends.
+/// Goes through the kept tasks. Those that it does not delete stay, however it ends. All errors are the broker's.
 pub struct Reader {
     connection: Arc<dyn Connection>,
     turn: Turn,
@@ -46,9 +49,6 @@ impl Reader {
     }
 
     /// The next task. Expired ones are deleted on the way.
-    ///
-    /// # Errors
-    /// Those of the broker.
     pub async fn next(&mut self) -> Result<Option<FailedTask>, Error> {
         self.pass().await?;
         while self.left > 0 {
@@ -67,9 +67,6 @@ impl Reader {
     }
 
     /// Deletes the task that [`next`](Self::next) has returned last.
-    ///
-    /// # Errors
-    /// Those of the broker.
     pub async fn delete(&mut self) -> Result<(), Error> {
         match self.last.take() {
             Some((tag, _)) => self.turn.session.settle(&[Settlement::Ack(tag)]).await,
@@ -84,12 +81,9 @@ impl Reader {
 
     /// Deletes any task that [`next`](Self::next) has returned.
     pub(super) async fn delete_passed(&mut self, tag: u64) -> Result<(), Error> {
-        if self.last_tag() != Some(tag) {
-            // The last task takes its place among the passed ones.
-            self.last = None;
-            return self.turn.session.settle(&[Settlement::Ack(tag)]).await;
-        }
-        self.delete().await
+        // If an earlier task is deleted, the last one takes its place among the passed ones.
+        self.last = None;
+        self.turn.session.settle(&[Settlement::Ack(tag)]).await
     }
 
     /// Gives the other tasks back, and then lets the next reader in.

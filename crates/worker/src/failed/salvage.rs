@@ -1,3 +1,5 @@
+//! Turns an invalid message into a task message, so that it can be kept and shown like a failed task.
+
 use celeriac_protocol::{Map, Message, TaskHeaders, TaskMessage, Value};
 use uuid::Uuid;
 
@@ -17,6 +19,7 @@ pub(crate) fn salvage(message: Message) -> (TaskMessage, bool) {
     let id = text("id").or(properties.correlation_id.as_deref()).filter(|id| !id.is_empty());
     let id = id.map_or_else(|| Uuid::new_v4().to_string(), str::to_owned);
     let names = Map::from_iter([("task", Value::from(task.as_str())), ("id", id.as_str().into())]);
+    // A header is invalid if it is refused beside a valid name and id.
     let (valid, invalid): (Vec<_>, Vec<_>) = headers.into_iter().partition(|(name, value)| {
         let mut alone = names.clone();
         alone.insert(name.clone(), value.clone());

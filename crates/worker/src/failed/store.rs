@@ -1,3 +1,5 @@
+//! The queue of the kept tasks: it counts them, adds one, and opens a [`Reader`].
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use crate::base::wall::now;
 /// How many messages a reader fetches at a time.
 const PAGE: u16 = 100;
 
-/// The kept tasks of one broker.
+/// The kept tasks of one broker. The methods return that broker's errors.
 #[derive(Clone)]
 pub struct FailedStore(Arc<PublisherConnection>);
 
@@ -30,9 +32,6 @@ impl FailedStore {
 
     /// The number of tasks, without those that a reader holds; `None` if none was ever kept. RabbitMQ logs an error
     /// for each such answer.
-    ///
-    /// # Errors
-    /// Those of the broker, as in all methods here.
     pub async fn count(&self) -> Result<Option<u64>, Error> {
         let connection = self.0.connection().await?;
         let count = count(&*connection).await;
@@ -46,9 +45,6 @@ impl FailedStore {
     }
 
     /// Waits until nobody else reads, and starts at the oldest task. It ends at the newest one of that moment.
-    ///
-    /// # Errors
-    /// Those of the broker.
     pub async fn read(&self) -> Result<Reader, Error> {
         self.open(PAGE).await
     }
@@ -63,7 +59,7 @@ impl FailedStore {
     }
 
     pub(super) async fn add(&self, task: FailedTask) -> Result<(), Error> {
-        let (expires, address) = (task.expires - now(), Address::queue(QUEUE));
+        let (expires, address) = (task.expires - now(), Address::queue(QUEUE).mandatory());
         let mut message = task.into_message();
         // Under a policy, RabbitMQ would put an expired task among the app's dead letters. Readers delete it instead.
         if self.0.transport().capabilities().expiry && !self.quirks().has_policies {
@@ -71,7 +67,6 @@ impl FailedStore {
                 u32::try_from((expires * 1e3) as i64).ok().map(|ms| ms.to_string());
         }
         // The first attempt may only find that the connection is lost, or that somebody has deleted the queue.
-        let address = address.mandatory();
         let (topology, mut outcome) = (self.topology(), Ok(()));
         for _ in 0..2 {
             outcome = match self.0.publish_to(&topology, &address, message.clone()).await {

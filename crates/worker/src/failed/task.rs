@@ -1,3 +1,5 @@
+//! A kept task, and its stored form: the original message with one more header.
+
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::{Map, Message, Properties, TaskMessage, Value};
 
@@ -62,7 +64,7 @@ impl FailedTask {
         message
     }
 
-    /// About how many bytes it takes of that budget.
+    /// About how many bytes it takes of the budget of the tasks without an outcome.
     pub(super) fn weight(&self) -> u64 {
         let TaskMessage { headers, body, .. } = &self.message;
         let size = || body.data.len() + format!("{headers:?}").len() + self.exception.len().min(MAX_TEXT);
@@ -72,16 +74,16 @@ impl FailedTask {
     pub(super) fn into_message(self) -> Message {
         let mut message = self.message.into_message();
         let properties = &mut message.properties;
-        let start =
-            (self.traceback.len().saturating_sub(MAX_TEXT)..).find(|at| self.traceback.is_char_boundary(*at));
-        let end = (0..=MAX_TEXT).rfind(|at| self.exception.is_char_boundary(*at));
+        let exception = &self.exception[..self.exception.floor_char_boundary(MAX_TEXT)];
+        let traceback_start =
+            self.traceback.ceil_char_boundary(self.traceback.len().saturating_sub(MAX_TEXT));
         // Whole milliseconds, since AMQP's tables may keep a float in single precision.
         let failure = Map::from_iter([
             ("queue", Value::from(self.queue)),
             ("app", self.app.into()),
             ("worker", self.worker.into()),
-            ("exception", self.exception[..end.unwrap_or(0)].into()),
-            ("traceback", self.traceback[start.unwrap_or(0)..].into()),
+            ("exception", exception.into()),
+            ("traceback", self.traceback[traceback_start..].into()),
             ("failed_ms", ((self.failed * 1e3) as i64).into()),
             ("expires_ms", ((self.expires * 1e3) as i64).into()),
             ("checkpoints", self.had_checkpoints.into()),
@@ -104,12 +106,9 @@ impl FailedTask {
         let priority = failure.get("priority").and_then(Value::as_i64);
         message.properties.priority = priority.and_then(|priority| priority.try_into().ok());
         message.properties.expiration = None;
-        let had_checkpoints = match failure.get("checkpoints") {
-            Some(Value::Bool(stated)) => Some(*stated),
-            _ => message.headers.get(HANDOVERS).map(|_| true),
-        };
+        let had_checkpoints = failure.get("checkpoints").and_then(Value::as_bool);
         Some(FailedTask {
-            had_checkpoints,
+            had_checkpoints: had_checkpoints.or(message.headers.get(HANDOVERS).map(|_| true)),
             lacks_outcome: failure.get("lacks_outcome").is_some_and(Value::is_true),
             is_refused: failure.get("refused").is_some_and(Value::is_true),
             // A body that looks like protocol 1 stays as it is.

@@ -1,4 +1,7 @@
 //! Admits one reader at a time, also when the broker accepts no new data: deleting tasks is a way out of that.
+//!
+//! The lock is an exclusive queue on an AMQP server, and a ledger elsewhere. A lock can be free before the broker has taken back the
+//! messages of its last reader, so the next one also waits for these.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +45,7 @@ impl Turn {
         when_free(|| connection.declare(&lock)).await?;
         when_free(|| async move {
             let (turn, count) = (Turn::new(connection, prefetch).await?, connection.queue_len(QUEUE).await?);
-            // The last reader may have lost its lock before the broker has taken its messages back.
+            // This is refused until the last reader's consumer has ended, and its messages are back.
             turn.session.subscribe(&Subscription { exclusive: true, ..Subscription::new(QUEUE) }).await?;
             Ok((turn, count))
         })

@@ -44,7 +44,6 @@ pub enum Obstacle {
     Full,
 }
 
-/// The error of a write.
 pub trait WriteError: fmt::Display {
     /// `None` if the write can never succeed.
     fn obstacle(&self) -> Option<Obstacle>;

@@ -63,7 +63,7 @@ enum Kind {
 }
 
 pub(crate) struct Writes {
-    /// Without it, a write fails when Celery's would.
+    /// `celeriac_hold_results`: whether writes outlast an outage. Without it, a write fails when Celery's would.
     pub(crate) holds: bool,
     retry: Retry,
     /// For each server, whether a first attempt has found an outage, and nothing has succeeded since.
@@ -80,6 +80,7 @@ pub(crate) struct Writes {
 struct Pending<'a> {
     writes: &'a Writes,
     write: Write<'a>,
+    /// What it waits for in [`Waiting`]. `None` while it does not wait.
     counted_as: Option<Obstacle>,
     has_ended: bool,
 }
@@ -107,8 +108,8 @@ impl Writes {
         mut attempt: impl FnMut(bool) -> F,
     ) -> Result<T, E> {
         let server = if write.queue.is_some() { Server::Broker } else { Server::Store };
-        let (has_outage, limit) =
-            (&self.has_outage[server as usize], self.limit(server).filter(|_| !write.is_patient));
+        let has_outage = &self.has_outage[server as usize];
+        let max_retries = if write.is_patient { None } else { self.max_retries(server) };
         let mut pending = Pending { writes: self, write, counted_as: None, has_ended: false };
         let (mut lane, mut retries, mut deadline) = (None, 0u32, None);
         if self.holds && has_outage.load(Relaxed) {
@@ -131,9 +132,10 @@ impl Writes {
                 self.advance();
             }
             let (Err(error), Some(obstacle)) = (&answer, obstacle) else { break answer };
-            let patience = if server == Server::Store { CELERY_RETRIES } else { Duration::ZERO };
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + patience);
-            let is_last = limit.is_some_and(|limit| retries >= limit);
+            // A write fails only when both its retries and its time are used up.
+            let retry_time = if server == Server::Store { CELERY_RETRIES } else { Duration::ZERO };
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + retry_time);
+            let is_last = max_retries.is_some_and(|max| retries >= max);
             if is_last && Instant::now() >= deadline {
                 break answer;
             }
@@ -161,9 +163,11 @@ impl Writes {
                 false => joined.turn().await,
             }
         };
-        lane.iter()
-            .filter(|_| answer.as_ref().err().and_then(E::obstacle).is_none())
-            .for_each(|lane| lane.advance());
+        if let Some(lane) = lane
+            && answer.as_ref().err().and_then(E::obstacle).is_none()
+        {
+            lane.advance();
+        }
         pending.has_ended = true;
         answer
     }
@@ -181,8 +185,8 @@ impl Writes {
         lock(&self.lanes).values().filter_map(Weak::upgrade).for_each(|lane| lane.advance());
     }
 
-    /// The most retries. A producer makes those of Celery by itself.
-    fn limit(&self, server: Server) -> Option<u32> {
+    /// `None` for no limit. A producer makes Celery's retries by itself.
+    fn max_retries(&self, server: Server) -> Option<u32> {
         match server {
             Server::Store if self.holds || self.retry.always => self.retry.limit,
             _ => (!self.holds).then_some(0),
