@@ -9,8 +9,9 @@ mod declare;
 mod events;
 mod task_queues;
 
-pub(crate) use self::cluster::{own as own_queue, roster_of};
+pub(crate) use self::cluster::own as own_queue;
 pub use self::cluster_exchange::ClusterExchange;
+pub(crate) use self::cluster_exchange::roster_of;
 pub use self::codec::{Codec, decode, encode};
 pub(crate) use self::codec::{accepts_json, is_needed};
 pub use self::control::ControlSettings;

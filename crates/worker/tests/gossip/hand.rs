@@ -10,7 +10,7 @@ use celeriac_cluster::membership::message::{Beat, Key, Message as Word};
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::control::Request;
 use celeriac_protocol::{Map, Value};
-use celeriac_worker::{ControlSettings, EventSettings};
+use celeriac_worker::{ClusterExchange, ControlSettings, EventSettings};
 use tokio::time::{Duration, timeout};
 
 use super::party::Party;
@@ -67,9 +67,9 @@ impl Hand {
     }
 
     pub async fn say(&self, key: Key, word: &Word) {
-        let settings = EventSettings::default();
-        let address = Address::exchange(&settings.cluster().exchanges[0].name, key.to_string());
-        self.connection.publish(&address, settings.cluster_message(word).unwrap()).await.unwrap();
+        let exchange = ClusterExchange::new(&EventSettings::default(), &Default::default(), None, None);
+        let address = Address::exchange(exchange.name(), key.to_string());
+        self.connection.publish(&address, exchange.encode(word).await.unwrap()).await.unwrap();
     }
 }
 

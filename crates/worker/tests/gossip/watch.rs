@@ -16,7 +16,9 @@ use crate::support::eventually;
 /// Publishes on the cluster exchange.
 async fn say(party: &Party, key: &str, content_type: &str, body: Vec<u8>) {
     let connection = party.transport.connect().await.unwrap();
-    let mut message = EventSettings::default().cluster_message(&Word::Ask { node: NodeId(1) }).unwrap();
+    let cluster =
+        celeriac_worker::ClusterExchange::new(&EventSettings::default(), &Default::default(), None, None);
+    let mut message = cluster.encode(&Word::Ask { node: NodeId(1) }).await.unwrap();
     message.properties.content_type = Some(content_type.to_owned());
     message.body = body.into();
     let exchange = EventSettings::default().cluster().exchanges[0].name.clone();

@@ -8,12 +8,12 @@
 use std::sync::Arc;
 
 use celeriac_broker::Topology;
+use celeriac_cluster::NodeId;
 use celeriac_cluster::heart::IDENT;
-use celeriac_cluster::membership::message::{self, Message as ClusterMessage};
-use celeriac_protocol::codec::{self, Accept, Serializer};
+use celeriac_cluster::membership::message::{self, Message as ClusterMessage, Snapshot};
+use celeriac_protocol::codec::{self, Accept, Compression, Serializer};
 use celeriac_protocol::{Map, Message, Value};
 
-use super::cluster::{compress, name_roster};
 use super::codec::{Codec, accepts_json, decode, encode};
 use super::control::ControlSettings;
 use super::events::EventSettings;
@@ -21,7 +21,6 @@ use super::events::EventSettings;
 /// The field of a heartbeat that has the sender's name on the shared exchange.
 const NODE: &str = "node";
 
-/// The cluster exchange of one worker or client.
 pub struct ClusterExchange {
     /// These settings give the names of the exchange and its queues.
     names: EventSettings,
@@ -59,12 +58,10 @@ impl ClusterExchange {
         ClusterExchange { names, serializer, codec, accept, node_field: Some(format!("{NODE}{suffix}")) }
     }
 
-    /// The exchange itself.
     pub fn topology(&self) -> Topology {
         self.names.cluster()
     }
 
-    /// Its name.
     pub fn name(&self) -> String {
         self.topology().exchanges.swap_remove(0).name
     }
@@ -80,15 +77,26 @@ impl ClusterExchange {
     /// Those of the serializer.
     pub async fn encode(&self, message: &ClusterMessage) -> Result<Message, String> {
         let mut encoded = self.encode_value(&message.to_value(), message.is_large()).await?;
-        name_roster(message, &mut encoded.headers);
+        // This header identifies a large roster, so that a worker that has it need not decode it.
+        if let ClusterMessage::Snapshot(Snapshot { node, term, version, .. }) = message
+            && message.is_large()
+        {
+            let roster = vec![node.to_string().into(), Value::from(*term), Value::from(*version)];
+            encoded.headers.insert("roster", roster);
+        }
         Ok(encoded)
     }
 
     pub(crate) async fn encode_value(&self, value: &Value, is_large: bool) -> Result<Message, String> {
         let body = codec::encode(value, self.serializer, None).map_err(|error| error.to_string())?;
         let message = Message::transient(Map::new(), body);
-        let message = encode(self.codec.as_deref(), message, &self.accept, false).await?;
-        if is_large { compress(message).map_err(|error| error.to_string()) } else { Ok(message) }
+        let mut message = encode(self.codec.as_deref(), message, &self.accept, false).await?;
+        if is_large {
+            message.body =
+                Compression::Zlib.compress(&message.body).map_err(|error| error.to_string())?.into();
+            message.headers.insert("compression", Compression::Zlib.content_type());
+        }
+        Ok(message)
     }
 
     /// Decodes a message of the membership protocol.
@@ -123,6 +131,13 @@ impl ClusterExchange {
     }
 }
 
+/// The node, term and version of the roster in a message, from its headers.
+pub(crate) fn roster_of(headers: &Map) -> Option<(NodeId, u64, u64)> {
+    let [node, term, version] = headers.get("roster")?.as_list()? else { return None };
+    let count = |value: &Value| u64::try_from(value.as_i64()?).ok();
+    Some((NodeId::parse(node.as_str()?)?, count(term)?, count(version)?))
+}
+
 fn move_node(heartbeat: &mut Map, from: &str, to: &str) {
     let Some(Value::Map(mut own)) = heartbeat.remove(IDENT) else { return };
     own.remove(to);
@@ -134,7 +149,8 @@ fn move_node(heartbeat: &mut Map, from: &str, to: &str) {
 
 #[cfg(test)]
 mod tests {
-    use celeriac_cluster::NodeId;
+    use celeriac_cluster::membership::message::Change;
+    use celeriac_cluster::membership::{Member, MemberChange};
 
     use super::*;
 
@@ -150,7 +166,8 @@ mod tests {
         assert_eq!(separate.name(), "celeriac.cluster.celeryev:msgpack:json");
         let delta = ClusterMessage::Delta { ids: vec![("bill".to_owned(), 1.0)] };
         let (json, msgpack) = (shared.encode(&delta).await.unwrap(), separate.encode(&delta).await.unwrap());
-        assert_eq!(json, EventSettings::default().cluster_message(&delta).unwrap());
+        let body = codec::encode(&delta.to_value(), Serializer::Json, None).unwrap();
+        assert_eq!(json, Message::transient(Map::new(), body));
         assert_eq!(separate.decode(&msgpack).await.unwrap(), delta);
         assert!(separate.decode(&json).await.unwrap_err().contains("application/json"));
     }
@@ -165,6 +182,58 @@ mod tests {
             receiver.reveal_node(&mut heartbeat);
             let node = heartbeat.get(IDENT).and_then(|own| own.as_map()?.get(NODE));
             assert_eq!(node.is_some(), sender.name() == receiver.name());
+        }
+    }
+
+    fn roster(size: u64) -> ClusterMessage {
+        let member = |number| Member {
+            number,
+            hostname: format!("w{number}@test").into(),
+            incarnation: 1_800_000_000_000 + number,
+            node: Some(NodeId(number)),
+            pid: Some(7),
+            freq: 2.0,
+            sw_ident: None,
+            sw_ver: None,
+            sw_sys: None,
+        };
+        let members = (1..=size).map(|number| Arc::new(member(number))).collect();
+        ClusterMessage::Snapshot(Snapshot {
+            node: NodeId(9),
+            term: 3,
+            version: 70,
+            members,
+            departures: Vec::new(),
+        })
+    }
+
+    #[tokio::test]
+    async fn large_messages_are_compressed_and_headers_identify_a_roster() {
+        let large = exchange(&["json"]).encode(&roster(200)).await.unwrap();
+        assert_eq!(roster_of(&large.headers), Some((NodeId(9), 3, 70)));
+        let body = large.decode(&Accept::default()).unwrap();
+        assert_eq!(ClusterMessage::read(&body).unwrap(), roster(200));
+        let plain = codec::encode(&roster(200).to_value(), Serializer::Json, None).unwrap();
+        assert!(large.body.len() * 2 < plain.data.len(), "{} of {}", large.body.len(), plain.data.len());
+        let ClusterMessage::Snapshot(Snapshot { members, .. }) = roster(200) else { unreachable!() };
+        let steps = members.into_iter().map(MemberChange::Joined).collect();
+        let change = ClusterMessage::Change(Change { node: NodeId(9), term: 3, version: 200, steps });
+        let joined = exchange(&["json"]).encode(&change).await.unwrap();
+        assert!(joined.body.len() * 2 < plain.data.len(), "{} of {}", joined.body.len(), plain.data.len());
+        assert_eq!(roster_of(&joined.headers), None);
+        assert_eq!(ClusterMessage::read(&joined.decode(&Accept::default()).unwrap()).unwrap(), change);
+        let small = exchange(&["json"]).encode(&roster(2)).await.unwrap();
+        assert!(small.headers.is_empty());
+        assert_eq!(roster_of(&small.headers), None);
+    }
+
+    #[test]
+    fn invalid_headers_identify_no_roster() {
+        for value in
+            [Value::Null, 1.into(), vec![1.into()].into(), vec!["x".into(), 1.into(), 2.into()].into()]
+        {
+            let headers = Map::from_iter([("roster", value)]);
+            assert_eq!(roster_of(&headers), None, "{headers:?}");
         }
     }
 }
