@@ -28,11 +28,14 @@ use std::sync::Arc;
 
 pub(crate) use self::announcement::Announced;
 pub(crate) use self::deaths::{condemn, dead_letter_reason, with_deaths};
-pub(crate) use self::delivery::{forget_delay, read};
+pub(crate) use self::delivery::{is_plainly_valid, read};
 pub use self::ending::{Outcome, Settlement};
 pub(crate) use self::handover::Handovers;
 pub use self::headers::RETRY_OF;
-pub(crate) use self::headers::{HANDOVERS, UNKNOWN_SINCE, forget_deliveries, is_original};
+pub(crate) use self::headers::{
+    HANDOVERS, QUEUE_COUNTS, UNKNOWN_SINCE, delivery_count, forget_delay, forget_deliveries,
+    forget_queue_counts, is_original,
+};
 pub(crate) use self::held::{HeldRequests, Listing, Recognized, Unregistered};
 pub use self::info::{Origin, RequestInfo};
 pub(crate) use self::info::{SendEvent, label, reply_to};
@@ -51,7 +54,6 @@ use crate::acks::AckHandle;
 pub struct Request {
     /// The details, shared with remote control.
     pub info: Arc<RequestInfo>,
-    /// The right to settle the delivery.
     pub(crate) ack: AckHandle,
     /// The entry in the list of held requests.
     pub(crate) listing: Listing,

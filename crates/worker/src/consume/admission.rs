@@ -1,5 +1,11 @@
 //! Moves limited tasks from their queues to the limit store, and takes from there what may start.
 //!
+//! | term | meaning |
+//! |---|---|
+//! | offer | asks the store to take a task. The store's *verdict* says whether it has, or why not. |
+//! | round | one exchange with the store: it carries the offers, and takes tasks for free slots. One is under way at a time. |
+//! | holder | the task that has the unique key of an offered one |
+//!
 //! It takes a task only for a free slot, so no permit waits in a worker, and a rate is charged at the start. The store and
 //! the queues take turns for the slots: other requests are held back while a task of the store needs the next one, and the
 //! broker gets a head start to fill the slot of a long task from the store.
@@ -66,7 +72,7 @@ pub(super) struct Admission {
     takes_at: Instant,
     offers_at: Instant,
     declares_at: Instant,
-    /// It doubles with each round that gets no task.
+    /// The pause after a round in which other workers were faster. It doubles with each such round.
     pause: Duration,
     /// The pause after the next round whose offers the store does not take.
     refusals: Backoff,
@@ -74,6 +80,7 @@ pub(super) struct Admission {
     /// Whether the store has a task for the next slot.
     is_due: bool,
     is_ending: bool,
+    /// The sources without a registered task, of which the log has warned.
     unknown: BTreeSet<Source>,
 }
 
@@ -229,6 +236,7 @@ impl Admission {
         }
     }
 
+    /// Acknowledges a stored task, dismisses a duplicate, and lets any other wait for news of its holder.
     async fn follow(&mut self, verdict: Verdict, mut pending: Pending, dispatcher: &mut Dispatcher) {
         let verdict = match (verdict, pending.scheduled_holder.take()) {
             (Verdict::Doubtful(holder), Some(scheduled)) if holder == scheduled => Verdict::Duplicate(holder),
@@ -261,16 +269,13 @@ impl Admission {
         }
     }
 
+    /// Begins a round if there is a reason for one, and otherwise sets the time of the next.
     fn plan(&mut self, machine: &Machine<Box<Request>>, now: Instant) {
         let Some(view) = self.limiter.view() else { return };
         let offers = if now >= self.offers_at { self.offers.next_round() } else { Vec::new() };
         self.turns.update(&view.backlogs, machine.is_stuck(), now);
-        let Demand { wants, rests, due, disagrees } = Demand::of(
-            (&self.consumer, machine, &self.turns),
-            (&view.backlogs, view.at),
-            &offers,
-            &mut self.unknown,
-        );
+        let Demand { wants, rests, due, disagrees } =
+            Demand::of(&self.consumer, machine, &self.turns, &view, &offers, &mut self.unknown);
         self.limiter.set_rests(rests);
         if wants.is_empty() {
             self.is_due = false;

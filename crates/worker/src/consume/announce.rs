@@ -38,7 +38,7 @@ impl Announcer {
         Announcer { consumer: consumer.clone(), send_event, returned: HashMap::new() }
     }
 
-    /// The event of a task that `may_return` waits for its start: monitors count each one against its worker.
+    /// With `may_return`, the event waits for the task's start, because monitors count each received task against its worker.
     pub(super) async fn announce(&self, info: &RequestInfo, may_return: bool) {
         if self.log(info)
             && let Some(observer) = &self.consumer.observer

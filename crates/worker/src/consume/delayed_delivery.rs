@@ -54,6 +54,7 @@ pub(super) async fn bind(
         return Ok(());
     }
     let is_left_out = |queue: &&TaskQueue| consumer.installed.is_never_delayed(queue.name());
+    // Queues that the installed Celery never delays are left out, and lose the bindings that would repeat other tasks.
     let bound = routes(queues.iter().filter(|queue| !is_left_out(queue)));
     let consumed = consumer.queues.all();
     let known = || consumer.settings.queues.known.iter().chain(&consumed);
@@ -81,7 +82,7 @@ fn routes<'a>(queues: impl Iterator<Item = &'a TaskQueue>) -> Topology {
 }
 
 /// The bindings by which the fanouts of `broadcasts` would also get the delayed tasks of `others`. Celery before 5.7
-/// and earlier releases have left them in the broker. Any other one only delivers delayed broadcasts, so it stays.
+/// leaves them in the broker. Any other binding only delivers delayed broadcasts, so it stays.
 fn repeating(mut broadcasts: Topology, others: &Topology) -> Vec<Binding> {
     let takes = |one: &Binding, other: &Binding| {
         ExchangeKind::Topic.matches(&pattern(&one.routing_key), &other.routing_key)

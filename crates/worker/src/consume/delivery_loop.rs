@@ -28,7 +28,7 @@ use crate::base::shutdown::Shutdown;
 use crate::base::spool::OUTPUT;
 use crate::broker::connection::DisconnectReporter;
 use crate::dispatch::{Input, QueueId};
-use crate::request::{self, Request};
+use crate::request::{self, QUEUE_COUNTS, Request};
 use crate::shared::{Change, Consumer};
 
 /// The most events that are taken from the inbox at once.
@@ -40,7 +40,6 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Requests = FuturesUnordered<BoxFuture<'static, Result<Input<Box<Request>>, Error>>>;
 
-/// The answer to a fetch.
 struct Fetched {
     queue: QueueId,
     asked: usize,
@@ -55,7 +54,7 @@ pub(super) struct DeliveryLoop {
     pub types: QueueTypes,
     pub watchdog: Watchdog,
     pub reporter: DisconnectReporter,
-    /// All sessions. The last one is that of the next two fields.
+    /// All sessions. `session` and `acks` belong to the last one.
     pub sessions: Arc<Sessions>,
     pub session: Arc<dyn Session>,
     pub acks: Arc<SessionAcks>,
@@ -64,7 +63,7 @@ pub(super) struct DeliveryLoop {
     pub open: Open,
 }
 
-/// What the loop has begun.
+/// The loop's subscriptions, and its requests whose answers are outstanding.
 #[derive(Default)]
 pub(super) struct Open {
     /// After a renewal, a queue also has the copy of its name that the current consumer's deliveries carry.
@@ -114,12 +113,11 @@ impl DeliveryLoop {
                 Some(()) = OptionFuture::from(self.admission.as_ref().map(Admission::wait)) => Ok(()),
                 Ok(()) = boost.changed() => Ok(()),
                 () = self.consumer.pool.outbox.vacated.notified() => Ok(()),
-                () = &mut timer => match idle_since.elapsed() < watchdog::INTERVAL {
-                    true => Ok(()),
-                    false => {
-                        idle_since = Instant::now();
-                        self.check_queues().await
-                    }
+                () = &mut timer => if idle_since.elapsed() < watchdog::INTERVAL {
+                    Ok(())
+                } else {
+                    idle_since = Instant::now();
+                    self.check_queues().await
                 },
             };
             let stepped = async {
@@ -162,7 +160,7 @@ impl DeliveryLoop {
         let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
         let prefetching = machine.prefetching();
         self.consumer.queues.set_prefetching(prefetching);
-        if prefetching.scheduled > 0 && self.session.credit().is_some() {
+        if prefetching.scheduled > 0 && self.subscriber.connection.amqp().is_some() {
             rescue.marker.renew(&self.subscriber.connection, machine.facts.now);
         }
         Ok(next.into_iter().chain(rescue.next_due(machine.facts.wall)).chain(unknown).min())
@@ -245,10 +243,12 @@ impl DeliveryLoop {
         Ok(())
     }
 
+    /// `from` is its queue, and whether it has come by that queue's current consumer.
     async fn receive(&mut self, delivery: Delivery, from: (QueueId, bool)) {
         // Nothing else tells the type of a queue that the worker may not declare.
-        let has = |name| delivery.message.headers.get(name).is_some();
-        if delivery.redelivered && (has("x-delivery-count") || has("x-acquired-count")) {
+        if delivery.redelivered
+            && QUEUE_COUNTS.iter().any(|name| delivery.message.headers.get(name).is_some())
+        {
             self.dispatcher.handle(Input::CountsDeliveries(from.0));
         }
         let ack = self.acks.deliver(delivery.tag);

@@ -1,4 +1,5 @@
-//! Shows the worker and its requests to the dispatch machine.
+//! Translates between the worker and the dispatch machine: the settings become its [`Rules`], the worker's state its [`Facts`],
+//! and each delivery a [`Task`] with a [`Ticket`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::acks::{AckHandle, Reports};
 use crate::dispatch::{Broker, Facts, Input, Machine, NO_QUEUE, QueueId, Rules, State, Task, Ticket};
 use crate::execute::Blocking;
 use crate::limits::rank;
-use crate::request::{Request, RequestInfo};
+use crate::request::{Request, RequestInfo, delivery_count};
 use crate::shared::Consumer;
 use crate::task::Rate;
 
@@ -58,32 +59,32 @@ pub(crate) fn celery_count(consumer: &Consumer) -> u16 {
 /// The queues of clouds neither keep their order nor answer fast, so there only short tasks change the count.
 pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &dyn Session) -> Rules {
     let (settings, transport) = (&consumer.settings, &consumer.broker.transport);
-    let broker = match transport.capabilities().kept_places || session.can_be_exact() {
-        _ if session.credit().is_some() => Broker::Credit,
-        _ if session.counts_by_queue() => Broker::ByQueue,
-        true => Broker::Exact,
-        false => Broker::Rough,
+    let broker = if session.credit().is_some() {
+        Broker::Credit
+    } else if session.counts_by_queue() {
+        Broker::ByQueue
+    } else if transport.capabilities().kept_places || session.can_be_exact() {
+        Broker::Exact
+    } else {
+        Broker::Rough
     };
     let is_exact = matches!(broker, Broker::Credit | Broker::Exact);
     // Such a queue would drop tasks that are safe in Celery's worker.
     let drops = broker == Broker::Credit && consumer.queues.lock().iter().any(drops_messages);
-    let (config, policy) = (&consumer.app.config, &consumer.app.policy);
-    // Both give each consumer a count of its own.
-    let [is_adaptive, is_disabled] = [policy.is_adaptive, settings.disable_prefetch]
-        .map(|is_set| is_set && connection.amqp().is_none_or(|amqp| amqp.keeps_consumer_limits()));
+    let (policy, reduces) =
+        (&consumer.app.policy, consumer.app.config.worker_enable_prefetch_count_reduction);
+    // Adaptive delivery and `worker_disable_prefetch` give each consumer of an AMQP server a count of its own.
+    let allows_own_counts = connection.amqp().is_none_or(|amqp| amqp.keeps_consumer_limits());
+    let is_adaptive = policy.is_adaptive && allows_own_counts;
     let grows = is_adaptive && consumer.pool.prefetches_by_time;
     Rules {
         broker,
         is_adaptive,
-        reduction: if config.worker_enable_prefetch_count_reduction {
-            settings.prefetch_multiplier.into()
-        } else {
-            0
-        },
+        reduction: if reduces { settings.prefetch_multiplier.into() } else { 0 },
         reduces_only_shared: consumer.installed.is_5_7,
         grows,
         shrinks: grows && is_exact && !drops && transport.supports(StandardFeature::Order),
-        is_disabled: is_disabled && is_exact,
+        is_disabled: settings.disable_prefetch && allows_own_counts && is_exact,
         beyond_slots: match consumer.pool.executor.blocking() {
             _ if is_adaptive || broker != Broker::Exact => None,
             Blocking::Never => None,
@@ -106,18 +107,15 @@ impl Dispatcher {
         }
         let (machine, reports, rescue) = earlier
             .unwrap_or_else(|| (Machine::new(facts, random().to_bits()), Arc::default(), Rescue::default()));
-        let (receiver, boost) =
-            (Receiver::new(consumer, rules.is_standard()), consumer.pool.executor.prefetch_boost());
-        let (unknown, worn) = (UnknownTasks::new(consumer), WornCountdowns::new(consumer));
         let mut dispatcher = Dispatcher {
             consumer: consumer.clone(),
             machine,
             reports,
             rescue,
-            receiver,
-            unknown,
-            worn,
-            boost,
+            receiver: Receiver::new(consumer, rules.is_standard()),
+            unknown: UnknownTasks::new(consumer),
+            worn: WornCountdowns::new(consumer),
+            boost: consumer.pool.executor.prefetch_boost(),
         };
         dispatcher.measure();
         dispatcher.machine.connect(rules);
@@ -173,7 +171,7 @@ impl Dispatcher {
         from: Option<(QueueId, bool)>,
     ) -> Option<Arc<RequestInfo>> {
         ack.track(self.machine.deliver(from), &self.reports);
-        let copy = self.worn.copy_of(&delivery).map(Box::new);
+        let copy = self.worn.copy_of(&delivery);
         let (mut request, eta) = match self.receiver.receive(delivery, ack).await? {
             Received::Task(request, eta) => (request, eta),
             Received::Repeated => {
@@ -185,29 +183,33 @@ impl Dispatcher {
                 return None;
             }
         };
-        let (consumer, info, ticket) = (&*self.consumer, request.info.clone(), request.ticket_mut());
-        (ticket.acks_late, ticket.is_redelivered) = (info.policy.acks_late, info.origin.redelivered);
-        (ticket.is_large, ticket.rank) = (info.size() > MAX_LIGHT_BODY, rank(consumer, &info));
-        let deliveries = || info.headers.other.get("x-delivery-count").and_then(|count| count.as_i64());
-        ticket.is_worn = ticket.is_redelivered && deliveries() > Some(1);
-        ticket.can_expire = info.can_expire();
-        ticket.was_passed_on = eta.is_none() && info.mark().is_some();
-        if consumer.recovery.as_ref().is_some_and(|log| log.examines(&info))
-            && ticket.acks_late
-            && (ticket.is_redelivered || info.fatal_deliveries() > 0)
-        {
-            (ticket.is_suspect, ticket.runs_alone) = (true, info.runs_alone());
-            ticket.is_last_attempt = info.is_last_attempt(consumer.settings.max_deliveries);
-        }
+        let info = request.info.clone();
+        describe(request.ticket_mut(), &info, &self.consumer, eta.is_some());
         if from.is_some() && info.origin.redelivered && info.headers.eta.is_some() {
             self.rescue.note_redelivery(&info);
         }
         match eta.zip(copy) {
-            Some((eta, copy)) => self.worn.replace(request, eta, *copy, &mut self.machine),
+            Some((eta, copy)) => self.worn.replace(request, eta, copy, &mut self.machine),
             None => self.machine.handle(Input::Received(request, eta)),
         }
         Some(info)
     }
+}
+
+/// Notes on its ticket what the machine has to know of a request.
+fn describe(ticket: &mut Ticket, info: &RequestInfo, consumer: &Consumer, is_scheduled: bool) {
+    ticket.acks_late = info.policy.acks_late;
+    ticket.is_redelivered = info.origin.redelivered;
+    ticket.is_large = info.size() > MAX_LIGHT_BODY;
+    ticket.rank = rank(consumer, info);
+    ticket.is_worn = ticket.is_redelivered && delivery_count(&info.headers.other) > Some(1);
+    ticket.can_expire = info.can_expire();
+    ticket.was_passed_on = !is_scheduled && info.mark().is_some();
+    ticket.is_suspect = consumer.recovery.as_ref().is_some_and(|log| log.examines(info))
+        && ticket.acks_late
+        && (ticket.is_redelivered || info.fatal_deliveries() > 0);
+    ticket.runs_alone = ticket.is_suspect && info.runs_alone();
+    ticket.is_last_attempt = ticket.is_suspect && info.is_last_attempt(consumer.settings.max_deliveries);
 }
 
 impl Task for Box<Request> {
@@ -227,10 +229,7 @@ impl Task for Box<Request> {
     }
 
     fn fingerprint(&self) -> u64 {
-        xxhash_rust::xxh3::xxh3_64_with_seed(
-            self.info.headers.id.as_bytes(),
-            self.info.headers.retries.into(),
-        )
+        self.info.fingerprint()
     }
 
     fn name(&self) -> &str {

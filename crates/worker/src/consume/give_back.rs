@@ -40,11 +40,8 @@ impl Request {
     /// Asks the broker to requeue its message without the flag `redelivered` when the request is dropped. Returns false if
     /// the broker cannot do that.
     pub(super) fn keep_fresh(&mut self, session: &dyn Session) -> bool {
-        let is_fresh = self
-            .ack
-            .tag()
-            .zip(session.polling())
-            .is_some_and(|(tag, polling)| polling.keep_fresh(tag, self.info.mark()));
+        let (Some(tag), Some(polling)) = (self.ack.tag(), session.polling()) else { return false };
+        let is_fresh = polling.keep_fresh(tag, self.info.mark());
         if is_fresh {
             self.listing.expect_again();
             self.forget();

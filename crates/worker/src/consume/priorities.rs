@@ -12,13 +12,12 @@ pub fn uses_priorities(settings: &Settings, tasks: &Registry) -> bool {
     has_priority_queues(settings) || tasks.any(|task| task.options.priority > Some(0))
 }
 
-/// Whether a queue has a maximum for priorities.
 pub fn has_priority_queues(settings: &Settings) -> bool {
     settings.queues.max_priority > Some(0)
         || settings.queues.known.iter().any(|queue| has_priorities(&queue.queue))
 }
 
-/// Call it once, when the worker starts.
+/// Warns if the broker does not know the order of the tasks' priorities. Call it once, when the worker starts.
 pub(super) fn explain_order(consumer: &Consumer) {
     consumer.producer.check_priorities(consumer.tasks.all().iter().map(|task| &*task.name));
 }

@@ -72,8 +72,7 @@ impl QueueTypes {
 
 /// Whether its declaration has it drop messages for their age, their number, or a few returns.
 pub(super) fn drops_messages(queue: &TaskQueue) -> bool {
-    let limit = queue.queue.arguments.get("x-delivery-limit").and_then(|limit| limit.as_i64());
-    queue.has_ttl() || queue.has_max_length() || limit.is_some_and(|limit| (0..3).contains(&limit))
+    queue.has_ttl() || queue.has_max_length() || matches!(queue.delivery_limit(), Some(0..3))
 }
 
 /// Whether the broker has refused a shared limit: as such, or for a quorum queue that the worker may not declare, and

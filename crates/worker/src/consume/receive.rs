@@ -1,4 +1,7 @@
 //! Turns a delivery into a request (`celery/worker/strategy.py`).
+//!
+//! [`Receiver::receive`] reads the message, settles it if it is invalid or its task has run, and looks up that task.
+//! `discard.rs` ends the tasks that do not run.
 
 mod discard;
 
@@ -23,7 +26,7 @@ use crate::execute::Blocking;
 use crate::limits::{is_limited, note_called};
 use crate::request::revokes::Revocation;
 use crate::request::{
-    self, Announced, Recognized, Request, RequestInfo, TaskEntry, dead_letter_reason, label,
+    self, Announced, Recognized, Request, RequestInfo, TaskEntry, dead_letter_reason, is_plainly_valid, label,
 };
 use crate::shared::Consumer;
 
@@ -32,20 +35,18 @@ const DECOMPRESSED_AGAIN: usize = 1 << 20;
 /// Keeps a worker that cannot start a process from spinning on one message.
 const REQUEUE_DELAY: Duration = Duration::from_millis(200);
 
-/// Turns deliveries into requests, and handles those that do not run.
 pub(super) struct Receiver {
     consumer: Arc<Consumer>,
     pub announcer: Announcer,
     /// Whether a task stays here once it is delivered.
     keeps_tasks: bool,
-    skips_repeats: bool,
+    /// Whether the broker flags revoked tasks by a header.
     flags_revoked: bool,
     priorities: Priorities,
     /// Discards revoked, unregistered and invalid tasks, which need no runner.
     discarding: JoinSet<()>,
 }
 
-/// What a delivery is.
 pub(super) enum Received {
     /// A request, with its ETA if that is in the future.
     Task(Box<Request>, Option<DateTime<Utc>>),
@@ -61,20 +62,22 @@ impl Receiver {
             consumer: consumer.clone(),
             announcer: Announcer::new(consumer),
             keeps_tasks,
-            skips_repeats: consumer.app.policy.skips_repeats,
             flags_revoked: consumer.broker.transport.quirks().flags_revoked,
             priorities: Priorities::new(consumer),
             discarding: JoinSet::new(),
         }
     }
 
-    /// Turns a delivery into a request, or handles it otherwise.
+    /// Returns `None` if nothing is left to do for the caller.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
         // No copy of the message gets the flag, which would outlast the revoke.
         let is_flagged = self.flags_revoked && delivery.message.headers.remove(REVOKED_HEADER).is_some();
         self.priorities.check(&self.consumer, &delivery);
         let abandoned_at = abandoned::take_time(&mut delivery).filter(|_| ack.is_from_broker());
-        let original = delivery.message.clone();
+        // Reading consumes the message, but an invalid one is logged and kept as it came.
+        let may_be_invalid =
+            self.is_checked_by_app(&delivery.message) || !is_plainly_valid(&delivery.message);
+        let original = may_be_invalid.then(|| delivery.message.clone());
         let decompressed = self.decompress_by_app(&mut delivery.message).await;
         if decompressed == Ok(false) {
             let id = delivery.message.headers.get("id").map_or_else(|| "?".to_owned(), repr::value);
@@ -98,7 +101,7 @@ impl Receiver {
         let mut message = match checked.and(read) {
             Ok(message) => message,
             Err(error) => {
-                Box::pin(self.discard_invalid(original, origin, ack, error)).await;
+                Box::pin(self.discard_invalid(original.unwrap_or_default(), origin, ack, error)).await;
                 return None;
             }
         };
@@ -106,49 +109,55 @@ impl Receiver {
         drop(original);
         if let Some(reason) = dead_letter_reason(&message.headers) {
             tracing::error!("Task {} is rejected permanently: {reason}", label(&message.headers));
-            // It would be held, and come back forever.
-            if self.consumer.keeps_rejected
-                && self.consumer.broker.transport.quirks().only_counts_to_dead_letters
-            {
-                ack.ack();
+            // Such a broker would hold a rejected message, and deliver it again forever.
+            let quirks = self.consumer.broker.transport.quirks();
+            let would_return = self.consumer.keeps_rejected && quirks.only_counts_to_dead_letters;
+            if would_return {
+                ack.ack()
             } else {
-                ack.refuse(false);
+                ack.refuse(false)
             }
             return None;
         }
         let announced = Announced::take_from(&mut message.headers);
         let is_amqp = self.consumer.broker.transport.quirks().speaks_amqp;
         let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], is_amqp);
-        let key = key.filter(|_| self.skips_repeats);
+        let key = key.filter(|_| self.consumer.app.policy.skips_repeats);
         // The history knows only the connections to the broker. The judge examines what the limit store gives out again.
         let is_from_broker = ack.is_from_broker();
-        let ack = match self.settle_repeated(
-            &message.headers,
-            key.filter(|_| is_from_broker),
-            origin.redelivered,
-            ack,
-        ) {
-            Ok(ack) => ack,
-            Err(received) => return received,
-        };
-        let (task, metrics) = match self.consumer.tasks.get(&message.headers.task) {
-            Some(task) => (task, self.consumer.metrics.as_deref()),
-            None => {
-                let (settings, connection) =
-                    (&self.consumer.settings, self.consumer.requests.acknowledged.connection());
-                let task = TaskEntry::stand_in(&message.headers.task, settings)?;
-                let info = Arc::new(RequestInfo::new(message, origin, key, connection, task, settings, None));
-                return self.receive_unknown(info, ack, is_flagged);
-            }
+        if let Some(key) = key.filter(|_| is_from_broker) {
+            ack = match self.recognize(&message.headers, key, origin.redelivered, ack) {
+                Recognized::New(ack) => ack,
+                Recognized::Running => {
+                    tracing::info!(
+                        "Task {} was delivered again: it is still running",
+                        label(&message.headers)
+                    );
+                    return None;
+                }
+                Recognized::Finished(mut ack) => {
+                    let label = label(&message.headers);
+                    tracing::info!(
+                        "Task {label} was delivered again: it has already run, so it is only acknowledged"
+                    );
+                    ack.ack();
+                    return Some(Received::Repeated);
+                }
+            };
+        }
+        let Consumer { settings, metrics, requests, tasks, .. } = &*self.consumer;
+        let connection = requests.acknowledged.connection();
+        let Some(task) = tasks.get(&message.headers.task) else {
+            let task = TaskEntry::stand_in(&message.headers.task, settings)?;
+            let info = Arc::new(RequestInfo::new(message, origin, key, connection, task, settings, None));
+            return self.receive_unknown(info, ack, is_flagged);
         };
         // The limit store hands a task over with its first message.
         let continues = !is_from_broker && origin.redelivered && task.task.declared.is_resumable;
         if continues && message.headers.other.get(celeriac_limits::CANCELLED).is_none() {
             message.headers.expires = None;
         }
-        let connection = self.consumer.requests.acknowledged.connection();
-        let mut info =
-            RequestInfo::new(message, origin, key, connection, task, &self.consumer.settings, metrics);
+        let mut info = RequestInfo::new(message, origin, key, connection, task, settings, metrics.as_deref());
         if is_from_broker && self.postpones_acks() {
             info.policy.postpone_ack();
         }
@@ -158,7 +167,7 @@ impl Receiver {
             Arc::make_mut(&mut info.headers).eta = Some(time);
         }
         // A pool of processes needs the bytes at a moment when it cannot wait.
-        let accept = &self.consumer.settings.accept;
+        let accept = &settings.accept;
         if let Err(error) = decompressed {
             info.decompressed = Some(Box::new(Err(error)));
         } else if info.body.compression.is_some()
@@ -171,8 +180,8 @@ impl Receiver {
         }
         let info = Arc::new(info);
         self.announcer.recognize(&info, announced);
-        let request = Request::new(info.clone(), ack, self.consumer.requests.list(&info));
-        self.sort(request, is_from_broker, is_flagged).await
+        let request = Request::new(info.clone(), ack, requests.list(&info));
+        self.screen(request, is_from_broker, is_flagged).await
     }
 
     /// Lets an unregistered task wait if it may, and otherwise discards it.
@@ -201,7 +210,7 @@ impl Receiver {
     }
 
     /// Discards a revoked request, and announces one that waits here whatever other workers do.
-    async fn sort(
+    async fn screen(
         &mut self,
         request: Box<Request>,
         is_from_broker: bool,
@@ -258,44 +267,32 @@ impl Receiver {
 
     /// Lets the program's serializers check a signature before the message has any effect.
     async fn check(&self, message: &mut Message) -> Result<(), TaskError> {
-        let Some(codec) = &self.consumer.codec else { return Ok(()) };
-        if !accepts_json(&self.consumer.settings.accept) || message.headers.get("task").is_none() {
-            codec.check_task(message).await.map_err(TaskError::Invalid)?;
+        match self.consumer.codec.as_ref().filter(|_| self.is_checked_by_app(message)) {
+            Some(codec) => codec.check_task(message).await.map_err(TaskError::Invalid),
+            None => Ok(()),
         }
-        Ok(())
     }
 
-    /// Handles a message that was delivered again although its task has run or still runs. Returns the handle
-    /// of other messages.
-    fn settle_repeated(
+    fn is_checked_by_app(&self, message: &Message) -> bool {
+        self.consumer.codec.is_some()
+            && (!accepts_json(&self.consumer.settings.accept) || message.headers.get("task").is_none())
+    }
+
+    /// Finds out whether a message was delivered again although its task has run or still runs.
+    fn recognize(
         &self,
         headers: &TaskHeaders,
-        key: Option<MessageKey>,
+        key: MessageKey,
         is_redelivered: bool,
         ack: AckHandle,
-    ) -> Result<AckHandle, Option<Received>> {
-        let Some(key) = key else { return Ok(ack) };
-        let Consumer { app, recovery, .. } = &*self.consumer;
+    ) -> Recognized {
+        let Consumer { app, recovery, requests, .. } = &*self.consumer;
         let confirms_sends = app.recovery.as_ref().is_none_or(|settings| settings.confirms_sends);
         let may_wait = |info: &RequestInfo| {
             recovery.as_ref().is_some_and(|log| log.settings.policy.always_waits())
                 || info.may_replace_repeat(confirms_sends) && (app.policy.is_adaptive || !info.can_expire())
         };
-        match self.consumer.requests.recognize(&headers.id, key, is_redelivered, may_wait, ack) {
-            Recognized::New(ack) => Ok(ack),
-            Recognized::Running => {
-                tracing::info!("Task {} was delivered again: it is still running", label(headers));
-                Err(None)
-            }
-            Recognized::Finished(mut ack) => {
-                let label = label(headers);
-                tracing::info!(
-                    "Task {label} was delivered again: it has already run, so it is only acknowledged"
-                );
-                ack.ack();
-                Err(Some(Received::Repeated))
-            }
-        }
+        requests.recognize(&headers.id, key, is_redelivered, may_wait, ack)
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Rescue {
     lost: BTreeMap<(Option<DateTime<Utc>>, u64), Box<Request>>,
     serial: u64,
     /// How many of them the log has yet to mention.
-    untold: usize,
+    unlogged: usize,
     /// Those whose queues the next connection examines.
     #[expect(clippy::vec_box, reason = "the machine's tasks are boxes")]
     by_queue: HashMap<Arc<str>, Vec<Box<Request>>>,
@@ -88,7 +88,7 @@ impl Proof {
 impl Rescue {
     /// Keeps a task whose message is lost, until it is due.
     pub(super) fn keep(&mut self, request: Box<Request>) {
-        self.untold += 1;
+        self.unlogged += 1;
         self.keep_again(request);
     }
 
@@ -178,7 +178,7 @@ impl Rescue {
     /// The next one that is to run from memory now.
     pub(super) fn take_due(&mut self, wall: DateTime<Utc>) -> Option<Box<Request>> {
         self.take_answers();
-        if let count @ 1.. = std::mem::take(&mut self.untold) {
+        if let count @ 1.. = std::mem::take(&mut self.unlogged) {
             tracing::warn!("The broker has lost {count} tasks that wait here: they run from memory");
         }
         self.lost.first_entry().filter(|first| first.key().0 <= Some(wall)).map(|first| first.remove())
@@ -191,7 +191,7 @@ impl Rescue {
         Instant::now().checked_add(first.into_iter().chain(self.leases.first().map(|_| LOOK)).min()?)
     }
 
-    /// They end with the worker, as in Celery.
+    /// Logs and drops the tasks that wait in memory. They end with the worker, as in Celery.
     pub(super) fn give_up(&mut self) {
         self.take_answers();
         for mut request in std::mem::take(&mut self.lost).into_values() {

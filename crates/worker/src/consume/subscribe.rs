@@ -13,15 +13,13 @@ use crate::shared::Consumer;
 /// How long the broker may take to answer while the worker ends.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Declares task queues and subscribes to them.
 pub(super) struct Subscriber {
     pub(super) connection: Arc<dyn Connection>,
     pub(super) consumer: Arc<Consumer>,
 }
 
 impl Subscriber {
-    /// Declares a queue and subscribes to it.
-    pub(super) async fn subscribe(&self, session: &dyn Session, queue: &TaskQueue) -> Result<(), Error> {
+    async fn subscribe(&self, session: &dyn Session, queue: &TaskQueue) -> Result<(), Error> {
         match self.connection.declare(&queue.topology()).await {
             // It was deleted before it was bound. If its exchange is missing, the second attempt fails as
             // well.
@@ -54,18 +52,16 @@ impl Subscriber {
     /// Consumes a queue that remote control has added, or forgets it and returns false if that is impossible.
     pub(super) async fn add(&self, session: &dyn Session, queue: &TaskQueue) -> Result<bool, Error> {
         match self.subscribe(session, queue).await {
-            Ok(()) => {
-                tracing::info!("Started consuming from {}", queue.name());
-                // All queues: if this is the first quorum queue, clients delay the calls to the others as
-                // well.
-                delayed_delivery::bind(&self.consumer, &*self.connection, &self.consumer.queues.all())
-                    .await?;
-                return Ok(true);
+            Err(error) if !error.is_recoverable() => {
+                self.forget(queue, &error);
+                return Ok(false);
             }
-            Err(error) if error.is_recoverable() => return Err(error),
-            Err(error) => self.forget(queue, &error),
+            outcome => outcome?,
         }
-        Ok(false)
+        tracing::info!("Started consuming from {}", queue.name());
+        // All queues: if this is the first quorum queue, clients delay the calls to the others as well.
+        delayed_delivery::bind(&self.consumer, &*self.connection, &self.consumer.queues.all()).await?;
+        Ok(true)
     }
 
     /// Stops consuming, as far as the broker answers in time.
@@ -114,7 +110,7 @@ impl Subscriber {
 
     /// Removes a queue that was added by remote control: it must not prevent the worker from consuming the
     /// others.
-    pub(super) fn forget(&self, queue: &TaskQueue, error: &Error) {
+    fn forget(&self, queue: &TaskQueue, error: &Error) {
         tracing::error!("Cannot consume from {}: {error}", queue.name());
         self.consumer.queues.lock().retain(|known| known.name() != queue.name());
     }

@@ -1,4 +1,5 @@
-//! Asks the judge about redelivered tasks, and settles those that do not run.
+//! Asks the judge (`recovery.rs`) about *suspects*, and settles those that do not run. A suspect is a late task that was delivered
+//! before, so another worker may still run it, have finished it, or have died with it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +21,8 @@ const LINGER: Duration = Duration::from_secs(10);
 const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 /// The time for an answer about a task whose expiry has come. It may have finished elsewhere.
 const MIN_TIMEOUT: Duration = Duration::from_millis(500);
-/// The time in which a worker records that `consumer_timeout` has taken its task. Without confirms, only that makes a wait
-/// useful. It is shorter than the time for which other tasks leave the slot free.
+/// The first question waits so long, so that a worker can record that `consumer_timeout` has taken its task. Without confirms,
+/// no other task is worth waiting for. It is shorter than the time for which other tasks leave the slot free.
 const TIMEOUT_NEWS: Duration = Duration::from_millis(400);
 
 struct Question {
@@ -82,10 +83,8 @@ impl Suspects {
             }
             Fate::Postpone(deaths) => {
                 let deaths = deaths.max(request.info.fatal_deliveries());
-                let (delay, is_alone) = (
-                    self.recovery.delay(deaths, random()).min(self.max_delay),
-                    self.recovery.is_alone(deaths),
-                );
+                let delay = self.recovery.delay(deaths, random()).min(self.max_delay);
+                let is_alone = self.recovery.is_alone(deaths);
                 tracing::warn!(
                     "Task {label} ran on {deaths} workers that died: it runs again in {} s",
                     delay.as_secs()
@@ -104,16 +103,17 @@ impl Suspects {
     }
 }
 
+/// Asks the judge one question at a time, until the [`Suspects`] are dropped.
 async fn answer(log: Arc<RecoveryLog>, recovery: Recovery, mut asked: mpsc::UnboundedReceiver<Question>) {
-    let (mut asker, mut is_rested) = (Asker::new(log.clone()), true);
+    let (mut asker, mut was_idle) = (Asker::new(log.clone()), true);
     while let Some(question) = timeout(LINGER, asked.recv()).await.transpose() {
         let Ok(Question { info, is_first, left, reply }) = question else {
             asker.rest();
-            is_rested = true;
+            was_idle = true;
             continue;
         };
         // The tasks of one timeout arrive together.
-        if std::mem::take(&mut is_rested)
+        if std::mem::take(&mut was_idle)
             && !log.settings.confirms_sends
             && !log.settings.policy.always_waits()
         {

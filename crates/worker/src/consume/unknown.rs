@@ -24,8 +24,9 @@ use crate::shared::Consumer;
 const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(20));
 /// Among many tasks, a pause is this long for each, so that a worker returns about ten a second.
 const PACE: Duration = Duration::from_millis(100);
-/// The least time between two rounds of returns, and for how long the worker takes no messages after one.
+/// The least time between two rounds, in each of which the worker puts back all tasks that are due.
 const ROUND: Duration = Duration::from_secs(1);
+/// For how long it takes no messages after a round, so that other workers get them.
 const STAND_BACK: Duration = Duration::from_millis(50);
 /// The most bytes of bodies that wait here. Beyond these and `worker_eta_task_limit`, a task fails at once.
 const MAX_BYTES: usize = 256 << 20;
@@ -59,21 +60,20 @@ struct Seen {
 
 impl UnknownTasks {
     pub(super) fn new(consumer: &Arc<Consumer>) -> Self {
-        let (pausing, seen, logged) = Default::default();
         UnknownTasks {
             consumer: consumer.clone(),
-            pausing,
+            pausing: BTreeMap::new(),
             serial: 0,
             bytes: 0,
             round: None,
             stands_back: false,
-            seen,
-            logged,
+            seen: Seen::default(),
+            logged: HashSet::new(),
         }
     }
 
     pub(super) fn hold(&mut self, mut task: Unknown, machine: &mut Tasks, receiver: &mut Receiver) {
-        task.has_waited(self.seen.note(task.fingerprint(), task.info.origin.redelivered));
+        task.has_waited(self.seen.note(task.info.fingerprint(), task.info.origin.redelivered));
         let is_full = self.pausing.len() >= self.consumer.settings.eta_task_limit || self.bytes > MAX_BYTES;
         if is_full || task.left().is_zero() {
             return receiver.discard_unknown(task);

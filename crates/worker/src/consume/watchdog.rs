@@ -19,7 +19,6 @@ use crate::shared::lifecycle::Lifecycle;
 /// The time without an event after which the queues are checked.
 pub(super) const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Notices when the broker delivers nothing although the queues have messages.
 pub(super) struct Watchdog {
     lifecycle: Arc<Lifecycle>,
     /// Whether the last check has found waiting messages.
@@ -34,7 +33,6 @@ impl Watchdog {
         Watchdog { lifecycle, is_stalled: false, has_reconnected }
     }
 
-    /// Something was delivered.
     pub(super) fn delivered(&mut self) {
         self.recover();
         self.has_reconnected.store(false, Ordering::Relaxed);

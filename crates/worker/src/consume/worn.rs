@@ -1,12 +1,12 @@
 //! Replaces a countdown by a copy before the delivery limit of its quorum queue drops it.
 //!
-//! Each restart of a worker counts against all countdowns that it holds. A policy can set the limit unseen, so the copy comes as
+//! Such a countdown is *worn*. Each restart of a worker counts against all countdowns that it holds. A policy can set the limit unseen, so the copy comes as
 //! early as a limit of 2 needs it. The original is acknowledged once the broker has confirmed the copy.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_broker::{Address, Delivery, Published, Queue};
+use celeriac_broker::{Delivery, Error};
 use celeriac_protocol::{Message, Value};
 use chrono::{DateTime, TimeDelta, Utc};
 use futures_util::future::BoxFuture;
@@ -15,8 +15,11 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::broker::topology::TaskQueue;
 use crate::dispatch::{Input, Machine};
-use crate::request::Request;
+use crate::error::SendError;
+use crate::publish::{Resend, resend};
+use crate::request::{Request, delivery_count, forget_queue_counts};
 use crate::shared::Consumer;
 
 /// The returns after which a message is worn, unless its queue is declared with a lower limit.
@@ -51,17 +54,15 @@ impl WornCountdowns {
     }
 
     /// The copy of a message, if that is worn and its queue has room for certain.
-    pub(super) fn copy_of(&self, delivery: &Delivery) -> Option<Message> {
-        let returns =
-            delivery.redelivered.then(|| delivery.message.headers.get("x-delivery-count"))??.as_i64()?;
+    pub(super) fn copy_of(&self, delivery: &Delivery) -> Option<Box<Message>> {
+        let returns = delivery.redelivered.then(|| delivery_count(&delivery.message.headers))??;
         let queues = self.consumer.queues.lock();
-        let queue = &queues.iter().find(|queue| *queue.name() == *delivery.queue)?.queue;
-        let limit =
-            queue.arguments.get("x-delivery-limit").and_then(Value::as_i64).filter(|limit| *limit > 0);
+        let queue = queues.iter().find(|queue| *queue.name() == *delivery.queue)?;
+        let limit = queue.delivery_limit().filter(|limit| *limit > 0);
         let is_worn = returns >= limit.map_or(RETURNS, |limit| limit.min(RETURNS));
         (is_worn && !evicts(queue) && self.consumer.app.policy.fetches_past_countdowns).then(|| {
-            let mut copy = delivery.message.clone();
-            forget_counts(&mut copy);
+            let mut copy = Box::new(delivery.message.clone());
+            forget_queue_counts(&mut copy);
             copy
         })
     }
@@ -71,7 +72,7 @@ impl WornCountdowns {
         &mut self,
         mut request: Box<Request>,
         eta: DateTime<Utc>,
-        copy: Message,
+        copy: Box<Message>,
         machine: &mut Tasks,
     ) {
         let Ok(left) = (eta - self.consumer.producer.now() - NEAR).to_std() else {
@@ -81,21 +82,28 @@ impl WornCountdowns {
         if self.copies.len() < self.consumer.settings.eta_task_limit {
             machine.hold_outside(&mut request.ack.ticket, &request.info.origin.queue);
         }
-        let (turns, publisher) = (self.turns.clone(), self.consumer.producer.publisher().clone());
+        let (turns, producer) = (self.turns.clone(), self.consumer.producer.clone());
         let copying = async move {
             let mut countdown = Countdown { request, eta, has_copy: false };
             let Ok(Ok(_turn)) = timeout(left, turns.acquire()).await else { return countdown };
             // Without a claim, another worker may have the message.
-            if countdown.request.ack.is_claimed() {
-                let queue = countdown.request.info.origin.queue.clone();
-                let sent = publisher.publish(&Address::queue(&*queue).mandatory(), copy).await;
-                countdown.has_copy = sent == Ok(Published::Accepted);
-                if countdown.has_copy {
+            if !countdown.request.ack.is_claimed() {
+                return countdown;
+            }
+            let queue = countdown.request.info.origin.queue.clone();
+            match resend(&producer, Resend::Countdown(&queue, copy)).await {
+                Ok(()) => {
+                    countdown.has_copy = true;
                     countdown.request.ack.ack_now();
                     countdown.request.forget();
-                } else if !turns.is_closed() {
+                }
+                Err(_) if turns.is_closed() => {}
+                Err(error) => {
                     turns.close();
-                    let reason = sent.map_or_else(|error| error.to_string(), |_| "it is gone".to_owned());
+                    let reason = match error {
+                        SendError::Broker(Error::NotFound(_)) => "it is gone".to_owned(),
+                        error => error.to_string(),
+                    };
                     tracing::warn!(
                         "Cannot protect countdowns from the delivery limit of the queue {queue}: {reason}"
                     );
@@ -125,17 +133,9 @@ impl WornCountdowns {
 }
 
 /// Whether a queue drops its oldest message when it is full.
-fn evicts(queue: &Queue) -> bool {
-    let argument = |name| queue.arguments.get(name);
-    (argument("x-max-length").is_some() || argument("x-max-length-bytes").is_some())
-        && argument("x-overflow").and_then(Value::as_str).is_none_or(|overflow| overflow == "drop-head")
-}
-
-/// Makes a received message fit to be sent to its queue again, without its counts of deliveries.
-fn forget_counts(copy: &mut Message) {
-    ["x-delivery-count", "x-acquired-count"].into_iter().for_each(|count| drop(copy.headers.remove(count)));
-    // RabbitMQ refuses the name of another user.
-    copy.properties.user_id = None;
+fn evicts(queue: &TaskQueue) -> bool {
+    let overflow = queue.queue.arguments.get("x-overflow").and_then(Value::as_str);
+    queue.has_max_length() && overflow.is_none_or(|overflow| overflow == "drop-head")
 }
 
 impl Countdown {

@@ -8,13 +8,15 @@
 //! | [`Resend::FromStore`] | until the broker is back | logs the loss |
 //! | [`Resend::Counted`] | as many as for any call | requeues the delivery |
 //! | [`Resend::Continuation`] | only after a refusal, and if the task can expire | requeues the delivery |
+//! | [`Resend::Countdown`] | none | keeps the delivery |
 //!
-//! Only a continuation is mandatory, so that a missing queue is an error.
+//! Only the last two are mandatory, so that a missing queue is an error. `request/headers.rs` has the headers that a copy loses.
+//! An unknown task is never copied: its own delivery returns to its queue.
 
 use std::time::Duration;
 
 use celeriac_broker::backoff::Backoff;
-use celeriac_broker::{Address, Error};
+use celeriac_broker::{Address, Error, Published};
 use celeriac_protocol::{Message, TaskMessage};
 use tokio::time::sleep;
 
@@ -34,6 +36,8 @@ pub(crate) enum Resend<'a> {
     Counted(&'a Origin, &'a TaskMessage),
     /// A copy that continues a task from its checkpoint, to the end of its queue.
     Continuation(&'a RequestInfo),
+    /// A copy of a countdown that the delivery limit of this queue would drop.
+    Countdown(&'a str, Box<Message>),
 }
 
 /// Sends a message with the attempts that its kind allows. After an error, the broker may or may not have it.
@@ -47,6 +51,13 @@ pub(crate) async fn resend(producer: &Producer, what: Resend<'_>) -> Result<(), 
             producer.forward(&direct, message.clone()).await
         }
         Resend::Continuation(info) => send_continuation(producer, info).await,
+        Resend::Countdown(queue, copy) => {
+            let sent = producer.publisher().publish(&Address::queue(queue).mandatory(), *copy).await;
+            match sent.map_err(SendError::Broker)? {
+                Published::Accepted => Ok(()),
+                Published::Returned => Err(SendError::Broker(Error::NotFound(format!("the queue {queue}")))),
+            }
+        }
     }
 }
 

@@ -6,17 +6,23 @@ use celeriac_protocol::TaskHeaders;
 pub(crate) enum Announced {
     #[default]
     Nothing,
-    /// All but the event.
+    /// The log line and the signal `task_received`.
     Logged,
+    /// Also the event `task-received`.
     All,
 }
 
 impl Announced {
     /// The header has the number of retries, because a retry by Celery's worker inherits all headers.
     pub(crate) fn header(self) -> Option<&'static str> {
-        [None, Some("celeriac_logged"), Some("celeriac_received")][self as usize]
+        match self {
+            Announced::Nothing => None,
+            Announced::Logged => Some("celeriac_logged"),
+            Announced::All => Some("celeriac_received"),
+        }
     }
 
+    /// Removes these headers, and returns the highest level that was written for this retry.
     pub(crate) fn take_from(headers: &mut TaskHeaders) -> Self {
         [Announced::Logged, Announced::All].into_iter().fold(Announced::Nothing, |known, level| {
             let retries = level.header().and_then(|name| headers.other.remove(name)?.as_i64());

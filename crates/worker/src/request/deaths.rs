@@ -4,19 +4,14 @@
 //! the worker sends a copy with the new count to its queue. After the last delivery, it sends a copy with a
 //! reason, which the next worker dead-letters.
 
+use celeriac_broker::DEAD_LETTER_REASON;
 use celeriac_protocol::{Map, TaskHeaders, Value};
 
+use super::headers::{ALONE, DEATHS};
 use super::info::RequestInfo;
 use super::progress::{End, Stage};
 
-/// The header with the number of deliveries that ended with a death.
-const COUNT: &str = "celeriac_deliveries";
-/// The header with the reason to dead-letter a message.
-const REASON: &str = celeriac_broker::DEAD_LETTER_REASON;
-/// The header of a task that runs alone. It has the number of retries, because a retry inherits all headers.
-const ALONE: &str = "celeriac_alone";
-/// The headers that RabbitMQ adds to a dead-lettered message. If it is sent to its queue again, the count
-/// starts again.
+/// The headers that RabbitMQ adds to a dead-lettered message.
 const DEAD_LETTERED: [&str; 7] = [
     "x-death",
     "x-first-death-exchange",
@@ -27,19 +22,20 @@ const DEAD_LETTERED: [&str; 7] = [
     "x-last-death-reason",
 ];
 
+/// One of these headers. None counts in a message that was dead-lettered, and sent to its queue again.
 fn header<'a>(headers: &'a TaskHeaders, name: &str) -> Option<&'a Value> {
     headers.other.get(name).filter(|_| headers.other.get("x-death").is_none())
 }
 
 /// The reason to dead-letter a message instead of running it.
 pub(crate) fn dead_letter_reason(headers: &TaskHeaders) -> Option<&str> {
-    header(headers, REASON)?.as_str()
+    header(headers, DEAD_LETTER_REASON)?.as_str()
 }
 
 /// Has the worker that gets a message with these headers dead-letter it.
 pub(crate) fn condemn(headers: &mut Map, reason: &str) {
     DEAD_LETTERED.into_iter().for_each(|name| drop(headers.remove(name)));
-    headers.insert(REASON, reason);
+    headers.insert(DEAD_LETTER_REASON, reason);
 }
 
 /// The headers for a copy with this count. With a reason, it does not run again.
@@ -50,12 +46,12 @@ pub(crate) fn with_deaths(
     reason: Option<&str>,
 ) -> TaskHeaders {
     let mut headers = TaskHeaders::clone(&info.headers);
-    for name in DEAD_LETTERED.into_iter().chain([REASON, ALONE]) {
+    for name in DEAD_LETTERED.into_iter().chain([DEAD_LETTER_REASON, ALONE]) {
         headers.other.remove(name);
     }
-    headers.other.insert(COUNT, count);
+    headers.other.insert(DEATHS, count);
     if let Some(reason) = reason {
-        headers.other.insert(REASON, reason);
+        headers.other.insert(DEAD_LETTER_REASON, reason);
     }
     if is_alone {
         headers.other.insert(ALONE, headers.retries);
@@ -67,7 +63,7 @@ impl RequestInfo {
     /// The number of deliveries of its message that ended with the crash of a process. The progress of a resumable task
     /// resets it.
     pub fn fatal_deliveries(&self) -> u32 {
-        let count = header(&self.headers, COUNT).filter(|_| !self.progress.has_advanced());
+        let count = header(&self.headers, DEATHS).filter(|_| !self.progress.has_advanced());
         count.and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
     }
 

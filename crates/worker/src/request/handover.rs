@@ -1,4 +1,7 @@
 //! When a resumable task stops, and the message with which it continues.
+//!
+//! A *handover* stops it at a checkpoint, and sends a copy to its queue. One is due at a shutdown, after
+//! `celeriac_handover_after`, and at half of the task's time limit.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -52,7 +55,7 @@ impl Handovers {
         if self.revokes.check(info, DateTime::<chrono::Utc>::MIN_UTC).is_some() {
             return Some(Stop::Revoked);
         }
-        let is_ending = !matches!(self.shutdown.current(), Shutdown::No);
+        let is_ending = self.shutdown.current() != Shutdown::No;
         let is_long = !self.after.is_zero() && ran.as_millis() >= self.after.as_millis();
         // The other half is for the step or item that began just before.
         let is_near_limit = limit.is_some_and(|limit| ran >= limit / 2);
@@ -67,14 +70,11 @@ impl Handovers {
             None => return Some(Stop::Handover),
         };
         if lock(&self.warned).insert((info.task.name.clone(), reason.clone())) {
-            let when = limit
-                .filter(|_| !is_ending)
-                .map(|limit| format!(" before its time limit of {} s", limit.as_secs_f64()));
-            tracing::warn!(
-                "Task {} is not handed over{}, because {reason}",
-                info.label(),
-                when.unwrap_or_default()
-            );
+            let when = match limit {
+                Some(limit) if !is_ending => format!(" before its time limit of {} s", limit.as_secs_f64()),
+                _ => String::new(),
+            };
+            tracing::warn!("Task {} is not handed over{when}, because {reason}", info.label());
         }
         None
     }
@@ -107,11 +107,8 @@ impl RequestInfo {
 
     /// Its options without the changes of remote control.
     pub fn declared_policy(&self, settings: &Settings) -> Policy {
-        Policy::new(
-            &self.headers,
-            &TaskEntry::new(&self.task.name, self.task.task.clone(), settings),
-            settings,
-        )
+        let declared = TaskEntry::new(&self.task.name, self.task.task.clone(), settings);
+        Policy::new(&self.headers, &declared, settings)
     }
 
     pub(crate) fn past(&self) -> Past {

@@ -1,4 +1,7 @@
 //! The requests that a worker holds, for remote control and for messages that are delivered again.
+//!
+//! A request stays in the list until its [`Listing`] is dropped. That drop also decides whether a second delivery of its
+//! message runs, by `ending.rs`.
 
 use std::borrow::Borrow;
 use std::collections::{HashMap, HashSet};
@@ -49,7 +52,7 @@ pub(crate) struct HeldRequests {
     ends: OnceLock<mpsc::UnboundedSender<Arc<RequestInfo>>>,
 }
 
-/// Counts such a task until it is dropped.
+/// Counts a task in [`HeldRequests::unregistered`] until it is dropped.
 pub(crate) struct Unregistered(Arc<HeldRequests>, Arc<str>);
 
 impl Drop for Unregistered {
@@ -106,7 +109,6 @@ impl HeldRequests {
         }
     }
 
-    /// The request with this id.
     pub(crate) fn find(&self, id: &str) -> Option<Arc<RequestInfo>> {
         lock(&self.held).get(id).map(|entry| entry.0.clone())
     }
@@ -172,24 +174,23 @@ impl HeldRequests {
         lock(&self.held).is_empty() && lock(&self.replaced).is_empty()
     }
 
-    /// The number of requests at a stage.
     pub(crate) fn count(&self, stage: Stage) -> usize {
-        let (held, replaced) = (lock(&self.held), lock(&self.replaced));
-        let all = held.iter().map(|entry| &entry.0).chain(replaced.values());
-        all.filter(|info| info.progress.stage() == stage).count()
-    }
-
-    /// Visits all requests, in no particular order.
-    pub(crate) fn for_each(&self, mut visit: impl FnMut(&RequestInfo)) {
-        let (held, replaced) = (lock(&self.held), lock(&self.replaced));
-        held.iter().map(|entry| &entry.0).chain(replaced.values()).for_each(|info| visit(info));
+        let mut count = 0;
+        self.for_each(|info| count += usize::from(info.progress.stage() == stage));
+        count
     }
 
     /// All requests at a stage, in no particular order.
     pub(crate) fn at(&self, stage: Stage) -> Vec<Arc<RequestInfo>> {
+        let mut found = Vec::new();
+        self.for_each(|info| found.extend((info.progress.stage() == stage).then(|| info.clone())));
+        found
+    }
+
+    /// Visits all requests, also the replaced ones, in no particular order.
+    pub(crate) fn for_each(&self, visit: impl FnMut(&Arc<RequestInfo>)) {
         let (held, replaced) = (lock(&self.held), lock(&self.replaced));
-        let all = held.iter().map(|entry| &entry.0).chain(replaced.values());
-        all.filter(|info| info.progress.stage() == stage).cloned().collect()
+        held.iter().map(|entry| &entry.0).chain(replaced.values()).for_each(visit);
     }
 }
 

@@ -1,4 +1,5 @@
-//! The details of a request.
+//! What is known of a received task: its message, its options and its progress. Remote control and recovery may keep this
+//! longer than the `Request`, which has the right to settle the message.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -21,7 +22,6 @@ use crate::settings::Settings;
 
 /// The details of a request, shared by all parts that deal with it.
 pub struct RequestInfo {
-    /// The headers of the message.
     pub headers: Arc<TaskHeaders>,
     /// The properties of the message, such as its priority and where results go.
     pub properties: Properties,
@@ -35,9 +35,7 @@ pub struct RequestInfo {
     pub(crate) called: OnceLock<Arc<TaskEntry>>,
     /// The options of this call: from the message, else the task, else the settings.
     pub policy: Policy,
-    /// Its progress.
     pub progress: Progress,
-    /// The request to terminate it.
     pub(crate) termination: Termination,
     /// Identifies its message, if it can be recognized when it is delivered again.
     pub(crate) key: Option<MessageKey>,
@@ -199,6 +197,11 @@ impl RequestInfo {
         TaskMessage { headers, properties: self.properties.clone(), body: self.body.clone() }
     }
 
+    /// A hash that is the same for each delivery of one attempt of a call.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(self.headers.id.as_bytes(), self.headers.retries.into())
+    }
+
     /// The header that tells the next worker what is announced of it.
     pub(crate) fn mark(&self) -> Option<(&'static str, u32)> {
         lock(&self.announced).0.header().zip(Some(self.headers.retries))
@@ -211,7 +214,6 @@ impl RequestInfo {
         message
     }
 
-    /// Whether it expired before `now`.
     pub(crate) fn is_expired(&self, now: DateTime<Utc>) -> bool {
         self.headers.expires.is_some_and(|expires| now > expires)
     }

@@ -1,4 +1,4 @@
-//! The options that apply to one call.
+//! The options that apply to one call: from its message, else from its task, else from the settings.
 
 use std::time::Duration;
 
@@ -9,7 +9,6 @@ use super::task_entry::TaskEntry;
 use crate::settings::Settings;
 use crate::task::TaskOptions;
 
-/// The options that apply to one call.
 #[derive(Debug, Clone)]
 pub struct Policy {
     /// Acknowledge after it has run instead of just before.

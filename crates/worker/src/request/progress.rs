@@ -1,4 +1,6 @@
-//! The progress of a request, and the request to terminate it.
+//! What has happened to a request so far, and the request to terminate it.
+//!
+//! The task's thread writes these facts. Remote control, recovery and the limit store read them from other threads.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU32, AtomicU64, Ordering};
@@ -10,7 +12,6 @@ use tokio::sync::Notify;
 use crate::dispatch::State;
 use crate::metrics::counters::TaskState;
 
-/// The stage of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// It waits for its ETA.
@@ -73,7 +74,6 @@ pub(crate) enum End {
 }
 
 impl Progress {
-    /// Its stage.
     pub fn stage(&self) -> Stage {
         match *lock(&self.state) {
             State::Acknowledged => Stage::Active,
@@ -91,8 +91,7 @@ impl Progress {
 
     /// When Celery would have started it, if it has waited for the judge or for another worker since.
     pub(super) fn held_up(&self) -> Option<DateTime<Utc>> {
-        let seconds = Some(f64::from_bits(self.held_up.load(Ordering::Relaxed))).filter(|at| *at > 0.0)?;
-        DateTime::from_timestamp_micros((seconds * 1e6) as i64)
+        DateTime::from_timestamp_micros((read_time(&self.held_up)? * 1e6) as i64)
     }
 
     /// What it waits for, unless it runs.
@@ -112,12 +111,11 @@ impl Progress {
     /// When the worker noted its start, in seconds since 1970. A Python task may have begun earlier: the memory
     /// that its process shares with the worker has the exact time.
     pub fn started(&self) -> Option<f64> {
-        let started = f64::from_bits(self.started.load(Ordering::Relaxed));
-        (started > 0.0).then_some(started)
+        read_time(&self.started)
     }
 
     pub(crate) fn arrived(&self) -> Option<f64> {
-        Some(f64::from_bits(self.arrived.load(Ordering::Relaxed))).filter(|arrived| *arrived > 0.0)
+        read_time(&self.arrived)
     }
 
     pub(crate) fn is_from_store(&self) -> bool {
@@ -128,7 +126,6 @@ impl Progress {
         self.arrived.store(arrived.to_bits(), Ordering::Relaxed);
     }
 
-    /// The process that runs it.
     pub fn pid(&self) -> Option<u32> {
         Some(self.pid.load(Ordering::Relaxed)).filter(|pid| *pid > 0)
     }
@@ -157,7 +154,7 @@ impl Progress {
         self.outcome.store(ABANDONED, Ordering::Relaxed);
     }
 
-    /// It has an outcome after all.
+    /// Sets its outcome. That also replaces [`abandon`](Self::abandon).
     pub(super) fn conclude(&self, state: TaskState) {
         let outcome = match state {
             TaskState::Retried => RETRIED,
@@ -199,7 +196,7 @@ impl Progress {
         self.is_doubted.load(Ordering::Relaxed)
     }
 
-    /// The same fault may also be the cause of a failure.
+    /// Whether it is doubted or has failed, because a fault of the broker may also be the cause of a failure.
     pub(crate) fn may_be_spoiled(&self) -> bool {
         self.is_doubted() || self.has_failed()
     }
@@ -268,10 +265,14 @@ impl Progress {
         self.is_recorded.load(Ordering::SeqCst)
     }
 
-    /// If it ends meanwhile, either its thread sees this, or the caller's next look sees the end.
+    /// With `SeqCst` here and in [`end`](Self::end), a task that ends now sees this flag, or the caller then sees the end.
     pub(crate) fn set_recorded(&self, is_recorded: bool) {
         self.is_recorded.store(is_recorded, Ordering::SeqCst);
     }
+}
+
+fn read_time(bits: &AtomicU64) -> Option<f64> {
+    Some(f64::from_bits(bits.load(Ordering::Relaxed))).filter(|seconds| *seconds > 0.0)
 }
 
 /// The request to terminate a task, by remote control.

@@ -1,4 +1,4 @@
-//! Revoked tasks, by id and by stamp.
+//! The revoked ids and stamps that a worker knows, and the check whether a request is revoked or has expired.
 
 mod results;
 mod rows;
@@ -27,7 +27,7 @@ pub(crate) const STAMPS: usize = 10_000;
 /// The longest header and value of a stamp, in bytes.
 pub(crate) const SIZE: usize = 1024;
 
-/// With more ids, a worker that forgets all says only that. Each worker of a cluster says it.
+/// A worker that forgets all of its ids names at most so many. Beyond that it says "all", because each worker sends this.
 pub(crate) const MAX_NAMED: usize = 100;
 
 /// Revoked values by header, as JSON so that they can be hashed.
@@ -58,7 +58,6 @@ pub struct Revokes {
 /// Why a task does not run.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Revocation {
-    /// It expired.
     Expired,
     /// Its id was revoked.
     Id,
@@ -72,7 +71,6 @@ pub enum Revocation {
 }
 
 impl Revocation {
-    /// Whether it expired.
     pub fn is_expired(&self) -> bool {
         matches!(self, Revocation::Expired)
     }
@@ -85,17 +83,13 @@ impl Revocation {
     /// Counts and logs the discarded request.
     pub fn tell(&self, info: &RequestInfo, counters: &Counters) {
         info.count(if self.is_expired() { TaskState::Expired } else { TaskState::Revoked }, counters);
-        tracing::info!(target: log_target::REVOKES, "Discarding revoked task: {}{}", info.label(), self.reason());
-    }
-
-    /// The end of the log line.
-    fn reason(&self) -> String {
-        match self {
+        let stamp = match self {
             Revocation::Expired | Revocation::Id => String::new(),
             Revocation::Stamp { header, value } => {
                 format!(" (revoked by header: {{'{header}': {}}})", repr::value(value))
             }
-        }
+        };
+        tracing::info!(target: log_target::REVOKES, "Discarding revoked task: {}{stamp}", info.label());
     }
 }
 
@@ -163,7 +157,6 @@ impl Revokes {
             })
     }
 
-    /// The revoked ids.
     pub(crate) fn ids(&self) -> MutexGuard<'_, Revoked> {
         lock(&self.ids)
     }
@@ -218,17 +211,14 @@ impl Revokes {
         *lock(&self.on_forget) = Some(Box::new(tell));
     }
 
-    /// Whether an id is revoked.
     pub fn contains(&self, id: &str) -> bool {
         self.ids().contains(id)
     }
 
-    /// All revoked ids.
     pub fn all(&self) -> Vec<String> {
         self.look_at_ids(false, |revoked| revoked.iter().map(|(id, _)| id.to_owned()).collect())
     }
 
-    /// Changes the revoked ids.
     pub(crate) fn change_ids<T>(&self, change: impl FnOnce(&mut Revoked) -> T) -> T {
         self.look_at_ids(true, change)
     }
@@ -271,7 +261,6 @@ impl Revokes {
         self.stamp_changes.fetch_add(1, Ordering::Release);
     }
 
-    /// The revoked stamps.
     pub(crate) fn stamps(&self) -> MutexGuard<'_, Stamps> {
         lock(&self.stamps)
     }

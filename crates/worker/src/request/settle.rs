@@ -7,7 +7,6 @@ use super::ending::{Ending, Outcome, Settlement, ending};
 use crate::acks::AckHandle;
 
 impl Request {
-    /// Acknowledges its delivery.
     pub fn ack(&mut self) {
         self.settle(Settlement::Ack);
     }

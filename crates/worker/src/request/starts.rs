@@ -25,7 +25,9 @@ pub(crate) struct Starts {
 #[derive(Default)]
 struct Lists {
     may_withhold: bool,
+    /// Tasks whose acknowledgements wait for their records.
     waiting: Vec<(Arc<RequestInfo>, Withheld)>,
+    /// Tasks that are acknowledged, and those of them that were delivered before.
     running: Vec<Started>,
     redelivered: Vec<Arc<RequestInfo>>,
 }

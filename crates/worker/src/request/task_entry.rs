@@ -39,7 +39,6 @@ impl TaskEntries {
 
 /// A task with its state on this worker: the number of runs, and the limits that remote control can change.
 pub struct TaskEntry {
-    /// Its name.
     pub name: String,
     pub(crate) task: Arc<Registered>,
     /// The number of starts.
@@ -72,7 +71,6 @@ impl TaskEntry {
         Some(Arc::new(TaskEntry::new(name, registry.task(name)?.clone(), settings)))
     }
 
-    /// Counts a start.
     pub fn count_run(&self) {
         self.runs.fetch_add(1, Ordering::Relaxed);
     }
@@ -85,7 +83,6 @@ impl TaskEntry {
         change(&mut self.limits.write().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Its rate limit.
     pub fn rate(&self) -> Option<Rate> {
         self.limits.read().unwrap_or_else(PoisonError::into_inner).rate.clone()
     }

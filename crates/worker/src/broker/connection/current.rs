@@ -1,4 +1,6 @@
-//! The current connection.
+//! Holds the connection that consumes, and tells the worker when it is lost.
+//!
+//! Each connection has a number, its *generation*. A report of a loss counts only if it carries the current one.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -38,10 +40,7 @@ impl BrokerConnection {
         }
     }
 
-    /// The current connection.
-    ///
-    /// # Errors
-    /// [`Error::Lost`] while there is none.
+    /// Fails with [`Error::Lost`] while there is none.
     pub(crate) fn current(&self) -> Result<Arc<dyn Connection>, Error> {
         let connection = lock(&self.current).clone();
         connection.ok_or_else(|| Error::Lost("not connected".to_owned()))
@@ -65,7 +64,7 @@ impl BrokerConnection {
         drop(self.generation.subscribe().wait_for(|generation| *generation > reconnects).await);
     }
 
-    /// Reports the loss of the current connection.
+    /// Returns the means to report the loss of the current connection.
     pub(crate) fn reporter(&self) -> DisconnectReporter {
         DisconnectReporter { generation: *self.generation.borrow(), reports: self.reports.clone() }
     }
@@ -117,7 +116,6 @@ impl BrokerConnection {
         })
     }
 
-    /// Closes the session of the mailboxes.
     pub(crate) async fn close_mailboxes(&self) {
         let mailboxes = self.mailboxes.lock().await.take();
         if let Some(mailboxes) = mailboxes {

@@ -1,4 +1,5 @@
-//! The session for everything except tasks: remote control, events and messages of the cluster.
+//! The session for everything except tasks: remote control, events and messages of the cluster. Each of its queues has a
+//! [`Mailbox`], so that each step reads only its own messages.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -25,7 +26,6 @@ const BATCH: usize = 32;
 /// as a minute.
 const OLDEST: Duration = Duration::from_secs(30);
 
-/// One session with many mailboxes.
 pub(super) struct Mailboxes {
     session: Arc<dyn Session>,
     routes: Arc<Routes>,
@@ -86,7 +86,8 @@ impl Mailboxes {
     }
 }
 
-/// The messages of one queue. Settle each with [`done`](Mailbox::done) or [`done_soon`](Mailbox::done_soon).
+/// The messages of one queue. Settle each with [`done`](Mailbox::done) or [`done_soon`](Mailbox::done_soon). These fail only
+/// with [`Error::Lost`].
 pub(crate) struct Mailbox {
     queue: String,
     session: Arc<dyn Session>,
@@ -111,9 +112,6 @@ impl Mailbox {
     }
 
     /// Settles a message now.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     pub(crate) async fn done(&self, tag: u64) -> Result<(), Error> {
         self.session.settle(&[Settlement::Ack(tag)]).await
     }
@@ -121,9 +119,6 @@ impl Mailbox {
     /// Settles a message soon, together with others: a settlement costs the broker and the worker as much as
     /// a message. Only for queues that are deleted with the connection, so that no message is delivered
     /// again.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     pub(crate) async fn done_soon(&mut self, tag: u64) -> Result<(), Error> {
         self.unsettled.push(Settlement::Ack(tag));
         if self.unsettled.len() < BATCH && self.since.get_or_insert_with(Instant::now).elapsed() < OLDEST {
@@ -133,9 +128,6 @@ impl Mailbox {
     }
 
     /// The same, but together only with the messages that have arrived already.
-    ///
-    /// # Errors
-    /// [`Error::Lost`].
     pub(crate) async fn done_with_waiting(&mut self, tag: u64) -> Result<(), Error> {
         self.done_soon(tag).await?;
         if self.deliveries.is_empty() && !self.unsettled.is_empty() {
@@ -150,7 +142,6 @@ impl Mailbox {
         self.session.settle(&std::mem::take(&mut self.unsettled)).await
     }
 
-    /// Closes the mailbox.
     pub(crate) async fn close(self) {
         lock(&self.routes).remove(&self.queue);
         // Messages that were read must not be delivered again with the others.

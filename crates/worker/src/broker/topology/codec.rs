@@ -78,6 +78,7 @@ pub async fn decode(
     }
 }
 
+/// Whether only the program's codec reads this content type.
 pub(crate) fn is_needed(codec: &dyn Codec, content_type: &str) -> bool {
     let builtin = Serializer::from_content_type(content_type);
     builtin.is_none_or(|builtin| builtin == Serializer::Json && codec.replaces_json())

@@ -14,7 +14,6 @@ use crate::base::wall::now;
 /// The default of `control_queue_ttl`.
 const TTL: Duration = Duration::from_secs(300);
 
-/// The configuration of remote control.
 #[derive(Debug, Clone)]
 pub struct ControlSettings {
     /// `control_exchange`: the names of exchanges and queues are derived from it.
@@ -42,7 +41,6 @@ impl Default for ControlSettings {
 }
 
 impl ControlSettings {
-    /// The exchange of requests.
     pub fn requests(&self) -> Topology {
         exchange(Exchange {
             durable: false,
@@ -50,7 +48,6 @@ impl ControlSettings {
         })
     }
 
-    /// The exchange of answers.
     pub fn replies(&self) -> Topology {
         exchange(Exchange {
             durable: false,
@@ -86,7 +83,7 @@ impl ControlSettings {
         Topology { bindings: vec![binding], queues: vec![of_listener(oid, name, &self.queue)], ..exchange }
     }
 
-    /// Advances the clock to the one of a received message.
+    /// Advances the logical clock to the one of a received message.
     pub fn hear(&self, message: &Message) {
         let clock = message.headers.get("clock").and_then(Value::as_i64);
         self.clock.adjust(clock.and_then(|clock| u64::try_from(clock).ok()).unwrap_or_default());

@@ -26,7 +26,6 @@ pub(super) fn of_listener(id: &str, name: String, template: &Queue) -> Queue {
     if Uuid::try_parse(id).is_ok() { harmless(queue) } else { queue }
 }
 
-/// A topology of one exchange.
 pub(super) fn exchange(exchange: Exchange) -> Topology {
     Topology { exchanges: vec![exchange], ..Topology::default() }
 }

@@ -58,7 +58,6 @@ impl EventSettings {
         EventSettings { kind, ..self }
     }
 
-    /// The exchange.
     pub fn topology(&self) -> Topology {
         exchange(Exchange::new(&self.exchange, self.kind))
     }

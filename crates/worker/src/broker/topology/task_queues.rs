@@ -42,7 +42,6 @@ impl Queues {
 /// A queue that a worker consumes, with its bindings.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskQueue {
-    /// The queue.
     pub queue: Queue,
     /// Its exchange. An empty name is the default exchange.
     pub exchange: Exchange,
@@ -55,7 +54,6 @@ pub struct TaskQueue {
 }
 
 impl TaskQueue {
-    /// The queue's name.
     pub fn name(&self) -> &str {
         &self.queue.name
     }
@@ -71,6 +69,11 @@ impl TaskQueue {
 
     pub(crate) fn has_max_length(&self) -> bool {
         ["x-max-length", "x-max-length-bytes"].iter().any(|name| self.queue.arguments.get(name).is_some())
+    }
+
+    /// `x-delivery-limit`: the number of returns after which a quorum queue drops a message.
+    pub(crate) fn delivery_limit(&self) -> Option<i64> {
+        self.queue.arguments.get("x-delivery-limit")?.as_i64()
     }
 
     /// What is declared before it is consumed. The broker binds every queue to the default exchange itself.

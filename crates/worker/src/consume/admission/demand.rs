@@ -1,9 +1,9 @@
-//! What a worker wants from the limit store, and when.
+//! What a worker wants from the limit store, and when. A *source* is a queue with the name of a task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use celeriac_limits::{Backlog, Offer, Source, Want};
+use celeriac_limits::{Offer, Source, Want};
 use tokio::time::Instant;
 
 use super::turns::Turns;
@@ -11,8 +11,9 @@ use crate::dispatch::Machine;
 use crate::limits::rule;
 use crate::request::Request;
 use crate::shared::Consumer;
+use crate::shared::limiter::View;
 
-/// Later times are learned from later answers.
+/// The longest wait that is planned, in seconds. Later answers tell the rest.
 const HORIZON: f64 = 3_600.0;
 const SOON: Duration = Duration::from_secs(1);
 
@@ -29,10 +30,12 @@ pub(super) struct Demand {
 }
 
 impl Demand {
-    /// `backlogs` are from the time `at`. Sources whose task the worker lacks are left to others, and added to `unknown`.
+    /// Sources whose task the worker lacks are left to others, and added to `unknown`.
     pub(super) fn of(
-        (consumer, machine, turns): (&Consumer, &Machine<Box<Request>>, &Turns),
-        (backlogs, at): (&[Backlog], Instant),
+        consumer: &Consumer,
+        machine: &Machine<Box<Request>>,
+        turns: &Turns,
+        &View { at, ref backlogs, .. }: &View,
         offers: &[Offer],
         unknown: &mut BTreeSet<Source>,
     ) -> Self {
@@ -51,22 +54,22 @@ impl Demand {
             };
             let is_consumed = consumer.queues.lock().iter().any(|queue| queue.name() == source.queue);
             let (count, allowed) = machine.allowance(&task.name, task.rate());
-            demand.rests.extend((turns.yields(source) || allowed > Some(at + SOON)).then(|| source.clone()));
+            if turns.yields(source) || allowed > Some(at + SOON) {
+                demand.rests.push(source.clone());
+            }
             let want = Want {
                 source: source.clone(),
                 rule: rule(&task),
                 count: if is_consumed && !turns.yields(source) { count } else { 0 },
             };
             demand.disagrees |= backlog.is_some_and(|backlog| backlog.rule != want.rule);
-            let wait = backlog.and_then(|backlog| backlog.due_in).filter(|_| is_consumed);
-            let due = wait
-                .and_then(|wait| Duration::try_from_secs_f64(wait.min(HORIZON)).ok())
-                .map(|wait| at + wait);
-            demand.due = demand
-                .due
-                .into_iter()
-                .chain(due.map(|due| allowed.map_or(due, |allowed| due.max(allowed))))
-                .min();
+            if is_consumed
+                && let Some(wait) = backlog.and_then(|backlog| backlog.due_in)
+                && let Ok(wait) = Duration::try_from_secs_f64(wait.min(HORIZON))
+            {
+                let due = allowed.map_or(at + wait, |allowed| allowed.max(at + wait));
+                demand.due = Some(demand.due.map_or(due, |earlier| earlier.min(due)));
+            }
             demand.wants.push(want);
         }
         demand

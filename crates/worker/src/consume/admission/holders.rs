@@ -1,4 +1,5 @@
-//! Keeps calls while it is open whether the holder of their unique key does their work. They stay with the broker meanwhile.
+//! Keeps unique calls until it is known whether they are duplicates. That depends on their *holder*: the task that has their
+//! unique key. The calls stay with the broker meanwhile, and are then offered to the limit store again.
 //!
 //! The limit store learns of a task's end after the result store. A caller that has seen the result may call again
 //! in between, and that call is no duplicate. So the result store is asked about a holder that runs.
@@ -45,6 +46,16 @@ struct Question {
     next: Vec<Pending>,
 }
 
+impl Question {
+    /// Takes the calls whose answer has come. That answer is `None` if nobody could tell.
+    fn take_answered(&mut self) -> (Option<bool>, Vec<Pending>) {
+        match self.open.as_mut().map(|(answer, _)| answer.try_recv()) {
+            None | Some(Err(TryRecvError::Empty)) => (None, Vec::new()),
+            Some(answer) => (answer.ok().flatten(), self.open.take().unzip().1.unwrap_or_default()),
+        }
+    }
+}
+
 impl Holders {
     pub(super) fn count(&self) -> usize {
         self.count
@@ -70,29 +81,26 @@ impl Holders {
         while let Some(first) = self.paused.first_entry().filter(|first| *first.key() <= now) {
             due.extend(first.remove());
         }
-        self.questions.retain(|(holder, subject), Question { open, next }| {
-            let answer = open.as_mut().map(|(answer, _)| answer.try_recv());
-            for mut call in
-                open.take_if(|_| answer != Some(Err(TryRecvError::Empty))).into_iter().flat_map(|open| open.1)
-            {
-                let finding = match (subject, answer.clone().and_then(Result::ok).flatten()) {
-                    (Subject::HasEnded, Some(false)) => &mut call.offer.follows,
-                    (Subject::HasEnded, _) => &mut call.offer.overrides,
-                    (Subject::HasCountdown, Some(true)) => &mut call.scheduled_holder,
+        self.questions.retain(|(holder, subject), question| {
+            let (answer, calls) = question.take_answered();
+            for mut call in calls {
+                match (subject, answer) {
+                    (Subject::HasEnded, Some(false)) => call.offer.follows = Some(holder.clone()),
+                    (Subject::HasEnded, _) => call.offer.overrides = Some(holder.clone()),
+                    (Subject::HasCountdown, Some(true)) => call.scheduled_holder = Some(holder.clone()),
                     (Subject::HasCountdown, _) => {
                         doubtful.push(call);
                         continue;
                     }
-                };
-                *finding = Some(holder.clone());
+                }
                 due.push(call);
             }
-            if let Some(first) = next.first().filter(|_| open.is_none()) {
-                let answer =
-                    find_out(consumer.clone(), *subject, first.offer.source.task.clone(), holder.clone());
-                *open = Some((answer, std::mem::take(next)));
+            if let (None, Some(first)) = (&question.open, question.next.first()) {
+                let task = first.offer.source.task.clone();
+                let answer = find_out(consumer.clone(), *subject, task, holder.clone());
+                question.open = Some((answer, std::mem::take(&mut question.next)));
             }
-            open.is_some()
+            question.open.is_some()
         });
         self.count -= due.len() + doubtful.len();
         doubtful.into_iter().for_each(|call| self.pause(call, now));

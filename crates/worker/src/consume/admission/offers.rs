@@ -1,7 +1,4 @@
-//! The limited requests that the store does not have yet, in the order of their arrival.
-//!
-//! An *offer* asks the store to take one of them, and a *round* is one exchange with the store. Its *verdict* says whether the
-//! store has the task now, or why not.
+//! The limited requests that the store does not have yet, in the order of their arrival. `admission.rs` defines the terms.
 
 use std::collections::VecDeque;
 

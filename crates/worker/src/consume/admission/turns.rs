@@ -1,7 +1,7 @@
-//! Decides whether a busy worker lets other tasks of a key go first.
+//! Decides whether a busy worker *yields*: it lets the limit store give the key of its waiting task to other tasks.
 //!
-//! A key would idle while its first task waits for a slot, so the worker yields. But a task that always yields starts only if
-//! a slot and its key happen to be free together. So after some missed slots, the key is kept for the next.
+//! A key would idle while its first task waits for a slot. But a task that always yields starts only if a slot and its key happen
+//! to be free together. So the worker stops yielding after [`MAX_MISSES`] *misses*, in which it has yielded and then had a slot.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use celeriac_limits::{Backlog, Source};
 use tokio::time::Instant;
 
-/// The store passes no source that has yielded for less.
+/// A shorter yield is no miss, because the store lets no other task pass so soon.
 const UNNOTICED: Duration = Duration::from_secs(2);
 
 /// Most keys are free most of the time, so further chances usually spare the key its wait.

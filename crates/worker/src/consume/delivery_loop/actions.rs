@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use celeriac_broker::{Error, QueueLoad};
 use futures_util::FutureExt;
-use futures_util::future::OptionFuture;
 use tokio::time::Instant;
 
 use super::{DeliveryLoop, Fetched};
@@ -12,7 +11,7 @@ use crate::dispatch::{Action, Fate, Input, QueueId};
 use crate::request::Request;
 
 impl DeliveryLoop {
-    /// Returns when the next step is due.
+    /// Steps the machine until its actions bring it no news. Returns when the next step is due.
     pub(super) async fn step(&mut self) -> Result<Option<Instant>, Error> {
         loop {
             // An input may have caused a start, which the executor's load has to show.
@@ -48,7 +47,7 @@ impl DeliveryLoop {
         }
     }
 
-    /// Returns whether the machine needs another step.
+    /// Carries out all actions, but only collects the changes of exemptions. Returns whether the machine needs another step.
     async fn act(&mut self, exempt: &mut Vec<(Arc<str>, isize)>) -> bool {
         let mut has_news = false;
         while let Some(action) = self.dispatcher.machine.actions.pop_front() {
@@ -75,9 +74,10 @@ impl DeliveryLoop {
                     }
                 }
                 Action::Ask { question, is_first } => {
-                    let answer =
-                        self.suspects.iter().map(|suspects| suspects.ask(question.clone(), is_first));
-                    self.open.questions.extend(answer.map(|fate| fate.map(Input::Judged).map(Ok).boxed()));
+                    if let Some(suspects) = &self.suspects {
+                        let fate = suspects.ask(question, is_first);
+                        self.open.questions.push(fate.map(|fate| Ok(Input::Judged(fate))).boxed());
+                    }
                 }
                 Action::End(task, fate) => {
                     if let Fate::Fail(_) = fate {
@@ -91,10 +91,11 @@ impl DeliveryLoop {
                 Action::Fetch(queue, asked) => {
                     let (session, name) = (self.session.clone(), self.name_of(queue).into());
                     let fetching = async move {
-                        let fetched =
-                            OptionFuture::from(session.credit().map(|credit| credit.fetch(name, asked)))
-                                .await;
-                        Fetched { queue, asked, deliveries: fetched.unwrap_or(Ok(Vec::new())) }
+                        let deliveries = match session.credit() {
+                            Some(credit) => credit.fetch(name, asked).await,
+                            None => Ok(Vec::new()),
+                        };
+                        Fetched { queue, asked, deliveries }
                     };
                     self.open.fetches.push(fetching.boxed());
                 }
@@ -109,13 +110,12 @@ impl DeliveryLoop {
                     tracing::debug!("prefetch count of {name}: {limit:?}");
                     self.open.queues.insert(name.to_string(), (queue, Some(name.clone())));
                     let renewing = async move {
-                        OptionFuture::from(session.credit().map(|credit| credit.renew(name, limit, drains)))
-                            .await
-                            .unwrap_or(Ok(()))
+                        if let Some(credit) = session.credit() {
+                            credit.renew(name, limit, drains).await?;
+                        }
+                        Ok(Input::Renewed(queue))
                     };
-                    self.open
-                        .renewals
-                        .push(renewing.map(move |done| done.map(|()| Input::Renewed(queue))).boxed());
+                    self.open.renewals.push(renewing.boxed());
                 }
                 Action::Poll(queue) => {
                     let (connection, name) =
@@ -123,12 +123,13 @@ impl DeliveryLoop {
                     // The machine counts its own consumers only where it renews them.
                     let minds_consumers = self.session.credit().is_some();
                     let counting = async move {
-                        let load = match minds_consumers {
-                            true => connection.queue_load(&name).await,
-                            false => connection
+                        let load = if minds_consumers {
+                            connection.queue_load(&name).await
+                        } else {
+                            connection
                                 .queue_len(&name)
                                 .await
-                                .map(|messages| QueueLoad { messages, consumers: 0 }),
+                                .map(|messages| QueueLoad { messages, consumers: 0 })
                         };
                         Ok(Input::Polled(queue, load.ok()))
                     };

@@ -1,4 +1,5 @@
-//! What the delivery loop does when its queues change, or deliver nothing.
+//! Keeps the delivery loop subscribed: at its start, after changes by remote control, when the broker cancels a consumer, and
+//! when a session is full (`sessions.rs`). It also has the watchdog check queues that deliver nothing.
 
 use std::mem::replace;
 use std::sync::Arc;
@@ -18,7 +19,6 @@ use crate::request::{RequestInfo, Stage};
 use crate::shared::Change;
 
 impl DeliveryLoop {
-    /// Subscribes to all queues.
     pub(in crate::consume) async fn subscribe(&mut self, rules: &Rules) -> Result<(), Error> {
         let (connection, queues) = (&*self.subscriber.connection, self.consumer.queues.all());
         self.dispatcher.rescue.examine(connection, &self.consumer).await?;
@@ -71,7 +71,7 @@ impl DeliveryLoop {
         OptionFuture::from(session.credit().map(|credit| credit.keep_consumers(shares)))
     }
 
-    /// A consumer of RabbitMQ may have to keep the limit that it starts with.
+    /// Sets the limit for the next subscription, because a consumer of RabbitMQ may have to keep the one that it starts with.
     pub(super) async fn prepare_subscription(&mut self) -> Result<(), Error> {
         self.finish_requests().await?;
         if self.session.credit().is_none() {
@@ -95,7 +95,7 @@ impl DeliveryLoop {
         }
     }
 
-    /// A renewal that ended after a subscription would replace its consumer, and the tags of a fetch belong to its session.
+    /// Waits for all renewals and fetches. A late renewal would replace a new consumer, and a fetch's tags belong to its session.
     pub(super) async fn finish_requests(&mut self) -> Result<(), Error> {
         self.step().await?;
         while let Some(renewed) = self.open.renewals.next().await {
@@ -213,8 +213,9 @@ impl DeliveryLoop {
         let machine = &self.dispatcher.machine;
         let scheduled = machine.prefetching().scheduled;
         // SQLite leaves further countdowns in their queue.
-        let has_most = !machine.facts.exempts || self.consumer.broker.transport.quirks().is_file;
-        if self.open.stuck.has_left || !machine.is_idle() || has_most && scheduled >= usize::from(u16::MAX) {
+        let limits_countdowns = !machine.facts.exempts || self.consumer.broker.transport.quirks().is_file;
+        let is_full = limits_countdowns && scheduled >= usize::from(u16::MAX);
+        if self.open.stuck.has_left || !machine.is_idle() || is_full {
             return Ok(());
         }
         self.watchdog.check(&self.subscriber.queue_lengths().await, scheduled == 0)

@@ -11,13 +11,14 @@ use tokio::time::Instant;
 use super::DeliveryLoop;
 use crate::base::spool::OUTPUT;
 
-/// For how long no task has to start. On RabbitMQ a returned message can expire, so it stays as long as with Celery.
+/// The pool is stuck when no task has started for this time.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
-const RABBITMQ_STUCK_AFTER: Duration = Duration::from_secs(120);
+/// The same on a broker that pushes deliveries. A returned message can expire there, so it stays as long as with Celery.
+const PUSHED_STUCK_AFTER: Duration = Duration::from_secs(120);
 const CHECK: Duration = Duration::from_millis(500);
 
 impl DeliveryLoop {
-    /// Returns when the next check is due.
+    /// Leaves the queues when the pool is stuck, and returns to them afterwards. Returns when the next check is due.
     pub(super) async fn check_log(&mut self, inbox: &mut Inbox) -> Result<Option<Instant>, Error> {
         let is_full = || self.consumer.pool.executor.load() >= self.dispatcher.machine.facts.slots;
         if !(OUTPUT.is_behind() && is_full()) {
@@ -30,7 +31,8 @@ impl DeliveryLoop {
             (self.consumer.counters.started.value(), Instant::now(), &mut self.open.stuck);
         stuck.since.take_if(|(before, _)| *before != started || !OUTPUT.has_stalled());
         let (_, since) = *stuck.since.get_or_insert((started, now));
-        let stuck_after = if self.session.credit().is_some() { RABBITMQ_STUCK_AFTER } else { STUCK_AFTER };
+        let is_pushed = self.consumer.broker.transport.quirks().pushes_deliveries;
+        let stuck_after = if is_pushed { PUSHED_STUCK_AFTER } else { STUCK_AFTER };
         if now - since >= stuck_after && !std::mem::replace(&mut stuck.has_left, true) {
             self.leave_queues(inbox).await?;
         }

@@ -18,7 +18,7 @@ use crate::request::{Origin, Request, log_invalid};
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Receiver {
-    /// A task that waits ends as revoked, as it would on a worker that has it.
+    /// Discards an unknown task that is revoked, as a worker that has it would. Returns any other.
     pub(in crate::consume) fn unless_unknown_is_revoked(&mut self, task: Unknown) -> Option<Unknown> {
         let Some(revocation) = self.consumer.revokes.check(&task.info, self.consumer.producer.now()) else {
             return Some(task);

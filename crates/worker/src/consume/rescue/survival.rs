@@ -23,7 +23,9 @@ pub(super) async fn is_gone(connection: &dyn Connection, queue: &str) -> Result<
 
 /// RabbitMQ does not find a queue whose node is down either, but says so.
 pub(in crate::consume) fn is_deleted(error: &Error) -> bool {
-    matches!(error, Error::NotFound(reason) if !["is down", "is stopped", "timeout"].iter().any(|cause| reason.contains(cause)))
+    let is_down =
+        |reason: &str| ["is down", "is stopped", "timeout"].iter().any(|text| reason.contains(text));
+    matches!(error, Error::NotFound(reason) if !is_down(reason))
 }
 
 /// An empty durable queue of a worker with countdowns. If RabbitMQ loses its data, other workers and clients declare the

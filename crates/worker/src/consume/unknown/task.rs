@@ -1,16 +1,15 @@
-//! One task that waits, and what its message tells the next worker.
+//! One unregistered task that waits for a worker which knows it: how long it has waited, and whether it may return to its queue.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::{ExchangeKind, QueueKind, Session};
-use celeriac_protocol::Value;
 use tokio::time::Instant;
 
 use crate::acks::AckHandle;
 use crate::broker::topology::TaskQueue;
 use crate::consume::queue_types::drops_messages;
-use crate::request::{Request, RequestInfo, UNKNOWN_SINCE, Unregistered};
+use crate::request::{Request, RequestInfo, UNKNOWN_SINCE, Unregistered, delivery_count};
 use crate::shared::Consumer;
 
 /// RabbitMQ drops a message of a quorum queue after so many returns, unless the queue or a policy says otherwise.
@@ -24,6 +23,7 @@ pub(in crate::consume) struct Unknown {
     /// When it has arrived here, and how long it had waited by then.
     arrival: Instant,
     before: Duration,
+    /// Its header [`UNKNOWN_SINCE`]; see [`stamp`].
     stamp: u32,
     /// Whether its queue could drop it if it returned.
     is_fragile: bool,
@@ -57,13 +57,6 @@ impl Unknown {
 
     pub(in crate::consume) fn into_request(self, consumer: &Consumer) -> Box<Request> {
         Request::new(self.info.clone(), self.ack, consumer.requests.list(&self.info))
-    }
-
-    pub(super) fn fingerprint(&self) -> u64 {
-        xxhash_rust::xxh3::xxh3_64_with_seed(
-            self.info.headers.id.as_bytes(),
-            self.info.headers.retries.into(),
-        )
     }
 
     pub(super) fn has_waited(&mut self, time: Duration) {
@@ -101,14 +94,15 @@ impl Unknown {
     }
 }
 
+/// How often a quorum queue has taken its message back.
 fn returns(info: &RequestInfo) -> i64 {
-    let count = info.headers.other.get("x-delivery-count").filter(|_| info.origin.redelivered);
-    count.and_then(Value::as_i64).unwrap_or(0)
+    delivery_count(&info.headers.other).filter(|_| info.origin.redelivered).unwrap_or(0)
 }
 
 /// Whether another worker can get the message, and no other task waits for it.
-fn can_wait_in(TaskQueue { queue, exchange, .. }: &TaskQueue, returns: i64) -> bool {
-    let limit = queue.arguments.get("x-delivery-limit").and_then(Value::as_i64).unwrap_or(DELIVERY_LIMIT);
+fn can_wait_in(task_queue: &TaskQueue, returns: i64) -> bool {
+    let TaskQueue { queue, exchange, .. } = task_queue;
+    let limit = task_queue.delivery_limit().unwrap_or(DELIVERY_LIMIT);
     // Other workers have got a broadcast or the message of a stream already.
     let is_shared = exchange.kind != ExchangeKind::Fanout && queue.kind != QueueKind::Stream;
     let would_be_dropped = queue.exclusive || queue.auto_delete || (0..=returns).contains(&limit);

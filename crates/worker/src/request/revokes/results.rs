@@ -32,21 +32,23 @@ struct Queue {
 }
 
 impl RevokedResults {
-    /// `store` gets a batch and whether the store has failed since its revoke. It returns those that it has left.
+    /// Queues these ids, and starts the one task that stores the queue, unless that runs.
+    ///
+    /// `store` gets a batch and whether the store has failed since its revoke. It returns the ids that it has not stored.
     pub(crate) fn store<F>(&self, ids: Vec<String>, store: impl Fn(Vec<String>, bool) -> F + Send + 'static)
     where
         F: Future<Output = Vec<String>> + Send,
     {
-        let (shared, mut goes_on) = (self.0.clone(), false);
+        let (shared, mut has_work) = (self.0.clone(), false);
         shared.send_modify(|queue| {
-            goes_on = queue.added == queue.stored && !ids.is_empty();
+            has_work = queue.added == queue.stored && !ids.is_empty();
             queue.added += ids.len();
             queue.ids.extend(ids);
         });
         tokio::spawn(async move {
             let (mut batch, mut is_late) = (Vec::new(), false);
             let mut pauses = Backoff::new(PAUSE, LONGEST_PAUSE);
-            while goes_on {
+            while has_work {
                 if batch.is_empty() {
                     shared.send_modify(|queue| batch.extend(queue.ids.drain(..BATCH.min(queue.ids.len()))));
                 }
@@ -54,7 +56,7 @@ impl RevokedResults {
                 batch = store(batch, is_late).await;
                 shared.send_modify(|queue| {
                     queue.stored += count.saturating_sub(batch.len());
-                    goes_on = queue.stored < queue.added;
+                    has_work = queue.stored < queue.added;
                 });
                 if batch.len() >= count {
                     sleep(pauses.pause()).await;
@@ -71,12 +73,13 @@ impl RevokedResults {
         let _ = self.0.subscribe().wait_for(|queue| queue.ids.len() < CAPACITY).await;
     }
 
-    /// Waits for those that were added so far, unless none is stored for so long. Returns how many are left.
-    pub(crate) async fn settled(&self, patience: Duration) -> usize {
+    /// Waits for those that were added so far, unless none is stored for `idle_timeout`. Returns how many are left.
+    pub(crate) async fn settled(&self, idle_timeout: Duration) -> usize {
         let (mut queue, added) = (self.0.subscribe(), self.0.borrow().added);
         loop {
             let stored = queue.borrow().stored;
-            if stored >= added || timeout(patience, queue.wait_for(|now| now.stored > stored)).await.is_err()
+            if stored >= added
+                || timeout(idle_timeout, queue.wait_for(|now| now.stored > stored)).await.is_err()
             {
                 return added.saturating_sub(stored);
             }

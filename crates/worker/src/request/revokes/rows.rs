@@ -1,4 +1,7 @@
-//! Changes the rows of a broker that flags revoked tasks, when the program undoes revokes. Senders write all other rows.
+//! Keeps PostgreSQL's rows of revokes in step when the program undoes revokes. That broker flags each task that has such a row.
+//!
+//! The sender of a revoke writes its row. An *undo* deletes rows, and may overtake a revoke that is still on its way to this worker.
+//! So a revoke that arrives soon after an undo causes a *redo*, which writes its row again.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
