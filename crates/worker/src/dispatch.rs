@@ -3,6 +3,14 @@
 //! The [`Machine`] has no I/O and no clock: [`Input`]s and [`Facts`] go in, and [`Action`]s come out.
 //! `consume/delivery_loop.rs` drives it. `docs/internals/architecture.md` shows its states.
 //!
+//! | term | meaning |
+//! |---|---|
+//! | prefetch count | the most unsettled deliveries. Those in an *exempt* state, such as countdowns, do not count. |
+//! | line | the tasks that wait for a slot, in order |
+//! | orphan | a task of an earlier connection that still runs |
+//! | ahead | given to the executor although no slot is free, so that a slot never waits for a short task |
+//! | renewal | replacing a consumer of RabbitMQ by one with another limit |
+//!
 //! | file | decides |
 //! |---|---|
 //! | `machine/wait` | where a task waits |

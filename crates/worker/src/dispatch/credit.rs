@@ -2,7 +2,7 @@
 //!
 //! A queue has one consumer, which keeps the limit that it has started with. Each settlement gives it *credit* for another
 //! delivery. The only way to change that is a new consumer, for which the deliveries of the old one do not count. A limit
-//! grows only after a delivery, so an empty queue costs nothing.
+//! grows only after a delivery, so an empty queue costs nothing. [`Queue::wanted`] has the decision.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,8 +39,9 @@ pub(super) struct Need {
 #[derive(Default)]
 pub(super) struct Queue {
     pub rules: QueueRules,
-    /// It is 0 while the worker stands back.
+    /// The limit of its consumer. It is 0 while the worker stands back: it has no consumer, so that others get the tasks.
     pub limit: usize,
+    /// The numbers of the current consumer, and of the one before.
     pub consumer: u32,
     pub previous: u32,
     /// The tasks of the current consumer, and of all.
@@ -119,7 +120,7 @@ impl Queue {
         }
     }
 
-    /// A part of the free slots is enough for early tasks, whose credit comes back when they start.
+    /// The limit that meets a need. A part of the free slots is enough for early tasks, whose credit comes back at their start.
     pub(super) fn fitting(&self, need: &Need) -> usize {
         let fitting = match need.count {
             Some(count) if need.takes_surplus => count,
@@ -135,6 +136,7 @@ impl Queue {
         need.is_crowded && self.all.blocked() > 0
     }
 
+    /// The part of the limit that countdowns and other exempt tasks do not fill.
     pub(super) fn usable(&self) -> usize {
         self.limit.saturating_sub(self.current.exempt())
     }
@@ -144,6 +146,7 @@ impl Queue {
         self.all.counted() == 0 && need.free >= need.slots && self.limit < self.fitting(need)
     }
 
+    /// The new limit of a worker that holds a prefetch count. While many messages pass, it tolerates a small shortfall.
     fn for_count(&self, count: usize, need: &Need) -> Option<usize> {
         let (usable, waiting) = (self.usable(), self.all[State::Ready]);
         let is_too_large =
@@ -159,21 +162,26 @@ impl Queue {
         (usable == 0 && waiting == 0 && !self.is_crowded(need)).then_some(1)
     }
 
+    /// The new limit of a worker that only fills its slots.
     fn for_slots(&self, need: &Need) -> Option<usize> {
         let running = self.current[State::Running];
         // So many tasks would wait for a slot.
         let supply = self.usable().saturating_sub(running + self.current[State::Throttled]);
         let most = need.spare + if self.acks_late && need.takes_surplus { need.slots } else { need.free };
-        if supply > most.max(1) + self.current[State::Settling] {
+        let is_too_large = supply > most.max(1) + self.current[State::Settling];
+        if is_too_large {
             return Some(if self.all.with_executor() == 0 { 1 } else { self.fitting(need).min(most.max(1)) });
         }
-        if self.all[State::Ready] > 0 || self.is_crowded(need) || need.free + need.spare == 0 && running > 0 {
+        let has_enough = self.all[State::Ready] > 0 || need.free + need.spare == 0 && running > 0;
+        if has_enough || self.is_crowded(need) {
             return None;
         }
         let delivered = self.delivered?;
-        if supply <= need.free / 8 || self.acks_late && self.grows_for_free(need) {
+        let is_too_small = supply <= need.free / 8 || self.acks_late && self.grows_for_free(need);
+        if is_too_small {
             return Some(self.fitting(need));
         }
-        (self.credit() == 0 && need.free > 0 && need.now >= delivered + STUCK).then_some(need.free)
+        let is_stuck = self.credit() == 0 && need.now >= delivered + STUCK;
+        (is_stuck && need.free > 0).then_some(need.free)
     }
 }

@@ -40,7 +40,8 @@ pub(crate) struct Recovery {
 }
 
 impl Recovery {
-    /// `known` is the count of deaths in the task's message.
+    /// `known` is the count of deaths in the task's message. Only a further death changes its course. A single one is
+    /// forgiven, unless the limit is so low that it has to be counted.
     pub(crate) fn fate(self, answer: Answer, known: u32, is_last_attempt: bool) -> Fate {
         match answer {
             Answer::Running => Fate::Wait,

@@ -157,18 +157,19 @@ impl Facts {
     }
 }
 
-/// Something has happened.
 pub(crate) enum Input<T> {
     /// Further deliveries come by a new session.
     Opened(SharedPrefetch),
     /// A queue has a new consumer with the opening limit.
     Subscribed(QueueId, QueueRules),
     Unsubscribed(QueueId),
+    /// A delivery shows that its queue counts returns.
     CountsDeliveries(QueueId),
     /// A delivery is a task, perhaps with an ETA in the future.
     Received(T, Option<DateTime<Utc>>),
     /// A delivery is a task that has run. The broker has forgotten acknowledgements, probably thousands.
     Repeated,
+    /// A task was settled, has left its slot, or has ended.
     Left(Report),
     RateChanged(String, Option<Rate>),
     /// Whether the limit store has a task that may start.
@@ -185,7 +186,6 @@ pub(crate) enum Input<T> {
     Fetched(QueueId, bool),
 }
 
-/// Something to do.
 pub(crate) enum Action<T: Task> {
     /// Give it to the executor. One that is ahead of the slots may be recalled.
     Start { task: T, is_ahead: bool },

@@ -1,4 +1,6 @@
-//! Holds the tasks that have not started, and counts all.
+//! The state of the machine: it holds the tasks that have not started, and counts all by their [`State`].
+//!
+//! [`Machine::handle`] takes an input, and [`Machine::step`] runs each rule of `machine/` once. `dispatch.rs` defines the terms.
 
 mod fetch;
 mod invariants;
@@ -55,21 +57,22 @@ pub(crate) struct Machine<T: Task> {
     queued: VecDeque<Instant>,
     /// Until when the running task has the worker to itself.
     alone_until: Option<Instant>,
-    /// When the recent questions to the judge are paid off.
+    /// Each first question to the judge moves this time on. While it is too far ahead, new tasks start without one.
     asked_until: Instant,
 }
 
 /// The tasks that wait, each with the time since when.
 struct Waiting<T: Task> {
     checking: Option<Check<T>>,
-    /// They hold a permit, and so go first.
+    /// Those from the limit store. They hold a permit, and so go first.
     admitted: VecDeque<T>,
     line: VecDeque<(Instant, T)>,
+    /// The countdowns whose ETA has come, in adaptive delivery.
     due: BTreeMap<DueKey, (Instant, T)>,
-    /// With the time of the next question, and whether that is the first.
+    /// Those that another worker may run, each with the time of the next question to the judge, and whether that is the first.
     elsewhere: VecDeque<(Instant, bool, T)>,
     scheduled: Schedule<T>,
-    /// Those above `worker_eta_task_limit`.
+    /// The countdowns above `worker_eta_task_limit`. Only the broker has their messages.
     parked: Schedule<(Arc<str>, T::Parked)>,
 }
 
@@ -77,6 +80,7 @@ type Schedule<T> = BTreeMap<(DateTime<Utc>, u64), T>;
 /// A queue, a rank, and a serial number.
 type DueKey = (QueueId, u8, u64);
 
+/// The task about which the judge is asked.
 struct Check<T> {
     task: T,
     since: Instant,
@@ -293,7 +297,7 @@ impl<T: Task> Machine<T> {
     }
 
     fn count(&mut self, ticket: &Ticket, change: isize) {
-        if ticket.consumer == 0 {
+        if ticket.is_from_store() {
             self.stored.add(ticket.state, change);
         } else if ticket.consumer < self.link.first_consumer {
             self.orphans.add(ticket.state, change);

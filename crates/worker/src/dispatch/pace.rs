@@ -55,7 +55,7 @@ impl Pace {
         self.ahead
     }
 
-    /// The number to hold for that.
+    /// The number of tasks to hold: those that can start soon, or Celery's count after a large task or one with a rate limit.
     pub(super) fn timed(&self, celery_count: usize) -> usize {
         match self.ahead {
             1.. if self.rated_until.is_some() => celery_count,
@@ -83,6 +83,7 @@ impl Pace {
         self.ahead > 0 || self.row_at.is_some()
     }
 
+    /// Notes a delivery. One that needs a slot ends the row of those that do not.
     pub(super) fn note(&mut self, ticket: &Ticket, is_scheduled: bool, is_limited: bool, now: Instant) {
         if ticket.is_large {
             self.large_until = Some(now + EFFECT);
@@ -127,6 +128,7 @@ impl Pace {
         let needed = self.periods.into_iter().fold(ended, usize::max);
         let soon = self.horizon.as_micros() * facts.slots as u128 / facts.mean.as_micros().max(1);
         let wanted = if needed < FEW { 0 } else { needed.min(soon.try_into().unwrap_or(needed)) };
+        // The estimate is rounded down to a step. It rises at once, and falls only when half of it is too much.
         let mut step = facts.slots * MAX_AHEAD;
         while step > wanted {
             step /= STEP;

@@ -59,7 +59,7 @@ impl<T> RateLimiter<T> {
         if lane.waiting.len() == 1 {
             self.turns.remove(&(lane.turn, lane.name.clone()));
             lane.interval = interval(rate);
-            lane.turn = lane.next().map_or(now, |next| next.max(now));
+            lane.turn = lane.earliest_turn(now);
             self.turns.insert((lane.turn, lane.name.clone()));
         }
         (lane.interval, &mut lane.waiting)
@@ -118,12 +118,11 @@ impl<T> RateLimiter<T> {
         let Some(lane) = self.lanes.get_mut(name) else { return };
         lane.interval = interval(rate);
         if self.turns.remove(&(lane.turn, lane.name.clone())) {
-            lane.turn = lane.next().map_or(now, |next| next.max(now));
+            lane.turn = lane.earliest_turn(now);
             self.turns.insert((lane.turn, lane.name.clone()));
         }
     }
 
-    /// Removes all waiting items.
     pub(super) fn take_all(&mut self) -> Vec<T> {
         self.turns.clear();
         self.lanes.values_mut().flat_map(|lane| lane.waiting.drain(..)).collect()
@@ -138,8 +137,8 @@ impl<T> RateLimiter<T> {
 }
 
 impl<T> Lane<T> {
-    fn next(&self) -> Option<Instant> {
-        self.last.map(|last| last + self.interval)
+    fn earliest_turn(&self, now: Instant) -> Instant {
+        self.last.map_or(now, |last| now.max(last + self.interval))
     }
 }
 

@@ -72,7 +72,7 @@ pub(crate) struct Ticket {
     pub is_redelivered: bool,
     /// Whether it has waited in a worker before.
     pub was_passed_on: bool,
-    /// Whether it may have started before.
+    /// Whether it may have started on another worker, so that the judge is asked first.
     pub is_suspect: bool,
     pub runs_alone: bool,
     pub is_last_attempt: bool,
@@ -93,6 +93,10 @@ pub(crate) struct Report {
 }
 
 impl Ticket {
+    pub(super) fn is_from_store(&self) -> bool {
+        self.consumer == 0
+    }
+
     /// Its message is settled.
     pub(crate) fn settle(&mut self) -> Option<Report> {
         let report =

@@ -1,4 +1,12 @@
-//! Decides how many tasks the worker holds.
+//! Decides how many tasks the worker holds, and sets the broker's limits to match. Each of these numbers builds on the last:
+//!
+//! | number | is |
+//! |---|---|
+//! | `fixed_count` | Celery's prefetch count |
+//! | `depth` | how many tasks the executor may have. Adaptive delivery derives it from their durations. |
+//! | `window` | the prefetch count in effect: the depth, or more during a backlog of tasks that need no slot |
+//! | `limit` | the window. Without one, it is what fills the free slots. |
+//! | `session_limit` | what the broker is told, unless each consumer gets a limit of its own from `credit.rs` |
 
 use std::time::Duration;
 
@@ -52,7 +60,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// Celery's count; `None` with `worker_disable_prefetch`.
+    /// `None` with `worker_disable_prefetch`.
     fn fixed_count(&self) -> Option<usize> {
         let count = match self.facts.celery_count {
             0 => UNLIMITED,
@@ -113,7 +121,6 @@ impl<T: Task> Machine<T> {
         Depth { kept, most: kept.max(timed) }
     }
 
-    /// The prefetch count. Without one, the worker only fills its slots.
     pub(super) fn window(&self) -> Option<usize> {
         let has_backlog = self.pace.has_backlog() && !self.rules.is_disabled && self.is_flexible();
         match self.depth().most.max(if has_backlog { BACKLOG_COUNT.min(self.ceiling()) } else { 0 }) {
@@ -130,7 +137,6 @@ impl<T: Task> Machine<T> {
         late.saturating_sub(self.session[State::Settling])
     }
 
-    /// The most deliveries that count.
     pub(super) fn limit(&self) -> usize {
         // Due countdowns must not hide an older or more urgent task in the queue.
         let peek = self.waiting.due.len().min(1);
@@ -138,20 +144,17 @@ impl<T: Task> Machine<T> {
             return count.saturating_add(peek);
         }
         // Tasks that are held back take no slots from others, up to Celery's number of prefetched tasks.
-        let most = if self.facts.celery_count == 0 {
-            UNLIMITED
-        } else {
-            self.facts.celery_count.saturating_sub(self.facts.slots)
+        let most = match self.facts.celery_count {
+            0 => UNLIMITED,
+            count => count.saturating_sub(self.facts.slots),
         };
         let beside = most.min(self.session[State::Throttled] + self.pace.limited());
         let again = self.awaited() + self.held_again();
-        let taken = self.session.with_executor() - self.session[State::Running]
-            + self.orphans.with_executor()
-            + self.stored.total().min(self.facts.slots);
+        let taken = self.slots_without_delivery() + self.stored.total().min(self.facts.slots);
         (self.slots() + beside + again + peek).saturating_sub(taken)
     }
 
-    /// Otherwise the machine gives each consumer a limit of its own.
+    /// Whether one limit applies to the whole session. Otherwise the machine gives each consumer its own.
     fn has_session_limit(&self) -> bool {
         self.rules.broker != Broker::Credit || self.rules.is_standard()
     }
@@ -174,9 +177,13 @@ impl<T: Task> Machine<T> {
         }
         let Some(beyond) = self.rules.beyond_slots else { return UNLIMITED };
         let held_back = self.session[State::Throttled] + self.session[State::Offered];
-        let taken =
-            self.session.with_executor() - self.session[State::Running] + self.orphans.with_executor();
-        (self.facts.slots + beyond + held_back + self.awaited() + self.held_again()).saturating_sub(taken)
+        let room = self.facts.slots + beyond + held_back + self.awaited() + self.held_again();
+        room.saturating_sub(self.slots_without_delivery())
+    }
+
+    /// The slots of early tasks and orphans, whose messages do not count against the broker's limit while they run.
+    fn slots_without_delivery(&self) -> usize {
+        self.session.with_executor() - self.session[State::Running] + self.orphans.with_executor()
     }
 
     fn need(&self) -> Need {

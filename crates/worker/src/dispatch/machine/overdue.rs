@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::Machine;
 use crate::dispatch::{Action, Broker, NO_QUEUE, State, Task};
 
@@ -26,9 +28,9 @@ impl<T: Task> Machine<T> {
         } else if self.link.is_blocked {
             self.return_line();
         } else {
-            let mut oldest =
-                self.queued.front().into_iter().chain(self.waiting.line.front().map(|(since, _)| since));
-            if oldest.any(|since| self.facts.now.saturating_duration_since(*since) >= max_wait) {
+            let is_overdue = |since: &Instant| self.facts.now.saturating_duration_since(*since) >= max_wait;
+            let first_in_line = self.waiting.line.front().map(|(since, _)| since);
+            if self.queued.front().is_some_and(is_overdue) || first_in_line.is_some_and(is_overdue) {
                 self.link.is_blocked = true;
                 self.actions.push_back(Action::Recall);
             }

@@ -23,7 +23,7 @@ impl<T: Task> Machine<T> {
         self.link.channel.sharing
     }
 
-    /// Returns when the next fetch is due.
+    /// Fetches for each queue whose consumer is full although the prefetch count is not. Returns when the next fetch is due.
     pub(super) fn refill(&mut self) -> Option<Instant> {
         let sharing = self.sharing();
         if self.rules.broker != Broker::Credit || sharing == SharedPrefetch::Yes {

@@ -36,6 +36,7 @@ impl<T: Task> Machine<T> {
         self.free() == 0 && self.has_waited(self.progress)
     }
 
+    /// Whether no slot is free, and the waiting tasks will not start soon.
     fn is_overdue(&self) -> bool {
         let mut oldest =
             self.waiting.line.front().into_iter().chain(self.first_due().map(|(_, first)| first));
@@ -60,7 +61,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// Returns when the next poll is due.
+    /// Returns surplus tasks, and polls the queue whose turn it is. Returns when the next poll is due.
     pub(super) fn share(&mut self) -> Option<Instant> {
         if self.rules.is_standard() {
             return None;
@@ -71,7 +72,8 @@ impl<T: Task> Machine<T> {
         let has_credit = self.rules.broker == Broker::Credit;
         if !self.facts.has_claim || self.facts.counts_deliveries || self.rules.broker == Broker::ByQueue {
             return None;
-        } else if is_overdue && !has_credit {
+        }
+        if is_overdue && !has_credit {
             let ahead = self.busy().saturating_sub(self.facts.slots);
             let held = self.session.counted() - self.session[State::Starting].saturating_sub(ahead);
             self.return_last(held.saturating_sub(self.limit()), None);
@@ -89,9 +91,12 @@ impl<T: Task> Machine<T> {
             self.queues.iter().filter(|(_, queue)| !queue.is_changing && !queue.rules.keeps_consumer());
         let times = open.filter(|(_, queue)| needs_poll(queue)).map(|(id, queue)| (queue.poll_at, *id));
         let (at, id) = times.min().filter(|_| !self.link.is_polling)?;
-        self.link.is_polling = at <= Some(self.facts.now);
-        self.actions.extend(self.link.is_polling.then_some(Action::Poll(id)));
-        at.filter(|_| !self.link.is_polling)
+        if at > Some(self.facts.now) {
+            return at;
+        }
+        self.link.is_polling = true;
+        self.actions.push_back(Action::Poll(id));
+        None
     }
 
     /// For how much longer a task can be in its queue. RabbitMQ drops one that expires there, and stores no result.
@@ -100,7 +105,8 @@ impl<T: Task> Machine<T> {
         Some(left.to_std().unwrap_or_default().saturating_sub(EXPIRING))
     }
 
-    /// A queue that is not consumed may be gone. A quorum queue counts each return, so a task has one at most.
+    /// Whether a task may return to its queue, which must be `from` if that is given. A queue that is not consumed may be
+    /// gone. A quorum queue counts each return, so a task has one at most.
     fn may_leave(&self, task: &T, from: Option<QueueId>) -> bool {
         let (ticket, is_expiring) = (task.ticket(), self.time_to_live(task) == Some(Duration::ZERO));
         let Some(queue) = self.queues.get(&ticket.queue) else { return false };
@@ -123,7 +129,7 @@ impl<T: Task> Machine<T> {
             && (self.queues.iter().any(competes) || self.session[State::Backlogged] > 0)
     }
 
-    /// If nobody else takes the task, the worker does before it expires.
+    /// Prepares the return of a task. The worker consumes again before it expires, in case nobody else takes it.
     fn let_go(&mut self, (_, mut task): (Instant, T)) -> T {
         let deadline = self.time_to_live(&task).and_then(|left| self.facts.now.checked_add(left));
         if let Some(queue) = self.queues.get_mut(&task.ticket().queue) {
@@ -157,6 +163,7 @@ impl<T: Task> Machine<T> {
         self.waiting.due.remove(&key).map(|task| self.let_go(task))
     }
 
+    /// Notes the answer to a poll, acts on it, and plans the next one. `load` is `None` if the broker has refused it.
     pub(super) fn polled(&mut self, id: QueueId, load: Option<QueueLoad>) {
         self.link.is_polling = false;
         let Some(queue) = self.queues.get_mut(&id).filter(|queue| !queue.is_changing) else { return };
@@ -181,7 +188,8 @@ impl<T: Task> Machine<T> {
         self.queues.entry(id).and_modify(|queue| (queue.pause, queue.poll_at) = (pause, Some(at)));
     }
 
-    /// Acts on a poll. Returns the time until the next one, if that is shorter than usual.
+    /// Stands back or returns tasks, if the last poll shows that others want them. Returns the time until the next poll, if
+    /// that is shorter than usual.
     fn pass_on(&mut self, id: QueueId) -> Option<Duration> {
         let Queue { rules, limit, messages, has_others, .. } = *self.queues.get(&id)?;
         if self.rules.broker != Broker::Credit {
@@ -202,7 +210,7 @@ impl<T: Task> Machine<T> {
         let has_surplus =
             is_slow && movable().count() > limit.max(self.window().unwrap_or(self.facts.slots + 1));
         let may_return = !rules.counts_deliveries && (is_wanted || has_surplus);
-        let returned = self.return_last(if may_return { usize::MAX } else { 0 }, Some(id));
+        let returned = if may_return { self.return_last(usize::MAX, Some(id)) } else { 0 };
         if is_wanted && limit == 0 && self.return_first(id) {
             return Some(SOON);
         }

@@ -1,7 +1,9 @@
-//! Decides which task gets the next slot.
+//! Decides which task gets the next slot: one from the limit store, then one that another worker may have ended by now, and
+//! then the head of the line or a due countdown.
 //!
-//! A question to the judge counts as the task's start, so it is asked only when a slot is free. Later tasks wait a moment
-//! for the first answer, which keeps their order and that slot. They never wait for a further one.
+//! Before a redelivered late task starts, the judge is asked whether another worker runs it. That question counts as the task's
+//! start, so it is asked only when a slot is free. Later tasks wait a moment for the first answer, which keeps their order and
+//! that slot. They never wait for a further one.
 
 use std::time::Duration;
 
@@ -19,7 +21,9 @@ const ASK_AGAIN: Duration = Duration::from_millis(1300);
 const HOLD: Duration = Duration::from_millis(500);
 /// How long other tasks wait for one that runs alone: until it starts, and again while it runs. Its last attempt has no limit.
 const ALONE: Duration = Duration::from_secs(300);
+const FOREVER: Duration = Duration::from_secs(300 << 20);
 
+/// The list of `Waiting` that has the next task.
 #[derive(Clone, Copy, PartialEq)]
 enum Source {
     Admitted,
@@ -31,9 +35,9 @@ enum Source {
 impl<T: Task> Machine<T> {
     /// The number of tasks that have a slot, or are ahead of the slots.
     pub(super) fn busy(&self) -> usize {
-        self.facts
-            .load
-            .min([&self.session, &self.orphans, &self.stored].map(|all| all.with_executor()).iter().sum())
+        let counted =
+            self.session.with_executor() + self.orphans.with_executor() + self.stored.with_executor();
+        self.facts.load.min(counted)
     }
 
     /// The slots that ordinary tasks may have.
@@ -77,7 +81,7 @@ impl<T: Task> Machine<T> {
         let depth = self.depth();
         let most = if self.facts.is_observed { depth.kept } else { depth.most };
         let is_store_next = self.link.store_is_due && self.link.is_stores_turn;
-        while self.is_open()
+        while self.advance_check()
             && !self.facts.is_held_back
             && let Some((source, ticket)) = self.next(is_store_next)
         {
@@ -85,8 +89,8 @@ impl<T: Task> Machine<T> {
             let asks = ticket.is_suspect && (source == Source::Elsewhere || ticket.runs_alone || may_ask());
             // A countdown in the executor would pass an urgent task that is still in its queue.
             let may_go_ahead = self.submitted() < most && (source == Source::Line || self.pace.ahead() > 0);
-            let (is_full, needs_slot) =
-                (self.free() == 0, if asks { !ticket.runs_alone } else { !may_go_ahead });
+            let needs_slot = if asks { !ticket.runs_alone } else { !may_go_ahead };
+            let is_full = self.free() == 0;
             if is_full && needs_slot {
                 return;
             }
@@ -99,7 +103,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// Has the judge asked about a task. One that `is_new` has not been set aside yet.
+    /// Makes a task the one that the judge is asked about, or lets it wait for that. One that `is_new` has not waited yet.
     fn check(&mut self, mut task: T, is_first: bool, is_new: bool) {
         let now = self.facts.now;
         self.asked_until = self.asked_until.max(now) + QUESTION * is_new.into();
@@ -126,7 +130,7 @@ impl<T: Task> Machine<T> {
     }
 
     /// Advances the check of a task, and returns whether others may start.
-    fn is_open(&mut self) -> bool {
+    fn advance_check(&mut self) -> bool {
         let (now, is_busy) = (self.facts.now, self.busy() > 0);
         let is_late = |check: &mut Check<T>| !check.is_asked && now >= check.since + ALONE;
         if let Some(check) = self.waiting.checking.take_if(is_late) {
@@ -228,8 +232,7 @@ impl<T: Task> Machine<T> {
             }
             Fate::Run => {
                 let Ticket { runs_alone, is_last_attempt, .. } = *task.ticket();
-                self.alone_until =
-                    runs_alone.then(|| now + ALONE * if is_last_attempt { 1 << 20 } else { 1 });
+                self.alone_until = runs_alone.then(|| now + if is_last_attempt { FOREVER } else { ALONE });
                 task.ticket_mut().is_suspect = false;
                 self.submit(task, false);
             }

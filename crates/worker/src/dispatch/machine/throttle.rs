@@ -1,7 +1,7 @@
-//! Holds tasks for Celery's `rate_limit`. Their messages stay with the broker.
+//! Holds tasks for Celery's `rate_limit`, in one *lane* for each name. Their messages stay with the broker.
 //!
 //! With a limit store they block no others: a worker with a free slot takes them as a *backlog* beyond its prefetch count.
-//! From time to time it gives back the later ones. So other workers get their share, and no delivery
+//! From time to time it gives back the later ones, which is a *rotation*. So other workers get their share, and no delivery
 //! reaches RabbitMQ's `consumer_timeout`.
 
 use std::collections::VecDeque;
@@ -18,12 +18,12 @@ const EARLY: Duration = Duration::from_millis(10);
 /// A backlog is given back after this part of the time that it needs, but within the longest time.
 const PART: u32 = 8;
 const LONGEST: Duration = Duration::from_secs(600);
-/// The least time for each of its tasks. It counts for at least so many.
+/// Two rotations are at least this far apart for each task of the backlog, which counts as at least so many.
 const EACH_RETURN: Duration = Duration::from_millis(10);
 const FEWEST: u32 = 100;
 
 fn is_stored<T: Task>(task: &T) -> bool {
-    task.ticket().consumer == 0
+    task.ticket().is_from_store()
 }
 
 /// A backlog keeps what the broker would do: priorities count, and queues take turns. A task with a permit goes first.
@@ -116,13 +116,13 @@ impl<T: Task> Machine<T> {
     /// A quorum queue counts each return, and a policy of RabbitMQ may drop a countdown for its age.
     fn may_return(&self, ticket: &Ticket) -> bool {
         let rules = self.queues.get(&ticket.queue).map(|queue| queue.rules).unwrap_or_default();
-        let has_queue = ticket.consumer != 0 && ticket.queue != NO_QUEUE;
+        let has_queue = !ticket.is_from_store() && ticket.queue != NO_QUEUE;
         let is_old = ticket.was_scheduled && self.rules.broker == Broker::Credit;
         has_queue && !(is_old || rules.counts_deliveries || rules.keeps_consumer())
     }
 
-    /// A worn task is left out: a worker that keeps crashing would bring a whole queue to its delivery limit. So is one
-    /// that might expire here, because other workers may be sooner.
+    /// Moves throttled tasks into the backlog. One that its queue has counted several times is left out: a worker that keeps
+    /// crashing would bring a whole queue to its delivery limit. So is one that might expire here, because others may be sooner.
     fn grow_backlog(&mut self) {
         let (mut throttled, newest) = (std::mem::take(&mut self.throttled), self.session[State::Throttled]);
         for (interval, lane) in throttled.lanes() {

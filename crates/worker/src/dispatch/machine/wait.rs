@@ -10,7 +10,7 @@ use crate::dispatch::{Action, Facts, State, Task, Ticket};
 impl<T: Task> Machine<T> {
     pub(super) fn receive(&mut self, mut task: T, eta: Option<DateTime<Utc>>) {
         let ticket = *task.ticket();
-        if ticket.consumer > 0 {
+        if !ticket.is_from_store() {
             self.queues.entry(ticket.queue).and_modify(|queue| queue.acks_late |= ticket.acks_late);
             let is_passed = self.session[State::Backlogged] > 0 && self.free() > 0 && task.rate().is_some();
             self.pace.note(&ticket, eta.is_some() || is_passed, self.is_limited(&task), self.facts.now);
@@ -22,6 +22,7 @@ impl<T: Task> Machine<T> {
         self.waiting.scheduled.insert((eta, self.serial), task);
     }
 
+    /// Admits the countdowns that are due, and parks the latest ones beyond `worker_eta_task_limit`.
     pub(super) fn release_due(&mut self) {
         // Without a claim they would be dropped, and the broker may come back without them.
         let Facts { wall, has_claim, .. } = self.facts;
@@ -61,31 +62,25 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// A task that comes `again` has had its turn and was overdue, so it goes first.
+    /// Lets a task wait for a slot. One that comes `again` was recalled from the executor, so it goes first and counts as overdue.
     pub(super) fn line_up(&mut self, mut task: T, again: bool) {
         let since = self.facts.now.checked_sub(self.pace.max_wait() * again.into()).unwrap_or(self.facts.now);
-        let Ticket { queue, consumer, was_scheduled, has_turn, rank, .. } = *task.ticket();
+        let ticket @ Ticket { queue, was_scheduled, has_turn, rank, .. } = *task.ticket();
         let is_due = was_scheduled && !has_turn && !self.rules.is_standard();
         self.shift(&mut task, if is_due { State::Due } else { State::Ready });
         if is_due {
             self.serial += 1;
-            self.waiting.due.insert(
-                (queue, rank, if again { u64::MAX - self.serial } else { self.serial }),
-                (since, task),
-            );
-        } else if consumer == 0 {
+            let order = if again { u64::MAX - self.serial } else { self.serial };
+            self.waiting.due.insert((queue, rank, order), (since, task));
+        } else if ticket.is_from_store() {
             self.waiting.admitted.push_back(task);
         } else {
-            // Otherwise a countdown would pass an urgent task for each one before that.
+            // Beside due countdowns, it passes the less urgent tasks of its queue. Each of them would let a countdown go first.
             let is_passed =
                 |other: &Ticket| other.queue == queue && other.rank > rank && !self.waiting.due.is_empty();
-            let last = self
-                .waiting
-                .line
-                .iter()
-                .rposition(|(_, other)| !is_passed(other.ticket()))
-                .filter(|_| !again);
-            self.waiting.line.insert(last.map_or(0, |last| last + 1), (since, task));
+            let last_before = self.waiting.line.iter().rposition(|(_, other)| !is_passed(other.ticket()));
+            let place = if again { 0 } else { last_before.map_or(0, |last| last + 1) };
+            self.waiting.line.insert(place, (since, task));
         }
     }
 
