@@ -12,7 +12,6 @@ pub(super) fn is_refused(error: &Error) -> bool {
         && !error.is_recoverable()
 }
 
-/// Publishes a message.
 pub(super) async fn publish(
     consumer: &Consumer,
     key: Key,

@@ -1,5 +1,8 @@
 //! The step that receives messages of the other workers (`celery/worker/consumer/gossip.py`): by watchers, or
 //! like Celery's workers. `celeriac_cluster` decides what follows from them.
+//!
+//! *Watchers* are the few workers that read all heartbeats. One of them, the leader, tells the others of changes. If the broker
+//! refuses what that needs, a worker falls back to *classic* gossip, in which it reads all heartbeats itself.
 
 mod answers;
 mod classic;

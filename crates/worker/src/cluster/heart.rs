@@ -16,12 +16,11 @@ use crate::request::Stage;
 use crate::shared::{Consumer, Include, Step};
 
 /// How long it may take to send the last message.
-const PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a heartbeat may wait for the broker. It is dropped after that.
 const STALE: Duration = Duration::from_secs(15);
-/// The shortest wait in seconds: the next heartbeat may be due in a rounding error.
+/// The shortest and the longest wait in seconds. The next heartbeat may be due in a rounding error.
 const SHORTEST: f64 = 0.001;
-/// The longest wait in seconds.
 const LONGEST: f64 = 60.0;
 
 /// Sends `worker-online`, `worker-heartbeat` and `worker-offline`.
@@ -57,7 +56,7 @@ impl Step for Heart {
         if let Some((consumer, beating)) = self.beating.take() {
             beating.abort();
             let _ = beating.await;
-            if tokio::time::timeout(PATIENCE, send(&consumer, Input::Stop)).await.is_err() {
+            if tokio::time::timeout(STOP_TIMEOUT, send(&consumer, Input::Stop)).await.is_err() {
                 tracing::debug!("the others are not told that this worker goes");
             }
         }
@@ -81,11 +80,12 @@ async fn run(consumer: &Consumer, is_unheard_logged: &AtomicBool) {
         Some(((input, beat(consumer, input).await), Input::Tick))
     });
     let send = |(input, beat)| async move {
-        if let Some(beat) = beat
-            && (may_send().await || input == Input::Start)
-            && publish(consumer, beat).await == Some(Published::Returned)
-            && input == Input::Tick
-        {
+        let Some(beat) = beat else { return };
+        // `worker-online` is sent in any case.
+        if !may_send().await && input != Input::Start {
+            return;
+        }
+        if publish(consumer, beat).await == Some(Published::Returned) && input == Input::Tick {
             log_unheard(consumer, is_unheard_logged);
         }
     };
@@ -102,7 +102,7 @@ async fn beat(consumer: &Consumer, input: Input) -> Option<Beat> {
     let mut beat = consumer.cluster.heart().handle(input, load(consumer), consumer.steady())?;
     consumer.cluster.exchange.hide_node(&mut beat.fields);
     if input != Input::Asked {
-        held::state(&consumer.requests, &mut beat.fields);
+        held::add_to(&consumer.requests, &mut beat.fields);
     }
     if let Some(observer) = &consumer.observer {
         observer.heartbeat().await;

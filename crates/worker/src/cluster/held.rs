@@ -22,7 +22,7 @@ struct Counts {
     first_eta: Option<DateTime<Utc>>,
 }
 
-pub(super) fn state(requests: &HeldRequests, heartbeat: &mut Map) {
+pub(super) fn add_to(requests: &HeldRequests, heartbeat: &mut Map) {
     let (mut queues, now) = (BTreeMap::<Arc<str>, Counts>::new(), Utc::now());
     requests.for_each(|info| {
         let counts = queues.entry(info.origin.queue.clone()).or_default();

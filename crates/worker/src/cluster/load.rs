@@ -87,7 +87,6 @@ pub(super) struct Answer {
 }
 
 impl Loads {
-    /// Records an event of a member.
     pub(super) fn record(&mut self, event: &Event) {
         if !self.workers.contains_key(event.hostname.as_str()) {
             let worker = Member::new(event.hostname.as_str());

@@ -2,7 +2,7 @@
 //! (`celery/worker/consumer/mingle.py`). `celeriac_cluster::mingle` has the format of the answers.
 //!
 //! A worker that gossips by watchers asks these first. It only greets the other workers if there are some
-//! that the watchers do not know.
+//! that the watchers do not know, which are *strangers*. To *greet* is to send Celery's `hello` to all workers.
 
 mod hello;
 mod talk;

@@ -1,4 +1,4 @@
-//! The other workers, as this one knows them.
+//! What mingle, gossip, the heartbeats and remote control share: the other workers as this one knows them, and its elections.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +32,6 @@ pub struct Cluster {
     pub(crate) exchange: ClusterExchange,
     /// The name of this worker on the cluster exchange.
     pub(crate) node: NodeId,
-    /// Decides when heartbeats are sent.
     heart: Mutex<Heart>,
     /// The mailbox on the cluster exchange, from mingle until gossip uses it.
     mailbox: Mutex<Option<ClusterMailbox>>,
@@ -44,7 +43,7 @@ pub struct Cluster {
     elections: Mutex<Option<mpsc::Sender<Election>>>,
     /// The running actions of won elections.
     won: Mutex<JoinSet<()>>,
-    /// Whether the events of all workers are received.
+    /// Whether the events of all workers are received, including those of this worker.
     receives_events: AtomicBool,
     /// Who waits for the leader's answer about the load of the members.
     load_waiter: Mutex<Option<oneshot::Sender<Value>>>,
@@ -186,7 +185,6 @@ impl Cluster {
         lock(&self.membership)
     }
 
-    /// The running actions of won elections.
     pub(crate) fn won(&self) -> MutexGuard<'_, JoinSet<()>> {
         lock(&self.won)
     }
@@ -201,7 +199,6 @@ impl Cluster {
         Ok(mailbox)
     }
 
-    /// Whether the broker was slow to open this worker's mailbox.
     pub(crate) fn is_broker_busy(&self) -> bool {
         self.is_broker_busy.load(Ordering::Relaxed)
     }
@@ -215,7 +212,6 @@ impl Cluster {
         lock(&self.mailbox).take()
     }
 
-    /// Whether the events of all workers are received, including the ones of this worker.
     pub(crate) fn receives_events(&self) -> bool {
         self.receives_events.load(Ordering::Relaxed)
     }
@@ -245,10 +241,11 @@ impl Cluster {
         };
         let Status { lead, watchers, size, .. } = watch.status();
         let watches = |name: &str| watchers.iter().any(|watcher| **watcher == *name);
-        let is_next = |watching: bool| {
+        // Whether this worker is among the first `limit` of the roster, with or without the watchers.
+        let is_next = |with_watchers: bool| {
             let listening = watch.roster().iter().filter(|member| member.node.is_some());
             let mut next =
-                listening.filter(|member| watching || !watches(&member.hostname)).take(limit).peekable();
+                listening.filter(|member| with_watchers || !watches(&member.hostname)).take(limit).peekable();
             // If there are no other workers, the watchers answer.
             next.peek().is_none() || next.any(|member| *member.hostname == *hostname)
         };

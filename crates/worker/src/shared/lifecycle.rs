@@ -36,7 +36,6 @@ use crate::base::log_target;
 /// A long state is logged again after this multiple of the time until the last log line.
 const REPEAT: u32 = 10;
 
-/// What a worker does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     /// It connects to the broker, or waits before the next attempt.
@@ -91,7 +90,6 @@ impl fmt::Display for State {
     }
 }
 
-/// The current state of a worker.
 pub(crate) struct Lifecycle {
     created: Instant,
     current: watch::Sender<Current>,

@@ -1,4 +1,6 @@
-//! What the delivery loop, `limits/keeper.rs` and the metrics share. `limits.rs` explains its use.
+//! A worker's access to the limit store, shared by the delivery loop, `limits/keeper.rs` and the metrics.
+//!
+//! Only the keeper talks to the store. The others leave their requests in the [`Outbox`], and read the last answer as a [`View`].
 
 pub(crate) mod permits;
 
@@ -20,7 +22,6 @@ use crate::request::RequestInfo;
 /// The most retries that wait to be reported. The locks of further ones end after [`RETRY_GAP`].
 const MAX_RETRIES: usize = 50_000;
 
-/// A worker's access to the limit store.
 pub(crate) struct Limiter {
     pub(crate) store: Store,
     pub(crate) broker: Broker,
@@ -42,7 +43,9 @@ pub(crate) struct Limiter {
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub round: Option<(Round, oneshot::Sender<Answer>)>,
+    /// The ids of unique retries, each with the seconds for which it keeps its lock.
     pub retries: Vec<(String, f64)>,
+    /// Counts the calls of [`Limiter::forget_retries`].
     pub term: u64,
     pub rests: Vec<Source>,
 }
@@ -77,19 +80,17 @@ pub(crate) struct View {
 
 impl Limiter {
     pub(crate) fn new(store: Store, broker: Broker) -> Arc<Self> {
-        let (is_labelled, knows_broker, answered, named_headers, permits, outbox, asked, view) =
-            Default::default();
         Arc::new(Limiter {
             store,
             broker,
-            is_labelled,
-            knows_broker,
-            answered,
-            named_headers,
-            permits,
-            outbox,
-            asked,
-            view,
+            is_labelled: AtomicBool::new(false),
+            knows_broker: AtomicBool::new(false),
+            answered: Notify::new(),
+            named_headers: Mutex::default(),
+            permits: Arc::default(),
+            outbox: Mutex::default(),
+            asked: Notify::new(),
+            view: Mutex::default(),
         })
     }
 
@@ -143,11 +144,8 @@ impl Limiter {
     /// The number of a queue's tasks that waited in the store at its last answer.
     pub(crate) fn waiting_in(&self, queue: &str) -> u64 {
         let view = lock(&self.view).clone();
-        view.iter()
-            .flat_map(|view| &view.backlogs)
-            .filter(|one| one.source.queue == queue)
-            .map(|one| one.waiting)
-            .sum()
+        let backlogs = view.iter().flat_map(|view| &view.backlogs);
+        backlogs.filter(|one| one.source.queue == queue).map(|one| one.waiting).sum()
     }
 
     pub(crate) fn write_metrics(&self, out: &mut Exposition) {

@@ -67,7 +67,6 @@ impl ConsumedQueues {
         lock(&self.queues)
     }
 
-    /// The current queues.
     pub(crate) fn all(&self) -> Vec<TaskQueue> {
         self.lock().clone()
     }

@@ -45,12 +45,12 @@ const DENIED_PAUSE: Duration = Duration::from_secs(3600);
 /// The same after it has written to the log: its silence would fail its tasks.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
-/// This worker's access to the log.
 pub(crate) struct RecoveryLog {
     pub(crate) settings: RecoverySettings,
     /// This worker in the log.
     pub(crate) worker: String,
     pub(crate) broker: Arc<BrokerConnection>,
+    /// Where others can see whether this worker exists (`celeriac_broker::presence`).
     pub(crate) place: Option<String>,
     /// Notified when the log needs a judge now.
     pub(crate) wanted: Notify,
@@ -215,6 +215,7 @@ impl RecoveryLog {
         let presence = self.presence.get_or_init(|| Presence::claim(&self.worker));
         let millis = |silence: Duration| u64::try_from(silence.as_millis()).ok();
         let limit = self.settings.lost_after.and_then(millis);
+        // Others wait for a late task not at all, for three missed heartbeats, or until this worker counts as dead.
         let (lost_after, dead_after) = match &task {
             Task::Late(_) if !is_awaited => (Some(0), limit),
             Task::Late(late) if !self.is_awaited_in_silence(late.deaths) => (millis(MISSED), limit),
@@ -238,9 +239,8 @@ impl RecoveryLog {
         if let Entry::Case(_) = entry {
             return self.in_time(self.publish(&self.settings.referrals(), entry)).await;
         }
-        self.in_time(self.publish(&self.settings.queue, entry))
-            .await
-            .inspect_err(|error| self.notice(error))?;
+        let written = self.in_time(self.publish(&self.settings.queue, entry)).await;
+        written.inspect_err(|error| self.notice(error))?;
         self.has_written.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -316,16 +316,14 @@ impl RecoveryLog {
 
     async fn encode(&self, entry: &Entry) -> Result<Message, Error> {
         let value = to_value(entry).map_err(|error| Error::NotAccepted(error.to_string()))?;
-        let is_compressed = match entry {
-            Entry::Record(record) => {
-                matches!(&record.task, Task::Early(task) if task.envelope.len() <= COMPRESSED)
-            }
-            _ => false,
+        let is_compressed = if let Entry::Record(record) = entry
+            && let Task::Early(task) = &record.task
+        {
+            task.envelope.len() <= COMPRESSED && !self.format.is_separate()
+        } else {
+            false
         };
-        self.format
-            .encode_value(&value, is_compressed && !self.format.is_separate())
-            .await
-            .map_err(Error::NotAccepted)
+        self.format.encode_value(&value, is_compressed).await.map_err(Error::NotAccepted)
     }
 
     /// Reads an entry, if `accept_content` allows it and its signature is valid.

@@ -1,4 +1,5 @@
-//! Answers comparisons of revokes in turn, as fast as the broker takes the pages.
+//! Answers comparisons of revokes in turn, as fast as the broker takes the pages. In a *comparison*, another worker sends digests
+//! of its revoked ids. The answer has the ids for which these differ, in messages called *pages*.
 //!
 //! An answer has up to 50 pages, and a thousand workers may ask at once. In the outbox these would delay beats and
 //! heartbeats, and some would be dropped.
@@ -39,15 +40,14 @@ pub(super) struct Answers {
 
 impl Answers {
     pub(super) fn new(consumer: Arc<Consumer>) -> Self {
-        let (waiting, askers, pages, sending, reminding) = Default::default();
         Answers {
             consumer,
-            waiting,
-            askers,
-            pages,
-            sending,
+            waiting: VecDeque::new(),
+            askers: HashSet::new(),
+            pages: Vec::new(),
+            sending: JoinSet::new(),
             under_way: 0,
-            reminding,
+            reminding: JoinSet::new(),
             remind_at: Instant::now(),
         }
     }
@@ -105,6 +105,7 @@ impl Answers {
         });
     }
 
+    /// Sends an empty page to each starting worker that waits, unless the last ones are still under way.
     fn remind(&mut self) {
         self.remind_at = Instant::now() + REMINDER;
         if self.reminding.try_join_next().is_none() && !self.reminding.is_empty() {

@@ -98,8 +98,7 @@ async fn carry_out(consumer: &Arc<Consumer>, handlers: &Arc<Handlers>, action: A
             );
         }
         Action::Publish { kind, fields } => {
-            let sent = tokio::time::timeout(TIMEOUT, consumer.events().publish(kind, fields)).await;
-            match sent {
+            match tokio::time::timeout(TIMEOUT, consumer.events().publish(kind, fields)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!("cannot send {kind}: {error}"),
                 Err(_) => tracing::warn!("cannot send {kind} within {TIMEOUT:?}"),

@@ -130,7 +130,6 @@ fn call(handlers: &[NodeHandler], hostname: &str, member: impl FnOnce() -> Membe
     }
 }
 
-/// Runs the action of a won election.
 async fn run(consumer: &Arc<Consumer>, handlers: &Handlers, topic: &str, action: Value) {
     if let Some(handler) = handlers.elected.get(topic) {
         if catch_unwind(AssertUnwindSafe(|| handler(consumer, action))).is_err() {

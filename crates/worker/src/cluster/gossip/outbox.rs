@@ -1,7 +1,7 @@
 //! Publishes the messages of gossip by watchers in the background.
 //!
 //! Publishing starts in order. Many messages are published concurrently, because a leader that waited for
-//! each one could not serve a thousand workers that start together.
+//! each one could not serve a thousand workers that start together. A *beat* is the leader's own heartbeat.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -36,7 +36,6 @@ const BEATS: usize = 2;
 /// How long a beat may wait. A later one could be about a leader that is lost.
 const STALE: Duration = Duration::from_secs(4);
 
-/// A message to publish.
 pub(super) enum Outgoing {
     /// A message on the cluster exchange.
     Message { key: Key, message: Arc<Message>, mandatory: bool },
@@ -44,7 +43,7 @@ pub(super) enum Outgoing {
     Event { hostname: Arc<str>, pid: Option<i64>, clock: Option<u64>, kind: &'static str, fields: Map },
     /// The last heartbeats of all members, for a worker that has asked.
     Load(NodeId, Arc<load::Answer>),
-    /// The event `worker-online`.
+    /// The event `worker-online`, once more.
     Announce,
 }
 
@@ -99,14 +98,14 @@ async fn run(
 ) {
     let (beats, roster) = (AtomicUsize::new(0), Roster::default());
     let mut under_way = FuturesUnordered::new();
-    let mut taken = Instant::now();
+    let mut last_done = Instant::now();
     loop {
         tokio::select! {
             // Publishing of earlier messages starts before the next one is taken, which keeps their order.
             biased;
             Some((began, outcome)) = under_way.next() => {
-                let unblocked = (taken.max(began).elapsed() > BLOCKED).then_some(Ok(Input::Unblocked));
-                taken = Instant::now();
+                let unblocked = (last_done.max(began).elapsed() > BLOCKED).then_some(Ok(Input::Unblocked));
+                last_done = Instant::now();
                 for outcome in [outcome, unblocked].into_iter().flatten() {
                     let _ = outcomes.send(outcome).await;
                 }
@@ -168,7 +167,10 @@ async fn send(consumer: &Arc<Consumer>, roster: &Roster, since: Instant, next: O
             None
         }
         Outgoing::Announce => {
-            announce(consumer).await;
+            // It must not come before the first `worker-online`, or after `worker-offline`.
+            if consumer.cluster.heart().next_timeout().is_some() {
+                heart::send(consumer, HeartInput::Start).await;
+            }
             None
         }
     }
@@ -191,11 +193,4 @@ async fn encode_once(consumer: &Consumer, message: &Message, roster: &Roster) ->
     let encoded = exchange.encode(message).await?;
     *last = Some(((*node, *term, *version), encoded.clone()));
     Ok(encoded)
-}
-
-/// Sends `worker-online` again, but not before the first one or after `worker-offline`.
-async fn announce(consumer: &Consumer) {
-    if consumer.cluster.heart().next_timeout().is_some() {
-        heart::send(consumer, HeartInput::Start).await;
-    }
 }

@@ -20,7 +20,6 @@ const WAITING: usize = 64;
 /// How much of a stream a new watcher reads from the past.
 const REPLAY: Duration = Duration::from_secs(10);
 
-/// What the subscriptions report.
 #[allow(clippy::large_enum_variant, reason = "nearly all are deliveries")]
 pub(super) enum Received {
     /// A message by the subscription with this number.
@@ -91,7 +90,6 @@ impl Subscriptions {
         }
     }
 
-    /// Closes all subscriptions.
     pub(super) async fn close(self) {
         let Subscriptions { mut tasks, own, events, watchers, lead, .. } = self;
         drop((own, events, watchers, lead));
@@ -149,11 +147,8 @@ async fn subscribe_to_key(consumer: &Consumer, key: Key) -> Result<Mailbox, Erro
 async fn subscribe_to_events(consumer: &Consumer, streams: bool) -> Result<Mailbox, Error> {
     let events = &consumer.settings.events;
     if streams {
-        match consumer
-            .control_broker()
-            .listen_from(&events.heartbeat_stream(), Some(Offset::Ago(REPLAY)))
-            .await
-        {
+        let stream = events.heartbeat_stream();
+        match consumer.control_broker().listen_from(&stream, Some(Offset::Ago(REPLAY))).await {
             Err(error) if is_refused(&error) => {
                 tracing::warn!("gossip: cannot use the heartbeat stream; falling back to a queue ({error})");
             }

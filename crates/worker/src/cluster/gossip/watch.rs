@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use celeriac_broker::Delivery;
 use celeriac_cluster::membership::message::{Compare, Key, Message};
-use celeriac_cluster::membership::{Action, Input, MembershipError};
+use celeriac_cluster::membership::{Action, Input, Membership as Watch, MembershipError};
 use celeriac_protocol::Event;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -25,9 +25,8 @@ use crate::cluster::load::{self, Loads};
 use crate::cluster::mingle::greet;
 use crate::shared::{Consumer, Election, Membership};
 
-/// The shortest wait in seconds.
+/// The shortest and the longest wait in seconds.
 const SHORTEST: f64 = 0.01;
-/// The longest wait in seconds.
 const LONGEST: f64 = 60.0;
 /// The seconds between two warnings about ignored messages of one kind.
 const WARNING_INTERVAL: f64 = 60.0;
@@ -106,7 +105,6 @@ pub(super) async fn run(
     Some(refusal)
 }
 
-/// Carries out the actions of the membership.
 struct Driver {
     consumer: Arc<Consumer>,
     handlers: Arc<Handlers>,
@@ -163,10 +161,8 @@ impl Driver {
         self.consumer.cluster.exchange.reveal_node(&mut event.fields);
         self.handle(Input::Event(&event));
         let is_heartbeat = matches!(&*event.kind, "worker-online" | "worker-heartbeat");
-        if is_heartbeat
-            && self.consumer.cluster.with_watch(|watch| watch.roster().member(&event.hostname).is_some())
-                == Some(true)
-        {
+        let is_member = |watch: &Watch| watch.roster().member(&event.hostname).is_some();
+        if is_heartbeat && self.consumer.cluster.with_watch(is_member) == Some(true) {
             self.loads.record(&event);
         }
     }
@@ -265,11 +261,8 @@ impl Driver {
                 }
                 self.subscriptions.change(wanted);
             }
-            Action::Greet => {
-                if consumer.settings.mingle {
-                    self.greeting.spawn(greet(consumer.clone()));
-                }
-            }
+            Action::Greet if consumer.settings.mingle => _ = self.greeting.spawn(greet(consumer.clone())),
+            Action::Greet => {}
             Action::Send { key, message, mandatory } => match (key, &*message) {
                 (Key::Node(asker), Message::Revokes(page)) => {
                     self.answers.send(asker, message.clone(), page.last);

@@ -28,7 +28,6 @@ pub(super) const NOT_ACCEPTED: &str =
 const OWN: &str = "celeriac";
 const WATCHED: &str = "watched";
 
-/// What a `hello` says.
 pub(super) struct Greeting {
     /// Whether the watchers have answered, if they were asked.
     pub(super) watched: Option<bool>,
@@ -112,10 +111,7 @@ async fn publish_hello(
 /// Whether the watchers have answered the sender of a `hello`. `None` if the sender does not know of
 /// watchers.
 pub(crate) fn watched(arguments: &Map) -> Option<bool> {
-    match arguments.get(OWN)?.as_map()?.get(WATCHED)? {
-        Value::Bool(watched) => Some(*watched),
-        _ => None,
-    }
+    arguments.get(OWN)?.as_map()?.get(WATCHED)?.as_bool()
 }
 
 /// Whether the sender of a `hello` wants an answer of every worker, as a bootstep that calls `send_hello` does.

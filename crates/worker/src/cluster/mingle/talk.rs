@@ -8,8 +8,7 @@
 //! | receipt | the broker's report that a message has a receiver. Some brokers always give one. |
 //! | greeter | another starting worker that has found no leader. It asks all workers, and then leads. |
 //!
-//! The state has three parts: [`Reach`] says whether a question has arrived, [`Leader`] who leads, and [`Phase`] whom this
-//! worker waits for.
+//! [`Reach`] says whether a question has arrived, and [`Phase`] whom this worker waits for.
 
 mod channel;
 mod states;
@@ -99,7 +98,7 @@ impl<'a> Talk<'a> {
 
     /// Sends the question. Returns whether it has got a receipt.
     pub(super) async fn ask(&mut self, key: Key) -> Result<bool, Obstacle> {
-        let has_receipt = self.channel.send(key, &question(self.consumer)).await?;
+        let has_receipt = self.channel.send(key, &begin(self.consumer).1).await?;
         // A beat shows that somebody is there, even if receipts prove nothing.
         if has_receipt && (self.reach != Reach::Unknown || self.leader.is_some()) {
             self.reach = self.reach.max(Reach::Reported);
@@ -226,11 +225,7 @@ impl<'a> Talk<'a> {
     }
 }
 
-/// The question, with the digests of the ids that this worker has now.
-fn question(consumer: &Consumer) -> Message {
-    begin(consumer).1
-}
-
+/// Begins a comparison. Its message is the question, with the digests of the ids that this worker has now.
 fn begin(consumer: &Consumer) -> (Reconciliation, Message) {
     let (node, clock) = (consumer.cluster.node, consumer.clock().forward());
     Reconciliation::begin(node, true, &consumer.revokes.ids(), clock, now())

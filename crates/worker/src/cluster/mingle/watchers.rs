@@ -105,18 +105,11 @@ async fn search(consumer: &Consumer, talk: &mut Talk<'_>, timeouts: Timeouts) ->
         }
         return Ok(Found::NoPeer);
     }
-    let mut pauses = is_busy && timeouts.occasion != Occasion::Outage;
-    while pauses {
-        let pause = MAX_PAUSE.min(LAGS * timeouts.lag).mul_f64(late_share(CROWD));
-        if let Some(answer) = talk.answer(pause).await? {
-            return Ok(Found::Answer(answer));
-        }
-        // All have waited for the same greeter, which has not become the leader.
-        pauses = talk.take_greeter();
-        // A worker without heartbeats never leads.
-        if !pauses && consumer.settings.heartbeat && !talk.has_receiver() {
-            talk.announce_greeting().await?;
-        }
+    if is_busy
+        && timeouts.occasion != Occasion::Outage
+        && let Some(answer) = wait_for_greeter(consumer, talk, timeouts).await?
+    {
+        return Ok(Found::Answer(answer));
     }
     if !talk.has_receiver() {
         return Ok(Found::Nobody);
@@ -125,6 +118,29 @@ async fn search(consumer: &Consumer, talk: &mut Talk<'_>, timeouts: Timeouts) ->
         return Ok(Found::Silence);
     }
     Ok(wait_for_leader(talk, timeouts).await?.map_or(Found::Silence, Found::Answer))
+}
+
+/// Pauses for a random time, in which another starting worker may greet all and then lead. If none does, this one goes first.
+async fn wait_for_greeter(
+    consumer: &Consumer,
+    talk: &mut Talk<'_>,
+    timeouts: Timeouts,
+) -> Result<Option<Answer>, Obstacle> {
+    loop {
+        let pause = MAX_PAUSE.min(LAGS * timeouts.lag).mul_f64(late_share(CROWD));
+        if let Some(answer) = talk.answer(pause).await? {
+            return Ok(Some(answer));
+        }
+        // If a greeter has not become the leader, all that have waited for it pause again.
+        if !talk.take_greeter() {
+            break;
+        }
+    }
+    // A worker without heartbeats never leads.
+    if consumer.settings.heartbeat && !talk.has_receiver() {
+        talk.announce_greeting().await?;
+    }
+    Ok(None)
 }
 
 /// Waits for a leader that has received the question, for as long as it sends beats.

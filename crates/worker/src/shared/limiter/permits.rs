@@ -1,4 +1,7 @@
-//! The permits that a worker holds, and what the store has yet to learn about them.
+//! The permits that a worker holds, and what the limit store has yet to learn about them.
+//!
+//! A [`Permit`] is the right to run one task from the store, and settles that task as a delivery tag would. Its changes collect in a
+//! table, and `limits/keeper.rs` reports them with its next exchange.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -21,7 +24,6 @@ const SHORT: Duration = Duration::from_millis(30);
 /// The most late tasks that are kept after their ends.
 pub(crate) const MAX_ENDED: usize = 4_096;
 
-/// The permits of a worker.
 #[derive(Default)]
 pub(crate) struct Permits {
     table: Mutex<Table>,
@@ -47,7 +49,7 @@ struct Table {
     long_retries: Vec<(String, f64)>,
     /// Whether the last exchange has failed.
     is_away: bool,
-    /// When the last one was sent that has not.
+    /// When the last successful exchange was sent.
     renewed: Option<Instant>,
     /// The tasks that start when these are dropped, because their acknowledgements have left.
     starts: Vec<oneshot::Sender<()>>,
@@ -157,13 +159,12 @@ impl Permits {
         let table = &mut *lock(&self.table);
         let Some(held) = table.by_id.get_mut(id) else { return };
         held.hold.state = state;
-        if let Some(info) =
-            held.request.as_ref().filter(|info| state == HoldState::Retried && info.locks_retries())
+        if state == HoldState::Retried
+            && let Some(info) = held.request.as_ref().filter(|info| info.locks_retries())
+            && let wait = f64::from(info.progress.retry_wait.load(Ordering::Relaxed))
+            && wait > RETRY_GAP / 2.0
         {
-            let wait = f64::from(info.progress.retry_wait.load(Ordering::Relaxed));
-            table
-                .long_retries
-                .extend((wait > RETRY_GAP / 2.0).then(|| (info.headers.id.clone(), wait + RETRY_GAP)));
+            table.long_retries.push((info.headers.id.clone(), wait + RETRY_GAP));
         }
         let has_run = matches!(state, HoldState::Ended | HoldState::Succeeded | HoldState::Retried);
         if let Some(info) = held.request.take_if(|_| state.is_final())
@@ -219,11 +220,8 @@ impl Receipt for Permit {
     }
 
     fn refuse(&mut self, requeue: bool) {
-        lock(&self.0.state).settled.get_or_insert(if requeue {
-            Settled::Requeued
-        } else {
-            Settled::Rejected
-        });
+        let settled = if requeue { Settled::Requeued } else { Settled::Rejected };
+        lock(&self.0.state).settled.get_or_insert(settled);
     }
 
     /// While the store is away, it may never learn of an acknowledgement. After a freeze, the lease may be over.

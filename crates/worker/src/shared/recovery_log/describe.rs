@@ -1,4 +1,5 @@
-//! Describes a request for its record.
+//! Describes a request for its record in the recovery log. An early task's record has its message, so that the judge can fail it.
+//! A late task's has only hashes, because the broker delivers its message again.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,7 @@ const MAX_DECOMPRESSED: usize = 64 << 20;
 /// The most bytes of the calls that follow a task in its record.
 const MAX_EMBED: usize = 2 << 20;
 
+/// The hash that is [`Late::call`].
 pub(crate) fn call(info: &RequestInfo) -> String {
     let mut call = Xxh3::new();
     for part in [info.headers.id.as_bytes(), &info.headers.retries.to_le_bytes(), &info.body.data] {
@@ -31,15 +33,14 @@ pub(crate) fn call(info: &RequestInfo) -> String {
 
 pub(super) fn late(info: &RequestInfo, reply_to: Option<&str>) -> Late {
     let has_advanced = info.progress.has_advanced();
+    // A task that kills its worker within a second leaves no record at its first delivery. One with an ETA has far
+    // more likely returned while it waited.
+    let may_have_killed = info.origin.redelivered && info.headers.eta.is_none() && !has_advanced;
     Late {
         has_advanced,
         call: call(info),
         message: info.key.map(|key| key.to_string()),
-        // A task that kills its worker within a second leaves no record at its first delivery. One with an ETA has far
-        // more likely returned while it waited.
-        deaths: info
-            .fatal_deliveries()
-            .max((info.origin.redelivered && info.headers.eta.is_none() && !has_advanced).into()),
+        deaths: info.fatal_deliveries().max(may_have_killed.into()),
         reply_to: reply_to.map(str::to_owned),
     }
 }
@@ -71,7 +72,8 @@ pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -
     })
 }
 
-/// Celery calls an errback in the process that stores the failure if that has its code, and else sends it only the id.
+/// What a worker must have to fail the task. Celery calls an errback in the process that stores the failure if that has its code,
+/// and else sends it only the id.
 pub(super) fn needs(info: &RequestInfo, embed: Option<Part<'_>>, store: &str, known: &TaskEntries) -> Needs {
     let mut tasks = BTreeSet::new();
     match embed {

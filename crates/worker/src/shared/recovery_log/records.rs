@@ -1,4 +1,11 @@
-//! Which of this worker's tasks the log knows.
+//! Tracks which of this worker's tasks the recovery log knows, and what the log has yet to learn about them.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | open record | says that a task runs here. It has a serial number. |
+//! | closing | tells the log that a record is void: by a heartbeat that does not list it, or by a blank |
+//! | blank | an empty record with the same serial number. It is shorter than a heartbeat that lists many others. |
+//! | leftover | the record of a late task that has succeeded. It fails nothing, so its closing waits for the next heartbeat. |
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,7 +35,6 @@ pub(crate) struct Records {
     heartbeats: u64,
     /// Grows whenever the log may have a record that is closed here.
     pub(crate) closings: u64,
-    /// The same for late tasks that have succeeded. Their records fail nothing, so they wait for the next pulse.
     pub(crate) has_leftovers: bool,
     /// The records that were closed last. Each has raised `closings` by one.
     closed: VecDeque<u64>,
@@ -42,7 +48,6 @@ struct Own {
     facts: [bool; 2],
 }
 
-/// Whether this is a late task that has succeeded and is acknowledged.
 pub(crate) fn is_leftover(info: &RequestInfo) -> bool {
     info.policy.acks_late && info.progress.has_succeeded() && info.progress.end() == Some(End::Orderly)
 }
@@ -95,7 +100,7 @@ impl Records {
         self.by_serial.len() <= EMPTY_HEARTBEAT
     }
 
-    /// Whether the log needs no further pulse.
+    /// Whether the log needs no further heartbeat.
     pub(crate) fn is_empty(&self) -> bool {
         self.by_serial.is_empty() && !self.has_leftovers
     }

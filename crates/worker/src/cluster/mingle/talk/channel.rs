@@ -82,11 +82,8 @@ impl<'a> Channel<'a> {
             };
             consumer.traffic.received(message.kind());
             let is_direct = *delivery.routing_key == Key::Node(consumer.cluster.node).to_string();
-            return Ok(Some(if is_direct {
-                Received::Direct(message)
-            } else {
-                Received::Broadcast(message)
-            }));
+            let received = if is_direct { Received::Direct(message) } else { Received::Broadcast(message) };
+            return Ok(Some(received));
         }
         Ok(None)
     }
