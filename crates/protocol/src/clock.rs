@@ -35,6 +35,6 @@ impl LamportClock {
     pub fn adjust(&self, other: u64) -> u64 {
         let other = if other > MAX_PEER { 0 } else { other };
         let tick = |value: u64| value.max(other) + 1;
-        self.0.try_update(Relaxed, Relaxed, |value| Some(tick(value))).map_or_else(tick, tick)
+        tick(self.0.update(Relaxed, Relaxed, tick))
     }
 }

@@ -27,6 +27,8 @@ pub(crate) mod yaml;
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
+
 pub use accept::{Accept, Foreign};
 pub use ascii::{ascii_json, ascii_json_text};
 pub use compression::Compression;
@@ -139,16 +141,19 @@ pub(crate) fn encode_node(
         Serializer::Msgpack => msgpack::write(node)?,
         Serializer::Yaml => yaml::write(node)?,
     };
-    let data = match compression {
-        None => data,
-        Some(compression) => compression.compress(&data)?,
-    };
-    Ok(EncodedBody {
+    let Some(compression) = compression else { return Ok(body_of(serializer, data)) };
+    let body = body_of(serializer, compression.compress(&data)?);
+    Ok(EncodedBody { compression: Some(compression.content_type().to_owned()), ..body })
+}
+
+/// The uncompressed body with this output of a serializer.
+pub fn body_of(serializer: Serializer, data: impl Into<Bytes>) -> EncodedBody {
+    EncodedBody {
         content_type: serializer.content_type().to_owned(),
         content_encoding: serializer.content_encoding().to_owned(),
-        compression: compression.map(|compression| compression.content_type().to_owned()),
+        compression: None,
         data: data.into(),
-    })
+    }
 }
 
 /// Content that was not written by a serializer (`kombu/serialization.py`, `raw_encode`).

@@ -1,3 +1,8 @@
+//! Reads Rust types from a [`Value`]: it is serde's `Deserializer`.
+//!
+//! serde has no dates, decimals or big integers. A type that wants one asks for a newtype with a [`marker`] as its name.
+//! A *verbatim* value is JSON that a decoder has kept as text; it is parsed when a Rust type asks for it.
+
 mod any;
 mod envelope_key;
 
@@ -119,7 +124,7 @@ impl<'de> de::Deserializer<'de> for Value {
         visitor: V,
     ) -> Result<V::Value, ValueError> {
         if let Some(json) = self.as_verbatim().filter(|_| name == marker::VALUE) {
-            return visitor.visit_enum(Typed { kind: marker::VERBATIM, text: json.to_owned() });
+            return visitor.visit_enum(Variant::marked(marker::VERBATIM, json.to_owned()));
         }
         let found = self.type_name();
         let (kind, text) = match self {
@@ -133,7 +138,7 @@ impl<'de> de::Deserializer<'de> for Value {
             value => return visitor.visit_newtype_struct(value),
         };
         match name {
-            marker::VALUE => visitor.visit_enum(Typed { kind, text }),
+            marker::VALUE => visitor.visit_enum(Variant::marked(kind, text)),
             marker::DATE_TIME | marker::DATE | marker::TIME | marker::DECIMAL | marker::UUID
                 if name != kind =>
             {
@@ -143,7 +148,8 @@ impl<'de> de::Deserializer<'de> for Value {
         }
     }
 
-    /// The fields say whether the program expects kombu's envelope. A struct of optional fields would take one for empty.
+    /// Only a struct with a field `__type__` or `__value__` gets kombu's envelope. Others refuse it, because a struct of
+    /// optional fields would read it as empty.
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
@@ -163,7 +169,7 @@ impl<'de> de::Deserializer<'de> for Value {
         value.deserialize_any(visitor)
     }
 
-    /// A struct with a flattened field asks for a map too, and would take kombu's envelope for empty.
+    /// A struct with a flattened field asks for a map too. [`EnvelopeKey`] keeps it from reading an envelope as empty.
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ValueError> {
         let value = match self.as_verbatim() {
             Some(json) => read_foreign(json, Foreign::Dict)?,
@@ -315,6 +321,13 @@ struct Variant {
     content: Value,
 }
 
+impl Variant {
+    /// A value of a type that serde does not have, as `any::AnyValue` reads it.
+    fn marked(marker: &'static str, text: String) -> Self {
+        Variant { variant: Cow::Borrowed(marker), content: Value::String(text) }
+    }
+}
+
 impl<'de> EnumAccess<'de> for Variant {
     type Error = ValueError;
     type Variant = Content;
@@ -350,20 +363,5 @@ impl<'de> VariantAccess<'de> for Content {
         visitor: V,
     ) -> Result<V::Value, ValueError> {
         de::Deserializer::deserialize_any(self.0, visitor)
-    }
-}
-
-/// A value of a type that serde does not have: its marker and its text. `any::AnyValue` reads it.
-struct Typed {
-    kind: &'static str,
-    text: String,
-}
-
-impl<'de> EnumAccess<'de> for Typed {
-    type Error = ValueError;
-    type Variant = Content;
-
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Content), ValueError> {
-        Ok((seed.deserialize(Key(Cow::Borrowed(self.kind)))?, Content(Value::String(self.text))))
     }
 }

@@ -35,8 +35,7 @@ pub fn value(value: &Value) -> String {
 
 /// The first `length` bytes of a text, or fewer, to end between two characters.
 pub(crate) fn cut(text: &str, length: usize) -> &str {
-    let boundary = (0..=length.min(text.len())).rev().find(|&at| text.is_char_boundary(at));
-    &text[..boundary.unwrap_or(0)]
+    &text[..text.floor_char_boundary(length)]
 }
 
 fn write(out: &mut String, value: &Value, level: usize) {

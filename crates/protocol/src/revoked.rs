@@ -33,7 +33,7 @@ pub struct Revoked {
     by_age: BTreeSet<(Stamp, Arc<str>)>,
     changes: u64,
     keeps_random_ids: bool,
-    /// All ids before this time have been found to outlast their expiry.
+    /// Only ids that never expire are older than this, so a purge starts here.
     horizon: Stamp,
     on_leave: Option<OnLeave>,
 }
@@ -84,14 +84,14 @@ impl Revoked {
         }
     }
 
-    /// From now on, [random ids](is_random_id) do not expire. They leave only to make room.
+    /// After this call, [random ids](is_random_id) do not expire. They leave only to make room.
     pub fn keep_random_ids(&mut self) {
         self.keeps_random_ids = true;
     }
 
-    /// Calls `tell` with each id that expires or makes room.
-    pub fn on_leave(&mut self, tell: impl Fn(&str) + Send + Sync + 'static) {
-        self.on_leave = Some(OnLeave(Arc::new(tell)));
+    /// Calls `callback` with each id that expires or makes room.
+    pub fn on_leave(&mut self, callback: impl Fn(&str) + Send + Sync + 'static) {
+        self.on_leave = Some(OnLeave(Arc::new(callback)));
     }
 
     /// Whether the revoke of this id still holds after so many seconds.
@@ -163,7 +163,7 @@ impl Revoked {
         let Some(end) = Stamp::new(now - self.expires) else { return };
         let old = self.since(self.horizon).take_while(|(stamp, _)| *stamp <= end);
         let expired: Vec<_> = old.map(|(_, id)| id).filter(|id| !self.never_expires(id)).cloned().collect();
-        expired.iter().for_each(|id| self.let_go(id));
+        expired.iter().for_each(|id| self.evict(id));
         self.horizon = self.horizon.max(end);
     }
 
@@ -194,7 +194,7 @@ impl Revoked {
             self.horizon = self.horizon.min(stamp);
         }
         if let Some((_, oldest)) = self.by_age.first().filter(|_| self.len() > self.limit).cloned() {
-            self.let_go(&oldest);
+            self.evict(&oldest);
         }
         true
     }
@@ -207,8 +207,8 @@ impl Revoked {
         self.by_age.range((start, Arc::default())..)
     }
 
-    fn let_go(&mut self, id: &str) {
-        self.on_leave.iter().for_each(|OnLeave(tell)| tell(id));
+    fn evict(&mut self, id: &str) {
+        self.on_leave.iter().for_each(|OnLeave(callback)| callback(id));
         self.remove(id);
     }
 }

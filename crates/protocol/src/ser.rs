@@ -1,3 +1,5 @@
+//! Converts Rust types to a [`Value`]. Types that serde lacks pass as newtypes that a [`marker`] names.
+
 use std::borrow::Cow;
 
 use serde::ser::{self, Serialize};
@@ -152,7 +154,7 @@ impl ser::Serializer for ToValue {
         variant: &'static str,
         value: &T,
     ) -> Result<Value, ValueError> {
-        Ok(tagged(variant, value.serialize(self)?))
+        Ok(tagged(Some(variant), value.serialize(self)?))
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Items, ValueError> {
@@ -196,29 +198,18 @@ impl ser::Serializer for ToValue {
     }
 }
 
-fn tagged(variant: &'static str, value: Value) -> Value {
-    Value::Map(Map::from_iter([(variant, value)]))
+/// `{variant: content}`, or the content alone if it belongs to no enum.
+fn tagged(variant: Option<&'static str>, content: Value) -> Value {
+    match variant {
+        Some(variant) => Value::Map(Map::from_iter([(variant, content)])),
+        None => content,
+    }
 }
 
 /// A list that is being built. If it belongs to an enum variant, the result is `{variant: list}`.
 struct Items {
     variant: Option<&'static str>,
     items: Vec<Value>,
-}
-
-impl Items {
-    fn push<T: Serialize + ?Sized>(&mut self, item: &T) -> Result<(), ValueError> {
-        self.items.push(to_value(item)?);
-        Ok(())
-    }
-
-    fn finish(self) -> Result<Value, ValueError> {
-        let list = Value::List(self.items);
-        Ok(match self.variant {
-            Some(variant) => tagged(variant, list),
-            None => list,
-        })
-    }
 }
 
 macro_rules! items {
@@ -228,11 +219,12 @@ macro_rules! items {
             type Error = ValueError;
 
             fn $method<T: Serialize + ?Sized>(&mut self, item: &T) -> Result<(), ValueError> {
-                self.push(item)
+                self.items.push(to_value(item)?);
+                Ok(())
             }
 
             fn end(self) -> Result<Value, ValueError> {
-                self.finish()
+                Ok(tagged(self.variant, Value::List(self.items)))
             }
         })*
     };
@@ -250,16 +242,6 @@ struct Entries {
     variant: Option<&'static str>,
     key: Option<Cow<'static, str>>,
     entries: Vec<(Cow<'static, str>, Value)>,
-}
-
-impl Entries {
-    fn finish(self) -> Result<Value, ValueError> {
-        let map = Value::Map(self.entries.into_iter().collect());
-        Ok(match self.variant {
-            Some(variant) => tagged(variant, map),
-            None => map,
-        })
-    }
 }
 
 impl ser::SerializeMap for Entries {
@@ -289,7 +271,7 @@ impl ser::SerializeMap for Entries {
     }
 
     fn end(self) -> Result<Value, ValueError> {
-        self.finish()
+        Ok(tagged(self.variant, Value::Map(self.entries.into_iter().collect())))
     }
 }
 
@@ -309,7 +291,7 @@ macro_rules! fields {
             }
 
             fn end(self) -> Result<Value, ValueError> {
-                self.finish()
+                ser::SerializeMap::end(self)
             }
         })*
     };

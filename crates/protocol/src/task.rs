@@ -14,7 +14,7 @@ pub use body::{Body, Embed};
 pub use error::TaskError;
 pub use headers::TaskHeaders;
 
-use body::{signature, signatures};
+use body::{arguments, signature, signatures};
 use error::invalid;
 
 use crate::codec::{Accept, Compression, EncodeError, Serializer};
@@ -89,12 +89,14 @@ impl TaskMessage {
         Ok(TaskMessage { headers: TaskHeaders::from_map(headers)?, properties, body })
     }
 
+    /// Restores the arguments that [`abridged::fields`] has cut short.
     fn complete(self, old: &Outline, accept: &Accept) -> Result<Self, TaskError> {
         let body = abridged::complete(self.body, old, accept)
             .ok_or_else(|| TaskError::Invalid("cannot encode the arguments again".to_owned()))?;
         Ok(TaskMessage { body, ..self })
     }
 
+    /// Converts the `fields` of a body of protocol 1. `custom` are the headers of its message.
     fn decode_v1(
         mut fields: Map,
         mut custom: Map,
@@ -111,16 +113,7 @@ impl TaskMessage {
             chain: Vec::new(),
             chord: signature("chord", take("chord"))?,
         };
-        let args = match take("args") {
-            Value::Null => Vec::new(),
-            Value::List(args) => args,
-            other => return Err(invalid("args", "list", &other)),
-        };
-        let kwargs = match take("kwargs") {
-            Value::Null => Map::new(),
-            Value::Map(kwargs) => kwargs,
-            other => return Err(invalid("kwargs", "dict", &other)),
-        };
+        let (args, kwargs) = arguments(take("args"), take("kwargs"))?;
         take("utc");
         if let Some(group) = Some(take("taskset")).filter(|group| !group.is_null()) {
             fields.insert("group", group);

@@ -17,25 +17,22 @@ pub(super) fn parse(text: &str) -> Result<Value, &'static str> {
 
 /// The digits without `+` and leading zeros: with them, JSON and YAML would not read a decimal number.
 pub(super) fn canonical(text: &str) -> Result<Cow<'_, str>, &'static str> {
-    let (sign, digits) = match text.strip_prefix(['-', '+']) {
-        Some(digits) if text.starts_with('-') => ("-", digits),
-        Some(digits) => ("", digits),
-        None => ("", text),
-    };
+    let (is_negative, digits) = split_sign(text);
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("an integer must consist of decimal digits");
     }
     if digits.len() > MAX_DIGITS {
         return Err("an integer may have 4300 digits at most");
     }
-    let trimmed = digits.trim_start_matches('0');
-    Ok(match (sign, trimmed) {
-        (_, "") => Cow::Borrowed("0"),
-        ("", trimmed) => Cow::Borrowed(trimmed),
-        (sign, trimmed) if trimmed.len() == digits.len() => {
-            debug_assert_eq!(sign, "-");
-            Cow::Borrowed(text)
-        }
-        (sign, trimmed) => Cow::Owned(format!("{sign}{trimmed}")),
+    Ok(match digits.trim_start_matches('0') {
+        "" => Cow::Borrowed("0"),
+        trimmed if !is_negative => Cow::Borrowed(trimmed),
+        trimmed if trimmed == digits => Cow::Borrowed(text),
+        trimmed => Cow::Owned(format!("-{trimmed}")),
     })
+}
+
+/// Whether a number is negative, and its text without the sign.
+pub(super) fn split_sign(text: &str) -> (bool, &str) {
+    (text.starts_with('-'), text.strip_prefix(['-', '+']).unwrap_or(text))
 }

@@ -1,3 +1,5 @@
+//! Reads a [`Value`] from any serde format. Types that serde lacks arrive as enum variants that a [`marker`] names.
+
 use std::fmt;
 
 use serde::de::{self, Deserialize, EnumAccess, Error, Unexpected, VariantAccess, Visitor};

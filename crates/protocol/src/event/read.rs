@@ -1,5 +1,3 @@
-use std::borrow::Cow;
-
 use super::{Event, EventError};
 use crate::{Map, Value};
 
@@ -34,7 +32,7 @@ impl Event {
                 _ => fields.push((key, value)),
             }
         }
-        event.kind = Event::known(kind.ok_or(EventError::Missing("type"))?);
+        event.kind = kind.ok_or(EventError::Missing("type"))?.into();
         event.hostname = hostname.ok_or(EventError::Missing("hostname"))?;
         event.timestamp = timestamp.ok_or(EventError::Missing("timestamp"))?;
         event.fields = Map::from_iter(fields);
@@ -50,28 +48,7 @@ impl Event {
         };
         events.into_iter().map(Event::read)
     }
-
-    fn known(kind: String) -> Cow<'static, str> {
-        KINDS.iter().find(|known| **known == kind).map_or(Cow::Owned(kind), |known| Cow::Borrowed(known))
-    }
 }
-
-/// The types that Celery sends, the frequent ones first. They need no allocation.
-const KINDS: &[&str] = &[
-    "task-received",
-    "task-started",
-    "task-succeeded",
-    "worker-heartbeat",
-    "task-sent",
-    "task-failed",
-    "task-retried",
-    "task-revoked",
-    "task-rejected",
-    "worker-online",
-    "worker-offline",
-    "worker-elect",
-    "worker-elect-ack",
-];
 
 fn name(field: &'static str, value: Value) -> Result<String, EventError> {
     match value {

@@ -1,4 +1,5 @@
-//! Prepares a body for reading its parts.
+//! Prepares a body for reading its parts. A small body is decoded whole. Large JSON and msgpack are only checked, and
+//! large YAML is translated to JSON.
 
 use std::borrow::Cow;
 
@@ -37,14 +38,15 @@ impl Outline {
             let plain = EncodedBody { data: data.clone(), compression: None, ..body.clone() };
             codec::decode_with(&plain, accept, Foreign::Keep).map(Form::Decoded)
         };
-        let packed = || msgpack::parts::check(&data).map(|()| Form::Msgpack(data.clone()));
+        let undecoded = || msgpack::parts::check(&data).map(|()| Form::Msgpack(data.clone()));
         let form = match (Serializer::from_content_type(&body.content_type), data.len() > SMALL) {
             (Some(Serializer::Json), true) => {
                 let text = text();
                 json::check(&text, usize::MAX).map(|_| Form::Json(text))
             }
-            (Some(Serializer::Msgpack), true) => packed(),
-            (Some(Serializer::Msgpack), false) => whole().or_else(|error| packed().or(Err(error))),
+            (Some(Serializer::Msgpack), true) => undecoded(),
+            // A type that only Python reads must not make the other parts unreadable.
+            (Some(Serializer::Msgpack), false) => whole().or_else(|error| undecoded().or(Err(error))),
             (Some(Serializer::Yaml), true) => yaml::to_json(&text(), accept.max_size, accept.max_depth)?
                 .map_or_else(whole, |json| Ok(Form::Json(json.into()))),
             _ => whole(),

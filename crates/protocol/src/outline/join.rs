@@ -1,4 +1,4 @@
-//! Makes the body of a task from parts of others.
+//! Makes the body of a task from parts of other bodies. A part that is in the wanted format already is copied undecoded.
 
 use super::document::SMALL;
 use super::part::{Content, Part};
@@ -23,12 +23,7 @@ pub fn join(parts: [Part<'_>; 3], serializer: Serializer) -> Option<EncodedBody>
         }
     }
     out.extend(end);
-    Some(EncodedBody {
-        content_type: serializer.content_type().to_owned(),
-        content_encoding: serializer.content_encoding().to_owned(),
-        compression: None,
-        data: out.into(),
-    })
+    Some(codec::body_of(serializer, out))
 }
 
 fn write(out: &mut Vec<u8>, part: Part<'_>, serializer: Serializer) -> Option<()> {
@@ -36,7 +31,8 @@ fn write(out: &mut Vec<u8>, part: Part<'_>, serializer: Serializer) -> Option<()
     Some(())
 }
 
-/// Writes a large part in YAML's block style, since the parser holds all tokens of a list in brackets at once.
+/// Writes YAML, indented to `column`. A large list or dict gets a line for each item (block style), because the parser
+/// holds all tokens of a list in brackets at once. Any other part takes one line.
 fn write_block(out: &mut Vec<u8>, part: Part<'_>, column: usize) -> Option<()> {
     let start = out.len();
     let mut line = |mark: &[u8], part: Part<'_>| {

@@ -9,6 +9,7 @@ use crate::codec::{DecodeError, json, msgpack};
 #[derive(Debug, Clone, Copy)]
 pub struct Part<'a> {
     pub(super) content: Content<'a>,
+    /// The number of lists and dicts around it.
     pub(super) depth: usize,
     pub(super) max_depth: usize,
 }
@@ -88,6 +89,7 @@ impl<'a> Part<'a> {
             Content::Json(text) if !text.contains('\\') => {
                 Some(text.strip_prefix('"')?.strip_suffix('"')?.into())
             }
+            // At the depth limit, a list or dict is not decoded in vain.
             _ => match (Part { depth: self.max_depth, ..self }).value().ok()?.into_owned() {
                 Value::String(text) => Some(text.into()),
                 _ => None,

@@ -1,4 +1,8 @@
-//! Converts a large body of protocol 1 without decoding its arguments. Their start stands in for them meanwhile.
+//! Converts a large body of protocol 1 to protocol 2 without decoding its arguments.
+//!
+//! 1. [`fields`] decodes the body, but of the arguments only the start that `argsrepr` and `kwargsrepr` show.
+//! 2. The caller converts these fields like those of a small body.
+//! 3. [`complete`] replaces the abridged arguments by the original, still encoded ones.
 
 use std::borrow::Cow;
 
@@ -11,7 +15,7 @@ use crate::{EncodedBody, Map, Value};
 pub(super) fn fields(body: &Outline) -> Result<Option<Map>, DecodeError> {
     let field = |(name, part): (Cow<'_, str>, Part<'_>)| {
         let value = match &*name {
-            "args" | "kwargs" if !body.is_decoded() => start(part, 0, &mut { MAX_LENGTH }),
+            "args" | "kwargs" if !body.is_decoded() => abridge(part, 0, &mut { MAX_LENGTH }),
             _ => part.value()?.into_owned(),
         };
         Ok((Map::key(&name), value))
@@ -35,16 +39,16 @@ fn is_null(part: Part<'_>) -> bool {
     part.encoded_size() <= "null".len() && part.value().is_ok_and(|value| value.is_null())
 }
 
-/// `room` counts values, each of which takes a byte of the `repr` at least.
-fn start(part: Part<'_>, level: usize, room: &mut usize) -> Value {
+/// Decodes as much of a part as its `repr` shows. `room` is the number of values left; each takes a byte at least.
+fn abridge(part: Part<'_>, level: usize, room: &mut usize) -> Value {
     let Some(left) = room.checked_sub(1) else { return Value::Null };
     *room = left;
     let shown = if level < MAX_LEVELS { left } else { 0 };
     if let Some(items) = part.items() {
-        return Value::List(items.take(shown).map(|item| start(item, level + 1, room)).collect());
+        return Value::List(items.take(shown).map(|item| abridge(item, level + 1, room)).collect());
     }
     if let Some(entries) = part.entries() {
-        let entries = entries.take(shown).map(|(key, item)| (Map::key(&key), start(item, level + 1, room)));
+        let entries = entries.take(shown).map(|(key, item)| (Map::key(&key), abridge(item, level + 1, room)));
         return Value::Map(entries.collect());
     }
     match part.value().map(Cow::into_owned) {

@@ -1,3 +1,6 @@
+//! The body of a task message: `[args, kwargs, embed]`. One item of a chain may be *packed*: it holds the undecoded JSON
+//! of all steps after the next one.
+
 use super::error::{TaskError, invalid};
 use crate::codec::{self, Accept, Compression, DecodeError, EncodeError, Foreign, Node, Serializer, json};
 use crate::{EncodedBody, Map, Signature, Value};
@@ -117,16 +120,7 @@ impl Body {
                 )?;
             }
         }
-        let args = match args {
-            Value::Null => Vec::new(),
-            Value::List(args) => args,
-            other => return Err(invalid("args", "list", &other)),
-        };
-        let kwargs = match kwargs {
-            Value::Null => Map::new(),
-            Value::Map(kwargs) => kwargs,
-            other => return Err(invalid("kwargs", "dict", &other)),
-        };
+        let (args, kwargs) = arguments(args, kwargs)?;
         let embed = match embed {
             value if !value.is_true() => Embed::default(),
             Value::Map(mut embed) => {
@@ -141,6 +135,19 @@ impl Body {
             other => return Err(invalid("embed", "dict", &other)),
         };
         Ok(Body { args, kwargs, embed })
+    }
+}
+
+pub(super) fn arguments(args: Value, kwargs: Value) -> Result<(Vec<Value>, Map), TaskError> {
+    let args = match args {
+        Value::Null => Vec::new(),
+        Value::List(args) => args,
+        other => return Err(invalid("args", "list", &other)),
+    };
+    match kwargs {
+        Value::Null => Ok((args, Map::new())),
+        Value::Map(kwargs) => Ok((args, kwargs)),
+        other => Err(invalid("kwargs", "dict", &other)),
     }
 }
 

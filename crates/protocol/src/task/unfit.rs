@@ -10,6 +10,7 @@ pub(super) const ORIGINALS: &str = "celeriac_originals";
 
 /// The value that stands in for a header's. `None` if it fits, or nothing can stand in for it.
 pub(super) fn nearest(name: &str, value: &Value) -> Option<Value> {
+    // `None` if the value is a whole number in the range; else the number that its text spells, or null.
     let whole = |min: f64, max: f64| {
         let fits = |number: &f64| number.fract() == 0.0 && (min..=max).contains(number);
         value.as_f64().filter(fits).is_none().then(|| number(value).filter(fits).into())
@@ -39,6 +40,7 @@ pub(super) fn nearest(name: &str, value: &Value) -> Option<Value> {
     }
 }
 
+/// The number in a value of any type, such as `"3"`.
 fn number(value: &Value) -> Option<f64> {
     value.to_name()?.trim().parse().ok()
 }

@@ -103,6 +103,7 @@ fn is_unique(entries: &[(Cow<'static, str>, Value)]) -> bool {
     entries.iter().all(|(key, _)| seen.insert(key))
 }
 
+/// A cheap hash: keys with different fingerprints differ.
 fn fingerprint(key: &str) -> u8 {
     let (first, last) = (key.bytes().next().unwrap_or(0), key.bytes().next_back().unwrap_or(0));
     (key.len() as u8).wrapping_mul(37) ^ first ^ last.rotate_left(3)

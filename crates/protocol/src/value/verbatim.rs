@@ -1,4 +1,5 @@
-//! JSON that Rust passes on without understanding it.
+//! *Verbatim* values: JSON that Python reads and [`Value`] cannot hold, such as a type that the app has registered with
+//! kombu. Rust keeps the text in a dict with one private key, and writes it out unchanged.
 
 use std::borrow::Cow;
 

@@ -13,6 +13,28 @@ pub(crate) fn is_envelope(map: &Map) -> bool {
     map.len() == 2 && map.get(TYPE).is_some() && map.get(CONTENT).is_some()
 }
 
+/// Recognizes an envelope by its keys, while a dict is scanned.
+#[derive(Default)]
+pub(super) struct SeenKeys {
+    has_type: bool,
+    has_content: bool,
+    has_other: bool,
+}
+
+impl SeenKeys {
+    pub(super) fn add(&mut self, key: &str) {
+        match key {
+            TYPE => self.has_type = true,
+            CONTENT => self.has_content = true,
+            _ => self.has_other = true,
+        }
+    }
+
+    pub(super) fn is_envelope(&self) -> bool {
+        self.has_type && self.has_content && !self.has_other
+    }
+}
+
 /// Reads the value in an envelope of one of kombu's own types.
 pub(super) fn open(mut map: Map) -> Result<Value, String> {
     let content = map.remove(CONTENT).unwrap_or_default();

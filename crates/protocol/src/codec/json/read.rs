@@ -14,7 +14,8 @@ use super::{NAME, envelope};
 use crate::codec::{DecodeError, Foreign, integer};
 use crate::{Map, Value};
 
-/// Rust looks up fields in the dicts of so many outer levels, so an odd key must not turn them into text.
+/// With [`Foreign::Keep`], a dict stays JSON text if a key has a lone surrogate. The dicts of this many outer levels are
+/// exempt, because Rust looks up their fields.
 const FIELD_LEVELS: usize = 2;
 
 /// Reads one value with at most `max_depth` levels.
@@ -76,11 +77,11 @@ impl<'a> Reader<'a> {
         match next {
             Some(b'"') => {
                 let text = self.string()?;
-                Ok(if self.has_lost_surrogate { self.unread(start) } else { text.into_owned().into() })
+                Ok(if self.has_lost_surrogate { self.as_text(start) } else { text.into_owned().into() })
             }
             Some(b'[' | b'{') if depth == self.max_depth => match self.foreign {
                 Foreign::Refuse | Foreign::Dict => Err(DecodeError::TooDeep { limit: depth }),
-                _ => self.skip(usize::MAX).map(|_| self.unread(start)),
+                _ => self.skip(usize::MAX).map(|_| self.as_text(start)),
             },
             Some(b'[') => self.list(depth + 1),
             Some(b'{') => self.map(depth + 1),
@@ -98,7 +99,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The JSON from `start` up to here, in place of its value.
-    fn unread(&self, start: usize) -> Value {
+    fn as_text(&self, start: usize) -> Value {
         let json = &self.text[start..self.at];
         if self.foreign == Foreign::Keep { Value::verbatim(json) } else { json.into() }
     }
@@ -156,7 +157,7 @@ impl<'a> Reader<'a> {
     }
 
     fn map(&mut self, depth: usize) -> Result<Value, DecodeError> {
-        let (start, mut entries, mut has_odd_key) = (self.at, Vec::new(), false);
+        let (start, mut entries, mut keeps_text) = (self.at, Vec::new(), false);
         self.at += 1;
         if self.take(b'}') {
             return Ok(Value::Map(Map::new()));
@@ -166,11 +167,11 @@ impl<'a> Reader<'a> {
                 Cow::Borrowed(key) => Map::key(key),
                 Cow::Owned(key) => Cow::Owned(key),
             };
-            has_odd_key |= self.has_lost_surrogate && depth > FIELD_LEVELS;
+            keeps_text |= self.has_lost_surrogate && depth > FIELD_LEVELS;
             entries.push((key, self.value(depth)?));
             if self.take(b'}') {
-                return if has_odd_key {
-                    Ok(self.unread(start))
+                return if keeps_text {
+                    Ok(self.as_text(start))
                 } else {
                     self.open(Map::from_entries(entries), start)
                 };
@@ -186,7 +187,7 @@ impl<'a> Reader<'a> {
         match self.foreign {
             _ if !envelope::is_envelope(&map) => Ok(map.into()),
             Foreign::Refuse => envelope::open(map).map_err(|reason| self.malformed(reason)),
-            Foreign::Keep => Ok(envelope::open(map).unwrap_or_else(|_| self.unread(start))),
+            Foreign::Keep => Ok(envelope::open(map).unwrap_or_else(|_| self.as_text(start))),
             Foreign::Approximate | Foreign::Dict => Ok(envelope::open(map.clone()).unwrap_or(map.into())),
         }
     }
@@ -240,7 +241,7 @@ impl<'a> Reader<'a> {
             return Err(self.malformed(reason));
         }
         self.at = end;
-        Ok(value.unwrap_or_else(|_| self.unread(start)))
+        Ok(value.unwrap_or_else(|_| self.as_text(start)))
     }
 
     /// Reads a string; the next byte is its opening quote. The text is borrowed if it has no escapes.

@@ -1,3 +1,5 @@
+//! Builds a value from the events of the YAML parser, and resolves aliases and merge keys (`<<`).
+
 mod translate;
 
 use std::borrow::Cow;
@@ -23,6 +25,7 @@ pub(in crate::codec) fn read(data: &[u8], max_size: usize, max_depth: usize) -> 
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
     anchors: HashMap<usize, Value>,
+    /// The bytes that aliases may still copy.
     copies_left: usize,
     max_size: usize,
     max_depth: usize,
@@ -73,11 +76,11 @@ impl<'a> Reader<'a> {
                 (value, anchor)
             }
             Event::SequenceStart(anchor, tag) => {
-                collection(tag.as_deref(), "seq")?;
+                check_tag(tag.as_deref(), "seq")?;
                 (self.list(self.deeper(depth)?)?, anchor)
             }
             Event::MappingStart(anchor, tag) => {
-                collection(tag.as_deref(), "map")?;
+                check_tag(tag.as_deref(), "map")?;
                 (self.map(self.deeper(depth)?)?, anchor)
             }
             event => return Err(DecodeError::malformed(NAME, format_args!("unexpected {event:?}"))),
@@ -128,14 +131,11 @@ impl<'a> Reader<'a> {
     }
 
     fn alias(&mut self, anchor: usize, depth: usize) -> Result<Value, DecodeError> {
-        match self.anchors.remove(&anchor) {
-            Some(value) => {
-                let copy = self.copy(&value, depth);
-                self.anchors.insert(anchor, value);
-                copy
-            }
-            None => Err(DecodeError::malformed(NAME, "an alias refers to a node that contains it")),
-        }
+        let recursive = || DecodeError::malformed(NAME, "an alias refers to a node that contains it");
+        let value = self.anchors.remove(&anchor).ok_or_else(recursive)?;
+        let copy = self.copy(&value, depth);
+        self.anchors.insert(anchor, value);
+        copy
     }
 
     /// Clones a value, within the limits.
@@ -192,7 +192,8 @@ fn tag_name(tag: Option<&Tag>) -> Result<Option<&str>, DecodeError> {
     }
 }
 
-fn collection(tag: Option<&Tag>, expected: &str) -> Result<(), DecodeError> {
+/// Refuses a list or dict with the tag of another type.
+fn check_tag(tag: Option<&Tag>, expected: &str) -> Result<(), DecodeError> {
     match tag_name(tag)? {
         None => Ok(()),
         Some(name) if name == expected => Ok(()),

@@ -14,10 +14,7 @@ use crate::codec::integer;
 pub(super) fn read(text: Cow<'_, str>, plain: bool, tag: Option<&str>) -> Result<Value, String> {
     let invalid = || format!("invalid !!{} {:?}", tag.unwrap_or_default(), crate::repr::cut(&text, 64));
     match tag {
-        None if plain => match resolve(&text)? {
-            Some(value) => Ok(value),
-            None => Ok(Value::String(text.into_owned())),
-        },
+        None if plain => Ok(resolve(&text)?.unwrap_or_else(|| Value::String(text.into_owned()))),
         None | Some("str") => Ok(Value::String(text.into_owned())),
         Some("null") => Ok(Value::Null),
         Some("bool") => boolean(&text.to_ascii_lowercase()).ok_or_else(invalid),
@@ -35,6 +32,7 @@ pub(super) fn read(text: Cow<'_, str>, plain: bool, tag: Option<&str>) -> Result
     }
 }
 
+/// The value of a plain scalar; `None` if it is text.
 fn resolve(text: &str) -> Result<Option<Value>, String> {
     match text.as_bytes().first() {
         None => Ok(Some(Value::Null)),
@@ -63,7 +61,8 @@ fn boolean(text: &str) -> Option<Value> {
 
 /// Reads decimal, `0b`, `0` (octal), `0x` and base 60, all with optional underscores.
 fn int(text: &str) -> Result<Option<Value>, String> {
-    let (negative, digits) = sign(text);
+    let (negative, digits) = integer::split_sign(text);
+    let signed = |number: i128| integer::parse(&if negative { -number } else { number }.to_string());
     let all = |digits: &str, allowed: fn(&u8) -> bool| {
         !digits.is_empty() && digits.bytes().all(|byte| byte == b'_' || allowed(&byte))
     };
@@ -77,21 +76,17 @@ fn int(text: &str) -> Result<Option<Value>, String> {
             let number = integer::parse(&format!("{sign}{}", digits.replace('_', "")))?;
             return Ok(Some(number));
         }
-        [b'1'..=b'9', ..] => match sexagesimal(digits) {
-            Some(number) => {
-                return integer::parse(&signed(negative, number)).map(Some).map_err(str::to_owned);
-            }
-            None => return Ok(None),
-        },
+        [b'1'..=b'9', ..] => return sexagesimal(digits).map(signed).transpose().map_err(str::to_owned),
         _ => return Ok(None),
     };
     let number = i128::from_str_radix(&digits.replace('_', ""), radix)
         .map_err(|error| format!("integer {:?}: {error}", crate::repr::cut(text, 64)))?;
-    integer::parse(&signed(negative, number)).map(Some).map_err(str::to_owned)
+    Ok(Some(signed(number)?))
 }
 
+/// Reads `.inf`, `.nan`, base 60 and decimals. As in YAML 1.1, a float needs a point, and its exponent a sign.
 fn float(text: &str) -> Option<Value> {
-    let (negative, digits) = sign(text);
+    let (negative, digits) = integer::split_sign(text);
     let signed = |number: f64| Some(Value::Float(if negative { -number } else { number }));
     match digits {
         ".inf" | ".Inf" | ".INF" => return signed(f64::INFINITY),
@@ -141,15 +136,4 @@ fn sexagesimal(text: &str) -> Option<i128> {
         number = number.checked_mul(60)?.checked_add(digit.into())?;
     }
     Some(number)
-}
-
-fn sign(text: &str) -> (bool, &str) {
-    match text.strip_prefix(['-', '+']) {
-        Some(digits) => (text.starts_with('-'), digits),
-        None => (false, text),
-    }
-}
-
-fn signed(negative: bool, number: i128) -> String {
-    if negative { (-number).to_string() } else { number.to_string() }
 }

@@ -9,13 +9,10 @@ use crate::Value;
 /// # Errors
 /// When the day or time does not exist.
 pub(super) fn read(text: &str) -> Result<Option<Value>, String> {
-    match parse(text) {
-        None => Ok(None),
-        Some(None) => Err(format!("{text:?} is out of range")),
-        Some(value) => Ok(value),
-    }
+    parse(text).map(|value| value.ok_or_else(|| format!("{text:?} is out of range"))).transpose()
 }
 
+/// `None` for another format, and `Some(None)` for a day, time or offset that does not exist.
 fn parse(text: &str) -> Option<Option<Value>> {
     let mut rest = text;
     let year = digits(&mut rest, 4, 4)?;
@@ -38,11 +35,13 @@ fn parse(text: &str) -> Option<Option<Value>> {
     literal(&mut rest, ':')?;
     let second = digits(&mut rest, 2, 2)?;
     let micros = fraction(&mut rest)?;
-    let offset = offset(rest.trim_start_matches(BLANK))?;
+    let offset = match rest.trim_start_matches(BLANK) {
+        "" => Some(String::new()),
+        zone => FixedOffset::east_opt(offset_seconds(zone)?).map(|offset| offset.to_string()),
+    };
     let time = date.and_then(|date| date.and_hms_micro_opt(hour, minute, second, micros));
     Some(time.zip(offset).map(|(time, offset)| {
         let format = if micros == 0 { "%Y-%m-%dT%H:%M:%S" } else { "%Y-%m-%dT%H:%M:%S%.6f" };
-        let offset = offset.map(|offset| offset.to_string()).unwrap_or_default();
         Value::DateTime(format!("{}{offset}", time.format(format)))
     }))
 }
@@ -58,14 +57,10 @@ fn fraction(rest: &mut &str) -> Option<u32> {
     format!("{fraction:0<6.6}").parse().ok()
 }
 
-/// Reads the offset from UTC: none, `Z`, or hours with optional minutes. The middle `Option` is `None` for an
-/// offset of a day or more.
-fn offset(mut rest: &str) -> Option<Option<Option<FixedOffset>>> {
-    if rest.is_empty() {
-        return Some(Some(None));
-    }
+/// Reads the offset from UTC: `Z`, or hours with optional minutes.
+fn offset_seconds(mut rest: &str) -> Option<i32> {
     if rest == "Z" {
-        return Some(FixedOffset::east_opt(0).map(Some));
+        return Some(0);
     }
     let sign = if rest.starts_with('-') { -1 } else { 1 };
     rest = rest.strip_prefix(['-', '+'])?;
@@ -75,7 +70,7 @@ fn offset(mut rest: &str) -> Option<Option<Option<FixedOffset>>> {
         None => 0,
     };
     let seconds = i32::try_from(hours * 3600 + minutes * 60).ok()?;
-    rest.is_empty().then(|| FixedOffset::east_opt(sign * seconds).map(Some))
+    rest.is_empty().then_some(sign * seconds)
 }
 
 fn literal(rest: &mut &str, char: char) -> Option<()> {

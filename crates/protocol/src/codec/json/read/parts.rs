@@ -5,7 +5,7 @@ use std::iter::from_fn;
 
 use super::{FIELD_LEVELS, Reader};
 use crate::Value;
-use crate::codec::json::envelope::{CONTENT, TYPE};
+use crate::codec::json::envelope::SeenKeys;
 use crate::codec::{DecodeError, Foreign};
 
 /// The value that this part has when its document is read with [`Foreign::Keep`].
@@ -19,19 +19,20 @@ pub(crate) fn items(text: &str) -> Option<impl Iterator<Item = &str>> {
     Some(from_fn(move || reader.part()))
 }
 
-/// The entries of a dict, unless that is read as a value of another type, or stays text.
+/// The entries of a dict. `None` also for kombu's envelope of another type, and for a dict that stays JSON text because
+/// a key has a lone surrogate.
 pub(crate) fn entries(text: &str, depth: usize) -> Option<impl Iterator<Item = (Cow<'_, str>, &str)>> {
     let inner = text.strip_prefix('{')?;
-    let (mut keys, mut seen) = (reader(inner, 0), [false; 3]);
+    let (mut keys, mut seen) = (reader(inner, 0), SeenKeys::default());
     while let Some(key) = keys.next_key() {
         if keys.has_lost_surrogate && depth >= FIELD_LEVELS {
             return None;
         }
-        seen[[TYPE, CONTENT].iter().position(|name| *name == key).unwrap_or(2)] = true;
+        seen.add(&key);
         keys.part()?;
     }
-    let (is_envelope, mut reader) = (seen == [true, true, false], reader(inner, 0));
-    (!is_envelope).then(|| from_fn(move || Some((reader.next_key()?, reader.part()?))))
+    let mut reader = reader(inner, 0);
+    (!seen.is_envelope()).then(|| from_fn(move || Some((reader.next_key()?, reader.part()?))))
 }
 
 fn reader(text: &str, max_depth: usize) -> Reader<'_> {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::Reader;
 use crate::Value;
 use crate::codec::Foreign;
-use crate::codec::json::envelope::{CONTENT, TYPE};
+use crate::codec::json::envelope::SeenKeys;
 
 /// A part of a JSON document. The keys and values of a dict alternate.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -30,12 +30,13 @@ pub enum JsonToken<'a> {
 /// envelope of a type, an integer of more than 4300 digits, and U+FFFD, which stands for a lone surrogate.
 pub fn scan_plain_json(data: &[u8], max_depth: usize, sink: &mut dyn FnMut(JsonToken<'_>)) -> Option<usize> {
     let mut reader =
-        Reader::new(data, max_depth, Foreign::Refuse).ok().filter(|reader| is_whole(reader.text))?;
+        Reader::new(data, max_depth, Foreign::Refuse).ok().filter(|reader| is_lossless(reader.text))?;
     let items = reader.scan(0, sink)?;
     reader.end().ok().map(|()| items)
 }
 
-fn is_whole(text: &str) -> bool {
+/// Whether the text lacks U+FFFD, which may stand for a lone surrogate.
+fn is_lossless(text: &str) -> bool {
     text.is_ascii() || !text.contains(char::REPLACEMENT_CHARACTER)
 }
 
@@ -45,7 +46,7 @@ impl Reader<'_> {
             b'[' | b'{' if depth == self.max_depth => return None,
             b'[' => return self.scan_list(depth + 1, sink),
             b'{' => self.scan_dict(depth + 1, sink)?,
-            b'"' => sink(JsonToken::Text(&whole(self.string().ok()?)?)),
+            b'"' => sink(JsonToken::Text(&lossless(self.string().ok()?)?)),
             _ => sink(JsonToken::Scalar(&self.value(depth).ok()?)),
         }
         Some(0)
@@ -66,16 +67,16 @@ impl Reader<'_> {
     fn scan_dict(&mut self, depth: usize, sink: &mut dyn FnMut(JsonToken<'_>)) -> Option<()> {
         self.at += 1;
         sink(JsonToken::Dict);
-        // Whether it has the type, the content, and any other key.
-        let mut seen = [false; 3];
-        while self.has_item(b'}', seen == [false; 3])? {
-            let key = whole(self.key().ok()?)?;
-            seen[[TYPE, CONTENT].iter().position(|name| *name == key).unwrap_or(2)] = true;
+        let (mut seen, mut is_first) = (SeenKeys::default(), true);
+        while self.has_item(b'}', is_first)? {
+            is_first = false;
+            let key = lossless(self.key().ok()?)?;
+            seen.add(&key);
             sink(JsonToken::Text(&key));
             self.scan(depth, sink)?;
         }
         sink(JsonToken::DictEnd);
-        (seen != [true, true, false]).then_some(())
+        (!seen.is_envelope()).then_some(())
     }
 
     /// Reads the closing bracket, or else the comma that precedes all items but the first.
@@ -84,7 +85,7 @@ impl Reader<'_> {
     }
 }
 
-/// Text without escapes has been checked with its document.
-fn whole(text: Cow<'_, str>) -> Option<Cow<'_, str>> {
-    (matches!(text, Cow::Borrowed(_)) || is_whole(&text)).then_some(text)
+/// The text, if it is lossless. Borrowed text has no escapes, so the check of the whole document covers it.
+fn lossless(text: Cow<'_, str>) -> Option<Cow<'_, str>> {
+    (matches!(text, Cow::Borrowed(_)) || is_lossless(&text)).then_some(text)
 }

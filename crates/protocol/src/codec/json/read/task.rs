@@ -1,4 +1,5 @@
-//! Reads the body of a task without decoding the later steps of its chain.
+//! Reads the body of a task without decoding the later steps of its chain. A worker needs only the next step, and passes
+//! the others on as one piece of JSON text: they are *packed*.
 
 use super::Reader;
 use crate::codec::Foreign;
@@ -19,10 +20,12 @@ pub(crate) fn read_task(data: &[u8], max_depth: usize) -> Option<Value> {
 }
 
 impl Reader<'_> {
+    /// Reads this byte, or fails.
     fn after(&mut self, byte: u8) -> Option<&mut Self> {
         self.take(byte).then_some(self)
     }
 
+    /// Reads the third item of the body, which has the calls that follow the task.
     fn embed(&mut self) -> Option<Value> {
         if self.peek() != Some(b'{') {
             return self.value(1).ok();
@@ -46,8 +49,10 @@ impl Reader<'_> {
         if self.take(b']') {
             return Some(Value::List(steps));
         }
-        while self.skip(usize::MAX).ok().map(|_| self.take(b','))? {
+        self.skip(usize::MAX).ok()?;
+        while self.take(b',') {
             last = self.at;
+            self.skip(usize::MAX).ok()?;
         }
         if last > first {
             steps.push(Signature::packed(&self.text[first..last - 1]).into_value());

@@ -1,11 +1,12 @@
-//! Translates YAML into kombu's JSON, one scalar at a time. A part of JSON can be read alone, unlike one with aliases.
+//! Translates a large YAML body into kombu's JSON, one scalar at a time, for an [`Outline`](crate::outline::Outline).
+//! Any part of JSON can be decoded alone, whereas a part of YAML may have aliases of other parts.
 
 use std::collections::HashMap;
 use std::ops::Range;
 
 use saphyr_parser::Event;
 
-use super::{Reader, collection, key_text};
+use super::{Reader, check_tag, key_text};
 use crate::Value;
 use crate::codec::{DecodeError, Node, json};
 
@@ -18,17 +19,26 @@ pub(crate) fn to_json(
     let mut json = Json::default();
     match Reader::new(data, max_size, max_depth)?.document(|reader, event| json.node(reader, event, 0)) {
         Ok(document) => Ok(document.map(|()| json.out)),
-        Err(stop) => stop.map_or(Ok(None), Err),
+        Err(Stop::Untranslatable) => Ok(None),
+        Err(Stop::Invalid(error)) => Err(error),
     }
 }
 
-/// The fault of the document, or `None` if it only has no translation.
-type Stop = Option<DecodeError>;
+enum Stop {
+    Invalid(DecodeError),
+    Untranslatable,
+}
+
+impl From<DecodeError> for Stop {
+    fn from(error: DecodeError) -> Self {
+        Stop::Invalid(error)
+    }
+}
 
 #[derive(Default)]
 struct Json {
     out: Vec<u8>,
-    /// The lists and dicts that have an anchor. The reader keeps such scalars.
+    /// Where each list and dict with an anchor is in `out`. The reader keeps the scalars with an anchor.
     anchors: HashMap<usize, Range<usize>>,
 }
 
@@ -47,7 +57,7 @@ impl Json {
             Event::MappingStart(anchor, tag) => (anchor, tag, "map", *b"{}"),
             event => return self.scalar(&reader.value(event, depth)?),
         };
-        collection(tag.as_deref(), kind)?;
+        check_tag(tag.as_deref(), kind)?;
         let (start, depth) = (self.out.len(), reader.deeper(depth)?);
         self.out.push(open);
         loop {
@@ -60,7 +70,7 @@ impl Json {
             }
             if open == b'{' {
                 match &*key_text(reader.value(event, depth)?)? {
-                    "<<" | "__value__" => return Err(None),
+                    "<<" | "__value__" => return Err(Stop::Untranslatable),
                     key => self.scalar(&key.into())?,
                 }
                 self.out.push(b':');
@@ -76,6 +86,6 @@ impl Json {
     }
 
     fn scalar(&mut self, value: &Value) -> Result<(), Stop> {
-        json::write_node(&mut self.out, Node::Value(value)).map_err(|_| None)
+        json::write_node(&mut self.out, Node::Value(value)).map_err(|_| Stop::Untranslatable)
     }
 }
