@@ -21,17 +21,17 @@ mod tests;
 
 use std::sync::Arc;
 
+use celeriac_protocol::Event;
 use celeriac_protocol::clock::LamportClock;
-use celeriac_protocol::{Event, Value};
 
 pub use action::{Action, GossipError, Input};
 
 use crate::due::due;
+use crate::elect_event;
 use crate::reconnect_grace::ReconnectGrace;
 use crate::state::Worker;
 use election::Elections;
 use members::Members;
-use round::Candidacy;
 
 /// The most members that are remembered, as in Celery.
 const MAX_MEMBERS: usize = 5_000;
@@ -91,7 +91,11 @@ impl Gossip {
     pub fn handle(&mut self, input: Input<'_>, now: f64) -> Vec<Action> {
         let mut actions = Vec::new();
         match input {
-            Input::Event { routing_key, event } => self.on_message(routing_key, event, now, &mut actions),
+            Input::Event { routing_key, event } => {
+                if let Err(error) = self.on_message(routing_key, event, now, &mut actions) {
+                    actions.push(Action::Refused(error));
+                }
+            }
             Input::Tick => self.tick(now, &mut actions),
             Input::Election { id, topic, action } => {
                 self.elections.stand(id, topic, action, &self.members, now, &mut actions)
@@ -117,30 +121,34 @@ impl Gossip {
         self.members.iter()
     }
 
-    /// The workers whose heartbeats have not stopped.
-    pub fn alive(&self, now: f64) -> impl Iterator<Item = &Worker> {
-        self.members.iter().filter(move |worker| worker.alive(now))
-    }
-
-    fn on_message(&mut self, routing_key: &str, event: &Event, now: f64, actions: &mut Vec<Action>) {
+    fn on_message(
+        &mut self,
+        routing_key: &str,
+        event: &Event,
+        now: f64,
+        actions: &mut Vec<Action>,
+    ) -> Result<(), GossipError> {
         if routing_key.split('.').next() == Some("task") {
-            return;
+            return Ok(());
         }
         let is_own = event.hostname == self.config.hostname;
         match event.clock.filter(|_| !is_own) {
             Some(clock) => self.clock.adjust(clock),
             None => self.clock.forward(),
         };
-        let result = match routing_key {
-            "worker.elect" => self.on_elect(event, now, actions),
-            "worker.elect.ack" => self.on_elect_ack(event, now, actions),
-            _ if event.group() == "worker" => {
-                self.on_worker(event, is_own, now, actions);
-                Ok(())
+        match routing_key {
+            "worker.elect" => {
+                let (id, candidacy) = elect_event::candidacy(event)?;
+                self.elections.on_elect(id, &event.hostname, candidacy, &self.members, now, actions);
             }
-            _ => Ok(()),
-        };
-        actions.extend(result.err().map(Action::Refused));
+            "worker.elect.ack" => {
+                let id = elect_event::election_id("worker-elect-ack", event)?;
+                self.elections.on_ack(id, &event.hostname, &self.members, now, actions);
+            }
+            _ if event.group() == "worker" => self.on_worker(event, is_own, now, actions),
+            _ => {}
+        }
+        Ok(())
     }
 
     fn on_worker(&mut self, event: &Event, is_own: bool, now: f64, actions: &mut Vec<Action>) {
@@ -199,41 +207,4 @@ impl Gossip {
         }
         self.elections.update(&self.members, now, actions);
     }
-
-    /// Refuses what Celery refuses, because all workers must see the same candidates.
-    fn on_elect(&mut self, event: &Event, now: f64, actions: &mut Vec<Action>) -> Result<(), GossipError> {
-        let wrong =
-            |field| GossipError::Field { kind: "worker-elect", hostname: event.hostname.clone(), field };
-        let id = election_id(event).ok_or_else(|| wrong("id"))?;
-        let clock = event.clock.ok_or_else(|| wrong("clock"))?;
-        let pid = event.pid.ok_or_else(|| wrong("pid"))?;
-        if let Some(field) =
-            ["topic", "action", "cver"].into_iter().find(|key| event.fields.get(key).is_none())
-        {
-            return Err(wrong(field));
-        }
-        let candidacy = Candidacy { clock, name: format!("{}.{pid}", event.hostname) };
-        self.elections.on_elect(id, &event.hostname, candidacy, &self.members, now, actions);
-        Ok(())
-    }
-
-    fn on_elect_ack(
-        &mut self,
-        event: &Event,
-        now: f64,
-        actions: &mut Vec<Action>,
-    ) -> Result<(), GossipError> {
-        let kind = "worker-elect-ack";
-        let id = election_id(event).ok_or_else(|| GossipError::Field {
-            kind,
-            hostname: event.hostname.clone(),
-            field: "id",
-        })?;
-        self.elections.on_ack(id, &event.hostname, &self.members, now, actions);
-        Ok(())
-    }
-}
-
-fn election_id(event: &Event) -> Option<&str> {
-    event.fields.get("id").and_then(Value::as_str).filter(|id| id.len() <= election::MAX_ID)
 }

@@ -77,12 +77,6 @@ impl Heart {
         Heart { interval, incarnation, node: None, last: None }
     }
 
-    /// Adds the name by which the worker listens to the cluster's exchange.
-    #[must_use]
-    pub fn with_node(self, node: NodeId) -> Self {
-        Heart { node: Some(node), ..self }
-    }
-
     /// Sets the name by which the worker listens to the cluster's exchange; `None` when it does not.
     pub fn set_node(&mut self, node: Option<NodeId>) {
         self.node = node;

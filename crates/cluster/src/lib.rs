@@ -16,6 +16,7 @@
 #![warn(unreachable_pub)]
 
 mod due;
+mod elect_event;
 pub mod gossip;
 pub mod heart;
 pub mod membership;
@@ -24,4 +25,5 @@ mod node_id;
 mod reconnect_grace;
 pub mod state;
 
+pub use elect_event::InvalidField;
 pub use node_id::NodeId;

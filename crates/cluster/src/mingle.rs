@@ -19,19 +19,13 @@ use celeriac_protocol::{Map, Value};
 /// The most errors that are reported.
 const MAX_ERRORS: usize = 100;
 
-/// A part of a peer's message that cannot be used. The other parts are.
+/// A part of a peer's message has another type than in Celery. The other parts are still used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum MingleError {
-    /// A part has another type than in Celery.
-    #[error("{part} must be {wanted}, not {found}")]
-    Type {
-        /// The part.
-        part: &'static str,
-        /// The expected type.
-        wanted: &'static str,
-        /// The actual type.
-        found: &'static str,
-    },
+#[error("{part} must be {wanted}, not {found}")]
+pub struct MingleError {
+    part: &'static str,
+    wanted: &'static str,
+    found: &'static str,
 }
 
 /// The result of asking the other workers.
@@ -57,7 +51,9 @@ impl Synced {
 ///
 /// `monotonic` is our monotonic clock in seconds, the best guess of the peers' clocks.
 pub fn hello(hostname: &str, revoked: &Revoked, monotonic: f64) -> Map {
-    Map::from_iter([("from_node", hostname.into()), ("revoked", stamped(revoked, monotonic))])
+    // Only recent ids, since a peer takes each for new. A Python peer raises at a timestamp that is no float.
+    let ids: Map = revoked.recent().map(|id| (id.to_owned(), Value::Float(monotonic))).collect();
+    Map::from_iter([("from_node", hostname.into()), ("revoked", ids.into())])
 }
 
 /// Accepts replies to our `hello`: pairs of a node and its value. It can be called for each reply as it
@@ -72,27 +68,16 @@ pub fn sync(
 ) {
     for (node, reply) in replies.into_iter().filter(|(node, _)| node != hostname) {
         synced.replied += 1;
-        on_node_reply(synced, node, &reply, clock, revoked, now);
-    }
-}
-
-fn on_node_reply(
-    synced: &mut Synced,
-    node: String,
-    reply: &Value,
-    clock: &LamportClock,
-    revoked: &mut Revoked,
-    now: f64,
-) {
-    match reply {
-        Value::Null => {}
-        Value::Map(reply) if reply.is_empty() => {}
-        Value::Map(reply) => {
-            synced.nodes += 1;
-            let errors = sync_with_node(reply, clock, revoked, now);
-            errors.into_iter().flatten().for_each(|error| synced.fail(node.clone(), error));
+        match &reply {
+            Value::Null => {}
+            Value::Map(reply) if reply.is_empty() => {}
+            Value::Map(reply) => {
+                synced.nodes += 1;
+                let errors = sync_with_node(reply, clock, revoked, now);
+                errors.into_iter().flatten().for_each(|error| synced.fail(node.clone(), error));
+            }
+            other => synced.fail(node, wrong("reply", "dict", other)),
         }
-        other => synced.fail(node, wrong("reply", "dict", other)),
     }
 }
 
@@ -152,12 +137,6 @@ fn from_node(arguments: &Map) -> Result<&str, MingleError> {
     from.as_str().ok_or_else(|| wrong("from_node", "str", from))
 }
 
-/// The recent ids, since a peer takes each for new. Their timestamp must be a float, because a Python peer raises at an
-/// integer.
-fn stamped(revoked: &Revoked, stamp: f64) -> Value {
-    revoked.recent().map(|id| (id.to_owned(), Value::Float(stamp))).collect::<Map>().into()
-}
-
 fn on_clock_event(clock: &LamportClock, theirs: Option<&Value>) -> Result<(), MingleError> {
     match theirs {
         Some(Value::Int(value)) if *value > 0 => clock.adjust(value.unsigned_abs()),
@@ -183,5 +162,5 @@ fn on_revoked_received(revoked: &mut Revoked, theirs: Option<&Value>, now: f64) 
 }
 
 fn wrong(part: &'static str, wanted: &'static str, found: &Value) -> MingleError {
-    MingleError::Type { part, wanted, found: found.type_name() }
+    MingleError { part, wanted, found: found.type_name() }
 }

@@ -121,7 +121,7 @@ impl State {
         let worker = self.workers.get_or_insert_mut(hostname.clone(), || Worker::new(hostname.clone()));
         let joins = worker.heartbeats.is_empty() || event.subject() == "online";
         let drift = worker.update(event, local_received, 0.0);
-        self.bound();
+        self.evict_worker();
         Seen { change: if joins { Change::Joined(hostname) } else { Change::Heard(hostname) }, drift }
     }
 
@@ -132,7 +132,7 @@ impl State {
             let hostname = self.names.share(&event.hostname);
             let worker = self.workers.get_or_insert_mut(hostname.clone(), || Worker::new(hostname));
             drift = worker.heard(event.timestamp, local_received, 0.0);
-            self.bound();
+            self.evict_worker();
         }
         self.task_count += u64::from(event.subject() == "received");
         let (uuid, created) = self.tasks.event(&uuid, event, &mut self.names);
@@ -142,7 +142,7 @@ impl State {
         })
     }
 
-    fn bound(&mut self) {
+    fn evict_worker(&mut self) {
         if self.workers.len() > self.max_workers {
             self.workers.pop_lru();
         }
@@ -175,32 +175,32 @@ impl State {
 
     /// The number of known tasks.
     pub fn task_len(&self) -> usize {
-        self.tasks.len()
+        self.tasks.by_uuid.len()
     }
 
     /// The task with this id.
     pub fn task(&self, uuid: &str) -> Option<&Task> {
-        self.tasks.find(uuid)
+        self.tasks.by_uuid.peek(uuid)
     }
 
     /// All known tasks, in the order of their last events, the latest first.
     pub fn tasks_by_time(&self) -> Vec<&Task> {
-        self.tasks.by_time()
+        tasks::in_order(self.tasks.by_uuid.iter().map(|(_, task)| task))
     }
 
     /// The tasks with this name, in the same order.
     pub fn tasks_by_type(&self, name: &str) -> Vec<&Task> {
-        self.tasks.by_type(name)
+        self.tasks.under(&self.tasks.by_type, name)
     }
 
     /// The tasks that a worker has received, in the same order.
     pub fn tasks_by_worker(&self, hostname: &str) -> Vec<&Task> {
-        self.tasks.by_worker(hostname)
+        self.tasks.under(&self.tasks.by_worker, hostname)
     }
 
     /// The known tasks that a task has called, in the same order. The task itself need not be known.
     pub fn children(&self, uuid: &str) -> Vec<&Task> {
-        self.tasks.children(uuid)
+        self.tasks.under(&self.tasks.by_parent, uuid)
     }
 
     /// The task that has called a task.
@@ -215,7 +215,9 @@ impl State {
 
     /// The names of all known tasks, sorted.
     pub fn task_types(&self) -> Vec<&str> {
-        self.tasks.types()
+        let mut types: Vec<&str> = self.tasks.by_type.keys().map(|name| &**name).collect();
+        types.sort_unstable();
+        types
     }
 
     /// Forgets the tasks that are ready, or all tasks.

@@ -2,6 +2,7 @@
 
 use celeriac_protocol::{Event, Map, Value};
 
+use crate::elect_event::InvalidField;
 use crate::state::{Drift, Worker};
 
 /// Something that happens to this worker.
@@ -69,16 +70,9 @@ pub enum Action {
 /// An event or a request about an election that cannot be used; nothing has changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GossipError {
-    /// A field that Celery sends is absent or has another type.
-    #[error("{kind} from {hostname} has a missing or invalid {field}")]
-    Field {
-        /// The event's type.
-        kind: &'static str,
-        /// Its sender.
-        hostname: String,
-        /// The field.
-        field: &'static str,
-    },
+    /// An event of an election is invalid.
+    #[error(transparent)]
+    Field(#[from] InvalidField),
     /// The id of an election is too long.
     #[error("an election id has {0} bytes; the limit is 1024")]
     LongId(usize),

@@ -43,7 +43,8 @@ use celeriac_protocol::{Map, Value};
 
 use super::action::{Action, GossipError};
 use super::members::Members;
-use super::round::{Candidacy, Round};
+use super::round::Round;
+use crate::elect_event::{Candidacy, MAX_ID};
 
 /// The most elections that are kept.
 const MAX_ROUNDS: usize = 1_000;
@@ -51,8 +52,6 @@ const MAX_ROUNDS: usize = 1_000;
 const MAX_OWN: usize = 100;
 /// The most names in all elections together: two elections of 5,000 candidates.
 const MAX_NAMES: usize = 20_000;
-/// The most bytes of an election's id.
-pub(super) const MAX_ID: usize = 1024;
 
 /// All elections that are open or were decided lately.
 #[derive(Debug)]
@@ -165,7 +164,7 @@ impl Elections {
         while self.rounds.len() > MAX_ROUNDS
             || self.rounds.values().map(Round::names).sum::<usize>() > MAX_NAMES
         {
-            let age = |round: &Round| (round.is_ours(), round.opened());
+            let age = |round: &Round| (round.is_ours(), round.opened);
             let oldest = self.rounds.iter().min_by(|(_, one), (_, other)| {
                 let (one, other) = (age(one), age(other));
                 one.0.cmp(&other.0).then(one.1.total_cmp(&other.1))

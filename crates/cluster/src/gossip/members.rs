@@ -1,3 +1,5 @@
+//! The workers that classic gossip knows. A *foreign* one is not celeriac's, so elections must follow its ways.
+
 use std::sync::Arc;
 
 use celeriac_protocol::Event;
@@ -111,11 +113,14 @@ impl Members {
         self.foreign == 0
     }
 
+    /// Forgets the member that was silent for longest, if the limit is reached. Returns whether it has.
     fn make_room(&mut self) -> bool {
-        let is_full = self.workers.len() >= self.limit;
-        let oldest = if is_full { self.workers.pop_lru() } else { None };
-        self.foreign -= oldest.iter().filter(|(_, member)| is_foreign(&member.worker)).count();
-        oldest.is_some()
+        if self.workers.len() < self.limit {
+            return false;
+        }
+        let Some((_, oldest)) = self.workers.pop_lru() else { return false };
+        self.foreign -= usize::from(is_foreign(&oldest.worker));
+        true
     }
 }
 

@@ -1,3 +1,9 @@
+//! One election of classic gossip, as this worker sees it. `election.rs` explains why it has one winner.
+//!
+//! Each `worker-elect` adds a candidate, and this worker owes one ack for it. The smallest [`Candidacy`] wins as soon as
+//! no candidate is new for [`SETTLE`] seconds, and these workers have sent an ack: this one, each candidate and, until
+//! [`ACK_TIMEOUT`], each member that was known at the first candidacy. To *stand* means to become a candidate.
+
 use std::collections::{HashMap, HashSet};
 use std::iter;
 
@@ -5,6 +11,7 @@ use celeriac_protocol::Value;
 
 use super::members::Members;
 use crate::due::due;
+use crate::elect_event::Candidacy;
 
 /// Seconds without a new candidate before a decision. Candidates that are in no roster, because they send no
 /// heartbeats or have stalled, are heard in this time.
@@ -14,20 +21,20 @@ const SETTLE: f64 = 0.5;
 const HOLD: f64 = 1.0;
 /// Seconds to wait for the acks of members that are no candidates. A worker that is alive and does not answer
 /// for so long has no gossip.
-const PATIENCE: f64 = 10.0;
+const ACK_TIMEOUT: f64 = 10.0;
 /// Seconds until an undecided election is given up, and a decided one is forgotten.
 const EXPIRE: f64 = 60.0;
 
 /// One election, as this worker sees it.
 #[derive(Debug)]
 pub(super) struct Round {
-    opened: f64,
-    /// The roster's moment at the first candidacy. Who was a member then has to send an ack.
+    pub(super) opened: f64,
+    /// [`Members::moment`] at the first candidacy.
     moment: Option<u64>,
     /// When the last new candidate appeared, for [`SETTLE`] seconds.
     settling: Option<f64>,
     /// Whether acks of members that are no candidates are still awaited.
-    is_patient: bool,
+    awaits_members: bool,
     candidates: HashMap<String, Candidacy>,
     acks: HashSet<String>,
     /// A worker whose ack is missing. While it is, the other acks need not be checked.
@@ -35,6 +42,7 @@ pub(super) struct Round {
     /// The number of acks to publish.
     owed: usize,
     owed_since: Option<f64>,
+    /// The topic and the action of our candidacy.
     proposal: Option<(String, Value)>,
     /// When we were asked to stand, until the candidacy is published.
     held_since: Option<f64>,
@@ -42,9 +50,8 @@ pub(super) struct Round {
     pub(super) stands: bool,
     /// The winner.
     pub(super) leader: Option<String>,
-    /// The last decision for this id, until one of its candidates stands again. Until then events may be
-    /// delayed ones.
-    before: Option<Decision>,
+    /// The last decision for this id. Events may be late ones of that election, until one of its candidates stands again.
+    previous: Option<Decision>,
 }
 
 /// The result of an election.
@@ -57,20 +64,13 @@ struct Decision {
     hostnames: HashSet<String>,
 }
 
-/// Candidates in the order in which they win: clock, then `HOSTNAME.PID`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Candidacy {
-    pub(super) clock: u64,
-    pub(super) name: String,
-}
-
 impl Round {
     pub(super) fn new(now: f64) -> Self {
         Round {
             opened: now,
             moment: None,
             settling: None,
-            is_patient: true,
+            awaits_members: true,
             candidates: HashMap::new(),
             acks: HashSet::new(),
             missing: None,
@@ -80,7 +80,7 @@ impl Round {
             held_since: None,
             stands: false,
             leader: None,
-            before: None,
+            previous: None,
         }
     }
 
@@ -88,17 +88,17 @@ impl Round {
     pub(super) fn reopen(&mut self, now: f64) {
         let Some(leader) = self.leader.take() else { return };
         let hostnames = self.candidates.drain().map(|(hostname, _)| hostname).collect();
-        let before = Decision { leader, stood: self.stands, hostnames };
-        *self = Round { before: Some(self.before.take().unwrap_or(before)), ..Round::new(now) };
+        let previous = Decision { leader, stood: self.stands, hostnames };
+        *self = Round { previous: Some(self.previous.take().unwrap_or(previous)), ..Round::new(now) };
     }
 
     /// Makes this worker a candidate. If the decision was made without it, returns the winner instead.
     ///
     /// The published candidacy comes back and counts like any other.
     pub(super) fn stand(&mut self, topic: String, action: Value, now: f64) -> Result<(), String> {
-        self.before = self.before.take().filter(|before| !before.stood);
-        if let Some(before) = &self.before {
-            return Err(before.leader.clone());
+        self.previous = self.previous.take().filter(|previous| !previous.stood);
+        if let Some(previous) = &self.previous {
+            return Err(previous.leader.clone());
         }
         self.stands = true;
         self.proposal = Some((topic, action));
@@ -111,7 +111,7 @@ impl Round {
         self.moment.get_or_insert(moment);
         self.owed += 1;
         self.owed_since.get_or_insert(now);
-        self.before = self.before.take().filter(|before| !before.hostnames.contains(hostname));
+        self.previous = self.previous.take().filter(|previous| !previous.hostnames.contains(hostname));
         if self.candidates.insert(hostname.to_owned(), candidacy).is_none() {
             self.settling = Some(now);
         }
@@ -135,8 +135,8 @@ impl Round {
     /// The topic and action of our candidacy, if it has to be published now.
     pub(super) fn take_candidacy(&mut self, members: &Members, now: f64) -> Option<(String, Value)> {
         let since = self.held_since?;
-        let held = !members.are_all_celeriac() && !members.is_one_foreign();
-        if held && self.candidates.is_empty() && !due(since, HOLD, now) {
+        let lets_python_go_first = !members.are_all_celeriac() && !members.is_one_foreign();
+        if lets_python_go_first && self.candidates.is_empty() && !due(since, HOLD, now) {
             return None;
         }
         self.held_since = None;
@@ -145,6 +145,7 @@ impl Round {
 
     /// The number of acks to publish now.
     pub(super) fn take_owed(&mut self, members: &Members, now: f64) -> usize {
+        // A Python candidate raises if it has all acks while it knows no other candidate.
         let held = self.candidates.len() < 2
             && self.leader.is_none()
             && !members.are_all_celeriac()
@@ -162,8 +163,8 @@ impl Round {
             return false;
         }
         self.settling = self.settling.filter(|since| !due(*since, SETTLE, now));
-        if self.is_patient && due(self.opened, PATIENCE, now) {
-            self.is_patient = false;
+        if self.awaits_members && due(self.opened, ACK_TIMEOUT, now) {
+            self.awaits_members = false;
             self.missing = None;
         }
         if self.settling.is_some() || !self.is_complete(me, members) {
@@ -189,24 +190,20 @@ impl Round {
         due(self.opened, EXPIRE, now)
     }
 
-    pub(super) fn opened(&self) -> f64 {
-        self.opened
-    }
-
     /// The number of names that are kept.
     pub(super) fn names(&self) -> usize {
-        let before = self.before.as_ref().map_or(0, |before| before.hostnames.len());
-        self.candidates.len() + self.acks.len() + before
+        let previous = self.previous.as_ref().map_or(0, |previous| previous.hostnames.len());
+        self.candidates.len() + self.acks.len() + previous
     }
 
     /// When something is due.
     pub(super) fn next_timeout(&self) -> f64 {
-        let patience = self.is_patient && self.leader.is_none();
+        let has_ack_timeout = self.awaits_members && self.leader.is_none();
         let times = [
             self.settling.map(|since| since + SETTLE),
             self.held_since.map(|since| since + HOLD),
             self.owed_since.map(|since| since + HOLD),
-            patience.then_some(self.opened + PATIENCE),
+            has_ack_timeout.then_some(self.opened + ACK_TIMEOUT),
         ];
         times.into_iter().flatten().fold(self.opened + EXPIRE, f64::min)
     }
@@ -215,15 +212,15 @@ impl Round {
     /// candidacy.
     fn is_complete(&mut self, me: &str, members: &Members) -> bool {
         let Some(moment) = self.moment else { return false };
-        let must = |name: &str| {
+        let must_ack = |name: &str| {
             name == me
                 || self.candidates.contains_key(name)
-                || self.is_patient && members.was_there(name, moment)
+                || self.awaits_members && members.was_there(name, moment)
         };
-        if self.missing.as_deref().is_some_and(|name| must(name) && !self.acks.contains(name)) {
+        if self.missing.as_deref().is_some_and(|name| must_ack(name) && !self.acks.contains(name)) {
             return false;
         }
-        let others = members.since(moment).filter(|_| self.is_patient);
+        let others = members.since(moment).filter(|_| self.awaits_members);
         let mut all = iter::once(me).chain(self.candidates.keys().map(String::as_str)).chain(others);
         self.missing = all.find(|name| !self.acks.contains(*name)).map(str::to_owned);
         self.missing.is_none()

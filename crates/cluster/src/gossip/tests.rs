@@ -6,6 +6,8 @@ mod network;
 mod peers;
 mod roster;
 
+use celeriac_protocol::Value;
+
 use super::*;
 
 const NOW: f64 = 1_800_000_000.0;

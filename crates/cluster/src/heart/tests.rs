@@ -25,7 +25,8 @@ fn the_fields_are_celerys_in_its_order() {
 
 #[test]
 fn a_worker_that_listens_to_the_clusters_exchange_tells_its_name_there() {
-    let mut heart = Heart::new(2.0, 1).with_node(NodeId(0xab));
+    let mut heart = Heart::new(2.0, 1);
+    heart.set_node(Some(NodeId(0xab)));
     let node = |beat: Beat| beat.fields.get("celeriac").unwrap().as_map().unwrap().get("node").cloned();
     let online = heart.handle(Input::Start, LOAD, 10.0).unwrap();
     assert_eq!(node(online), Some("00000000000000ab".into()));

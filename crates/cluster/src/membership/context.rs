@@ -10,6 +10,7 @@ use super::config::{Config, Time};
 use super::limits::INTERVALS;
 use super::member::Member;
 use super::message::{Key, Message};
+use super::random::Random;
 use crate::heart;
 use crate::node_id::NodeId;
 
@@ -20,11 +21,17 @@ pub(super) struct LocalNode {
     pub(super) hostname: Arc<str>,
     /// The logical clock that stamps this worker's events.
     pub(super) clock: Arc<LamportClock>,
+    pub(super) random: Random,
 }
 
 impl LocalNode {
     pub(super) fn new(config: Config, clock: Arc<LamportClock>) -> Self {
-        LocalNode { hostname: config.hostname.as_str().into(), clock, config }
+        LocalNode {
+            hostname: config.hostname.as_str().into(),
+            clock,
+            random: Random::new(config.seed),
+            config,
+        }
     }
 
     pub(super) fn id(&self) -> NodeId {
@@ -65,6 +72,11 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// A random number of at least 0 and less than `end`.
+    pub(super) fn random(&self, end: f64) -> f64 {
+        self.local.random.below(end)
+    }
+
     pub(super) fn act(&mut self, action: Action) {
         self.actions.push(action);
     }

@@ -1,5 +1,7 @@
 //! Elections: one of several candidates runs an action (`app.control.election`).
 //!
+//! To *stand* means to become a candidate. The *leader* is the cluster's, except in `Elected::leader`, the winner.
+//!
 //! A candidate tells the cluster's leader, which orders the candidates by (clock, `HOSTNAME.PID`), decides
 //! when no new one has appeared for half a second, and announces the winner to all. Every worker remembers an
 //! announcement for a minute, so that a new leader repeats it. Candidates tell a new leader, or one that does
@@ -25,6 +27,7 @@ use super::action::Action;
 use super::error::MembershipError;
 use super::limits::{MAX_CLOCK, MAX_ID};
 use super::message::{Elected, Key, Message, Stand};
+use crate::elect_event;
 use ballot::Ballot;
 pub(super) use ballot::CANNOT_WIN;
 use election::{Candidacy, Decision, Election};
@@ -38,7 +41,7 @@ const MAX_CANDIDACIES: usize = 100;
 const MAX_CANDIDATES: usize = 20_000;
 
 /// All elections that are open or were decided lately.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Elections {
     /// Sorted, so that simulated runs can be repeated.
     elections: BTreeMap<String, Election>,
@@ -47,10 +50,6 @@ pub(super) struct Elections {
 }
 
 impl Elections {
-    pub(super) fn new() -> Self {
-        Elections { elections: BTreeMap::new(), leads: false }
-    }
-
     /// Makes this worker a candidate. If the election was decided already without us, the request came too
     /// late.
     pub(super) fn stand(
@@ -99,6 +98,7 @@ impl Elections {
         view.clock.adjust(stand.clock);
         let election = self.elections.entry(stand.id.clone()).or_insert_with(|| Election::new(view.now));
         if let Some(decision) = &election.decision {
+            // A late candidate of the decided election only learns its winner.
             if !stand.again || stand.clock <= decision.clock {
                 let elected = decision.to_elected(view.node, &stand.id);
                 return match stand.node == view.node {
@@ -140,18 +140,7 @@ impl Elections {
         actions: &mut Vec<Action>,
     ) -> Result<(), MembershipError> {
         self.leads = view.leads;
-        let wrong =
-            |field| MembershipError::Field { kind: "worker-elect", hostname: event.hostname.clone(), field };
-        let id = event.fields.get("id").and_then(Value::as_str).filter(|id| id.len() <= MAX_ID);
-        let id = id.ok_or_else(|| wrong("id"))?;
-        let clock = event.clock.ok_or_else(|| wrong("clock"))?;
-        let pid = event.pid.ok_or_else(|| wrong("pid"))?;
-        if let Some(field) =
-            ["topic", "action", "cver"].into_iter().find(|key| event.fields.get(key).is_none())
-        {
-            return Err(wrong(field));
-        }
-        let name = format!("{}.{pid}", event.hostname);
+        let (id, elect_event::Candidacy { clock, name }) = elect_event::candidacy(event)?;
         let election = self.elections.entry(id.to_owned()).or_insert_with(|| Election::new(view.now));
         let known = election.ballot.as_ref().and_then(|ballot| ballot.classic_clock(&name));
         if known == Some(clock) {
@@ -233,6 +222,7 @@ impl Elections {
     /// Accepts a result unless it is older than the one that is known.
     fn conclude(&mut self, view: &ClusterView<'_>, elected: &Elected, actions: &mut Vec<Action>) {
         let election = self.elections.entry(elected.id.clone()).or_insert_with(|| Election::new(view.now));
+        // If we stand again under the same id, an announcement that is older than our candidacy is not about it.
         let own = election.candidacy.take_if(|own| !own.stand.again || elected.clock > own.stand.clock);
         let known = election.decision.take_if(|decision| decision.clock >= elected.clock);
         let stood = own.is_some() || election.candidacy.is_some();

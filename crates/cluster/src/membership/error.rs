@@ -1,3 +1,5 @@
+use crate::elect_event::InvalidField;
+
 /// A message or an event that was ignored; nothing has changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
@@ -10,16 +12,9 @@ pub enum MembershipError {
     /// Its term is more than 1,000 ahead.
     #[error("a term that is too far ahead: {0}")]
     Term(u64),
-    /// A field of an event is absent or wrong.
-    #[error("{kind} from {hostname} has a missing or invalid {field}")]
-    Field {
-        /// The event's type.
-        kind: &'static str,
-        /// Its sender.
-        hostname: String,
-        /// The field.
-        field: &'static str,
-    },
+    /// An event of an election is invalid.
+    #[error(transparent)]
+    Field(#[from] InvalidField),
     /// The id of an election is too long.
     #[error("an election id has {0} bytes; the limit is 1024")]
     LongId(usize),

@@ -1,7 +1,7 @@
 //! The failure detector: when a member counts as lost.
 //!
-//! Every worker sends heartbeats. A watcher records when it received each member's last one. A member is lost
-//! when its silence lasts longer than [`SUSPICION_TIMEOUT`] of its own heartbeat intervals:
+//! Every worker sends heartbeats. A *watcher*, one of the few that listen to them, records when it received each
+//! member's last one. A member is lost when its silence lasts longer than [`SUSPICION_TIMEOUT`] of its own intervals:
 //! [`FailureDetector::lost_members`]. (Workers with classic gossip decide for themselves, in
 //! `Members::remove_dead` of `gossip/members.rs`.)
 //!
@@ -155,19 +155,16 @@ impl FailureDetector {
 
     /// Whether a member's heartbeats have stopped. `is_timely` states that this worker's own come back in time.
     fn is_overdue(&self, member: &Member, is_timely: bool, now: f64) -> bool {
-        is_timely && (self.is_silent(member, now) || self.attendance.is_absent(member, &self.echo, now))
-            || self.is_silent_despite_lag(member)
+        let (last, timeout) = self.deadline(member);
+        let is_silent_despite_lag = self.echo.certain_silence(last) > timeout;
+        let seems_silent = self.is_silent(member, now) || self.attendance.is_absent(member, &self.echo, now);
+        is_silent_despite_lag || is_timely && seems_silent
     }
 
     /// Whether a member's silence exceeds the suspicion timeout.
     fn is_silent(&self, member: &Member, now: f64) -> bool {
         let (last, timeout) = self.deadline(member);
         now - last.max(self.silent_since) > timeout
-    }
-
-    fn is_silent_despite_lag(&self, member: &Member) -> bool {
-        let (last, timeout) = self.deadline(member);
-        self.echo.certain_silence(last) > timeout
     }
 
     /// When a member was heard last, and its suspicion timeout.
@@ -267,11 +264,14 @@ impl FailureDetector {
 
     /// Whether an event of an unknown worker is too old to prove that it is alive.
     fn is_outdated(&self, event: &Event, sender: &Member, roster: &Roster, now: Time) -> bool {
-        // A watcher learns of a departure from its leader, which may be far ahead in its queue of events.
+        if self.is_replay() && now.wall - event.timestamp > REPLAY_MAX_AGE * sender.freq {
+            return true;
+        }
+        // In a lagging queue, the event may be older than its sender's departure. A watcher learns of that from its
+        // leader, which may be far ahead in its own queue.
         let is_before_departure = self.echo.sent().is_none_or(|sent| sent < self.last_departure);
         let may_be_old = self.echo.is_lagging() && (event.subject() != "online" || is_before_departure);
         may_be_old && roster.has_departed(sender)
-            || self.is_replay() && now.wall - event.timestamp > REPLAY_MAX_AGE * sender.freq
     }
 
     /// The first drift of a worker's clock that deserves a warning. The time that its event waited in our

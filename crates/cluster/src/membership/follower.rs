@@ -1,4 +1,5 @@
-//! A worker that follows a leader, or looks for one.
+//! A worker that follows a leader, or looks for one. The leader broadcasts a *beat* every few seconds, and each change
+//! of its *roster*, the list of members. A *snapshot* is the whole roster.
 //!
 //! A follower compares its roster with each beat and asks for a snapshot when it missed a change. When the
 //! beats stop, it looks for the leader and takes its place if there is none (see `takeover.rs`). Shortly
@@ -19,7 +20,6 @@ use super::failure_detector::LeaderSigns;
 use super::members::Members;
 use super::message::{Beat, Change, Key, Message, Snapshot};
 use super::notification_log::ABSENCE_GRACE;
-use super::random::Random;
 use super::roster::Roster;
 use super::terms::{Terms, rank};
 use crate::node_id::NodeId;
@@ -47,14 +47,14 @@ pub(super) struct Follower {
     last_beat: f64,
     /// Seconds between the leader's beats.
     interval: f64,
-    search: Search,
+    pub(super) search: Search,
     roll_call: RollCall,
     lag: Lag,
     /// When to ask for a snapshot, and the seconds until that is repeated.
     snapshot_due: Option<f64>,
     snapshot_retry: f64,
     /// Until then the leader is new: members that its roster lacks are not reported as gone.
-    hold: f64,
+    absence_grace_end: f64,
     /// Whether any leader has known who is alive. The rosters of leaders that start together lack each other.
     had_certain_leader: bool,
     /// When a watcher checks its leader's heartbeats next.
@@ -69,6 +69,7 @@ struct KnownLeader {
     node: NodeId,
     hostname: Arc<str>,
     size: usize,
+    /// It has listened for long enough to know who is alive.
     sure: bool,
     watchers: Vec<NodeId>,
     /// It has announced that it stops.
@@ -87,39 +88,40 @@ impl Follower {
             lag: Lag::default(),
             snapshot_due: None,
             snapshot_retry: SNAPSHOT_RETRY,
-            hold: 0.0,
+            absence_grace_end: 0.0,
             had_certain_leader: false,
             check_due: None,
             signs: LeaderSigns::default(),
         }
     }
 
-    /// Starts the leader's deadline again. A worker that has never had a leader looks for one at once.
-    pub(super) fn restart(&mut self, now: f64, is_first: bool) {
+    /// Ends the search for a leader, and starts the leader's deadline again.
+    fn restart(&mut self, now: f64) {
         self.expect_beat(now);
-        self.search.set(if is_first { Step::Waiting(now) } else { Step::Idle });
+        self.search.step = Step::Idle;
     }
 
-    /// Goes on after a stall.
+    /// Goes on after a stall. A worker that has never had a leader (`is_first`) looks for one at once.
     pub(super) fn resume(&mut self, now: f64, is_first: bool) {
         self.lag.on_stall();
         self.search.on_stall();
-        self.restart(now, is_first);
+        self.expect_beat(now);
+        self.search.step = if is_first { Step::Waiting(now) } else { Step::Idle };
     }
 
-    /// The broker accepts messages again: beats may have waited. A probe that is under way has its own
-    /// deadline. On a slow broker this follows every message, and must not put off the search for good.
+    /// The broker accepts messages again after a pause, in which beats may have waited, so the deadline starts again. A
+    /// broker that is known to be slow pauses at every message; that must not put off the search for good.
     pub(super) fn on_unblocked(&mut self, now: f64) {
-        if !self.lag.is_allowed_for() {
+        if !self.lag.expects_delays() {
             self.expect_beat(now);
             self.forget_turn();
         }
     }
 
-    /// The silence of the leader has to be judged again.
+    /// Stops waiting for our turn to probe, so that the silence of the leader is judged again.
     fn forget_turn(&mut self) {
-        if matches!(self.search.step(), Step::Waiting(_)) && self.leader.is_some() {
-            self.search.set(Step::Idle);
+        if matches!(self.search.step, Step::Waiting(_)) && self.leader.is_some() {
+            self.search.step = Step::Idle;
         }
     }
 
@@ -138,7 +140,7 @@ impl Follower {
     }
 
     fn search_timeout(&self) -> f64 {
-        match self.search.step() {
+        match self.search.step {
             Step::Idle => self.last_beat + self.leader_timeout(),
             Step::Probing(until) => until + self.lag.extension(),
             Step::Waiting(until)
@@ -230,9 +232,9 @@ impl Follower {
         self.lag.on_beat(now);
         self.interval = beat.interval;
         self.had_certain_leader |= beat.sure;
-        self.search.set(Step::Idle);
+        self.search.step = Step::Idle;
         if is_new_leader {
-            self.hold = now + ABSENCE_GRACE;
+            self.absence_grace_end = now + ABSENCE_GRACE;
             self.snapshot_retry = SNAPSHOT_RETRY;
             // The new leader has not been asked.
             self.snapshot_due = self.snapshot_due.filter(|due| *due <= now + MAX_SNAPSHOT_DELAY);
@@ -240,19 +242,13 @@ impl Follower {
     }
 
     /// Asks for a snapshot soon unless our roster is up to date.
-    pub(super) fn on_compared(
-        &mut self,
-        is_up_to_date: bool,
-        roster: &Roster,
-        random: &mut Random,
-        now: f64,
-    ) {
+    pub(super) fn on_compared(&mut self, is_up_to_date: bool, roster: &Roster, cx: &Context<'_>) {
         let max = if roster.is_empty() { MAX_FIRST_SNAPSHOT_DELAY } else { MAX_SNAPSHOT_DELAY };
-        let delay = random.below(max);
+        let delay = cx.random(max);
         if is_up_to_date {
             (self.snapshot_due, self.snapshot_retry) = (None, SNAPSHOT_RETRY);
         } else {
-            self.snapshot_due.get_or_insert(now + delay);
+            self.snapshot_due.get_or_insert(cx.now.steady + delay);
         }
     }
 
@@ -271,7 +267,6 @@ impl Follower {
         change: &Change,
         members: &mut Members,
         terms: &Terms,
-        random: &mut Random,
         cx: &mut Context<'_>,
     ) -> Result<(), MembershipError> {
         if !self.is_led_by(change.node) {
@@ -282,9 +277,10 @@ impl Follower {
         if change.term != terms.current() || is_synced && change.version <= version {
             return Err(MembershipError::Stale("change"));
         }
+        // The version that the first step applies to.
         let base = change.version.saturating_sub(change.steps.len() as u64);
         if !is_synced || base > version {
-            let delay = random.below(MAX_SNAPSHOT_DELAY);
+            let delay = cx.random(MAX_SNAPSHOT_DELAY);
             self.snapshot_due.get_or_insert(now + delay);
             return Ok(());
         }
@@ -298,7 +294,7 @@ impl Follower {
             if let Some(leader) = &mut self.leader {
                 leader.has_left = true;
             }
-            self.roll_call.skip();
+            self.roll_call.step = call_state::Step::Skipped;
             self.snapshot_due = None;
         }
         Ok(())
@@ -330,17 +326,17 @@ impl Follower {
         if !self.needs_snapshot((snapshot.node, snapshot.term, snapshot.version), members, terms) {
             return Err(MembershipError::Stale("snapshot"));
         }
-        let is_uncertain = cx.now.steady < self.hold || !self.has_certain_leader(cx.now.steady);
+        let is_uncertain = cx.now.steady < self.absence_grace_end || !self.has_certain_leader(cx.now.steady);
         (self.snapshot_due, self.snapshot_retry) = (None, SNAPSHOT_RETRY);
-        members.replace(snapshot, is_uncertain.then_some(self.hold), cx);
+        members.replace(snapshot, is_uncertain.then_some(self.absence_grace_end), cx);
         Ok(())
     }
 
     /// Asks for a snapshot if that is due.
-    pub(super) fn ask_for_snapshot(&mut self, random: &mut Random, cx: &mut Context<'_>) {
+    pub(super) fn ask_for_snapshot(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.steady;
         if self.snapshot_due.is_some_and(|due| due <= now) {
-            let pause = self.snapshot_retry + self.lag.extension() + random.below(MAX_SNAPSHOT_DELAY);
+            let pause = self.snapshot_retry + self.lag.extension() + cx.random(MAX_SNAPSHOT_DELAY);
             self.snapshot_due = Some(now + pause);
             self.snapshot_retry = MAX_SNAPSHOT_RETRY.min(2.0 * self.snapshot_retry);
             cx.send(self.leader_key(), Message::Ask { node: cx.local.id() });

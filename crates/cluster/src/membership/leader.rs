@@ -9,8 +9,7 @@
 //! - answers requests for the roster ([`Requests`]).
 
 mod changes;
-mod contest;
-mod rate_limit;
+pub(super) mod contest;
 mod requests;
 mod tenure;
 mod watchers;
@@ -30,7 +29,6 @@ use super::roster::Roster;
 use super::terms::Terms;
 use crate::node_id::NodeId;
 use changes::ChangeBatch;
-pub(super) use contest::Verdict;
 use requests::Requests;
 use tenure::Tenure;
 use watchers::Watchers;
@@ -52,7 +50,7 @@ const SLOWDOWN: f64 = 6.0;
 /// The state of a leader.
 #[derive(Debug)]
 pub(super) struct Leader {
-    tenure: Tenure,
+    pub(super) tenure: Tenure,
     changes: ChangeBatch,
     watchers: Watchers,
     requests: Requests,
@@ -61,6 +59,7 @@ pub(super) struct Leader {
     beat_due: f64,
     last_beat: f64,
     check_due: f64,
+    /// It reads the heartbeats late, because it or the broker is overloaded.
     is_behind: bool,
     /// Members that do not compare their revocations were asked for them, or there were none.
     has_greeted: bool,
@@ -87,44 +86,8 @@ impl Leader {
         }
     }
 
-    /// Shortens the wait for objections, on a broker that is idle.
-    pub(super) fn settle_early(&mut self) {
-        self.tenure.settle_early();
-    }
-
-    /// Returns whether this leader becomes established now: then it has to listen to the heartbeats of all.
-    pub(super) fn settle(&mut self, now: Time) -> bool {
-        self.tenure.settle(now.steady)
-    }
-
-    /// A message of the cluster has arrived.
-    pub(super) fn on_message(&mut self, now: f64) {
-        self.tenure.on_message(now);
-    }
-
-    /// Returns whether this leader has to give up, because it does not hear itself.
-    pub(super) fn must_step_down(&mut self, hears_itself: bool, now: Time) -> bool {
-        self.tenure.must_end(hears_itself, now.steady)
-    }
-
-    /// Whether it listens to all heartbeats as the leader, since nobody has objected to its first beat.
-    pub(super) fn is_established(&self) -> bool {
-        self.tenure.is_established()
-    }
-
     pub(super) fn has_beaten_lately(&self, now: f64) -> bool {
         now - self.last_beat < LEADER_TIMEOUT * self.interval
-    }
-
-    /// What to do about another leader's beat.
-    pub(super) fn judge(
-        &self,
-        beat: &Beat,
-        members: &Members,
-        terms: &mut Terms,
-        cx: &Context<'_>,
-    ) -> Result<Verdict, MembershipError> {
-        contest::judge(beat, self.is_established(), members, terms, cx)
     }
 
     /// Does everything that is due. A leader that does not hear itself sends no beats, because nobody must
@@ -238,9 +201,11 @@ impl Leader {
     /// Requests, once, the revocations of classic members, which do not compare them with ours. Workers that
     /// started before this leader knew of such members have not asked them.
     fn greet(&mut self, members: &Members, cx: &mut Context<'_>) {
-        let is_ready = members.detector.is_warmed_up(cx.now.steady);
-        let is_first = is_ready && !std::mem::replace(&mut self.has_greeted, true);
-        if is_first && members.roster.has_classic_members() {
+        if self.has_greeted || !members.detector.is_warmed_up(cx.now.steady) {
+            return;
+        }
+        self.has_greeted = true;
+        if members.roster.has_classic_members() {
             cx.act(Action::Greet);
         }
     }
@@ -261,7 +226,7 @@ impl Leader {
             self.beat_due = cx.now.steady + pause;
             self.last_beat = cx.now.steady;
         }
-        let roster = self.changes.sent();
+        let roster = self.changes.sent;
         let beat = Beat {
             node: cx.local.id(),
             hostname: cx.local.hostname.clone(),
@@ -343,8 +308,7 @@ impl Leader {
                 self.add_new(Member::clone(member), members, cx);
             }
         }
-        let loser = members.roster.hostname(theirs.node);
-        let loser = loser.and_then(|hostname| members.roster.member(&hostname).cloned());
+        let loser = members.roster.iter().find(|member| member.node == Some(theirs.node)).cloned();
         if let Some(loser) = loser.filter(|loser| loser.hostname != cx.local.hostname) {
             self.add(Member::clone(&loser), members, cx);
         }
@@ -357,15 +321,10 @@ impl Leader {
             return;
         }
         if let Some(member) = members.roster.member(&cx.local.hostname).cloned() {
-            members.set_leaving(true);
+            members.is_leaving = true;
             self.remove(&member, Reason::Left, members, cx);
             self.changes.send(&members.roster, terms.current(), cx);
         }
-    }
-
-    /// This worker has stood still.
-    pub(super) fn on_stall(&mut self, now: f64) {
-        self.tenure.on_stall(now);
     }
 
     /// Goes on after a stall.

@@ -10,10 +10,10 @@ use super::config::Time;
 use super::context::{Context, LocalNode};
 use super::error::MembershipError;
 use super::follower::Follower;
-use super::leader::{Leader, Verdict};
+use super::leader::Leader;
+use super::leader::contest::{self, Verdict};
 use super::members::Members;
 use super::message::{Beat, Change, Key, Message, Snapshot};
-use super::random::Random;
 use super::revocation_sync::RevocationSync;
 use super::role::Role;
 use super::terms::Terms;
@@ -27,13 +27,13 @@ const NEW_LEADER_SUBSCRIPTIONS: Subscriptions = Subscriptions { events: false, .
 /// This worker's role in the current term.
 #[derive(Debug)]
 pub(super) struct Leadership {
-    role: Role,
-    terms: Terms,
+    pub(super) role: Role,
+    pub(super) terms: Terms,
+    pub(super) revocations: RevocationSync,
     /// What [`Action::Listen`] asked for last.
-    subscriptions: Subscriptions,
+    pub(super) subscriptions: Subscriptions,
     /// Whether the driver has found the broker idle, so that few other workers can be starting.
-    is_quiet_start: bool,
-    random: Random,
+    pub(super) is_quiet_start: bool,
 }
 
 impl Leadership {
@@ -44,7 +44,7 @@ impl Leadership {
             terms: Terms::default(),
             subscriptions: Subscriptions::default(),
             is_quiet_start: false,
-            random: Random::new(local.config.seed),
+            revocations: RevocationSync::default(),
         }
     }
 
@@ -56,29 +56,20 @@ impl Leadership {
         self.step_down(cx);
     }
 
-    pub(super) fn set_quiet_start(&mut self, is_quiet: bool) {
-        self.is_quiet_start = is_quiet;
-    }
-
     /// Asks for a leader at once if there has never been one.
     pub(super) fn probe_first(&mut self, cx: &mut Context<'_>) {
         if let Role::Follower(follower) = &mut self.role
             && self.terms.is_first()
         {
-            follower.probe(cx);
+            follower.search.probe(cx);
         }
     }
 
     /// Takes the leadership in a new term. A watcher goes on at once; others first wait for objections.
-    pub(super) fn claim(
-        &mut self,
-        members: &mut Members,
-        revocations: &mut RevocationSync,
-        cx: &mut Context<'_>,
-    ) {
+    pub(super) fn claim(&mut self, members: &mut Members, cx: &mut Context<'_>) {
         self.terms.claim();
         members.on_claim(self.terms.current(), cx);
-        revocations.on_claim();
+        self.revocations.on_claim();
         let is_watching = self.subscriptions.events;
         let mut leader = Leader::new(is_watching, members, cx);
         leader.choose_watchers(members, cx.now);
@@ -86,7 +77,7 @@ impl Leadership {
             self.subscribe(LEADER_SUBSCRIPTIONS, members, cx);
         }
         self.terms.report_leader(cx.local.id(), cx.local.hostname.clone(), cx);
-        leader.beat(Key::Beat, members, &mut self.terms, revocations, cx);
+        leader.beat(Key::Beat, members, &mut self.terms, &mut self.revocations, cx);
         leader.remove_left(members, cx);
         self.role = Role::Leader(Box::new(leader));
     }
@@ -96,7 +87,6 @@ impl Leadership {
         &mut self,
         beat: &Beat,
         members: &mut Members,
-        revocations: &mut RevocationSync,
         cx: &mut Context<'_>,
     ) -> Result<bool, MembershipError> {
         if beat.node == cx.local.id() {
@@ -105,7 +95,9 @@ impl Leadership {
         }
         self.terms.check_order(beat)?;
         let verdict = match &self.role {
-            Role::Leader(leader) => leader.judge(beat, members, &mut self.terms, cx)?,
+            Role::Leader(leader) => {
+                contest::judge(beat, leader.tenure.is_established(), members, &mut self.terms, cx)?
+            }
             Role::Follower(follower) => {
                 follower.judge(beat, members, &mut self.terms, cx)?;
                 Verdict::Yield
@@ -113,13 +105,10 @@ impl Leadership {
         };
         self.terms.record(beat);
         cx.local.clock.adjust(beat.clock);
-        let Role::Leader(leader) = &mut self.role else {
-            return Ok(self.follow(beat, members, revocations, cx));
-        };
-        match verdict {
-            Verdict::Yield => return Ok(self.follow(beat, members, revocations, cx)),
-            Verdict::Oppose => leader.beat_soon(cx.now),
-            Verdict::Raise => {
+        match (&mut self.role, verdict) {
+            (Role::Follower(_), _) | (_, Verdict::Yield) => return Ok(self.follow(beat, members, cx)),
+            (Role::Leader(leader), Verdict::Oppose) => leader.beat_soon(cx.now),
+            (Role::Leader(leader), Verdict::Raise) => {
                 self.terms.raise_above(beat.term);
                 members.on_raise(self.terms.current(), cx);
                 leader.beat_soon(cx.now);
@@ -141,16 +130,10 @@ impl Leadership {
 
     /// Follows the sender of a beat. A leader that yields sends its roster to the winner. Returns whether the
     /// leader is new.
-    fn follow(
-        &mut self,
-        beat: &Beat,
-        members: &mut Members,
-        revocations: &mut RevocationSync,
-        cx: &mut Context<'_>,
-    ) -> bool {
+    fn follow(&mut self, beat: &Beat, members: &mut Members, cx: &mut Context<'_>) -> bool {
         let is_new_leader = beat.term != self.terms.current() || !self.role.is_led_by(beat.node);
         if let Role::Leader(leader) = &self.role {
-            if leader.is_established() {
+            if leader.tenure.is_established() {
                 let roster = members.roster.to_snapshot(cx.local.id(), self.terms.current());
                 cx.send(Key::Node(beat.node), Message::Snapshot(roster));
             }
@@ -164,9 +147,9 @@ impl Leadership {
         let is_up_to_date = members.compare(beat, is_new_leader);
         if let Role::Follower(follower) = &mut self.role {
             follower.on_beat(beat, is_new_leader, cx.now.steady);
-            follower.on_compared(is_up_to_date, &members.roster, &mut self.random, cx.now.steady);
+            follower.on_compared(is_up_to_date, &members.roster, cx);
         }
-        revocations.on_beat(beat, &mut self.random, cx);
+        self.revocations.on_beat(beat, cx);
         let watches = members.can_watch(cx) && beat.watchers.contains(&cx.local.id());
         self.subscribe(Subscriptions { events: watches, watchers: watches, lead: false }, members, cx);
         self.terms.report_leader(beat.node, beat.hostname.clone(), cx);
@@ -184,14 +167,7 @@ impl Leadership {
             leader.on_leaving(members, &self.terms, cx);
             self.step_down(cx);
         }
-        members.set_leaving(true);
-    }
-
-    /// This worker is about to stop or to reconnect.
-    pub(super) fn on_leaving(&mut self, members: &mut Members, cx: &mut Context<'_>) {
-        if self.role.is_leader() {
-            self.retire(members, cx);
-        }
+        members.is_leaving = true;
     }
 
     fn subscribe(&mut self, wanted: Subscriptions, members: &mut Members, cx: &mut Context<'_>) {
@@ -205,50 +181,45 @@ impl Leadership {
     }
 
     /// Does everything that is due. Returns whether this worker has taken the leadership.
-    pub(super) fn tick(
-        &mut self,
-        members: &mut Members,
-        revocations: &mut RevocationSync,
-        cx: &mut Context<'_>,
-    ) -> bool {
+    pub(super) fn tick(&mut self, members: &mut Members, cx: &mut Context<'_>) -> bool {
         let Role::Follower(follower) = &mut self.role else {
-            self.tick_leader(members, revocations, cx);
+            self.tick_leader(members, cx);
             return false;
         };
-        follower.ask_for_snapshot(&mut self.random, cx);
-        let is_starved = follower.watch_leader(members, cx);
-        revocations.tick(follower.leader_key(), cx);
+        follower.ask_for_snapshot(cx);
+        let is_leader_starved = follower.watch_leader(members, cx);
+        self.revocations.tick(follower.leader_key(), cx);
         let calls = follower.call_roll(members, cx);
-        let claims = is_starved || follower.look_for_leader(members, &self.terms, &mut self.random, cx);
+        let claims = is_leader_starved || follower.look_for_leader(members, &self.terms, cx);
         if calls {
             self.subscribe(Subscriptions { events: true, ..self.subscriptions }, members, cx);
         }
         if claims {
-            self.claim(members, revocations, cx);
+            self.claim(members, cx);
         }
         claims
     }
 
-    fn tick_leader(&mut self, members: &mut Members, revocations: &mut RevocationSync, cx: &mut Context<'_>) {
+    fn tick_leader(&mut self, members: &mut Members, cx: &mut Context<'_>) {
         let hears_itself = members.hears_itself(cx);
         if let Role::Leader(leader) = &mut self.role
-            && leader.settle(cx.now)
+            && leader.tenure.settle(cx.now.steady)
         {
             self.subscribe(LEADER_SUBSCRIPTIONS, members, cx);
         }
         let Role::Leader(leader) = &mut self.role else { return };
-        if leader.must_step_down(hears_itself, cx.now) {
+        if leader.tenure.must_end(hears_itself, cx.now.steady) {
             self.step_down(cx);
             self.subscribe(Subscriptions::default(), members, cx);
         } else {
-            leader.tick(hears_itself, members, &mut self.terms, revocations, cx);
+            leader.tick(hears_itself, members, &mut self.terms, &mut self.revocations, cx);
         }
     }
 
     /// When [`Leadership::tick`] is due.
     pub(super) fn next_timeout(&self, members: &Members) -> f64 {
         match &self.role {
-            Role::Follower(follower) => follower.next_timeout(members.is_leaving()),
+            Role::Follower(follower) => follower.next_timeout(members.is_leaving),
             Role::Leader(leader) => leader.next_timeout(),
         }
     }
@@ -271,27 +242,23 @@ impl Leadership {
     }
 
     /// A probe had a receiver.
-    pub(super) fn on_accepted(&mut self, now: Time) {
+    pub(super) fn on_accepted(&mut self, cx: &Context<'_>) {
         if let Role::Follower(follower) = &mut self.role {
-            let is_alone = self.is_quiet_start && follower.is_broker_idle(now.steady);
-            follower.on_accepted(is_alone, &mut self.random, now.steady);
+            let is_alone = self.is_quiet_start && follower.search.is_broker_idle(cx.now.steady);
+            follower.on_accepted(is_alone, cx);
         }
     }
 
     /// A probe had no receiver. Returns whether this worker has taken the leadership.
-    pub(super) fn on_returned(
-        &mut self,
-        members: &mut Members,
-        revocations: &mut RevocationSync,
-        cx: &mut Context<'_>,
-    ) -> bool {
+    pub(super) fn on_returned(&mut self, members: &mut Members, cx: &mut Context<'_>) -> bool {
         let Role::Follower(follower) = &mut self.role else { return false };
-        let is_alone = self.terms.is_first() && self.is_quiet_start && follower.is_broker_idle(cx.now.steady);
-        let claims = follower.on_returned(is_alone, members, &self.terms, &mut self.random, cx);
+        let is_alone =
+            self.terms.is_first() && self.is_quiet_start && follower.search.is_broker_idle(cx.now.steady);
+        let claims = follower.on_returned(is_alone, members, &self.terms, cx);
         if claims {
-            self.claim(members, revocations, cx);
+            self.claim(members, cx);
             if let Some(leader) = self.leader_mut().filter(|_| is_alone) {
-                leader.settle_early();
+                leader.tenure.settles_early = true;
             }
         }
         claims
@@ -306,9 +273,7 @@ impl Leadership {
     ) -> Result<(), MembershipError> {
         match &mut self.role {
             _ if change.node == cx.local.id() => Ok(()),
-            Role::Follower(follower) => {
-                follower.on_change(change, members, &self.terms, &mut self.random, cx)
-            }
+            Role::Follower(follower) => follower.on_change(change, members, &self.terms, cx),
             Role::Leader(_) => Err(MembershipError::Stranger("change")),
         }
     }
@@ -343,24 +308,14 @@ impl Leadership {
     }
 
     /// The question whether there is a leader. To a follower it is a part of a roll call.
-    pub(super) fn on_probe(
-        &mut self,
-        node: NodeId,
-        members: &Members,
-        revocations: &mut RevocationSync,
-        cx: &mut Context<'_>,
-    ) {
+    pub(super) fn on_probe(&mut self, node: NodeId, members: &Members, cx: &mut Context<'_>) {
         match &mut self.role {
-            Role::Follower(follower) => follower.on_probe(node, members, &mut self.random, cx),
+            Role::Follower(follower) => follower.on_probe(node, members, cx),
             Role::Leader(leader) if members.hears_itself(cx) => {
-                leader.beat(Key::Node(node), members, &mut self.terms, revocations, cx);
+                leader.beat(Key::Node(node), members, &mut self.terms, &mut self.revocations, cx);
             }
             Role::Leader(_) => {}
         }
-    }
-
-    pub(super) fn role(&self) -> &Role {
-        &self.role
     }
 
     pub(super) fn leader_mut(&mut self) -> Option<&mut Leader> {
@@ -368,14 +323,6 @@ impl Leadership {
             Role::Follower(_) => None,
             Role::Leader(leader) => Some(leader),
         }
-    }
-
-    pub(super) fn term(&self) -> u64 {
-        self.terms.current()
-    }
-
-    pub(super) fn subscriptions(&self) -> Subscriptions {
-        self.subscriptions
     }
 
     /// Whether the leader knows who is alive, and our roster is its own.

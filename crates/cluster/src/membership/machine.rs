@@ -1,3 +1,8 @@
+//! The top of the membership protocol: it routes each input to its component, and then does whatever is due.
+//!
+//! After a *stall*, in which this process did not run, it first reads the messages that have waited. Otherwise it would
+//! take its own pause for the silence of others.
+
 use std::sync::Arc;
 
 use celeriac_protocol::Event;
@@ -14,7 +19,7 @@ use super::leadership::Leadership;
 use super::member::Reason;
 use super::members::Members;
 use super::message::{Beat, Elected, Message};
-use super::revocation_sync::{self, RevocationSync};
+use super::revocation_sync;
 use super::roster::Roster;
 use super::status::Status;
 use crate::node_id::NodeId;
@@ -27,14 +32,11 @@ const MAX_TICK_DELAY: f64 = 1.0;
 const CATCH_UP: f64 = 0.2;
 
 /// A worker's membership in its cluster. See the [module documentation](crate::membership).
-///
-/// It hands inputs and the time to its components, and collects the actions that follow.
 #[derive(Debug)]
 pub struct Membership {
     local: Arc<LocalNode>,
     members: Members,
     leadership: Leadership,
-    revocations: RevocationSync,
     elections: Elections,
     /// The end of [`CATCH_UP`] after a stall.
     catching_up_until: Option<f64>,
@@ -49,8 +51,7 @@ impl Membership {
         Membership {
             members: Members::default(),
             leadership: Leadership::new(&local, now),
-            revocations: RevocationSync::default(),
-            elections: Elections::new(),
+            elections: Elections::default(),
             catching_up_until: None,
             last_input: now,
             local: Arc::new(local),
@@ -60,7 +61,7 @@ impl Membership {
     /// States, before [`Input::Connected`], whether the broker has opened the mailbox without delay. Few other
     /// workers can be starting then. If there is no leader, this one leads and listens to the members at once.
     pub fn set_quiet_start(&mut self, is_quiet: bool) {
-        self.leadership.set_quiet_start(is_quiet);
+        self.leadership.is_quiet_start = is_quiet;
     }
 
     /// Handles an input, and returns what the driver has to do, in this order. `revoked` contains the
@@ -71,7 +72,7 @@ impl Membership {
         if now.steady - self.next_timeout() > MAX_TICK_DELAY {
             self.catch_up(now);
             if let Some(leader) = self.leadership.leader_mut() {
-                leader.on_stall(now.steady);
+                leader.tenure.on_stall(now.steady);
             }
         }
         let mut context = Context { local: self.local.clone(), now, revoked, actions: Vec::new() };
@@ -82,14 +83,15 @@ impl Membership {
             Input::Event(event) => self.on_event(event, cx),
             Input::Message(message) => self.on_message(message, cx),
             Input::Returned if self.catching_up_until.is_none() => {
-                let claims = self.leadership.on_returned(&mut self.members, &mut self.revocations, cx);
+                let claims = self.leadership.on_returned(&mut self.members, cx);
                 self.on_leader(claims, cx);
             }
-            Input::Returned => {}
-            Input::Accepted => self.leadership.on_accepted(now),
+            Input::Accepted => self.leadership.on_accepted(cx),
             Input::Unblocked => self.on_unblocked(now),
-            Input::Tick => {}
-            Input::Leaving => self.leadership.on_leaving(&mut self.members, cx),
+            Input::Leaving if self.leadership.role.is_leader() => {
+                self.leadership.retire(&mut self.members, cx)
+            }
+            Input::Returned | Input::Leaving | Input::Tick => {}
             Input::Election { id, topic, action } => {
                 self.elect(cx, |elections, view, actions| elections.stand(view, id, topic, action, actions));
             }
@@ -106,7 +108,7 @@ impl Membership {
         let timeouts = [
             self.leadership.next_timeout(&self.members),
             self.members.next_timeout(),
-            self.revocations.next_timeout(),
+            self.leadership.revocations.next_timeout(),
             self.elections.next_timeout().unwrap_or(f64::MAX),
         ];
         timeouts.into_iter().fold(f64::MAX, f64::min)
@@ -125,12 +127,12 @@ impl Membership {
 
     /// What this worker knows about the cluster as a whole.
     pub fn status(&self) -> Status {
-        let (lead, watchers) = self.leadership.role().leader_and_watchers(self.roster(), &self.local);
+        let (lead, watchers) = self.leadership.role.leader_and_watchers(self.roster(), &self.local);
         let roster = self.roster();
         Status {
             lead,
-            leads: self.leadership.role().is_leader(),
-            term: self.leadership.term(),
+            leads: self.leadership.role.is_leader(),
+            term: self.leadership.terms.current(),
             version: roster.version(),
             digest: roster.digest(),
             watchers,
@@ -148,7 +150,7 @@ impl Membership {
         if self.is_catching_up(cx.now) {
             return;
         }
-        let claims = self.leadership.tick(&mut self.members, &mut self.revocations, cx);
+        let claims = self.leadership.tick(&mut self.members, cx);
         self.on_leader(claims, cx);
         if self.members.next_timeout() <= cx.now.steady {
             let is_certain = self.leadership.is_certain(&self.members, cx);
@@ -159,7 +161,7 @@ impl Membership {
         }
     }
 
-    /// This worker, or the broker, has stood still: first handle what arrived meanwhile. A second stall does not put off the
+    /// Begins to catch up after this worker or the broker has stood still. A second stall does not put off the
     /// end, or a leader that is short of CPU time would never send a beat.
     fn catch_up(&mut self, now: Time) {
         self.catching_up_until.get_or_insert(now.steady + CATCH_UP);
@@ -178,8 +180,7 @@ impl Membership {
         false
     }
 
-    /// The broker accepts messages again. What others say may have waited as well, and what a leader says
-    /// has.
+    /// The broker accepts messages again. A leader's own messages have waited, so it treats the pause as a stall.
     fn on_unblocked(&mut self, now: Time) {
         if self.leadership.on_unblocked(now) {
             self.catch_up(now);
@@ -187,12 +188,12 @@ impl Membership {
     }
 
     fn on_connected(&mut self, beat: Option<&Beat>, away: f64, cx: &mut Context<'_>) {
-        if self.leadership.term() > 0 {
+        if self.leadership.terms.current() > 0 {
             self.members.detector.on_reconnect(cx.now.steady, away);
         }
-        self.members.set_leaving(false);
+        self.members.is_leaving = false;
         self.catching_up_until = None;
-        self.revocations.on_reconnect();
+        self.leadership.revocations.on_reconnect();
         self.leadership.on_connected(&mut self.members, cx);
         if let Some(beat) = beat {
             let result = self.on_beat(beat, cx);
@@ -203,9 +204,9 @@ impl Membership {
 
     fn on_message(&mut self, message: &Message, cx: &mut Context<'_>) {
         if let Some(leader) = self.leadership.leader_mut() {
-            leader.on_message(cx.now.steady);
+            leader.tenure.on_message(cx.now.steady);
         }
-        let (members, revocations) = (&mut self.members, &mut self.revocations);
+        let members = &mut self.members;
         let mut result = Ok(());
         match message {
             Message::Beat(beat) => result = self.on_beat(beat, cx),
@@ -214,11 +215,15 @@ impl Membership {
             Message::Ask { node } => self.leadership.on_ask(*node, members, cx),
             // Nobody must follow a leader that has stalled for so long that it may have been replaced.
             Message::Probe { .. }
-                if self.catching_up_until.is_some() && !self.leadership.role().has_beaten_lately(cx.now) => {}
-            Message::Probe { node } => self.leadership.on_probe(*node, members, revocations, cx),
+                if self.catching_up_until.is_some() && !self.leadership.role.has_beaten_lately(cx.now) => {}
+            Message::Probe { node } => self.leadership.on_probe(*node, members, cx),
             Message::Compare(compare) => revocation_sync::answer(compare, &members.roster, cx),
-            Message::Revokes(page) => revocations.on_page(page, self.leadership.role().leader_key(), cx),
-            Message::Delta { ids } => revocations.on_delta(ids, self.leadership.role().is_leader(), cx),
+            Message::Revokes(page) => {
+                self.leadership.revocations.on_page(page, self.leadership.role.leader_key(), cx)
+            }
+            Message::Delta { ids } => {
+                self.leadership.revocations.on_delta(ids, self.leadership.role.is_leader(), cx)
+            }
             Message::Stand(stand) => {
                 self.elect(cx, |elections, view, actions| elections.on_stand(view, stand, actions));
             }
@@ -228,7 +233,7 @@ impl Membership {
     }
 
     fn on_beat(&mut self, beat: &Beat, cx: &mut Context<'_>) -> Result<(), MembershipError> {
-        let is_new = self.leadership.on_beat(beat, &mut self.members, &mut self.revocations, cx)?;
+        let is_new = self.leadership.on_beat(beat, &mut self.members, cx)?;
         self.on_leader(is_new, cx);
         Ok(())
     }
@@ -242,7 +247,7 @@ impl Membership {
 
     /// Handles a worker's event. Only watchers receive them.
     fn on_event(&mut self, event: &Event, cx: &mut Context<'_>) {
-        if !self.leadership.subscriptions().events || event.group() != "worker" {
+        if !self.leadership.subscriptions.events || event.group() != "worker" {
             return;
         }
         let is_own = *event.hostname == *cx.local.hostname;
@@ -271,13 +276,13 @@ impl Membership {
         if event.subject() == "offline" && !self.members.detector.is_replay() {
             self.leadership.retire(&mut self.members, cx);
         } else {
-            self.members.set_leaving(false);
+            self.members.is_leaving = false;
         }
     }
 
     fn on_heartbeat(&mut self, event: &Event, cx: &mut Context<'_>) {
         let members = &mut self.members;
-        let is_leader = self.leadership.role().is_leader();
+        let is_leader = self.leadership.role.is_leader();
         let observation = members.detector.observe(event, &members.roster, is_leader, cx);
         if let Some(leader) = self.leadership.leader_mut() {
             match observation {
@@ -299,8 +304,8 @@ impl Membership {
         let can_claim = members.can_watch(cx) && self.catching_up_until.is_none();
         if let Some(leader) = self.leadership.leader_mut() {
             leader.remove(&member, Reason::Left, members, cx);
-        } else if can_claim && self.leadership.role().is_successor(&event.hostname, &cx.local) {
-            self.leadership.claim(members, &mut self.revocations, cx);
+        } else if can_claim && self.leadership.role.is_successor(&event.hostname, &cx.local) {
+            self.leadership.claim(members, cx);
             self.on_leader(true, cx);
         }
     }
@@ -318,8 +323,8 @@ impl Membership {
     }
 
     fn on_elected(&mut self, elected: &Elected, cx: &mut Context<'_>) -> Result<(), MembershipError> {
-        let is_ours = self.leadership.role().is_leader() && elected.node == cx.local.id();
-        if !is_ours && !self.leadership.role().is_led_by(elected.node) {
+        let is_ours = self.leadership.role.is_leader() && elected.node == cx.local.id();
+        if !is_ours && !self.leadership.role.is_led_by(elected.node) {
             return Err(MembershipError::Stranger("elected"));
         }
         cx.local.clock.adjust(elected.clock);
@@ -343,8 +348,8 @@ impl Membership {
             hostname: &self.local.hostname,
             pid: self.local.config.pid,
             clock: &self.local.clock,
-            leads: self.leadership.role().is_leader(),
-            has_leader: self.leadership.role().has_leader(cx.now),
+            leads: self.leadership.role.is_leader(),
+            has_leader: self.leadership.role.has_leader(cx.now),
             members: &members,
             has_classic_members: roster.has_classic_members(),
             now: cx.now.steady,

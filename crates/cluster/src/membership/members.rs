@@ -1,7 +1,8 @@
 //! What a worker knows about the members, whether it leads or follows.
 //!
-//! Every change of the roster goes through [`Members`], which keeps the failure detector in step and reports
-//! each joining and each end to callbacks and logs once.
+//! Every change of the *roster*, the leader's list of members, goes through [`Members`]. It keeps the failure detector in
+//! step, and reports each joining and each end to callbacks and logs once. A new leader may not have heard everybody yet,
+//! so reports of members that its roster lacks are *held* for a while.
 
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ pub(super) struct Members {
     /// The term and the leader whose roster ours equals, but for changes that were missed since.
     synced: Option<(u64, NodeId)>,
     /// This worker has announced that it stops: it neither watches nor objects to its own departure.
-    is_leaving: bool,
+    pub(super) is_leaving: bool,
     /// Too many workers were reported.
     has_reported_full: bool,
 }
@@ -58,6 +59,7 @@ impl Members {
             }
             return;
         }
+        // The leader believes that this worker is gone.
         let is_ours = departure.incarnation == cx.local.config.incarnation;
         if is_ours && !self.roster.lists(departure) && !self.is_leaving {
             cx.act(Action::Announce);
@@ -150,22 +152,29 @@ impl Members {
         }
     }
 
-    /// Reports members that the leader's roster lacks. `version` is the one that we had before: a new leader
-    /// may not know that a member came back before it.
-    fn report_absent(&mut self, snapshot: &Snapshot, version: u64, hold: Option<f64>, cx: &mut Context<'_>) {
+    /// Reports members that the leader's roster lacks. `known_version` is that of the roster that it replaces.
+    fn report_absent(
+        &mut self,
+        snapshot: &Snapshot,
+        known_version: u64,
+        hold: Option<f64>,
+        cx: &mut Context<'_>,
+    ) {
         // A member that was lost may have come back since.
-        let is_gone = |gone: &&Departure| !self.roster.lists(gone);
-        let gone = snapshot.departures.iter().filter(|(_, gone)| is_gone(&gone)).collect::<Vec<_>>();
-        let is_certain = |(reached, gone): &&&(u64, Departure)| {
-            hold.is_none() || gone.reason == Reason::Left || *reached > version
-        };
-        for (_, gone) in gone.iter().filter(is_certain) {
-            self.on_departed(gone, cx);
+        let departures: Vec<_> =
+            snapshot.departures.iter().filter(|(_, gone)| !self.roster.lists(gone)).collect();
+        for (version, gone) in &departures {
+            // A new leader may not know that a member has come back from a loss that we have seen already.
+            let may_be_outdated = hold.is_some() && gone.reason == Reason::Lost && *version <= known_version;
+            if !may_be_outdated {
+                self.on_departed(gone, cx);
+            }
         }
         for member in self.notifications.absent_from(&self.roster) {
-            let departure = gone.iter().find(|(_, gone)| member.is_gone_by(gone));
+            let departure = departures.iter().find(|(_, gone)| member.is_gone_by(gone));
             let reason = departure.map_or(Reason::Left, |(_, gone)| gone.reason);
             let listed = self.roster.member(&member.hostname);
+            // The leader has missed a restart, and still lists the earlier process.
             let is_newer = listed.is_some_and(|listed| member.started_after(listed));
             if is_newer || listed.is_none() && hold.is_some() {
                 let until = hold.unwrap_or_default().max(cx.now.steady + ABSENCE_GRACE);
@@ -196,15 +205,6 @@ impl Members {
     /// When [`Members::report_held`] is due.
     pub(super) fn next_timeout(&self) -> f64 {
         self.notifications.next_timeout()
-    }
-
-    /// This worker has announced that it stops, or that it is online.
-    pub(super) fn set_leaving(&mut self, is_leaving: bool) {
-        self.is_leaving = is_leaving;
-    }
-
-    pub(super) fn is_leaving(&self) -> bool {
-        self.is_leaving
     }
 
     /// Whether this worker can watch and lead.

@@ -2,7 +2,7 @@
 //!
 //! Leaders change, and a new one may know less than the one before. Still, the joining and the end of each
 //! process are reported exactly once, and never in the wrong order. Differences between a new leader's roster
-//! and what was reported are therefore held back until the leader had time to hear from everybody.
+//! (its list of members) and what was reported are therefore held back until the leader had time to hear from everybody.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -27,13 +27,14 @@ pub(super) struct NotificationLog {
     /// Reported as gone, but in the roster of a leader that may not know it: when they are reported as
     /// joined.
     returned: HashMap<Arc<str>, (f64, Arc<Member>)>,
-    departed: VecDeque<Departure>,
+    /// The hostnames and incarnations of the last processes that were reported as gone.
+    departed: VecDeque<(Arc<str>, u64)>,
 }
 
 impl NotificationLog {
     /// A member has certainly joined. Returns whether to report it.
     pub(super) fn on_joined(&mut self, member: &Arc<Member>) -> bool {
-        self.departed.retain(|gone| !member.is_gone_by(gone));
+        self.departed.retain(|gone| !is_process(member, gone));
         self.on_listed(member, 0.0)
     }
 
@@ -48,7 +49,7 @@ impl NotificationLog {
         if reported.is_some_and(|reported| reported.started_after(member)) {
             return false;
         }
-        if self.departed.iter().any(|gone| member.is_gone_by(gone)) {
+        if self.departed.iter().any(|gone| is_process(member, gone)) {
             self.returned.insert(member.hostname.clone(), (now, member.clone()));
             return false;
         }
@@ -61,7 +62,7 @@ impl NotificationLog {
     /// A member is certainly gone. Returns it if that has to be reported.
     pub(super) fn on_departed(&mut self, gone: &Departure) -> Option<Arc<Member>> {
         self.returned.remove(&gone.hostname);
-        self.remember(gone.clone());
+        self.remember((gone.hostname.clone(), gone.incarnation));
         let is_present = self.present.get(&gone.hostname).is_some_and(|member| member.is_gone_by(gone));
         is_present.then(|| self.forget(&gone.hostname)).flatten()
     }
@@ -69,12 +70,7 @@ impl NotificationLog {
     /// A member is reported as gone because no roster has it. It may still come back.
     pub(super) fn on_absent(&mut self, hostname: &str) {
         if let Some(member) = self.forget(hostname) {
-            let Member { hostname, incarnation, .. } = &*member;
-            self.remember(Departure {
-                hostname: hostname.clone(),
-                incarnation: *incarnation,
-                reason: Reason::Lost,
-            });
+            self.remember((member.hostname.clone(), member.incarnation));
         }
     }
 
@@ -138,16 +134,16 @@ impl NotificationLog {
         self.present.remove(hostname)
     }
 
-    fn remember(&mut self, gone: Departure) {
-        let is_same =
-            |old: &&mut Departure| old.hostname == gone.hostname && old.incarnation == gone.incarnation;
-        if let Some(known) = self.departed.iter_mut().find(is_same) {
-            known.reason = gone.reason;
-        } else {
+    fn remember(&mut self, gone: (Arc<str>, u64)) {
+        if !self.departed.contains(&gone) {
             self.departed.push_back(gone);
         }
         if self.departed.len() > MAX_DEPARTED {
             self.departed.pop_front();
         }
     }
+}
+
+fn is_process(member: &Member, (hostname, incarnation): &(Arc<str>, u64)) -> bool {
+    member.hostname == *hostname && member.incarnation == *incarnation
 }

@@ -1,14 +1,13 @@
-//! When a worker compares its revocations with the leader's.
+//! Decides when a follower compares its revoked task ids with the leader's.
 //!
-//! A beat carries one digest of all revocations of the leader. A follower whose own digest differs in several
-//! beats in a row starts a comparison (see `revocations.rs`).
+//! Each beat, the leader's periodic broadcast, carries one digest of all its revocations. A follower whose own digest
+//! differs in several beats in a row starts a comparison (see `revocations.rs`).
 
 use std::ops::Range;
 
 use super::context::Context;
 use super::limits::BUCKETS;
 use super::message::{Beat, Compare, Key, Message, Revokes};
-use super::random::Random;
 use super::revocations::{self, Reconciliation};
 use super::roster::Roster;
 
@@ -28,8 +27,10 @@ const DIGEST_VALIDITY: f64 = 1.0;
 pub(super) struct RevocationSync {
     /// How many beats in a row had another digest than ours.
     differing: u32,
-    /// The leader's and our digest at the last comparisons, and how often comparing them has not helped.
-    compared: ((u64, u64), u32),
+    /// The leader's digest and ours, when they last differed.
+    digests: (u64, u64),
+    /// How often comparing has not changed these digests. Each time doubles the wait.
+    doublings: u32,
     /// When the next comparison starts.
     due: Option<f64>,
     running: Option<Reconciliation>,
@@ -48,7 +49,7 @@ struct Digest {
 
 impl RevocationSync {
     /// Schedules a comparison when the leader's digest has differed from ours for long enough.
-    pub(super) fn on_beat(&mut self, beat: &Beat, random: &mut Random, cx: &Context<'_>) {
+    pub(super) fn on_beat(&mut self, beat: &Beat, cx: &Context<'_>) {
         let ours = self.digest(cx);
         if beat.revoked == ours {
             self.differing = 0;
@@ -56,14 +57,14 @@ impl RevocationSync {
             return;
         }
         let digests = (beat.revoked, ours);
-        if self.compared.0 != digests {
-            self.compared = (digests, 0);
+        if self.digests != digests {
+            (self.digests, self.doublings) = (digests, 0);
         }
         self.differing += 1;
-        if self.differing >= DIFFERING_BEATS << self.compared.1 {
-            self.compared.1 = MAX_DOUBLINGS.min(self.compared.1 + 1);
+        if self.differing >= DIFFERING_BEATS << self.doublings {
+            self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
             self.differing = 0;
-            self.due = Some(cx.now.steady + random.below(MAX_DELAY));
+            self.due = Some(cx.now.steady + cx.random(MAX_DELAY));
         }
     }
 

@@ -121,13 +121,13 @@ impl Task {
         if latest > self.latest {
             self.latest = latest;
         }
-        let retry = state == TaskState::Retry || self.state == TaskState::Retry;
-        let late = !retry && precedence(&state) > precedence(&self.state);
-        let only_first = late && state == TaskState::Received;
-        if !late {
+        let is_retry = state == TaskState::Retry || self.state == TaskState::Retry;
+        let is_late = !is_retry && precedence(&state) > precedence(&self.state);
+        let is_late_receipt = is_late && state == TaskState::Received;
+        if !is_late {
             self.state = state;
         }
-        if !only_first {
+        if !is_late_receipt {
             self.timestamp = Some(timestamp);
             self.clock = clock.unwrap_or(self.clock);
         }
@@ -141,7 +141,7 @@ impl Task {
                 "retries" => self.retries = value.as_i64().and_then(|count| count.try_into().ok()),
                 "root_id" => self.root_id = self.id(value).unwrap_or(self.root_id.take()),
                 "parent_id" => self.parent_id = self.id(value).unwrap_or(self.parent_id.take()),
-                _ if only_first => {}
+                _ if is_late_receipt => {}
                 "result" => self.result = text(value).unwrap_or(self.result.take()),
                 "exception" => self.exception = text(value).unwrap_or(self.exception.take()),
                 "traceback" => self.traceback = text(value).unwrap_or(self.traceback.take()),
@@ -244,10 +244,7 @@ fn text(value: Value) -> Option<Option<Box<str>>> {
     match value {
         Value::Null => Some(None),
         Value::String(mut text) => {
-            if text.len() > MAX_TEXT {
-                let end = (0..=MAX_TEXT).rev().find(|end| text.is_char_boundary(*end));
-                text.truncate(end.unwrap_or(0));
-            }
+            text.truncate(text.floor_char_boundary(MAX_TEXT));
             Some(Some(text.into()))
         }
         _ => None,

@@ -1,3 +1,5 @@
+//! The tasks of a monitor's state, with indexes by name, worker and parent. Their number and their text are bounded.
+
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -11,10 +13,10 @@ use super::task::Task;
 /// Tasks and their indexes. At the limit, the task without events for the longest time is forgotten.
 #[derive(Debug)]
 pub(super) struct Tasks {
-    by_uuid: LruCache<Arc<str>, Task>,
-    by_type: Index,
-    by_worker: Index,
-    by_parent: Index,
+    pub(super) by_uuid: LruCache<Arc<str>, Task>,
+    pub(super) by_type: Index,
+    pub(super) by_worker: Index,
+    pub(super) by_parent: Index,
     limit: usize,
     text_limit: usize,
     text_size: usize,
@@ -41,15 +43,15 @@ impl Tasks {
             let uuid: Arc<str> = uuid.into();
             (uuid.clone(), Task::new(uuid))
         });
-        let before = (task.name.clone(), task.worker.clone(), task.parent_id.clone());
+        let (name, worker, parent) = (task.name.clone(), task.worker.clone(), task.parent_id.clone());
         self.text_size -= if created { 0 } else { task.text_size() };
         task.update(event, names);
         self.text_size += task.text_size();
-        self.by_type.shift(&uuid, before.0.as_ref(), task.name.as_ref());
-        self.by_worker.shift(&uuid, before.1.as_ref(), task.worker.as_ref());
-        self.by_parent.shift(&uuid, before.2.as_ref(), task.parent_id.as_ref());
+        self.by_type.shift(&uuid, name.as_ref(), task.name.as_ref());
+        self.by_worker.shift(&uuid, worker.as_ref(), task.worker.as_ref());
+        self.by_parent.shift(&uuid, parent.as_ref(), task.parent_id.as_ref());
         self.by_uuid.push(uuid.clone(), task);
-        while self.len() > self.limit || self.text_size > self.text_limit {
+        while self.by_uuid.len() > self.limit || self.text_size > self.text_limit {
             let Some((_, oldest)) = self.by_uuid.pop_lru() else { break };
             self.forget(&oldest);
         }
@@ -66,34 +68,9 @@ impl Tasks {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.by_uuid.len()
-    }
-
-    pub(super) fn find(&self, uuid: &str) -> Option<&Task> {
-        self.by_uuid.peek(uuid)
-    }
-
-    pub(super) fn by_time(&self) -> Vec<&Task> {
-        in_order(self.by_uuid.iter().map(|(_, task)| task))
-    }
-
-    pub(super) fn by_type(&self, name: &str) -> Vec<&Task> {
-        in_order(self.by_type.of(name).filter_map(|uuid| self.find(uuid)))
-    }
-
-    pub(super) fn by_worker(&self, hostname: &str) -> Vec<&Task> {
-        in_order(self.by_worker.of(hostname).filter_map(|uuid| self.find(uuid)))
-    }
-
-    pub(super) fn children(&self, uuid: &str) -> Vec<&Task> {
-        in_order(self.by_parent.of(uuid).filter_map(|uuid| self.find(uuid)))
-    }
-
-    pub(super) fn types(&self) -> Vec<&str> {
-        let mut types: Vec<&str> = self.by_type.keys().map(|name| &**name).collect();
-        types.sort_unstable();
-        types
+    /// The tasks under a key of one of the indexes, the latest first.
+    pub(super) fn under(&self, index: &Index, key: &str) -> Vec<&Task> {
+        in_order(index.of(key).filter_map(|uuid| self.by_uuid.peek(uuid)))
     }
 
     fn forget(&mut self, task: &Task) {
@@ -105,7 +82,7 @@ impl Tasks {
 }
 
 /// Sorts tasks by their last event, the latest first.
-fn in_order<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
+pub(super) fn in_order<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
     let mut tasks: Vec<&Task> = tasks.collect();
     tasks.sort_unstable_by(|one, other| order(other, one));
     tasks

@@ -49,12 +49,9 @@ impl Sim {
             Role::Python => Kind::Python(Box::new(Python::new(hostname, pid))),
             Role::Deaf => Kind::Deaf,
         };
-        let heart = Heart::new(self.settings.heartbeat, incarnation);
-        let heart = match role {
-            Role::Heartless => None,
-            Role::Watch => Some(heart.with_node(node)),
-            Role::Classic | Role::Deaf | Role::Python => Some(heart),
-        };
+        let mut heart = Heart::new(self.settings.heartbeat, incarnation);
+        heart.set_node(matches!(role, Role::Watch).then_some(node));
+        let heart = (!matches!(role, Role::Heartless)).then_some(heart);
         let hostname: Arc<str> = hostname.into();
         self.by_name.entry(hostname.clone()).or_default().push(place);
         self.by_node.insert(node, place);

@@ -41,7 +41,7 @@ fn one_candidate_wins_in_whatever_order_messages_come() {
         let (candidates, others) = (2 + random.below(9), random.below(3));
         let order = if random.chance(20) { Order::Broker } else { Order::Links };
         let mut network = network(random, order, candidates, others);
-        // Some messages are under way for seconds, longer than a decision settles, but shorter than patience.
+        // Some messages are under way for seconds, longer than a decision settles, but shorter than the ack timeout.
         let all = candidates + others;
         network.pace = 9.0 / (candidates * (all + 1) * all) as f64;
         network.heartbeats("worker-online");

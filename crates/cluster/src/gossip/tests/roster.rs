@@ -23,7 +23,8 @@ fn members_join_leave_and_are_lost() {
     assert_eq!(say("worker-offline", "nobody", NOW + 2.5), ["left nobody"], "as Celery");
     assert_eq!(say("worker-heartbeat", "c", NOW + 4.0), ["joined c"]);
     assert_eq!(names(&gossip), ["a", "c"]);
-    assert_eq!(gossip.alive(NOW + 4.5).map(|worker| &*worker.hostname).collect::<Vec<_>>(), ["c"]);
+    let alive = gossip.members().filter(|worker| worker.alive(NOW + 4.5));
+    assert_eq!(alive.map(|worker| &*worker.hostname).collect::<Vec<_>>(), ["c"]);
 
     assert_eq!(told(&gossip.handle(Input::Tick, NOW + 4.5)), [""; 0], "not before the look is due");
     assert_eq!(gossip.next_timeout(), Some(NOW + 5.0));

@@ -10,9 +10,8 @@
 //! nothing to hold back, because classic candidates do not need its ack: its decoy is published at once.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
-use celeriac_protocol::{Map, Value};
+use celeriac_protocol::Value;
 
 use super::view::ClusterView;
 use crate::membership::action::Action;
@@ -52,7 +51,7 @@ pub(super) struct Ballot {
     is_decided: bool,
     /// Whether classic candidates are possible, which may need a decoy.
     expects_classic: bool,
-    decoy_due: Option<f64>,
+    pub(super) decoy_due: Option<f64>,
     has_sent_decoy: bool,
     acks: Option<PendingAcks>,
 }
@@ -138,8 +137,14 @@ impl Ballot {
                 ("cver", Value::Int(1)),
             ];
             let fields = fields.into_iter().collect();
-            let pid = Some(i64::from(view.pid));
-            actions.push(publish(view.hostname, pid, "worker-elect", Some(CANNOT_WIN), fields));
+            let (hostname, pid) = (view.hostname.clone(), Some(i64::from(view.pid)));
+            actions.push(Action::Publish {
+                hostname,
+                pid,
+                clock: Some(CANNOT_WIN),
+                kind: "worker-elect",
+                fields,
+            });
         }
     }
 
@@ -148,7 +153,7 @@ impl Ballot {
         self.acks = None;
         actions.extend((view.members)().into_iter().map(|(hostname, pid)| {
             let fields = [("id", id.into())].into_iter().collect();
-            publish(&hostname, pid, "worker-elect-ack", None, fields)
+            Action::Publish { hostname, pid, clock: None, kind: "worker-elect-ack", fields }
         }));
     }
 
@@ -203,11 +208,6 @@ impl Ballot {
         self.candidates.len() + self.classic.len()
     }
 
-    /// When a decoy is due.
-    pub(super) fn decoy_due(&self) -> Option<f64> {
-        self.decoy_due
-    }
-
     /// When acks are due: after the decoy, which would be useless otherwise.
     pub(super) fn acks_due(&self) -> Option<f64> {
         self.acks.as_ref().map(|acks| self.decoy_due.map_or(acks.due, |decoy| acks.due.max(decoy)))
@@ -229,15 +229,4 @@ impl Ballot {
             self.topic = topic.to_owned();
         }
     }
-}
-
-/// An election's event, in the name of any member.
-fn publish(
-    hostname: &Arc<str>,
-    pid: Option<i64>,
-    kind: &'static str,
-    clock: Option<u64>,
-    fields: Map,
-) -> Action {
-    Action::Publish { hostname: hostname.clone(), pid, clock, kind, fields }
 }

@@ -1,3 +1,6 @@
+//! What a worker remembers of one election, and for how long: its own candidacy, the announced winner, and the
+//! candidates that it counts if it leads the cluster. Times are seconds of the monotonic clock.
+
 use celeriac_protocol::Value;
 
 use super::ballot::Ballot;
@@ -36,6 +39,7 @@ pub(super) struct Candidacy {
 /// The last result that was announced.
 #[derive(Debug)]
 pub(super) struct Decision {
+    /// The winner, as `HOSTNAME.PID`.
     pub(super) leader: String,
     pub(super) clock: u64,
     pub(super) at: f64,
@@ -85,12 +89,12 @@ impl Election {
         let times = [
             self.candidacy.as_ref().map(|own| own.retry_due().min(own.since + ELECTION_TIMEOUT)),
             self.decision.as_ref().map(|decision| decision.at + DECISION_VALIDITY),
-            ballot.and_then(Ballot::decoy_due),
+            ballot.and_then(|ballot| ballot.decoy_due),
             ballot.and_then(Ballot::acks_due),
             ballot.and_then(Ballot::decision_due),
         ];
-        let is_open = self.candidacy.is_none() && self.decision.is_none();
-        let end = if is_open { self.opened + ELECTION_TIMEOUT } else { f64::MAX };
+        let is_idle = self.candidacy.is_none() && self.decision.is_none();
+        let end = if is_idle { self.opened + ELECTION_TIMEOUT } else { f64::MAX };
         times.into_iter().flatten().fold(end, f64::min)
     }
 }

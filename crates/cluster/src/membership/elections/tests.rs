@@ -31,7 +31,7 @@ struct Member {
 impl Member {
     fn new(number: u32, clock: u64) -> Self {
         let hostname = format!("w{number}").into();
-        let (elections, clock) = (Elections::new(), LamportClock::new(clock));
+        let (elections, clock) = (Elections::default(), LamportClock::new(clock));
         Member {
             elections,
             clock,

@@ -1,4 +1,5 @@
-//! The members that have given no sign of life since this worker's roll call.
+//! The members that have given no sign of life since this worker's *roll call*: a message that asks all to answer, sent
+//! when the leader falls silent. `echo` knows since when this worker listens, and when its own heartbeats came back.
 
 use std::collections::HashSet;
 use std::sync::Arc;

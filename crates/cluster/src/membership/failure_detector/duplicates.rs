@@ -1,3 +1,6 @@
+//! Tells a restarted worker from two workers with one hostname. An *incarnation* identifies a process: it is the start
+//! time of celeriac's workers, and the process id of Python's.
+
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
@@ -8,7 +11,6 @@ use crate::membership::member::{Member, start_time};
 /// How many earlier incarnations of a hostname are remembered.
 const MAX_EARLIER: usize = 8;
 
-/// Distinguishes a worker that was restarted from two workers with the same hostname.
 #[derive(Debug, Default)]
 pub(super) struct DuplicateHostnames {
     /// The hostnames that were reported as duplicates.

@@ -1,5 +1,7 @@
-//! Whether a watcher receives its own heartbeats: they come through the same queue as those of the others,
-//! and show whether it works and how far it lags.
+//! Measures whether a watcher, a worker that listens to all heartbeats, can trust what it hears.
+//!
+//! An *echo* is one of its own heartbeats that comes back through the same queue as those of the others. The echo's age is
+//! the *lag* of that queue. Events before the first echo may be a *replay*: a stream has kept them from earlier.
 
 use crate::membership::config::Time;
 
@@ -32,7 +34,8 @@ pub(super) struct EchoMonitor {
     arrived: f64,
     steady_since: f64,
     /// The number of other workers' events since then, and when the last of them arrived.
-    others: (usize, f64),
+    others: usize,
+    last_other: f64,
 }
 
 /// How well a watcher hears.
@@ -67,13 +70,14 @@ impl EchoMonitor {
         if is_first || now.steady - self.arrived > interval + LEAD_MAX_DELAY {
             self.restart(now.steady);
         }
-        (self.arrived, self.others) = (now.steady, (0, now.steady));
+        (self.arrived, self.last_other, self.others) = (now.steady, now.steady, 0);
         is_first
     }
 
     /// An event of another worker has arrived.
     pub(super) fn on_other(&mut self, now: f64) {
-        self.others = (self.others.0 + 1, now);
+        self.others += 1;
+        self.last_other = now;
     }
 
     /// Events may have been missed until now.
@@ -81,8 +85,8 @@ impl EchoMonitor {
         self.steady_since = now;
     }
 
-    /// The seconds since `heard` in which a member has certainly sent nothing, however far the queue lags. Its way to the
-    /// broker may be as much slower as ours.
+    /// The seconds since `heard` in which a member has certainly sent nothing. They end one lag before the last echo was
+    /// sent, because the member's heartbeats may take that much longer to reach the broker.
     pub(super) fn certain_silence(&self, heard: f64) -> f64 {
         self.sent.map_or(0.0, |sent| sent - self.lag - heard.max(self.steady_since))
     }
@@ -99,22 +103,17 @@ impl EchoMonitor {
         }
     }
 
-    /// Whether the own heartbeats arrive, however late, or may be among the arriving events of `size` members. Before a
-    /// leader listens nothing can come back.
+    /// Whether echoes arrive, however late. In a long queue, the events of the `size` members count too, for
+    /// [`MAX_ROUNDS`] each: the echo may be behind them. A leader that does not listen yet needs no echo.
     pub(super) fn can_lead(&self, interval: f64, size: usize, now: f64) -> bool {
-        let (count, last) = self.others;
-        let arrived = if count < MAX_ROUNDS * size { last.max(self.arrived) } else { self.arrived };
+        let arrived =
+            if self.others < MAX_ROUNDS * size { self.last_other.max(self.arrived) } else { self.arrived };
         !self.is_listening() || now - arrived.max(self.steady_since) <= interval + LEAD_MAX_DELAY
     }
 
     /// Whether an own heartbeat should have come back by now, and has not.
     pub(super) fn is_overdue(&self, interval: f64, now: f64) -> bool {
-        self.silence(now) > interval + JUDGE_MAX_DELAY
-    }
-
-    /// The age of the last heartbeat that came back, or else that of the subscription.
-    fn silence(&self, now: f64) -> f64 {
-        self.since().map_or(0.0, |since| now - self.sent.unwrap_or(since))
+        self.since().is_some_and(|since| now - self.sent.unwrap_or(since) > interval + JUDGE_MAX_DELAY)
     }
 
     /// When the subscription became active.

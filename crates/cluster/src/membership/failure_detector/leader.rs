@@ -33,7 +33,7 @@ impl FailureDetector {
         !self.reconnect_grace.is_running(now - seconds) && roster.iter().any(|member| is_overlooked(member))
     }
 
-    /// A follower that listens has to ask this regularly, so that it notices when it does not hear itself.
+    /// Judges the leader. A follower that listens calls this regularly, since it also checks that its own heartbeats arrive.
     pub(in crate::membership) fn leader_signs(
         &mut self,
         leader: Option<&Member>,

@@ -1,4 +1,5 @@
-//! Begins and ends a roll call, and notes its answers.
+//! The failure detector's part of a *roll call*: when the leader is silent, one follower asks all members for a sign of
+//! life. `follower/roll_call.rs` decides who calls, and `attendance.rs` who is absent.
 
 use celeriac_protocol::Event;
 

@@ -6,6 +6,7 @@ pub(super) struct RollCall {
     pub(super) step: Step,
     /// The longest delay that this worker has waited a random part of, in seconds.
     pub(super) window: f64,
+    /// The calls of others that this worker has answered.
     pub(super) answers: usize,
     /// The callers with a lower node id. Calls can cross, and with the same turn both callers would claim the term.
     pub(super) callers_ahead: usize,
@@ -29,10 +30,6 @@ pub(super) enum Step {
 }
 
 impl RollCall {
-    pub(super) fn skip(&mut self) {
-        self.step = Step::Skipped;
-    }
-
     pub(super) fn is_ours(&self) -> bool {
         self.step == Step::Calling
     }

@@ -20,8 +20,8 @@ impl Lag {
         self.extension
     }
 
-    /// Whether a message that has taken a second is no news: that is measured, or being measured.
-    pub(super) fn is_allowed_for(&self) -> bool {
+    /// Whether the waits allow for delays of a second already, or a probe is measuring the delay.
+    pub(super) fn expects_delays(&self) -> bool {
         self.is_probing() || self.extension >= ROUND_TRIPS
     }
 
@@ -38,7 +38,7 @@ impl Lag {
         self.extension = self.extension.max(ROUND_TRIPS * round_trip).min(MAX_EXTENSION);
     }
 
-    /// A probe that is still under way takes at least until now.
+    /// Each beat halves the extension. A probe that is still under way counts as back, since it takes at least this long.
     pub(super) fn on_beat(&mut self, now: f64) {
         self.extension /= 2.0;
         self.on_probe_returned(now);

@@ -1,8 +1,8 @@
-//! The roll call: when a beat is overdue, one follower begins to find out who is alive.
+//! The roll call: when the leader's beat is overdue, one follower begins to find out who is alive.
 //!
-//! All watchers may have died with the leader. A successor that began to listen only after its takeover would
-//! report them too late, so a follower listens from the moment that the beat is overdue. That changes nothing
-//! in the cluster, and the next beat ends it.
+//! The watchers, which listen to all heartbeats, may have died with the leader. A successor that began to listen only
+//! after its takeover would report them too late, so a follower listens from the moment that the beat is overdue. That
+//! changes nothing in the cluster, and the next beat ends it.
 //!
 //! | step | ends when | next step |
 //! |---|---|---|
@@ -15,15 +15,13 @@
 //! Each caller costs the broker as much as a watcher. The probes of a large cluster slow the broker down, but the
 //! earliest still come back quickly. Without a second probe, their senders would all call together.
 //!
-//! The others answer a call with `ask`. Both messages exist in all versions, whose followers ignore them.
-//! The caller is the first after the watchers to replace the leader.
+//! The others answer a call with `ask`. The caller is the first after the watchers to replace the leader.
 
 use super::Follower;
 use super::call_state::Step;
 use crate::membership::context::Context;
 use crate::membership::members::Members;
 use crate::membership::message::{Key, Message};
-use crate::membership::random::Random;
 use crate::node_id::NodeId;
 
 /// A beat is overdue after this many of the leader's intervals.
@@ -48,7 +46,7 @@ impl Follower {
             return false;
         }
         if !members.can_watch(cx) || !members.roster.has(&cx.local.hostname, node) {
-            self.roll_call.skip();
+            self.roll_call.step = Step::Skipped;
         } else if self.roll_call.step != Step::Due {
             self.roll_call.step = Step::Testing(now);
             self.lag.on_probe_sent(now);
@@ -59,19 +57,13 @@ impl Follower {
             cx.send(Key::Change, Message::Probe { node });
             return true;
         } else {
-            self.roll_call.skip();
+            self.roll_call.step = Step::Skipped;
         }
         false
     }
 
     /// Handles a probe: our own that came back, or another follower's call.
-    pub(in crate::membership) fn on_probe(
-        &mut self,
-        node: NodeId,
-        members: &Members,
-        random: &mut Random,
-        cx: &mut Context<'_>,
-    ) {
+    pub(in crate::membership) fn on_probe(&mut self, node: NodeId, members: &Members, cx: &mut Context<'_>) {
         let (now, call) = (cx.now.steady, &mut self.roll_call);
         // A watcher replaces the leader before any other caller, so it cannot leave the call to one.
         let is_watching = members.detector.is_listening();
@@ -80,9 +72,10 @@ impl Follower {
                 let size = members.roster.len();
                 let round_trips = ROUND_TRIPS.max(size as f64 / MEMBERS_PER_ROUND_TRIP);
                 let window = MAX_DELAY.max(round_trips * (now - sent));
+                // `call.window` is 0 at the first probe, so only a watcher calls after that one.
                 let is_due = is_watching || window <= MAX_SLOWDOWN * call.window;
                 call.step =
-                    if is_due { Step::Due } else { Step::Waiting(now + window * late_share(size, random)) };
+                    if is_due { Step::Due } else { Step::Waiting(now + window * late_share(size, cx)) };
                 call.window = window;
             }
             self.lag.on_probe_returned(now);
@@ -112,7 +105,7 @@ impl Follower {
 
 /// A random number from 0 to 1 whose density grows exponentially. However many of `size` members are alive,
 /// few draw a number close to the smallest. Turns by rank would take too long when most are dead.
-fn late_share(size: usize, random: &mut Random) -> f64 {
+fn late_share(size: usize, cx: &Context<'_>) -> f64 {
     let size = size.max(2) as f64;
-    (1.0 + random.below(size - 1.0)).log(size)
+    (1.0 + cx.random(size - 1.0)).log(size)
 }

@@ -1,4 +1,5 @@
-//! The search for a leader that is silent.
+//! The search for a leader whose beats have stopped. A *probe* is a mandatory message to the leader's queue: the broker
+//! returns it if nobody consumes that, and a leader answers it with a beat.
 //!
 //! | step | ends when | next step |
 //! |---|---|---|
@@ -39,11 +40,12 @@ const SOON: f64 = 0.1;
 
 /// The state of the search.
 #[derive(Debug)]
-pub(super) struct Search {
-    step: Step,
+pub(crate) struct Search {
+    pub(super) step: Step,
+    /// When the last probe was sent.
     probed: f64,
     /// The broker has delivered the last probe.
-    is_delivered: bool,
+    pub(super) is_delivered: bool,
     /// When the first of the probes was sent that have had a receiver, and no answer.
     unanswered_since: Option<f64>,
 }
@@ -75,16 +77,8 @@ impl Search {
         Search { step: Step::Idle, probed: now, is_delivered: false, unanswered_since: None }
     }
 
-    pub(super) fn step(&self) -> Step {
-        self.step
-    }
-
-    pub(super) fn set(&mut self, step: Step) {
-        self.step = step;
-    }
-
     /// Asks whether there is a leader.
-    pub(super) fn probe(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn probe(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.steady;
         let until = now + PUBLISH_TIMEOUT;
         let is_second = matches!(self.step, Step::Backoff(_));
@@ -125,11 +119,8 @@ impl Search {
         self.is_delivered = true;
     }
 
-    pub(super) fn is_answered_soon(&self, now: f64) -> bool {
+    /// Whether the broker has answered the last probe so soon that it cannot be busy.
+    pub(crate) fn is_broker_idle(&self, now: f64) -> bool {
         now - self.probed < SOON
-    }
-
-    pub(super) fn is_delivered(&self) -> bool {
-        self.is_delivered
     }
 }

@@ -1,4 +1,4 @@
-//! When a follower looks for a silent leader, and when it takes its place.
+//! Decides when a follower looks for a silent leader, and when it takes its place. `search.rs` has the table of the steps.
 //!
 //! A leader whose queue is gone is replaced by the first that notices it. One that is still connected may be overloaded, and
 //! a successor would be too, after it has sent a roster to all. Only these workers replace it:
@@ -17,7 +17,6 @@ use super::search::Step;
 use crate::membership::context::Context;
 use crate::membership::failure_detector::LeaderSigns;
 use crate::membership::members::Members;
-use crate::membership::random::Random;
 use crate::membership::terms::Terms;
 use crate::node_id::NodeId;
 
@@ -28,27 +27,23 @@ const RANK_DELAY: f64 = 0.3;
 /// The longest additional delay of a worker that no roster lists yet, in seconds.
 const MAX_UNLISTED_DELAY: f64 = 3.0;
 /// The turns are this many times as far apart while the broker has not returned a follower's own probe.
-const UNANSWERED: f64 = 8.0;
+const SLOW_BROKER_FACTOR: f64 = 8.0;
 /// The missing beats after which a connected leader is replaced: by a worker that keeps up with the heartbeats, and by any.
 const MISSING_BEATS: f64 = 3.0;
 const MAX_MISSING_BEATS: f64 = 9.0;
 /// Up to so many members, a takeover costs little.
-const SMALL: usize = 16;
+const SMALL_CLUSTER: usize = 16;
 
 impl Follower {
-    /// Asks whether there is a leader, without waiting.
-    pub(in crate::membership) fn probe(&mut self, cx: &mut Context<'_>) {
-        self.search.probe(cx);
-    }
-
-    /// The broker has delivered a probe. If that was for nobody, a worker that `is_alone` leads at once. Others wait until
-    /// a beat is overdue, each for another time.
-    pub(in crate::membership) fn on_accepted(&mut self, is_alone: bool, random: &mut Random, now: f64) {
-        match self.search.step() {
-            Step::Doubting(_) if is_alone => self.search.set(Step::Listening(now)),
+    /// The broker has accepted a probe. If that was addressed to nobody, its receipts prove no leader. A worker that starts
+    /// alone on an idle broker (`is_alone`) then leads at once; others wait until a beat is overdue, plus a jitter.
+    pub(in crate::membership) fn on_accepted(&mut self, is_alone: bool, cx: &Context<'_>) {
+        let now = cx.now.steady;
+        match self.search.step {
+            Step::Doubting(_) if is_alone => self.search.step = Step::Listening(now),
             Step::Doubting(_) => {
-                let until = now + self.leader_timeout() + random.below(MAX_BACKOFF);
-                self.search.set(Step::Listening(until));
+                let until = now + self.leader_timeout() + cx.random(MAX_BACKOFF);
+                self.search.step = Step::Listening(until);
             }
             _ => self.search.on_accepted(now),
         }
@@ -61,16 +56,15 @@ impl Follower {
         is_alone: bool,
         members: &Members,
         terms: &Terms,
-        random: &mut Random,
         cx: &Context<'_>,
     ) -> bool {
         let now = cx.now.steady;
-        match self.search.step() {
+        match self.search.step {
             Step::Probing(_) if members.can_watch(cx) && terms.is_first() && !is_alone => {
-                self.search.set(Step::Backoff(now + random.below(MAX_BACKOFF)));
+                self.search.step = Step::Backoff(now + cx.random(MAX_BACKOFF));
             }
             Step::Probing(_) | Step::ProbingAgain(_) if members.can_watch(cx) => return true,
-            Step::Probing(_) | Step::ProbingAgain(_) | Step::Doubting(_) => self.restart(now, false),
+            Step::Probing(_) | Step::ProbingAgain(_) | Step::Doubting(_) => self.restart(now),
             Step::Idle | Step::Waiting(_) | Step::Unanswered(_) | Step::Listening(_) | Step::Backoff(_) => {}
         }
         false
@@ -98,7 +92,7 @@ impl Follower {
         if !is_successor || !members.can_watch(cx) {
             return false;
         }
-        if self.signs.is_suspected && self.search.step() == Step::Idle {
+        if self.signs.is_suspected && self.search.step == Step::Idle {
             self.search.probe(cx);
         }
         self.signs.keeps_up
@@ -106,43 +100,37 @@ impl Follower {
             && members.detector.has_overlooked(&members.roster, MISSING_BEATS * self.interval, cx)
     }
 
-    /// Whether the broker has answered the last probe so soon that it cannot be busy.
-    pub(in crate::membership) fn is_broker_idle(&self, now: f64) -> bool {
-        self.search.is_answered_soon(now)
-    }
-
     /// Goes on with the search for a silent leader. Returns whether to claim the leadership.
     pub(in crate::membership) fn look_for_leader(
         &mut self,
         members: &Members,
         terms: &Terms,
-        random: &mut Random,
         cx: &mut Context<'_>,
     ) -> bool {
         let now = cx.now.steady;
-        if members.is_leaving() {
+        if members.is_leaving {
             return false;
         }
-        // The others judge only after a probe of their own, which keeps their turns apart.
-        let is_judging = matches!(self.search.step(), Step::Unanswered(_)) && members.detector.is_listening();
+        // A watcher judges at every tick. Others judge once for each probe, which keeps their turns apart.
+        let is_judging = matches!(self.search.step, Step::Unanswered(_)) && members.detector.is_listening();
         if is_judging && self.has_leader_failed(now) {
             return true;
         }
         if self.search_timeout() > now {
             return false;
         }
-        let is_unanswered = members.can_watch(cx) && self.search.is_delivered();
-        match self.search.step() {
+        let is_unanswered = members.can_watch(cx) && self.search.is_delivered;
+        match self.search.step {
             Step::Idle => {
-                let factor = if self.lag.is_probing() { UNANSWERED } else { 1.0 };
-                let delay = factor * self.search_delay(members, random, cx);
-                self.search.set(Step::Waiting(now + delay));
-                return self.look_for_leader(members, terms, random, cx);
+                let factor = if self.lag.is_probing() { SLOW_BROKER_FACTOR } else { 1.0 };
+                let delay = factor * self.search_delay(members, cx);
+                self.search.step = Step::Waiting(now + delay);
+                return self.look_for_leader(members, terms, cx);
             }
             Step::Waiting(_) | Step::Unanswered(_) | Step::Backoff(_) => self.search.probe(cx),
             Step::Probing(_) if is_unanswered && !terms.is_first() => {
                 let pause = if members.detector.is_listening() { 0.0 } else { now - self.last_beat };
-                self.search.set(Step::Unanswered(now + pause.max(self.interval)));
+                self.search.step = Step::Unanswered(now + pause.max(self.interval));
                 return self.has_leader_failed(now);
             }
             Step::Probing(_) | Step::ProbingAgain(_) if is_unanswered => {
@@ -153,7 +141,7 @@ impl Follower {
                 self.search.doubt(cx);
             }
             Step::Listening(_) => return true,
-            Step::Probing(_) | Step::ProbingAgain(_) | Step::Doubting(_) => self.restart(now, false),
+            Step::Probing(_) | Step::ProbingAgain(_) | Step::Doubting(_) => self.restart(now),
         }
         false
     }
@@ -163,15 +151,18 @@ impl Follower {
         let missing = (now - self.last_beat - self.lag.extension()) / self.interval;
         // After a reconnect, the queue may be that of a connection which the broker has not given up yet.
         let Some(leader) = &self.leader else { return true };
-        let limit =
-            if self.signs.keeps_up || leader.size <= SMALL { MISSING_BEATS } else { MAX_MISSING_BEATS };
+        let limit = if self.signs.keeps_up || leader.size <= SMALL_CLUSTER {
+            MISSING_BEATS
+        } else {
+            MAX_MISSING_BEATS
+        };
         leader.has_left || self.signs.is_lost || missing > limit
     }
 
     /// This worker calls the roll so late that it is waiting for its turn already.
     pub(super) fn advance_turn(&mut self, now: f64) {
-        if let Step::Waiting(until) = self.search.step() {
-            self.search.set(Step::Waiting(until.min(now + RANK_DELAY * self.successors().len() as f64)));
+        if let Step::Waiting(until) = self.search.step {
+            self.search.step = Step::Waiting(until.min(now + RANK_DELAY * self.successors().len() as f64));
         }
     }
 
@@ -184,24 +175,28 @@ impl Follower {
     /// is alive, then the worker that calls the roll, then the first ranks of the roster, one after the other.
     /// The many others must not come all at once when these do not, nor before a slow broker has told so many
     /// workers who leads.
-    fn search_delay(&self, members: &Members, random: &mut Random, cx: &Context<'_>) -> f64 {
+    fn search_delay(&self, members: &Members, cx: &Context<'_>) -> f64 {
         let roster = &members.roster;
         let silent = self.leader.as_ref().map(|leader| leader.node);
         let size = roster.len() as f64;
-        let last = 2.0 + (size / 200.0).min(4.0) + random.below((size / 50.0).max(2.0));
+        // The latest turn comes after 2 to 6 s, plus a jitter that grows with the cluster.
+        let last = 2.0 + (size / 200.0).min(4.0) + cx.random((size / 50.0).max(2.0));
         let watchers = self.successors();
         match roster.member(&cx.local.hostname) {
             Some(_) if members.can_watch(cx) => {
-                let rank = watchers.iter().position(|node| *node == cx.local.id());
-                let as_caller = watchers.len() + self.roll_call.callers_ahead;
-                let rank = rank.or(self.roll_call.is_ours().then_some(as_caller));
-                let before = watchers.len() + usize::from(self.roll_call.is_anothers());
-                let rank = rank.unwrap_or_else(|| before + roster.rank(&cx.local.hostname, silent));
+                let rank = match watchers.iter().position(|node| *node == cx.local.id()) {
+                    Some(rank) => rank,
+                    None if self.roll_call.is_ours() => watchers.len() + self.roll_call.callers_ahead,
+                    None => {
+                        let callers = usize::from(self.roll_call.is_anothers());
+                        watchers.len() + callers + roster.rank(&cx.local.hostname, silent)
+                    }
+                };
                 last.min(RANK_DELAY * rank as f64)
             }
             Some(_) => last,
             // Nobody knows us yet, and we do not know how many workers there are.
-            None => last + random.below(MAX_UNLISTED_DELAY),
+            None => last + cx.random(MAX_UNLISTED_DELAY),
         }
     }
 }

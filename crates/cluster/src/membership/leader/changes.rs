@@ -1,3 +1,5 @@
+//! Collects the leader's changes of the roster, the list of members, and broadcasts them in batches.
+
 use crate::membership::context::Context;
 use crate::membership::member::{Departure, MemberChange, Reason};
 use crate::membership::message::{Change, Key, Message};
@@ -12,9 +14,9 @@ const MAX_BATCH: f64 = 2.5;
 const MEMBERS_PER_SECOND: f64 = 400.0;
 /// Seconds for which changes are collected when a member was lost. That was noticed late already.
 const BATCH_WITH_LOSS: f64 = 0.5;
-/// Seconds for which a goodbye waits even after a quiet second. Workers stop together, and the leader may be among them.
+/// Seconds for which a departure waits even after a quiet second. Workers stop together, and the leader may be among them.
 /// Its change would then cross its successor's first beat, and all workers would need the whole roster.
-const GOODBYE_DELAY: f64 = 0.1;
+const DEPARTURE_DELAY: f64 = 0.1;
 
 /// The changes of the roster that the other workers do not know yet.
 #[derive(Debug)]
@@ -22,7 +24,8 @@ pub(super) struct ChangeBatch {
     pending: Vec<MemberChange>,
     last_sent: f64,
     not_before: f64,
-    sent: RosterState,
+    /// The roster after the last changes that were sent.
+    pub(super) sent: RosterState,
 }
 
 /// The roster as the other workers know it.
@@ -52,7 +55,7 @@ impl ChangeBatch {
     pub(super) fn push(&mut self, change: MemberChange, now: f64) {
         if !self.is_pending() && matches!(change, MemberChange::Gone(Departure { reason: Reason::Left, .. }))
         {
-            self.not_before = now + GOODBYE_DELAY;
+            self.not_before = now + DEPARTURE_DELAY;
         }
         self.pending.push(change);
     }
@@ -67,12 +70,7 @@ impl ChangeBatch {
             .any(|change| matches!(change, MemberChange::Gone(Departure { reason: Reason::Lost, .. })))
     }
 
-    /// The roster after the last changes that were sent.
-    pub(super) fn sent(&self) -> RosterState {
-        self.sent
-    }
-
-    /// When the changes have to be sent.
+    /// When the changes have to be sent. `slowdown` stretches the batches of an overloaded leader.
     pub(super) fn next_timeout(&self, slowdown: f64) -> f64 {
         if !self.is_pending() {
             return f64::MAX;

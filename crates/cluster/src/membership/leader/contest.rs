@@ -23,7 +23,7 @@ pub(crate) enum Verdict {
 }
 
 /// Decides between us and the sender of a beat.
-pub(super) fn judge(
+pub(crate) fn judge(
     beat: &Beat,
     is_established: bool,
     members: &Members,

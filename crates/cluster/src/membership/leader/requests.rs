@@ -1,4 +1,4 @@
-//! Requests for the roster, of which a thousand may come at once.
+//! Paces the leader's answers to requests for the roster, the list of all members. A thousand may come at once.
 //!
 //! The first 8 of a second are answered one by one. The others wait for the end of the second; when more than
 //! a quarter of all members wait for the roster, it is sent to all. It is the largest of all messages: that
@@ -7,12 +7,13 @@
 
 use std::collections::BTreeSet;
 
-use super::rate_limit::RateLimit;
 use crate::membership::limits::MAX_MEMBERS;
 use crate::membership::message::Key;
 use crate::membership::roster::Roster;
 use crate::node_id::NodeId;
 
+/// How many requests of a second are answered one by one.
+const REQUESTS_PER_SECOND: usize = 8;
 /// The number of members that add a second to the pause after a roster.
 const MEMBERS_PER_SECOND: f64 = 400.0;
 /// The longest pause, in seconds.
@@ -23,7 +24,9 @@ const ALL_SHARE: usize = 4;
 /// The requests that were not answered yet.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    rate: RateLimit,
+    /// When the current second began, and the number of its requests.
+    second: f64,
+    count: usize,
     /// The workers that wait for the roster.
     snapshots: BTreeSet<NodeId>,
     /// When the last of them were answered, and the seconds of the pause after that.
@@ -34,7 +37,11 @@ pub(super) struct Requests {
 impl Requests {
     /// Handles a request for the roster. Returns whether to answer it now; otherwise the worker has to wait.
     pub(super) fn admit_snapshot(&mut self, node: NodeId, is_behind: bool, now: f64) -> bool {
-        let is_admitted = self.rate.admit(now) && !is_behind;
+        if now - self.second >= 1.0 {
+            (self.second, self.count) = (now, 0);
+        }
+        self.count += 1;
+        let is_admitted = self.count <= REQUESTS_PER_SECOND && !is_behind;
         if !is_admitted && self.snapshots.len() < MAX_MEMBERS {
             self.snapshots.insert(node);
         }
@@ -55,6 +62,6 @@ impl Requests {
     /// When [`Requests::take_due`] has something.
     pub(super) fn next_timeout(&self, slowdown: f64) -> f64 {
         let pause_end = self.answered + slowdown * self.pause;
-        if self.snapshots.is_empty() { f64::MAX } else { pause_end.max(self.rate.resets_at()) }
+        if self.snapshots.is_empty() { f64::MAX } else { pause_end.max(self.second + 1.0) }
     }
 }

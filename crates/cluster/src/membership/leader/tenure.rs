@@ -1,7 +1,7 @@
-//! How far a leader has come, and when it has to give up.
+//! The stages of a new leader, and when a leader has to give up.
 //!
-//! 1. It sends its first beat, and waits until that comes back.
-//! 2. It waits half a second for an objection; on an idle broker a few round trips.
+//! 1. It broadcasts its first beat, and waits for the *echo*: that beat in its own mailbox.
+//! 2. It *settles*: it waits half a second for another leader to object; on an idle broker a few round trips.
 //! 3. It is established, and listens to the members.
 //!
 //! It gives up when it has not heard itself for 15 s although other messages arrive. If none does, the broker stands still
@@ -20,69 +20,71 @@ const DEAF_TIMEOUT: f64 = 15.0;
 
 /// The progress of a leader.
 #[derive(Debug)]
-pub(super) struct Tenure {
+pub(crate) struct Tenure {
+    stage: Stage,
+    /// When the first beat was sent.
     since: f64,
-    /// When it listens to the members; known once its first beat came back.
-    settles: Option<f64>,
-    is_established: bool,
-    settles_early: bool,
+    /// The broker is idle, which shortens the wait for objections.
+    pub(crate) settles_early: bool,
     /// When the first message arrived since it last heard itself well enough.
     deaf_since: Option<f64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Stage {
+    AwaitingEcho,
+    /// With the end of the wait for objections.
+    Settling(f64),
+    Established,
 }
 
 impl Tenure {
     /// Begins. A watcher is established at once, because it listens to the members already.
     pub(super) fn new(is_watching: bool, now: f64) -> Self {
-        Tenure {
-            since: now,
-            settles: None,
-            is_established: is_watching,
-            settles_early: false,
-            deaf_since: None,
-        }
+        let stage = if is_watching { Stage::Established } else { Stage::AwaitingEcho };
+        Tenure { stage, since: now, settles_early: false, deaf_since: None }
     }
 
-    pub(super) fn settle_early(&mut self) {
-        self.settles_early = true;
-    }
-
-    pub(super) fn is_established(&self) -> bool {
-        self.is_established
+    pub(crate) fn is_established(&self) -> bool {
+        self.stage == Stage::Established
     }
 
     /// A beat of this worker came back. Returns when it settles, if this is the first one.
     pub(super) fn on_echo(&mut self, now: f64) -> Option<f64> {
-        if self.settles.is_some() || self.is_established {
+        if self.stage != Stage::AwaitingEcho {
             return None;
         }
         let round_trip = now - self.since;
         let wait = if self.settles_early { SETTLE.min(ROUND_TRIPS * round_trip) } else { SETTLE };
-        self.settles = Some(now + wait.max(round_trip));
-        self.settles
+        let end = now + wait.max(round_trip);
+        self.stage = Stage::Settling(end);
+        Some(end)
     }
 
-    /// Returns whether the leader becomes established now.
-    pub(super) fn settle(&mut self, now: f64) -> bool {
-        let settles = !self.is_established && self.settles.is_some_and(|settles| settles <= now);
-        self.is_established |= settles;
+    /// Returns whether the leader becomes established now: then it has to listen to the heartbeats of all.
+    pub(crate) fn settle(&mut self, now: f64) -> bool {
+        let settles = matches!(self.stage, Stage::Settling(end) if end <= now);
+        if settles {
+            self.stage = Stage::Established;
+        }
         settles
     }
 
     /// A message of the cluster has arrived.
-    pub(super) fn on_message(&mut self, now: f64) {
+    pub(crate) fn on_message(&mut self, now: f64) {
         self.deaf_since.get_or_insert(now);
     }
 
     /// Returns whether the leader has to give up.
-    pub(super) fn must_end(&mut self, hears_itself: bool, now: f64) -> bool {
-        if hears_itself && (self.is_established || self.settles.is_some()) {
+    pub(crate) fn must_end(&mut self, hears_itself: bool, now: f64) -> bool {
+        if hears_itself && self.stage != Stage::AwaitingEcho {
             self.deaf_since = None;
         }
         self.deaf_since.is_some_and(|since| now - since > DEAF_TIMEOUT)
     }
 
     /// The time that this worker has stood still says nothing about the broker's speed.
-    pub(super) fn on_stall(&mut self, now: f64) {
+    pub(crate) fn on_stall(&mut self, now: f64) {
         self.since = now;
         self.settles_early = false;
     }
@@ -93,6 +95,6 @@ impl Tenure {
     }
 
     pub(super) fn next_timeout(&self) -> f64 {
-        self.settles.filter(|_| !self.is_established).unwrap_or(f64::MAX)
+        if let Stage::Settling(end) = self.stage { end } else { f64::MAX }
     }
 }

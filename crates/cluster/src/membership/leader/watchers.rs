@@ -29,8 +29,10 @@ impl Watchers {
         self.ready = settles + OBSERVATION;
     }
 
-    /// Fills up the watchers with members that were heard lately, and are half the roster away from the leader: a deploy
-    /// stops members of one age together. Those that watch already go on. Returns whether there are new ones.
+    /// Fills the free places with members that were heard lately. Returns whether there are new watchers.
+    ///
+    /// The roster is in the order of joining, and a deploy stops members of one age together. So the choice starts half
+    /// the roster away from the leader.
     pub(super) fn choose(&mut self, members: &Members, now: f64) -> bool {
         if now < self.ready || self.nodes.len() >= self.limit {
             return false;
