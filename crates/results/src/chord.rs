@@ -1,4 +1,7 @@
 //! The data with which chords are counted (`celery/backends/redis.py`, `on_chord_part_return`).
+//!
+//! A *part* is a task of a chord's header. The worker that counts the last one gets the *claim*, a lease on calling the
+//! body. If that worker dies, its part is delivered again, and the next worker gets the claim when it has expired.
 
 use std::time::Duration;
 

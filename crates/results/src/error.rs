@@ -58,6 +58,14 @@ impl Error {
         Error::Unavailable { store: store.into(), reason: reason.to_string() }
     }
 
+    pub(crate) fn invalid(id: &str, reason: impl ToString) -> Self {
+        Error::Invalid { id: id.to_owned(), reason: reason.to_string() }
+    }
+
+    pub(crate) fn encode(id: &str, reason: impl ToString) -> Self {
+        Error::Encode { id: id.to_owned(), reason: reason.to_string() }
+    }
+
     /// The error of operations on a store that was closed.
     pub(crate) fn closed(store: impl Into<String>) -> Self {
         Self::unavailable(store, "it was closed")

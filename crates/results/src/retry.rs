@@ -37,8 +37,8 @@ impl Retry {
         let mut tries = 0;
         loop {
             match ask().await {
-                Err(error) if error.is_recoverable() && !self.is_over(tries) => {
-                    let pause = self.pause(tries);
+                Err(error) if error.is_recoverable() && self.limit.is_none_or(|limit| tries < limit) => {
+                    let pause = jitter(self.base.saturating_mul(2u32.saturating_pow(tries)).min(self.max));
                     tries = tries.saturating_add(1);
                     tracing::warn!(
                         "The result store has failed for {what}, retry {tries} in {:.2}s: {error}",
@@ -49,16 +49,6 @@ impl Retry {
                 answer => return answer,
             }
         }
-    }
-
-    /// Whether no retries are left after this number.
-    fn is_over(&self, tries: u32) -> bool {
-        self.limit.is_some_and(|limit| tries >= limit)
-    }
-
-    /// The delay before the next retry.
-    fn pause(&self, tries: u32) -> Duration {
-        jitter(self.base.saturating_mul(2u32.saturating_pow(tries)).min(self.max))
     }
 }
 

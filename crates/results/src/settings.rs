@@ -1,10 +1,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use celeriac_protocol::codec::{Accept, Compression, Foreign, Serializer};
-use celeriac_protocol::{EncodedBody, TaskMeta};
-#[cfg(feature = "redis")]
-use celeriac_protocol::{Value, codec};
+use celeriac_protocol::codec::{self, Accept, Compression, Foreign, Serializer};
+use celeriac_protocol::{EncodedBody, TaskMeta, Value};
 
 use crate::{Error, Retry, compression};
 
@@ -39,7 +37,7 @@ impl Default for Settings {
             serializer: Serializer::Json,
             compression: None,
             accept: Accept::default(),
-            expires: Some(Duration::from_secs(24 * 60 * 60)),
+            expires: Some(Duration::from_hours(24)),
             persistent: false,
             global_keyprefix: None,
             chord_ordered: true,
@@ -57,8 +55,8 @@ impl Settings {
     /// How long a store remembers that the body of a chord was called. A worker that was cut off with the claim to call it
     /// must learn that.
     pub(crate) fn chord_done_expires(&self) -> Duration {
-        const DAY: Duration = Duration::from_secs(24 * 3600);
-        self.expires().unwrap_or(DAY).clamp(Duration::from_secs(300), DAY)
+        const DAY: Duration = Duration::from_hours(24);
+        self.expires().unwrap_or(DAY).clamp(Duration::from_mins(5), DAY)
     }
 
     /// [`expires`](method@Self::expires) in whole seconds, for Redis.
@@ -72,10 +70,7 @@ impl Settings {
     /// # Errors
     /// [`Error::Encode`].
     pub fn encode(&self, meta: &TaskMeta) -> Result<Bytes, Error> {
-        match meta.encode(self.serializer) {
-            Ok(body) => Ok(body.data),
-            Err(error) => Err(Error::Encode { id: meta.id.clone(), reason: error.to_string() }),
-        }
+        self.encode_value(&meta.id, &meta.to_value())
     }
 
     /// Decodes the result of the task `id`.
@@ -95,31 +90,21 @@ impl Settings {
     /// Adds the content type to stored data. Stores do not keep it: as in Celery, the settings determine it.
     pub(crate) fn body(&self, data: Bytes) -> EncodedBody {
         let (compression, data) = compression::split(data);
-        EncodedBody {
-            content_type: self.serializer.content_type().to_owned(),
-            content_encoding: self.serializer.content_encoding().to_owned(),
-            compression,
-            data,
-        }
+        EncodedBody { compression, ..codec::body_of(self.serializer, data) }
     }
 
-    #[cfg(feature = "redis")]
     pub(crate) fn encode_value(&self, id: &str, value: &Value) -> Result<Bytes, Error> {
-        match codec::encode(value, self.serializer, None) {
-            Ok(body) => Ok(body.data),
-            Err(error) => Err(Error::Encode { id: id.to_owned(), reason: error.to_string() }),
-        }
+        let body = codec::encode(value, self.serializer, None).map_err(|error| Error::encode(id, error))?;
+        Ok(body.data)
     }
 
     #[cfg(feature = "redis")]
     pub(crate) fn decode_value(&self, id: &str, data: Bytes) -> Result<Value, Error> {
-        codec::decode(&self.body(data), &self.accept)
-            .map_err(|error| Error::Invalid { id: id.to_owned(), reason: error.to_string() })
+        codec::decode(&self.body(data), &self.accept).map_err(|error| Error::invalid(id, error))
     }
 
     pub(crate) fn decode_body(&self, id: &str, body: &EncodedBody) -> Result<TaskMeta, Error> {
-        let mut meta = TaskMeta::decode(body, &self.accept)
-            .map_err(|error| Error::Invalid { id: id.to_owned(), reason: error.to_string() })?;
+        let mut meta = TaskMeta::decode(body, &self.accept).map_err(|error| Error::invalid(id, error))?;
         if meta.id.is_empty() {
             id.clone_into(&mut meta.id);
         }

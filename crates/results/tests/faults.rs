@@ -88,12 +88,12 @@ async fn reads_are_retried_if_the_settings_say_so() {
         let retry = Retry { always, ..Retry::default() };
         redis::open(&format!("redis://127.0.0.1:{port}/0"), Settings { retry, ..Settings::default() })
     };
-    let impatient = open(false);
-    for outcome in [impatient.fetch("x").await, impatient.wait("x").await] {
+    let failing = open(false);
+    for outcome in [failing.fetch("x").await, failing.wait("x").await] {
         assert!(matches!(outcome, Err(Error::Unavailable { .. })), "{outcome:?}");
     }
-    let (patient, closed) = (open(true), open(true));
-    let mut reads = std::pin::pin!(join_all([patient.fetch("x"), patient.fetch("y")]));
+    let (retrying, closed) = (open(true), open(true));
+    let mut reads = std::pin::pin!(join_all([retrying.fetch("x"), retrying.fetch("y")]));
     let mut in_vain = std::pin::pin!(join_all([closed.fetch("x"), closed.wait("x")]));
     tokio::select! {
         outcomes = &mut reads => panic!("{outcomes:?}"),
@@ -110,7 +110,7 @@ async fn reads_are_retried_if_the_settings_say_so() {
     for (outcome, id) in reads.await.into_iter().zip(["x", "y"]) {
         assert_eq!(outcome.unwrap(), TaskMeta::pending(id));
     }
-    patient.close().await;
+    retrying.close().await;
 }
 
 /// A state that has waited in one worker may be written after another worker has stored the final state.

@@ -1,7 +1,6 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::BrokerUrl;
 use celeriac_protocol::{State, TaskMeta, Value};
 use celeriac_results::conformance::{DEADLINE, Fixture, Stores, id};
 use celeriac_results::{ChordPart, Error, RedisStore, ResultStore, Settings};
@@ -9,7 +8,7 @@ use celeriac_results::{ChordPart, Error, RedisStore, ResultStore, Settings};
 struct Redis;
 
 pub fn open(url: &str, settings: Settings) -> Arc<RedisStore> {
-    Arc::new(RedisStore::new(&BrokerUrl::parse(url).unwrap(), settings).unwrap())
+    Arc::new(RedisStore::parse(url, settings).unwrap())
 }
 
 #[async_trait]

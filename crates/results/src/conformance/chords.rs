@@ -1,17 +1,22 @@
+//! Each part of a chord counts once, and one worker gets all parts and calls the body.
+
 use celeriac_protocol::{State, TaskMeta, Value};
 
 use super::fixture::{Fixture, Stores, id, settings};
 use crate::{CHORD_CLAIM, ChordHeader, ChordPart, Error, Settings};
 
+/// The first delivery of a part that has succeeded.
+fn success<'a>(group: &'a str, id: &'a str, index: Option<i64>, result: &'a Value) -> ChordPart<'a> {
+    ChordPart { group, index, id, state: &State::Success, result, again: false }
+}
+
 async fn count(
     stores: &Stores,
     group: &str,
-    part: (&str, Option<i64>, i64),
+    (id, index, result): (&str, Option<i64>, i64),
     again: bool,
 ) -> Option<ChordHeader> {
-    let (id, index, result) = (part.0, part.1, Value::from(part.2));
-    let part = ChordPart { group, index, id, state: &State::Success, result: &result, again };
-    stores.worker.chord_part(&part).await.unwrap()
+    stores.worker.chord_part(&ChordPart { again, ..success(group, id, index, &result.into()) }).await.unwrap()
 }
 
 fn results(header: Option<ChordHeader>) -> Vec<i64> {
@@ -27,14 +32,7 @@ async fn counts(stores: &Stores) -> bool {
         Ok(()) => true,
         Err(error) => {
             assert!(matches!(error, Error::Unsupported { .. }) && !error.is_recoverable(), "{error}");
-            let part = ChordPart {
-                group: "g",
-                index: None,
-                id: "a",
-                state: &State::Success,
-                result: &Value::Null,
-                again: false,
-            };
+            let part = success("g", "a", None, &Value::Null);
             assert_eq!(stores.worker.chord_part(&part).await, Err(error.clone()));
             assert_eq!(stores.worker.chord_done("g").await, Err(error));
             false
@@ -54,14 +52,7 @@ pub async fn the_last_part_of_a_chord_gets_all(fixture: &dyn Fixture) {
         assert_eq!(count(&stores, &group, ("b", Some(1), 20), false).await, None);
         let (other, error) = (id(), TaskMeta::revoked("a", "revoked"));
         assert_eq!(count(&stores, &other, ("x", Some(0), 1), false).await, None);
-        let part = ChordPart {
-            group: &group,
-            index: Some(0),
-            id: "a",
-            state: &error.state,
-            result: &error.result,
-            again: false,
-        };
+        let part = ChordPart { state: &error.state, ..success(&group, "a", Some(0), &error.result) };
         let header = stores.worker.chord_part(&part).await.unwrap().expect("all parts");
         assert_eq!(header.saved, None);
         let ids: Vec<_> = header.parts.iter().map(|part| part.id.as_str()).collect();
@@ -104,14 +95,7 @@ pub async fn a_part_that_comes_again_counts_once(fixture: &dyn Fixture) {
 pub async fn one_claimant_calls_the_body(fixture: &dyn Fixture) {
     let Stores { caller, worker } = fixture.open(Settings::default()).await;
     let (group, result) = (id(), Value::from(1));
-    let part = ChordPart {
-        group: &group,
-        index: Some(0),
-        id: "a",
-        state: &State::Success,
-        result: &result,
-        again: false,
-    };
+    let part = success(&group, "a", Some(0), &result);
     caller.set_chord_size(&group, 1).await.unwrap();
     assert_eq!(results(worker.claim_chord(&part, "first").await.unwrap()), [1]);
     // Some brokers do not mark a message that they deliver again.

@@ -34,13 +34,11 @@ pub async fn every_value_survives(fixture: &dyn Fixture) {
     let stores = fixture.open(Settings::default()).await;
     for value in values() {
         let meta = TaskMeta::success(id(), value);
-        stores.caller.expect(&meta.id).await.unwrap();
-        stores.store(&meta).await.unwrap();
+        stores.call(&meta).await;
         assert_eq!(stores.wait(&meta.id).await, meta);
     }
     let nan = TaskMeta::success(id(), f64::NAN);
-    stores.caller.expect(&nan.id).await.unwrap();
-    stores.store(&nan).await.unwrap();
+    stores.call(&nan).await;
     assert!(stores.wait(&nan.id).await.result.as_f64().is_some_and(f64::is_nan));
     stores.close().await;
 }
@@ -59,8 +57,7 @@ pub async fn exceptions_survive(fixture: &dyn Fixture) {
         TaskMeta::failure(id(), Exception { module: None, ..exception }, None),
         TaskMeta::revoked(id(), "terminated"),
     ] {
-        stores.caller.expect(&meta.id).await.unwrap();
-        stores.store(&meta).await.unwrap();
+        stores.call(&meta).await;
         let seen = stores.wait(&meta.id).await;
         assert_eq!(seen.exception(), meta.exception());
         assert_eq!(seen, meta);
@@ -89,8 +86,7 @@ pub async fn every_field_survives(fixture: &dyn Fixture) {
         other: [("stamped_headers", Value::List(vec!["s".into()])), ("s", "v".into())].into_iter().collect(),
         ..base.clone()
     };
-    stores.caller.expect(&meta.id).await.unwrap();
-    stores.store(&meta).await.unwrap();
+    stores.call(&meta).await;
     let is_short = stores.replies() && stores.caller.name() != "rpc";
     assert_eq!(
         stores.wait(&meta.id).await,
@@ -103,8 +99,7 @@ pub async fn every_field_survives(fixture: &dyn Fixture) {
 pub async fn large_results_survive(fixture: &dyn Fixture) {
     let stores = fixture.open(Settings::default()).await;
     let meta = TaskMeta::success(id(), "0123456789abcdef".repeat(1 << 16));
-    stores.caller.expect(&meta.id).await.unwrap();
-    stores.store(&meta).await.unwrap();
+    stores.call(&meta).await;
     assert!(stores.wait(&meta.id).await == meta, "a large result was changed");
     stores.close().await;
 }
@@ -114,8 +109,7 @@ pub async fn odd_ids_survive(fixture: &dyn Fixture) {
     let stores = fixture.open(Settings::default()).await;
     for id in ["a b", "é\u{1F409}", "'; DROP TABLE celeriac_result; --", "*", "x\ny"] {
         let meta = TaskMeta::success(format!("{id}{}", super::fixture::id()), 1);
-        stores.caller.expect(&meta.id).await.unwrap();
-        stores.store(&meta).await.unwrap();
+        stores.call(&meta).await;
         assert_eq!(stores.wait(&meta.id).await, meta);
     }
     stores.close().await;
@@ -126,8 +120,7 @@ pub async fn every_serializer_is_read_back(fixture: &dyn Fixture) {
     for serializer in ["json", "msgpack", "yaml"] {
         let stores = fixture.open(settings(serializer)).await;
         let meta = TaskMeta::success(id(), Value::List(vec![1.into(), "é".into(), Value::Bytes(vec![255])]));
-        stores.caller.expect(&meta.id).await.unwrap();
-        stores.store(&meta).await.unwrap();
+        stores.call(&meta).await;
         assert_eq!(stores.wait(&meta.id).await, meta, "{serializer}");
         stores.close().await;
     }
@@ -141,8 +134,7 @@ pub async fn other_serializers_are_refused(fixture: &dyn Fixture) {
     let accept = Accept::new(["msgpack"]).expect("a serializer's name");
     let stores = fixture.open(Settings { accept, ..Settings::default() }).await;
     let id = id();
-    stores.caller.expect(&id).await.unwrap();
-    stores.store(&TaskMeta::success(&id, 1)).await.unwrap();
+    stores.call(&TaskMeta::success(&id, 1)).await;
     let refused = stores.caller.wait(&id).await;
     assert!(matches!(refused, Err(Error::Invalid { .. })), "{refused:?}");
     stores.close().await;

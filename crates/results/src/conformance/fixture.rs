@@ -55,6 +55,12 @@ impl Stores {
         self.worker.store(meta, reply_to.as_ref()).await
     }
 
+    /// Expects a call, and stores its result.
+    pub(super) async fn call(&self, meta: &TaskMeta) {
+        self.caller.expect(&meta.id).await.unwrap();
+        self.store(meta).await.unwrap();
+    }
+
     /// Fetches a state.
     pub(super) async fn fetch(&self, id: &str) -> TaskMeta {
         self.comparable(self.caller.fetch(id).await.expect("fetch"))

@@ -106,8 +106,7 @@ pub async fn a_retry_replaces_no_end(fixture: &dyn Fixture) {
 pub async fn forgotten_results_are_pending(fixture: &dyn Fixture) {
     let stores = fixture.open(Settings::default()).await;
     let id = id();
-    stores.caller.expect(&id).await.unwrap();
-    stores.store(&TaskMeta::success(&id, 1)).await.unwrap();
+    stores.call(&TaskMeta::success(&id, 1)).await;
     stores.wait(&id).await;
     stores.caller.forget(&id).await.unwrap();
     stores.caller.forget(&id).await.unwrap();
@@ -144,8 +143,7 @@ pub async fn results_without_expiry_stay(fixture: &dyn Fixture) {
     for expires in [None, Some(Duration::ZERO), Some(Duration::from_secs(100 * 365 * 86_400))] {
         let stores = fixture.open(Settings { expires, ..Settings::default() }).await;
         let id = id();
-        stores.caller.expect(&id).await.unwrap();
-        stores.store(&TaskMeta::success(&id, 1)).await.unwrap();
+        stores.call(&TaskMeta::success(&id, 1)).await;
         assert_eq!(stores.wait(&id).await, TaskMeta::success(&id, 1), "{expires:?}");
         stores.close().await;
     }
@@ -163,8 +161,7 @@ pub async fn closing_is_idempotent_and_ends_waits(fixture: &dyn Fixture) {
     stores.caller.expect(&id).await.unwrap();
     let caller = stores.caller.clone();
     let (waiting, id) = (tokio::spawn(async move { caller.wait(&id).await }), super::fixture::id());
-    stores.caller.expect(&id).await.unwrap();
-    stores.store(&TaskMeta::success(&id, 1)).await.unwrap();
+    stores.call(&TaskMeta::success(&id, 1)).await;
     stores.wait(&id).await;
     stores.close().await;
     stores.close().await;

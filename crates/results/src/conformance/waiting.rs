@@ -13,8 +13,7 @@ use crate::Settings;
 pub async fn waits_after_ready(fixture: &dyn Fixture) {
     let stores = fixture.open(Settings::default()).await;
     let meta = TaskMeta::success(id(), 1);
-    stores.caller.expect(&meta.id).await.unwrap();
-    stores.store(&meta).await.unwrap();
+    stores.call(&meta).await;
     assert_eq!(stores.wait(&meta.id).await, meta);
     assert_eq!(stores.wait(&meta.id).await, meta);
     assert_eq!(stores.fetch(&meta.id).await, meta);

@@ -2,7 +2,7 @@ mod chords;
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::ready;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use crate::waiters::{Notice, Waiters};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings, can_replace};
 
 /// Results in the memory of this process, for tests and for programs with a single process. Stores with the
-/// same name share their results.
+/// same name share their results. Closing one ends no wait, because other handles may still store results.
 pub struct MemoryStore {
     settings: Settings,
     name: String,
@@ -52,8 +52,8 @@ impl MemoryStore {
 
     /// The store with this name. Its results are deleted with its last handle.
     pub fn named(name: &str, settings: Settings) -> Self {
-        static STORES: OnceLock<Mutex<HashMap<String, Weak<Shared>>>> = OnceLock::new();
-        let mut stores = STORES.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner);
+        static STORES: Mutex<BTreeMap<String, Weak<Shared>>> = Mutex::new(BTreeMap::new());
+        let mut stores = lock(&STORES);
         stores.retain(|_, shared| shared.strong_count() > 0);
         let shared = stores.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
             let shared = Shared::new();
@@ -67,10 +67,6 @@ impl MemoryStore {
 impl Shared {
     fn new() -> Arc<Self> {
         Arc::new(Shared { results: Mutex::default(), chords: Mutex::default(), waiters: Waiters::new() })
-    }
-
-    fn chords(&self) -> MutexGuard<'_, Chords> {
-        lock(&self.chords)
     }
 
     /// The results, after the expired ones were deleted.
@@ -145,28 +141,27 @@ impl ResultStore for MemoryStore {
         let (mut again, expires) = (part.again, self.settings.expires());
         Claim::wait(|| {
             let part = ChordPart { again: std::mem::replace(&mut again, true), ..*part };
-            ready(Ok(self.shared.chords().count(&part, claimant, expires)))
+            ready(Ok(lock(&self.shared.chords).count(&part, claimant, expires)))
         })
         .await
     }
 
     async fn renew_chord_claim(&self, group: &str, claimant: &str) -> Result<bool, Error> {
         let expires = self.settings.expires();
-        Ok(Claim::wait(|| ready(Ok(self.shared.chords().renew(group, claimant, expires)))).await?.is_some())
+        Ok(Claim::wait(|| ready(Ok(lock(&self.shared.chords).renew(group, claimant, expires))))
+            .await?
+            .is_some())
     }
 
     async fn set_chord_size(&self, group: &str, size: usize) -> Result<(), Error> {
-        self.shared.chords().set_size(group, size, self.settings.expires());
+        lock(&self.shared.chords).set_size(group, size, self.settings.expires());
         Ok(())
     }
 
     async fn chord_done(&self, group: &str) -> Result<(), Error> {
-        self.shared.chords().finish(group, self.settings.chord_done_expires());
+        lock(&self.shared.chords).finish(group, self.settings.chord_done_expires());
         Ok(())
     }
-
-    /// Does nothing. Callers that wait go on, because other handles may still store their results.
-    async fn close(&self) {}
 }
 
 #[cfg(test)]

@@ -59,22 +59,18 @@ impl PostgresStore {
         Ok(PostgresStore { results, poller, chords })
     }
 
-    /// Repeats an operation by the retry policy, until the store is closed.
-    async fn insist<T, F>(&self, id: &str, operation: impl FnMut() -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
-        tokio::select! {
-            answer = self.results.settings.retry.insist(id, operation) => answer,
-            error = self.results.pool.closed() => Err(error),
-        }
-    }
-
+    /// Runs a read. If the settings say so, it is retried until the store is closed.
     async fn read<T, F>(&self, id: &str, mut operation: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        if self.results.settings.retry.always { self.insist(id, operation).await } else { operation().await }
+        if !self.results.settings.retry.always {
+            return operation().await;
+        }
+        tokio::select! {
+            answer = self.results.settings.retry.insist(id, operation) => answer,
+            error = self.results.pool.closed() => Err(error),
+        }
     }
 }
 

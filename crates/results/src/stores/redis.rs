@@ -41,7 +41,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac_broker::BrokerUrl;
 use celeriac_broker::url::UrlError;
 use celeriac_protocol::{TaskMeta, Value};
 use celeriac_redis_client::{Dialect, Target, Urls};
@@ -63,7 +62,7 @@ pub struct RedisStore {
     connection: Arc<Connection>,
     keys: Arc<Keys>,
     settings: Arc<Settings>,
-    fetcher: Fetcher,
+    fetcher: Arc<Batcher<Fetcher>>,
     writer: Arc<Batcher<Writer>>,
     chords: Chords,
     waiters: Arc<Waiters>,
@@ -74,7 +73,8 @@ pub struct RedisStore {
 
 impl RedisStore {
     /// The store of a URL: `redis://user:password@host:port/db`, `rediss://` (feature `redis-tls`),
-    /// `redis+socket:///path?virtual_host=db`. For URLs with several hosts, use [`parse`](Self::parse).
+    /// `redis+socket:///path?virtual_host=db`, `sentinel://a:26379;sentinel://b:26379/db?master_name=name`,
+    /// `redis+cluster://a:6379,b:6379`.
     ///
     /// The store connects when it is first used. It can be created anywhere, but it must be used in a tokio
     /// runtime. If several runtimes use it and one ends, the others continue its work. A runtime that is
@@ -82,24 +82,13 @@ impl RedisStore {
     ///
     /// # Errors
     /// [`Error::Url`] when the URL is invalid.
-    pub fn new(url: &BrokerUrl, settings: Settings) -> Result<Self, Error> {
-        Self::with_urls(&Urls::try_from(url.clone()).map_err(bad_url)?, settings)
-    }
-
-    /// The store of a URL, or of several URLs for the same data:
-    /// `sentinel://a:26379;sentinel://b:26379/db?master_name=name`, `redis+cluster://a:6379,b:6379`.
-    ///
-    /// # Errors
-    /// As [`new`](Self::new).
     pub fn parse(urls: &str, settings: Settings) -> Result<Self, Error> {
-        Self::with_urls(&Urls::parse(urls).map_err(bad_url)?, settings)
-    }
-
-    fn with_urls(urls: &Urls, settings: Settings) -> Result<Self, Error> {
+        let bad_url = |error: UrlError| Error::Url { url: error.url, reason: error.reason };
+        let urls = &Urls::parse(urls).map_err(bad_url)?;
         let prefix = settings.global_keyprefix.as_deref();
         let target = Target::read(urls, Dialect::Celery, prefix).map_err(bad_url)?;
         target.warn_of_unread(urls, &["health_check_interval", "socket_timeout"]);
-        let keys = Arc::new(Keys::new(Some(target.prefix())));
+        let keys = Arc::new(Keys::new(target.prefix()));
         let settings = Arc::new(settings);
         let (waiters, changes) = Waiters::with_changes();
         let subscriber = Subscriber::new(Listen {
@@ -111,7 +100,7 @@ impl RedisStore {
         });
         let connection = Arc::new(Connection::new(target));
         Ok(RedisStore {
-            fetcher: Fetcher::new(connection.clone(), keys.clone(), settings.clone()),
+            fetcher: Batcher::new(Fetcher::new(connection.clone(), keys.clone(), settings.clone())),
             writer: Batcher::new(Writer::new(connection.clone(), keys.clone(), settings.clone())),
             chords: Chords::new(connection.clone(), keys.clone(), settings.clone()),
             closing: watch::channel(false).0,
@@ -153,10 +142,6 @@ impl RedisStore {
     }
 }
 
-fn bad_url(error: UrlError) -> Error {
-    Error::Url { url: error.url, reason: error.reason }
-}
-
 #[async_trait]
 impl ResultStore for RedisStore {
     fn name(&self) -> &'static str {
@@ -193,9 +178,7 @@ impl ResultStore for RedisStore {
     }
 
     async fn forget(&self, id: &str) -> Result<(), Error> {
-        let mut delete = Cmd::new();
-        delete.arg("DEL").arg(self.keys.result(id));
-        denial::run(&self.connection, &delete).await.map(drop)
+        denial::run(&self.connection, &Cmd::del(self.keys.result(id))).await.map(drop)
     }
 
     async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
@@ -219,19 +202,13 @@ impl ResultStore for RedisStore {
     }
 
     async fn save_group(&self, id: &str, results: &Value) -> Result<(), Error> {
-        let mut set = Cmd::new();
-        set.arg("SET")
-            .arg(self.keys.group(id, ""))
-            .arg(groups::encode(&self.settings, id, results)?.as_ref());
-        if let Some(seconds) = self.settings.seconds() {
-            set.arg("EX").arg(seconds);
-        }
+        let data = groups::encode(&self.settings, id, results)?;
+        let set = keys::set(&self.keys.group(id, ""), data.as_ref(), &self.settings);
         denial::run(&self.connection, &set).await.map(drop)
     }
 
     async fn restore_group(&self, id: &str) -> Result<Option<Value>, Error> {
-        let mut get = Cmd::new();
-        get.arg("GET").arg(self.keys.group(id, ""));
+        let get = Cmd::get(self.keys.group(id, ""));
         let read = || async {
             match denial::run(&self.connection, &get).await? {
                 redis::Value::BulkString(data) => groups::decode(&self.settings, id, data).map(Some),

@@ -6,23 +6,21 @@
 
 mod consumer;
 mod error;
-mod publisher;
 mod replies;
 
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use celeriac_broker::PublisherConnection;
-use celeriac_protocol::codec;
+use celeriac_broker::{Address, PublisherConnection};
 use celeriac_protocol::result::Exception;
-use celeriac_protocol::{Message, Properties, TaskMeta};
+use celeriac_protocol::{Map, Message, TaskMeta};
 use uuid::Uuid;
 
 use self::consumer::{Consume, ReplyConsumer};
-use self::error::closed;
+use self::error::{closed, unavailable};
 use self::replies::Replies;
 use crate::waiters::{Notice, Waiters};
-use crate::{Error, ReplyTo, ResultStore, Settings};
+use crate::{Error, ReplyTo, ResultStore, Settings, backoff};
 
 /// Results as messages. Only the caller gets a result, and only while it consumes: the broker deletes its
 /// queue with its connection, as in Celery.
@@ -54,22 +52,30 @@ impl RpcStore {
         RpcStore { publisher, settings, queue, consumer, replies, waiters }
     }
 
+    /// Sends a reply, and retries after a lost connection. It is not an error if the caller is gone.
     async fn reply(&self, meta: &TaskMeta, reply_to: &ReplyTo) -> Result<(), Error> {
         // As in Celery 5.7, a reply has all that the other stores keep.
-        let body = codec::encode(&meta.to_value(), self.settings.serializer, None)
-            .map_err(|error| Error::Encode { id: meta.id.clone(), reason: error.to_string() })?;
+        let body = meta.encode(self.settings.serializer).map_err(|error| Error::encode(&meta.id, error))?;
         let correlation_id =
             if reply_to.correlation_id.is_empty() { &meta.id } else { &reply_to.correlation_id };
-        let properties = Properties {
-            content_type: Some(body.content_type),
-            content_encoding: Some(body.content_encoding),
-            delivery_mode: Some(if self.settings.persistent { 2 } else { 1 }),
-            priority: Some(0),
-            correlation_id: Some(correlation_id.clone()),
-            ..Properties::default()
-        };
-        let message = Message { properties, body: body.data, ..Message::default() };
-        publisher::publish(&self.publisher, &meta.id, &reply_to.queue, message).await
+        let mut message = Message::transient(Map::new(), body);
+        message.properties.correlation_id = Some(correlation_id.clone());
+        if self.settings.persistent {
+            message.properties.delivery_mode = Some(2);
+        }
+        let address = Address::queue(reply_to.queue.as_str());
+        let mut retry = 0;
+        while let Err(error) = self.publisher.publish(&address, message.clone()).await {
+            if !error.is_recoverable() {
+                return Err(Error::encode(&meta.id, error));
+            }
+            if retry >= backoff::WORKER_RETRIES {
+                return Err(unavailable(error));
+            }
+            tokio::time::sleep(backoff::delay(retry)).await;
+            retry += 1;
+        }
+        Ok(())
     }
 }
 

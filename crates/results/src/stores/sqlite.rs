@@ -19,7 +19,7 @@ use celeriac_protocol::TaskMeta;
 use tokio::sync::oneshot;
 
 use self::chords::{Answer, Operation};
-use self::database::{Database, Read, Reply, Request, Write};
+use self::database::{Database, Reply, Request, Write};
 use crate::chord::Claim;
 use crate::waiters::{Notice, Waiters};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings};
@@ -102,7 +102,7 @@ impl ResultStore for SqliteStore {
     }
 
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
-        match self.request(|reply| Request::Read(Read { id: id.to_owned() }, reply)).await? {
+        match self.request(|reply| Request::Read(id.to_owned(), reply)).await? {
             Some(data) => self.settings.decode(id, data),
             None => Ok(TaskMeta::pending(id)),
         }

@@ -241,9 +241,9 @@ mod long {
         timeout(DEADLINE, recover()).await.unwrap();
 
         // The driver has not noticed yet that its connection is broken.
-        let patient = open(&format!("db+{url}?port={}", proxy.port()));
-        patient.fetch("id").await.unwrap();
+        let default_timeout = open(&format!("db+{url}?port={}", proxy.port()));
+        default_timeout.fetch("id").await.unwrap();
         proxy.cut();
-        patient.fetch("id").await.unwrap();
+        default_timeout.fetch("id").await.unwrap();
     }
 }

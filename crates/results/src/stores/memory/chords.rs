@@ -1,4 +1,5 @@
-//! Counts the parts of chords in memory.
+//! Counts the parts of chords in memory. The worker that counts the last part gets the *claim*, a lease on calling the
+//! body. A finished chord stays as a mark, so that a part that is delivered `again` starts no new count.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Counts the parts of chords, and grants the claim to call a body.
+//! Counts the parts of chords, and grants the *claim*: a lease on calling the body.
 //!
-//! Python's tables cannot say which parts are counted, or whether a body was sent. celeriac's own tables do. What tells
-//! that a chord is complete depends on how it was started:
+//! Python's tables cannot say which parts are counted, or whether a body was sent. A [`Record`] in celeriac's own tables
+//! does. When a chord is complete depends on how it was started:
 //!
 //! | started with | complete when |
 //! |---|---|
@@ -22,7 +22,7 @@ use tokio_postgres::Row;
 
 use self::counter::Counter;
 use self::record::Record;
-use super::results::{Results, Spared};
+use super::results::{Protected, Results};
 use super::rows::{self, READY};
 use super::session::Session;
 use super::sweep::Sweep;
@@ -34,8 +34,8 @@ use crate::{ChordHeader, ChordPart, Error, Saved};
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '10s'; \
                      SET LOCAL idle_in_transaction_session_timeout = '20s'";
 /// The bounds for the life of a record. Nobody deletes it if Python calls the body, so it expires even if results do not.
-const MIN_LIFE: Duration = Duration::from_secs(300);
-const LIFE_WITHOUT_EXPIRY: Duration = Duration::from_secs(30 * 86_400);
+const MIN_LIFE: Duration = Duration::from_mins(5);
+const LIFE_WITHOUT_EXPIRY: Duration = Duration::from_hours(30 * 24);
 
 pub(super) struct Chords {
     results: Arc<Results>,
@@ -62,7 +62,7 @@ impl Chords {
                 record.restart(None).await?;
             }
             record.set_size(size.try_into().unwrap_or(i64::MAX)).await?;
-            self.commit(&session).await
+            session.commit().await
         };
         self.results.pool.run(group, set).await
     }
@@ -75,7 +75,7 @@ impl Chords {
             if record.members.is_none() {
                 Counter::create(session.client(), group, ids).await?;
             }
-            self.commit(&session).await
+            session.commit().await
         };
         self.results.pool.run(group, set).await
     }
@@ -94,7 +94,7 @@ impl Chords {
             } else {
                 Claim::Taken
             };
-            self.commit(&session).await.map(|()| claim)
+            session.commit().await.map(|()| claim)
         };
         Ok(match self.results.pool.run(part.id, count).await? {
             Claim::Granted(complete) => Claim::Granted(self.read_header(part.group, complete)?),
@@ -113,7 +113,7 @@ impl Chords {
             } else {
                 Claim::Taken
             };
-            self.commit(&session).await.map(|()| claim)
+            session.commit().await.map(|()| claim)
         };
         self.results.pool.run(group, renew).await
     }
@@ -122,7 +122,7 @@ impl Chords {
         let finish = |session: Arc<Session>| async move {
             let mut record = self.begin(&session, group).await?;
             record.finish(self.results.settings.chord_done_expires()).await?;
-            self.commit(&session).await
+            session.commit().await
         };
         self.results.pool.run(group, finish).await
     }
@@ -134,10 +134,6 @@ impl Chords {
         session.client().batch_execute(BEGIN).await?;
         let life = self.results.settings.expires().unwrap_or(LIFE_WITHOUT_EXPIRY).max(MIN_LIFE);
         Record::lock(session.client(), tables, group, life).await
-    }
-
-    async fn commit(&self, session: &Session) -> Result<(), Fault> {
-        Ok(session.client().batch_execute("COMMIT").await?)
     }
 
     /// Counts a part, unless it is counted already. Returns whether the body is due.
@@ -160,7 +156,7 @@ impl Chords {
         }
         let meta = part.meta();
         // Python and `celery.chord_unlock` read the parts from the results, so even an ignored result must be there.
-        self.results.write(session, &meta, None, Spared::Final).await?;
+        self.results.write(session, &meta, None, Protected::Final).await?;
         let encoded = match (record.counter, record.size) {
             (Some(_), _) => None,
             (None, Some(_)) => {
@@ -177,6 +173,7 @@ impl Chords {
         Ok(record.is_complete())
     }
 
+    /// Counts a new part in Django's counter. At zero, its members move to the record, which completes the chord.
     async fn count_down(
         &self,
         session: &Session,

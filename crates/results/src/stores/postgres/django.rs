@@ -24,7 +24,7 @@ pub(super) const COLUMNS: &[&str] = &[
     "worker",
 ];
 
-/// Python lays the keys of the column `meta` over these fields of a result.
+/// The column `meta` must not have these keys, because Python would let them override the result's own fields.
 const FIELDS: &[&str] = &["task_id", "task_name", "status", "date_done", "traceback", "worker"];
 
 pub(super) fn task_cells(
@@ -87,7 +87,7 @@ pub(super) fn read_task(row: &Row, settings: &Settings) -> Result<TaskMeta, Stri
         Some(Value::List(children)) => children,
         _ => Vec::new(),
     };
-    // Older versions have stored the text without encoding it.
+    // Old versions of django-celery-results store this text without encoding it.
     let arguments =
         |name| decode(row, name, settings).or_else(|_| column::<String>(row, name).map(Value::from));
     let extended = Extended {

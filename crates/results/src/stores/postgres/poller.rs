@@ -12,13 +12,14 @@ use tokio::time::{Instant, sleep};
 
 use super::results::Results;
 use super::rows::READY;
+use super::session::Session;
 use crate::waiters::{Notice, Waiters};
 use crate::{Error, ResultStore};
 
 const FIRST_DELAY: Duration = Duration::from_millis(5);
 const MAX_DELAY: Duration = Duration::from_millis(250);
 /// How long callers keep waiting while the server is away, so that they outlast its restart.
-const PATIENCE: Duration = Duration::from_secs(20);
+const OUTAGE_GRACE: Duration = Duration::from_secs(20);
 const IDS_PER_QUERY: usize = 1000;
 
 pub(super) struct Poller {
@@ -49,6 +50,7 @@ impl Poller {
         }
     }
 
+    /// Spawns the task that polls, unless it runs. The returned channel closes when that task ends.
     fn start(self: &Arc<Self>) -> watch::Receiver<()> {
         let mut running = lock(&self.running);
         if let Some(running) = running.as_ref().filter(|running| running.has_changed().is_ok()) {
@@ -69,13 +71,13 @@ impl Poller {
             match self.poll(&ids).await {
                 Ok(()) => last_answer = Instant::now(),
                 Err(error) => {
-                    if last_answer.elapsed() >= PATIENCE {
+                    if last_answer.elapsed() >= OUTAGE_GRACE {
                         self.waiters.notify_all(&Notice::Failed(error));
                     }
                     sleep(MAX_DELAY).await;
                 }
             }
-            // However many callers come, the server is left alone for half of the time.
+            // A pause as long as the poll leaves the server idle for half of the time, however many callers come.
             sleep(start.elapsed().min(MAX_DELAY)).await;
             delay = tokio::select! {
                 () = sleep(delay) => (delay * 2).min(MAX_DELAY),
@@ -88,11 +90,8 @@ impl Poller {
         let results = &*self.results;
         for ids in ids.chunks(IDS_PER_QUERY) {
             let ids = &ids.iter().map(String::as_str).collect::<Vec<_>>();
-            for row in results
-                .pool
-                .run("", |session| async move { results.select(&session, ids, READY).await })
-                .await?
-            {
+            let select = |session: Arc<Session>| async move { results.select(&session, ids, READY).await };
+            for row in results.pool.run("", select).await? {
                 let notice = results
                     .read(&row, &results.settings)
                     .map_or_else(Notice::Failed, |meta| Notice::Ready(Arc::new(meta)));

@@ -1,6 +1,6 @@
 //! Gives each operation a connection of its own, and a time limit.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use celeriac_broker::lock::lock;
 use celeriac_postgres_client::Fault;
@@ -16,8 +16,8 @@ pub(super) struct Pool {
     pub(super) display_url: String,
     slots: Semaphore,
     idle: Mutex<Vec<Arc<Session>>>,
-    /// Why the server was last found away. All operations that wait for a slot fail with it, or each of them would wait
-    /// for its own time limit in turn.
+    /// The reason of the last outage. All operations that wait for a slot fail with it; otherwise each would wait for its
+    /// own time limit in turn.
     outage: watch::Sender<String>,
     is_closed: watch::Sender<bool>,
 }
@@ -76,7 +76,7 @@ impl Pool {
     pub(super) fn close(&self) {
         self.slots.close();
         self.is_closed.send_replace(true);
-        self.idle().clear();
+        lock(&self.idle).clear();
     }
 
     /// Waits until it is closed, and returns the error for that.
@@ -87,33 +87,27 @@ impl Pool {
 
     async fn connect(&self) -> Result<Arc<Session>, Error> {
         // Boxed, so that the futures of all operations stay small.
-        Box::pin(Session::connect(&self.options))
-            .await
-            .map(Arc::new)
-            .map_err(|fault| self.report_outage(fault.to_string()))
+        let session = Box::pin(Session::connect(&self.options)).await;
+        session.map(Arc::new).map_err(|fault| self.report_outage(fault.to_string()))
     }
 
     fn report_outage(&self, reason: String) -> Error {
-        self.idle().clear();
+        lock(&self.idle).clear();
         let error = Error::unavailable(&self.display_url, &reason);
         self.outage.send_replace(reason);
         error
     }
 
     fn take_idle(&self) -> Option<Arc<Session>> {
-        let mut idle = self.idle();
+        let mut idle = lock(&self.idle);
         idle.retain(|session| !session.client().is_closed());
         idle.pop()
     }
 
     fn put_back(&self, session: Arc<Session>) {
-        let mut idle = self.idle();
+        let mut idle = lock(&self.idle);
         if !self.slots.is_closed() {
             idle.push(session);
         }
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Arc<Session>>> {
-        lock(&self.idle)
     }
 }

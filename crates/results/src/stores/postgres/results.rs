@@ -1,4 +1,5 @@
-//! The operations on results and saved groups, for both layouts.
+//! Stores, reads and deletes results and saved groups, in Django's tables or in Celery's (the [`Layout`]). Conditions are
+//! SQL, in which `stored` is the existing row.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +17,9 @@ use super::tables::Layout;
 use super::{celery, django};
 use crate::{Error, Report, Settings};
 
-/// Which stored states a new one leaves as they are.
+/// The stored states that a new one must not replace.
 #[derive(Clone, Copy)]
-pub(super) enum Spared {
+pub(super) enum Protected {
     Final,
     Success,
     /// A success that was stored within this time, by another delivery. An older one belongs to an earlier call with the same
@@ -42,14 +43,16 @@ impl Results {
 
     pub(super) async fn store(&self, meta: &TaskMeta, report: Option<Report<'_>>) -> Result<(), Error> {
         let is_delayed = report.is_some_and(|report| report.is_delayed);
-        let spared = || match report {
-            _ if meta.state == State::Retry || is_delayed && !meta.state.is_ready() => Spared::Final,
-            Some(_) if meta.state == State::Success => Spared::SuccessWithin(Duration::ZERO),
-            Some(Report { first_run: Some(begun), .. }) => Spared::SuccessWithin(begun.elapsed()),
-            _ => Spared::Success,
+        // Another worker may have ended the task since this state arose.
+        let may_be_outdated = meta.state == State::Retry || is_delayed && !meta.state.is_ready();
+        let protected = || match report {
+            _ if may_be_outdated => Protected::Final,
+            Some(_) if meta.state == State::Success => Protected::SuccessWithin(Duration::ZERO),
+            Some(Report { first_run: Some(begun), .. }) => Protected::SuccessWithin(begun.elapsed()),
+            _ => Protected::Success,
         };
         let store = |session: Arc<Session>| async move {
-            self.write(&session, meta, report.map(|report| report.headers), spared()).await?;
+            self.write(&session, meta, report.map(|report| report.headers), protected()).await?;
             if self.pool.options.cleanup {
                 let tables = [&session.tables.tasks.name, &session.tables.groups.name];
                 self.sweep.run(&session, &tables, &self.expired).await;
@@ -93,7 +96,7 @@ impl Results {
             Layout::Django => django::read_result(&row, &self.settings),
             Layout::Celery { .. } => celery::read_result(&row, &self.settings),
         };
-        let group = group.map_err(|reason| Error::Invalid { id: id.to_owned(), reason })?;
+        let group = group.map_err(|reason| Error::invalid(id, reason))?;
         Ok(Some(group).filter(|group| !group.is_null()))
     }
 
@@ -102,20 +105,20 @@ impl Results {
         session: &Session,
         meta: &TaskMeta,
         headers: Option<&TaskHeaders>,
-        spared: Spared,
+        protected: Protected,
     ) -> Result<(), Fault> {
         let cells = match self.pool.options.layout {
             Layout::Django => django::task_cells(meta, headers, &self.settings),
             Layout::Celery { .. } => celery::task_cells(meta, &session.tables, &self.settings),
         };
-        let spared = match spared {
-            Spared::Final => READY.to_owned(),
-            Spared::SuccessWithin(time) if !celery::is_5_7(&session.tables) => {
+        let protected = match protected {
+            Protected::Final => READY.to_owned(),
+            Protected::SuccessWithin(time) if !celery::is_5_7(&session.tables) => {
                 format!("stored.status = 'SUCCESS' AND stored.date_done > now() - {}", rows::interval(time))
             }
-            Spared::SuccessWithin(_) | Spared::Success => "stored.status = 'SUCCESS'".to_owned(),
+            Protected::SuccessWithin(_) | Protected::Success => "stored.status = 'SUCCESS'".to_owned(),
         };
-        let condition = format!("({spared}) IS NOT TRUE OR {}", self.expired);
+        let condition = format!("({protected}) IS NOT TRUE OR {}", self.expired);
         let cells = cells.map_err(Fault::Unfit)?;
         rows::upsert(session.client(), &session.tables.tasks, &meta.id, &cells, &condition).await
     }
@@ -149,7 +152,7 @@ impl Results {
                 ..meta
             })
         };
-        read().map_err(|reason| Error::Invalid { id: id.to_owned(), reason })
+        read().map_err(|reason: String| Error::invalid(id, reason))
     }
 
     fn columns(&self) -> &'static [&'static str] {

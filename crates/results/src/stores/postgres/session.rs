@@ -26,4 +26,8 @@ impl Session {
     pub(super) fn client(&self) -> &Client {
         &self.connection.client
     }
+
+    pub(super) async fn commit(&self) -> Result<(), Fault> {
+        Ok(self.client().batch_execute("COMMIT").await?)
+    }
 }

@@ -29,6 +29,7 @@ impl Sweep {
                  (SELECT id FROM {table} AS stored WHERE {condition} LIMIT {BATCH} FOR UPDATE SKIP LOCKED)"
             );
             match session.client().execute_typed(&statement, &[]).await {
+                // A full batch may have left rows, so the next sweep is due at once.
                 Ok(BATCH) => *lock(&self.0) = None,
                 Ok(_) => {}
                 Err(error) => {

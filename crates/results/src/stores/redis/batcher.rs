@@ -3,7 +3,7 @@
 //! The first caller spawns a task, and others add their requests until it begins. If the runtime of the task
 //! ends before they have their answers, the callers notice it.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use celeriac_broker::lock::lock;
 use tokio::sync::oneshot;
@@ -35,7 +35,7 @@ impl<B: Batch> Batcher<B> {
     pub(super) async fn ask(self: &Arc<Self>, request: B::Request) -> Option<B::Answer> {
         let (sender, answer) = oneshot::channel();
         let is_first = {
-            let mut waiting = self.lock();
+            let mut waiting = lock(&self.waiting);
             let is_first = waiting.is_none();
             waiting.get_or_insert_default().push((request, sender));
             is_first
@@ -52,16 +52,12 @@ impl<B: Batch> Batcher<B> {
         let mut previous = 0;
         loop {
             tokio::task::yield_now().await;
-            let count = self.lock().as_ref().map_or(0, Vec::len);
+            let count = lock(&self.waiting).as_ref().map_or(0, Vec::len);
             if count <= previous || count >= B::SIZE {
                 return;
             }
             previous = count;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Waiting<B>>> {
-        lock(&self.waiting)
     }
 }
 
@@ -90,7 +86,7 @@ impl<B: Batch> BatchTask<B> {
 
     fn take_requests(&mut self) -> Waiting<B> {
         self.has_requests = false;
-        self.batcher.lock().take().unwrap_or_default()
+        lock(&self.batcher.waiting).take().unwrap_or_default()
     }
 }
 

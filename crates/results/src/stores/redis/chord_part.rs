@@ -12,18 +12,20 @@ pub(super) fn encode(settings: &Settings, part: &ChordPart<'_>) -> Result<Bytes,
 }
 
 pub(super) fn decode(settings: &Settings, group: &str, data: Vec<u8>) -> Result<TaskMeta, Error> {
-    let fail = |reason: &str| Error::Invalid { id: group.to_owned(), reason: reason.to_owned() };
     let Value::List(fields) = settings.decode_value(group, data.into())? else {
-        return Err(fail("a part of its chord is not a list"));
+        return Err(Error::invalid(group, "a part of its chord is not a list"));
     };
     let Ok([_, Value::String(id), Value::String(state), result]) = <[Value; 4]>::try_from(fields) else {
-        return Err(fail("a part of its chord does not consist of an id, a state and a result"));
+        return Err(Error::invalid(
+            group,
+            "a part of its chord does not consist of an id, a state and a result",
+        ));
     };
     Ok(TaskMeta { id, state: State::from_name(&state), result, ..TaskMeta::default() })
 }
 
 /// How the data of a task's part begins, up to the end of its id: in our own format, and in Python's where
-/// that differs.
+/// that differs. `count_part.lua` finds an earlier run of the part by these prefixes.
 pub(super) fn beginnings(settings: &Settings, id: &str) -> Result<Vec<Vec<u8>>, Error> {
     let mut list = settings.encode_value(id, &Value::List(vec![1.into(), id.into()]))?.to_vec();
     // The list goes on after the id.

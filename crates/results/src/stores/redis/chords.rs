@@ -1,4 +1,7 @@
 //! Counts the parts of chords with Celery's keys (`celery/backends/redis.py`, `on_chord_part_return`).
+//!
+//! The worker that counts the last part gets the *claim*, a lease on calling the body. `lua/count_part.lua` decides that,
+//! and explains the suffixes of the keys.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -11,7 +14,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::connection::Connection;
-use super::keys::Keys;
+use super::keys::{self, Keys};
 use super::script::Script;
 use super::transaction::{self, LARGE};
 use super::{chord_part, denial, groups};
@@ -26,7 +29,7 @@ const SHORTEN_CLAIM: &str = include_str!("lua/shorten_claim.lua");
 
 /// The claim of a Python run lasts for all the retries of `task_publish_retry_policy`, which may be hours, even if that run
 /// is dead. A part that has waited this long shortens it, as `python/celeriac/guards/chords.py` does.
-const PATIENCE: Duration = Duration::from_secs(20);
+const MAX_CLAIM_WAIT: Duration = Duration::from_secs(20);
 
 pub(super) struct Chords {
     connection: Arc<Connection>,
@@ -74,10 +77,10 @@ impl Chords {
         }
     }
 
-    /// Does that only once, or several parts would keep the claim alive.
+    /// Shortens another worker's claim after [`MAX_CLAIM_WAIT`]. It does so once, or waiting parts would keep renewing it.
     async fn shorten_claim(&self, group: &str) -> ! {
         let mut call = redis::cmd("EVAL");
-        sleep(PATIENCE).await;
+        sleep(MAX_CLAIM_WAIT).await;
         call.arg(SHORTEN_CLAIM).arg(1).arg(self.keys.group(group, ".c")).arg(CHORD_CLAIM.as_secs());
         drop(self.connection.run(&call).await);
         std::future::pending().await
@@ -97,7 +100,8 @@ impl Chords {
         }
     }
 
-    /// Returns the answer of `count_part.lua`, which also explains the transaction.
+    /// Adds a part, and returns the answer of `count_part.lua`. A large part stays out of the script: a transaction adds it
+    /// between the script's steps `before` and `after`. If Redis refuses that, the script does it `all`.
     async fn add(&self, part: ChordPart<'_>, claimant: &str) -> Result<Value, Error> {
         let data = chord_part::encode(&self.settings, &part)?;
         let beginnings = chord_part::beginnings(&self.settings, part.id)?;
@@ -109,6 +113,7 @@ impl Chords {
             call.arg(keys.len()).arg(&keys[..]).arg(step).arg(data).arg(&index).arg(u8::from(ordered));
             call.arg(self.settings.seconds().unwrap_or_default()).arg(&member);
             call.arg(claimant).arg(CHORD_CLAIM.as_secs()).arg(u8::from(part.again));
+            // Once an attempt may have counted the part, all later ones look for it.
             if may_be_counted.fetch_or(may_have_run, Relaxed) || may_have_run {
                 call.arg(&beginnings);
             }
@@ -182,13 +187,8 @@ impl Chords {
 
     pub(super) async fn set_size(&self, group: &str, size: usize) -> Result<(), Error> {
         // A chord that is sent again has the same id, and its body may have been called before.
-        let mut delete = Cmd::new();
-        denial::run(&self.connection, delete.arg("DEL").arg(self.keys.group(group, ".c"))).await?;
-        let mut set = Cmd::new();
-        set.arg("SET").arg(self.keys.group(group, ".s")).arg(size);
-        if let Some(seconds) = self.settings.seconds() {
-            set.arg("EX").arg(seconds);
-        }
+        denial::run(&self.connection, &Cmd::del(self.keys.group(group, ".c"))).await?;
+        let set = keys::set(&self.keys.group(group, ".s"), size, &self.settings);
         denial::run(&self.connection, &set).await.map(drop)
     }
 
@@ -202,8 +202,5 @@ impl Chords {
 }
 
 fn invalid(group: &str, answer: &Value) -> Error {
-    Error::Invalid {
-        id: group.to_owned(),
-        reason: format!("unexpected reply from Redis for its chord: {answer:?}"),
-    }
+    Error::invalid(group, format!("unexpected reply from Redis for its chord: {answer:?}"))
 }

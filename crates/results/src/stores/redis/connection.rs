@@ -89,7 +89,8 @@ impl Connection {
         .await
     }
 
-    /// Like [`query_with`](Self::query_with), for several commands that must use the same socket.
+    /// Like [`query_with`](Self::query_with), for several commands that must use the same socket. An attempt is repeated up
+    /// to `retries` times while Redis is unreachable or busy.
     pub(super) async fn exchange<T, F: Future<Output = RedisResult<T>>>(
         &self,
         retries: u32,
@@ -210,7 +211,8 @@ pub(super) fn may_recover(error: &RedisError, has_connected: bool) -> bool {
     let io_error = source.and_then(|source| source.downcast_ref::<io::Error>());
     let is_refused = error.kind() == ErrorKind::AuthenticationFailed
         || io_error.is_some_and(|error| error.kind() == io::ErrorKind::InvalidData);
-    is_busy(error) || is_misplaced(error) || if is_refused { has_connected } else { is_lost(error) }
+    let may_reconnect = if is_refused { has_connected } else { is_lost(error) };
+    may_reconnect || is_busy(error) || is_misplaced(error)
 }
 
 #[cfg(test)]

@@ -18,9 +18,11 @@ pub(super) fn of_command(error: Error, command: &Cmd) -> Error {
 /// Adds the keys of a script's call to a denial, and the commands in the line at which the script failed.
 pub(super) fn of_script(error: Error, code: &str, call: &Cmd) -> Error {
     name(error, |reason| {
+        // `EVAL script count key... argument...`
         let mut words = words(call).skip(2);
         let count = words.next().and_then(|count| count.parse().ok()).unwrap_or(0);
         let keys = words.take(count).collect::<Vec<_>>().join(", ");
+        // The quoted words in the first argument of each `redis.call(...)` in that line.
         let calls = failed_line(code, reason).unwrap_or_default().split("call(").skip(1);
         let quoted = calls
             .flat_map(|call| call.split(',').take(1))
@@ -51,6 +53,7 @@ fn words(command: &Cmd) -> impl Iterator<Item = String> {
     })
 }
 
+/// The line of the script that an error names by `user_script:NUMBER`.
 fn failed_line<'a>(code: &'a str, reason: &str) -> Option<&'a str> {
     let (_, place) = reason.rsplit_once("user_script:")?;
     let number: usize =

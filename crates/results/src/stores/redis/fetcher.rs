@@ -11,29 +11,24 @@ use super::denial;
 use super::keys::Keys;
 use crate::{Error, Settings};
 
-pub(super) struct Fetcher(Arc<Batcher<Reads>>);
-
-struct Reads {
+pub(super) struct Fetcher {
     connection: Arc<Connection>,
     keys: Arc<Keys>,
     settings: Arc<Settings>,
 }
 
-impl Fetcher {
-    pub(super) fn new(connection: Arc<Connection>, keys: Arc<Keys>, settings: Arc<Settings>) -> Self {
-        Fetcher(Batcher::new(Reads { connection, keys, settings }))
-    }
-
-    pub(super) async fn fetch(&self, id: &str) -> Result<TaskMeta, Error> {
+impl Batcher<Fetcher> {
+    pub(super) async fn fetch(self: &Arc<Self>, id: &str) -> Result<TaskMeta, Error> {
+        // There is no answer if the batch's task has ended with its runtime.
         loop {
-            if let Some(result) = self.0.ask(id.to_owned()).await {
+            if let Some(result) = self.ask(id.to_owned()).await {
                 return result;
             }
         }
     }
 }
 
-impl Batch for Reads {
+impl Batch for Fetcher {
     type Request = String;
     type Answer = Result<TaskMeta, Error>;
     const SIZE: usize = 1_000;
@@ -51,8 +46,7 @@ impl Batch for Reads {
             }
             Ok(Ok(value)) => ids.iter().map(|id| self.decode(id, value.clone())).collect(),
             Ok(Err(error)) if error.code() == Some("WRONGTYPE") => {
-                let invalid = |id: &String| Error::Invalid { id: id.clone(), reason: error.to_string() };
-                ids.iter().map(|id| Err(invalid(id))).collect()
+                ids.iter().map(|id| Err(Error::invalid(id, &error))).collect()
             }
             Ok(Err(error)) => {
                 let error = denial::of_command(self.connection.unavailable(&error), &get);
@@ -63,15 +57,16 @@ impl Batch for Reads {
     }
 }
 
-impl Reads {
+impl Fetcher {
+    pub(super) fn new(connection: Arc<Connection>, keys: Arc<Keys>, settings: Arc<Settings>) -> Self {
+        Fetcher { connection, keys, settings }
+    }
+
     fn decode(&self, id: &str, value: Value) -> Result<TaskMeta, Error> {
         match value {
             Value::Nil => Ok(TaskMeta::pending(id)),
             Value::BulkString(data) => self.settings.decode(id, data),
-            other => Err(Error::Invalid {
-                id: id.to_owned(),
-                reason: format!("unexpected reply from Redis: {other:?}"),
-            }),
+            other => Err(Error::invalid(id, format!("unexpected reply from Redis: {other:?}"))),
         }
     }
 }

@@ -15,6 +15,5 @@ pub(super) fn decode(settings: &Settings, id: &str, data: Vec<u8>) -> Result<Val
         Value::Map(mut fields) => fields.remove("result"),
         _ => None,
     };
-    let reason = || "it is not a group result".to_owned();
-    results.ok_or_else(|| Error::Invalid { id: id.to_owned(), reason: reason() })
+    results.ok_or_else(|| Error::invalid(id, "it is not a group result"))
 }

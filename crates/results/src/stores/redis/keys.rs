@@ -1,3 +1,7 @@
+use redis::{Cmd, ToSingleRedisArg};
+
+use crate::Settings;
+
 /// The names of keys. The channel of a result has the same name as its key.
 pub(super) struct Keys {
     result_prefix: String,
@@ -5,8 +9,8 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub(super) fn new(global_prefix: Option<&str>) -> Self {
-        let mut prefix = global_prefix.unwrap_or_default().to_owned();
+    pub(super) fn new(global_prefix: &str) -> Self {
+        let mut prefix = global_prefix.to_owned();
         // Celery separates the global prefix, too (`_add_global_keyprefix`).
         if prefix.chars().last().is_some_and(|last| !":_-.".contains(last)) {
             prefix.push('_');
@@ -31,4 +35,13 @@ impl Keys {
     pub(super) fn task_id<'a>(&self, key: &'a str) -> Option<&'a str> {
         key.strip_prefix(&self.result_prefix)
     }
+}
+
+/// The command that sets a key, which expires like a result.
+pub(super) fn set(key: &str, value: impl ToSingleRedisArg, settings: &Settings) -> Cmd {
+    let mut set = Cmd::set(key, value);
+    if let Some(seconds) = settings.seconds() {
+        set.arg("EX").arg(seconds);
+    }
+    set
 }

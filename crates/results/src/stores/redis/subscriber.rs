@@ -3,8 +3,12 @@
 //! Redis publishes each stored result in a channel with the name of its key. The subscriber subscribes to the
 //! channels of the tasks that have waiters. Results that were stored before are found by a fetch after
 //! subscribing.
+//!
+//! The task that listens ends with its tokio runtime. It then leaves its state in [`Idle`], and a caller on another
+//! runtime spawns it again.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::io;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::lock::lock;
@@ -65,7 +69,9 @@ impl Subscriber {
     pub(super) fn start(&self) -> Result<(), Error> {
         let mut state = lock(&self.state);
         let State::Open(task) = &mut *state else { return Err(Error::closed(&self.display_url)) };
-        if let Some(listen) = self.idle.take() {
+        // The lock is released before the spawn, which drops the task at once if the runtime is ending.
+        let listen = lock(&self.idle.listen).take();
+        if let Some(listen) = listen {
             let listen = ListenTask { listen: Some(listen), idle: Arc::clone(&self.idle) };
             *task = Some(tokio::spawn(listen.run()));
         }
@@ -88,15 +94,9 @@ impl Subscriber {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        if let State::Open(Some(task)) = self.state.get_mut().unwrap_or_else(PoisonError::into_inner) {
+        if let State::Open(Some(task)) = &*lock(&self.state) {
             task.abort();
         }
-    }
-}
-
-impl Idle {
-    fn take(&self) -> Option<Box<Listen>> {
-        lock(&self.listen).take()
     }
 }
 
@@ -127,8 +127,8 @@ impl Listen {
     async fn run(&mut self) {
         let (mut retry, mut has_connected) = (0, false);
         loop {
-            let patience = self.target.sockets().connect_timeout.unwrap_or(CONNECT_TIMEOUT);
-            let opened = async { self.target.server(patience).await?.pubsub(patience).await };
+            let limit = self.target.sockets().connect_timeout.unwrap_or(CONNECT_TIMEOUT);
+            let opened = async { self.target.server(limit).await?.pubsub(limit).await };
             let error = match opened.await {
                 Ok(connection) => {
                     has_connected = true;
@@ -190,7 +190,7 @@ impl Listen {
                         }
                         apply(&mut sink, time, keys, waiters, batch).await?;
                     }
-                    () = sleep(sockets.health_check_interval) => answer(time, sink.ping::<redis::Value>()).await.map(drop)?,
+                    () = sleep(sockets.health_check_interval) => within(time, sink.ping::<redis::Value>()).await.map(drop)?,
                 }
             }
         };
@@ -212,7 +212,7 @@ async fn subscribe(
 ) -> RedisResult<()> {
     for ids in ids.chunks(BATCH_SIZE) {
         let channels: Vec<_> = ids.iter().map(|id| keys.result(id)).collect();
-        answer(time, sink.subscribe(channels)).await?;
+        within(time, sink.subscribe(channels)).await?;
         for id in ids {
             waiters.notify(id, Notice::Check);
         }
@@ -238,19 +238,15 @@ async fn apply(
     let (added, removed): (Vec<_>, Vec<_>) = wanted.into_iter().partition(|(_, wanted)| *wanted);
     if !removed.is_empty() {
         let channels: Vec<_> = removed.iter().map(|(id, _)| keys.result(id)).collect();
-        answer(time, sink.unsubscribe(channels)).await?;
+        within(time, sink.unsubscribe(channels)).await?;
     }
     subscribe(sink, time, keys, waiters, added.into_iter().map(|(id, _)| id).collect()).await
 }
 
-async fn answer<T>(time: Duration, request: impl Future<Output = RedisResult<T>>) -> RedisResult<T> {
-    timeout(time, request).await.unwrap_or_else(|_| Err(timed_out()))
-}
-
-fn timed_out() -> RedisError {
-    std::io::Error::new(std::io::ErrorKind::TimedOut, "no answer in time").into()
+async fn within<T>(time: Duration, request: impl Future<Output = RedisResult<T>>) -> RedisResult<T> {
+    timeout(time, request).await.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no answer in time"))?
 }
 
 fn lost() -> RedisError {
-    std::io::Error::new(std::io::ErrorKind::ConnectionReset, "connection lost").into()
+    io::Error::new(io::ErrorKind::ConnectionReset, "connection lost").into()
 }

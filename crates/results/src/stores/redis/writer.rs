@@ -1,3 +1,12 @@
+//! Stores states of tasks, unless they must not replace the current ones. Each way falls back to the next:
+//!
+//! | way | for |
+//! |---|---|
+//! | one script call for many states | states of up to [`SMALL`] bytes, while nothing goes wrong |
+//! | one script call for the state | states of up to [`LARGE`] bytes, which replace none that is larger |
+//! | `WATCH` and a transaction | larger states |
+//! | the script without a limit | a refused transaction, or a current state that cannot be decoded |
+
 use std::slice;
 use std::sync::Arc;
 
@@ -8,7 +17,7 @@ use redis::{Cmd, RedisResult, Value};
 
 use super::batcher::{Batch, Batcher};
 use super::connection::Connection;
-use super::keys::Keys;
+use super::keys::{self, Keys};
 use super::script::Script;
 use super::transaction::{self, LARGE};
 use crate::{Error, Settings, backoff, compression};
@@ -36,8 +45,7 @@ impl EncodedState {
         let (id, mut data, is_final) = (meta.id.clone(), settings.encode(meta)?, meta.state.is_ready());
         // Other states are short, and Redis must read them to decide what may replace them.
         if let Some(algorithm) = settings.compression.filter(|_| is_final) {
-            let compressed = compression::compress(&data, algorithm);
-            data = compressed.map_err(|error| Error::Encode { id: id.clone(), reason: error.to_string() })?;
+            data = compression::compress(&data, algorithm).map_err(|error| Error::encode(&id, error))?;
         }
         // The message of a retry is sent before its state is stored, so another worker may have ended the
         // task.
@@ -50,7 +58,6 @@ impl EncodedState {
     }
 }
 
-/// Writes states to Redis, usually with one script in one round trip.
 pub(super) struct Writer {
     connection: Arc<Connection>,
     keys: Arc<Keys>,
@@ -110,10 +117,7 @@ impl Writer {
             if can_replace != Some(true) {
                 return Ok(can_replace.is_some());
             }
-            let mut set = Cmd::set(&key, data);
-            if let Some(seconds) = self.settings.seconds() {
-                set.arg("EX").arg(seconds);
-            }
+            let set = keys::set(&key, data, &self.settings);
             if let Some(answers) = transaction::commit(&mut socket, [set, Cmd::publish(&key, data)]).await? {
                 return Value::Array(answers).extract_error().map(|_| true);
             }
@@ -122,6 +126,7 @@ impl Writer {
 
     /// Returns false, and does nothing, if the current state has more bytes than `limit`.
     async fn write_by_script(&self, state: &EncodedState, limit: Option<usize>) -> Result<bool, Error> {
+        // The script returns a compressed state with its hash. Passing the hash allows the next call to replace it.
         let mut replaceable = Vec::new();
         loop {
             let add_arguments =

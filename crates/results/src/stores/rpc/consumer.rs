@@ -1,6 +1,6 @@
 //! Receives the replies for a caller from its own queue, and reconnects when the connection is lost.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::lock::lock;
@@ -19,7 +19,7 @@ use crate::{Error, Settings, backoff};
 
 /// How long our previous connection may lock an exclusive queue after it was lost: RabbitMQ notices the loss
 /// after two to three heartbeats of 60 s. If access is refused for longer, the permission is missing.
-const MAX_LOCKED: Duration = Duration::from_secs(240);
+const MAX_LOCKED: Duration = Duration::from_mins(4);
 /// RabbitMQ's longest `x-expires`, about 49 days.
 const MAX_EXPIRES: Duration = Duration::from_millis(u32::MAX as u64);
 
@@ -95,7 +95,7 @@ impl ReplyConsumer {
 
 impl Drop for ReplyConsumer {
     fn drop(&mut self) {
-        if let Task::Running(handle, _) = self.task.get_mut().unwrap_or_else(PoisonError::into_inner) {
+        if let Task::Running(handle, _) = &*lock(&self.task) {
             handle.abort();
         }
     }

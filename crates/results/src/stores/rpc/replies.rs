@@ -1,4 +1,7 @@
-//! The expected and received replies of a caller.
+//! The replies that a caller expects and has received, in bounded memory.
+//!
+//! A call is *expected* when it is sent, *received* with its first reply, and *seen* once its final state was fetched. Seen
+//! replies make room first, then the oldest received ones. Beyond the limit of calls, the oldest unseen one is forgotten.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -35,7 +38,7 @@ struct State {
     expected: VecDeque<Arc<str>>,
     received: VecDeque<Arc<str>>,
     seen: VecDeque<Arc<str>>,
-    /// How many replies were read since the last time that `expected` was cleared of them.
+    /// How many replies were seen since their ids were last removed from `expected`.
     ended: usize,
     bytes: usize,
 }
@@ -129,7 +132,7 @@ impl State {
 
     /// Makes room for another expected call.
     fn forget_oldest(&mut self, limits: &Limits) {
-        // Not each time, since it takes as long as there are calls.
+        // The ids of seen replies are removed only now and then, since that takes a pass over all calls.
         if self.ended > limits.expected / 2 {
             let is_open = |id: &Arc<str>| self.by_id.get(id).is_some_and(|reply| !reply.is_seen);
             self.expected.retain(is_open);

@@ -1,4 +1,5 @@
-//! Counts the parts of chords. Each operation runs inside a transaction that writes, so processes take turns.
+//! Counts the parts of chords. The worker that counts the last one gets the *claim*, a lease on calling the body. Each
+//! operation runs inside a transaction that writes, so processes take turns.
 
 use bytes::Bytes;
 use rusqlite::{Connection, Result, params};

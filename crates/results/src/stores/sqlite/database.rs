@@ -30,8 +30,10 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) type Reply<T> = oneshot::Sender<Result<T, String>>;
 
 pub(super) enum Request {
+    /// Only operations on chords have an answer. Other writes get [`Claim::Needless`].
     Write(Write, Reply<Answer>),
-    Read(Read, Reply<Option<Vec<u8>>>),
+    /// Reads the result of the task with this id.
+    Read(String, Reply<Option<Vec<u8>>>),
     Close(Reply<()>),
 }
 
@@ -41,15 +43,11 @@ pub(super) enum Write {
     Chord { group: String, operation: Operation, expires: Option<Duration> },
 }
 
-pub(super) struct Read {
-    pub(super) id: String,
-}
-
 /// The requests of one round.
 #[derive(Default)]
 struct Batch {
     writes: Vec<(Write, Reply<Answer>)>,
-    reads: Vec<(Read, Reply<Option<Vec<u8>>>)>,
+    reads: Vec<(String, Reply<Option<Vec<u8>>>)>,
     closing: Option<Reply<()>>,
 }
 
@@ -59,7 +57,7 @@ impl Batch {
         for request in requests.take(BATCH_SIZE - self.writes.len() - self.reads.len()) {
             match request {
                 Request::Write(write, reply) => self.writes.push((write, reply)),
-                Request::Read(read, reply) => self.reads.push((read, reply)),
+                Request::Read(id, reply) => self.reads.push((id, reply)),
                 Request::Close(reply) => self.closing = Some(reply),
             }
         }
@@ -110,8 +108,8 @@ impl Database {
                 self.poll();
                 next_poll = Instant::now() + self.poll_interval;
             }
-            for (read, reply) in batch.reads {
-                let _ = reply.send(self.read(&read).map_err(|error| error.to_string()));
+            for (id, reply) in batch.reads {
+                let _ = reply.send(self.read(&id).map_err(|error| error.to_string()));
             }
             if let Some(reply) = batch.closing {
                 let _ = reply.send(Ok(()));
@@ -182,12 +180,12 @@ impl Database {
         Ok(answers)
     }
 
-    fn read(&self, read: &Read) -> rusqlite::Result<Option<Vec<u8>>> {
+    fn read(&self, id: &str) -> rusqlite::Result<Option<Vec<u8>>> {
         self.connection
             .prepare_cached(
                 "SELECT meta FROM celeriac_result WHERE id = ?1 AND (expires IS NULL OR expires > ?2)",
             )?
-            .query_row(params![read.id, now()], |row| {
+            .query_row(params![id, now()], |row| {
                 // Any other type than bytes or text becomes empty data, which cannot be decoded.
                 Ok(row.get_ref(0)?.as_bytes().unwrap_or_default().to_vec())
             })

@@ -1,8 +1,8 @@
 //! The `ChordCounter` of django-celery-results (`backends/database.py`, `apply_chord` and `on_chord_part_return`).
 
 use celeriac_postgres_client::Fault;
+use celeriac_protocol::Value;
 use celeriac_protocol::codec::{self, Accept, Serializer};
-use celeriac_protocol::{EncodedBody, Value};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
@@ -82,12 +82,7 @@ impl<'a> Counter<'a> {
 
 /// The header of a chord in the format of [`Saved`]. Its members are JSON, whatever `result_serializer` says.
 pub(super) fn read_members(group: &str, members: &str) -> Result<Value, Fault> {
-    let body = EncodedBody {
-        content_type: Serializer::Json.content_type().to_owned(),
-        content_encoding: Serializer::Json.content_encoding().to_owned(),
-        compression: None,
-        data: members.to_owned().into(),
-    };
+    let body = codec::body_of(Serializer::Json, members.to_owned());
     let mut accept = Accept::default();
     accept.max_depth = MAX_DEPTH;
     match codec::decode(&body, &accept) {

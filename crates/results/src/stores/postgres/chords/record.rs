@@ -1,4 +1,5 @@
-//! A chord in celeriac's own tables. All methods run in the transaction that has locked it.
+//! A chord in celeriac's own tables: its counted parts, and the *claim*, a worker's lease on calling the body. All methods
+//! run in the transaction that has locked it.
 
 use std::time::Duration;
 
@@ -115,11 +116,11 @@ impl<'a> Record<'a> {
             self.tables.chords,
             interval(CHORD_CLAIM)
         );
-        Ok(self
+        let changed = self
             .client
             .execute_typed(&statement, &[(&self.group, Type::TEXT), (&claimant, Type::TEXT)])
-            .await?
-            > 0)
+            .await?;
+        Ok(changed > 0)
     }
 
     /// The encoded parts, in their order.

@@ -8,7 +8,7 @@ use super::opcode as op;
 /// An opcode of one byte can take some dozens in memory, so their number has a lower limit than the size.
 const BYTES_PER_OPCODE: usize = 4;
 
-/// Returns the objects, and the one that the pickle stands for. An error continues the words "its pickle".
+/// Returns the objects, and the one that the pickle stands for. The caller puts "its pickle" before an error's text.
 pub(super) fn parse(data: &[u8], max_size: usize) -> Result<(Graph<'_>, Id), String> {
     if data.len() <= max_size {
         let mut parser = Parser { rest: data, ..Parser::default() };

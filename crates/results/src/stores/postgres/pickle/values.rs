@@ -1,7 +1,7 @@
-//! Turns the objects of a pickle into a value. An error continues the words "its pickle".
+//! Turns the objects of a pickle into a value. The caller puts "its pickle" before an error's text.
 
 use celeriac_protocol::codec::{self, Accept, Serializer};
-use celeriac_protocol::{EncodedBody, Map, Value, repr};
+use celeriac_protocol::{Map, Value, repr};
 use num_bigint::BigInt;
 
 use super::graph::{Graph, Id, Object};
@@ -147,12 +147,7 @@ impl Reader<'_> {
     }
 
     fn json(&self, json: String) -> Result<Value, String> {
-        let body = EncodedBody {
-            content_type: Serializer::Json.content_type().to_owned(),
-            content_encoding: Serializer::Json.content_encoding().to_owned(),
-            compression: None,
-            data: json.into(),
-        };
+        let body = codec::body_of(Serializer::Json, json);
         codec::decode(&body, self.accept).map_err(|error| format!("has JSON that cannot be read: {error}"))
     }
 

@@ -70,6 +70,7 @@ local function make_room()
     return ARGV[10] and delete_earlier() or is_new
 end
 
+-- A part is late if it is delivered again after the body was called. Any other part of a done chord begins its next run.
 local is_done = redis.call('GET', claim) == 'done'
 local is_late = is_done and again and not redis.call('GET', size)
 if is_done and not is_late then
