@@ -9,7 +9,8 @@ pub const DEAD_LETTER_REASON: &str = "celeriac_dead_letter_reason";
 /// sign of life, in seconds since 1970.
 pub const ABANDONED_AT: &str = "celeriac_abandoned_at";
 
-/// The terms of a worker's leases. Without `returns_early` and `renews`, a lease ends with the visibility timeout, as Celery's does.
+/// The terms of a worker's leases. Without `returns_early` and `renews`, a lease ends with the visibility timeout, as
+/// Celery's does.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaseTerms {
     /// The silence after which the worker counts as dead.

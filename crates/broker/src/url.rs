@@ -184,7 +184,7 @@ fn is_secret(name: &str) -> bool {
 
 /// `None` if a `%` lacks its two digits, or the result is not UTF-8.
 fn percent_decode(text: &str) -> Option<String> {
-    let is_escape = |rest: &str| matches!(rest.as_bytes(), [high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit());
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     let decoded = percent_encoding::percent_decode_str(text).decode_utf8().ok()?;
     text.split('%').skip(1).all(is_escape).then(|| decoded.into_owned())
 }

@@ -17,8 +17,8 @@ pub(super) enum Entry {
 /// A part of the log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Part {
-    /// The term of its holder (each holder has the next one), and its number in that term. The last part of a dead holder may arrive after parts of the
-    /// next one.
+    /// The term of its holder, and its number in that term. Each holder begins a new term, because the last part of a
+    /// dead holder may arrive after parts of the next one.
     position: (u64, u64),
     /// Whether it replaces all rows.
     pub is_snapshot: bool,

@@ -1,6 +1,7 @@
 //! The state of one consumed queue: its open demands, and the timers of its leases.
 //!
-//! A *demand* is one call of [`LeasedQueue::receive`] for a number of messages. A *surplus* is what has arrived and finds no slot.
+//! A *demand* is one call of [`LeasedQueue::receive`] for a number of messages. A *surplus* is what has arrived and
+//! finds no slot.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

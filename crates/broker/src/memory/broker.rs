@@ -27,8 +27,15 @@ impl Broker {
             tokio::select! {
                 _ = closed.wait_for(Option::is_some) => return,
                 _ = timer.changed() => {}
-                () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => self.lock().expire(Instant::now()),
+                () = until(next) => self.lock().expire(Instant::now()),
             }
         }
+    }
+}
+
+async fn until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }

@@ -11,33 +11,18 @@ pub(crate) enum Effect {
     Ready,
     /// Something expires at this time, in milliseconds since the epoch.
     Due(i64),
-    Subscribed {
-        session: u64,
-        source: Source,
-    },
-    Unsubscribed {
-        session: u64,
-        queue_id: i64,
-    },
+    /// A session has subscribed to a queue.
+    Subscribed { session: u64, source: Source },
+    /// A session has unsubscribed from a queue.
+    Unsubscribed { session: u64, queue_id: i64 },
     /// A queue that a session consumes was deleted.
-    Cancelled {
-        session: u64,
-        queue_id: i64,
-    },
-    Prefetch {
-        session: u64,
-        prefetch: Prefetch,
-    },
-    Settled {
-        session: u64,
-        tags: Vec<u64>,
-    },
-    Fetched {
-        session: u64,
-        queue: Arc<str>,
-        messages: Vec<FetchedMessage>,
-    },
-    Closed {
-        session: u64,
-    },
+    Cancelled { session: u64, queue_id: i64 },
+    /// A session has another prefetch limit.
+    Prefetch { session: u64, prefetch: Prefetch },
+    /// A session has settled deliveries.
+    Settled { session: u64, tags: Vec<u64> },
+    /// Messages were fetched for a session.
+    Fetched { session: u64, queue: Arc<str>, messages: Vec<FetchedMessage> },
+    /// A session has ended.
+    Closed { session: u64 },
 }

@@ -92,7 +92,8 @@ impl Settler {
         self.delete(unwanted).await
     }
 
-    /// One attempt of [`hide`](Self::hide). A refusal is no failure: kombu needs no such permission, and relies on the queue's timeout.
+    /// One attempt of [`hide`](Self::hide). A refusal is no failure: kombu needs no such permission, and relies on the
+    /// queue's timeout.
     async fn try_hide(&self, entries: &[(&str, u32)]) -> Outcomes {
         let outcomes = self.queue.change_visibility(entries).await;
         let refusal = match &outcomes {
