@@ -67,6 +67,7 @@ class SettingsOfCelery(unittest.TestCase):
             (None, "worker_prefetch_multiplyar", "worker_prefetch_multiplier", "worker_prefetch_multiplier"),
             (None, "CELERY_ACK_LATE", "CELERY_ACKS_LATE", "task_acks_late"),
             (None, "CELERY_TASK_ACKS_LATE", "CELERY_ACKS_LATE", "task_acks_late"),
+            (None, "CELERY_TIMEZOEN", "CELERY_TIMEZONE", "timezone"),
             (None, "BROKER_TRANSPORT_OPTION", "BROKER_TRANSPORT_OPTIONS", "broker_transport_options"),
             ("CELERY", "CELERY_TASK_ACK_LATE", "CELERY_TASK_ACKS_LATE", "task_acks_late"),
             ("CELERY", "CELERY_ACK_LATE", "CELERY_TASK_ACKS_LATE", "task_acks_late"),

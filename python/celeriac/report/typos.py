@@ -10,7 +10,9 @@ from celery.app.defaults import NAMESPACES, flatten
 from celery.utils.text import match_case
 
 #: Each setting with its names from before Celery 4 (`celery/app/defaults.py`, `_to_compat`).
-OLD_NAMES = {name: sorted(old.upper() for old in option.old or [name]) for name, option in flatten(NAMESPACES)}
+OLD_NAMES = {
+    name: sorted(old.format(name).upper() for old in option.old or [name]) for name, option in flatten(NAMESPACES)
+}
 #: Projects pass these on themselves, or use them for their own routes.
 COMMON = frozenset({
     "celery_broker_url", "celery_broker_read_url", "celery_broker_write_url", "celery_broker_urls", "broker_urls",
