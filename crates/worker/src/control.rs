@@ -35,5 +35,4 @@ pub(crate) use self::kept::{KeepRevokes, ReadAhead};
 pub use self::kept::{keep_revoke, kept_revokes_topology};
 pub use self::signal::signal_name;
 pub(crate) use self::step::Control;
-pub use crate::broker::topology::Codec;
-pub use crate::broker::topology::{decode, encode};
+pub use crate::broker::topology::{Codec, decode, encode};

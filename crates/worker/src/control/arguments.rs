@@ -1,8 +1,8 @@
-//! The arguments of commands.
+//! Reads the arguments of commands, with the errors that Python raises for wrong ones.
 
 use celeriac_protocol::{Map, Value};
 
-use super::error::{CommandError, other};
+use super::error::{CommandError, invalid, other};
 
 /// The most items of a list that are used.
 const ITEMS: usize = 50_000;
@@ -27,12 +27,10 @@ impl Arguments {
         self.take(name).is_true()
     }
 
-    /// A text.
     pub(super) fn text(&mut self, name: &str) -> Result<String, CommandError> {
         self.optional_text(name)?.ok_or_else(|| wrong(name, "str", &Value::Null))
     }
 
-    /// A text, if there is one.
     pub(super) fn optional_text(&mut self, name: &str) -> Result<Option<String>, CommandError> {
         match self.take(name) {
             Value::Null => Ok(None),
@@ -41,18 +39,13 @@ impl Arguments {
         }
     }
 
-    /// A whole number of at least 0, or 1 when there is none.
-    pub(super) fn count(&mut self, name: &str) -> Result<usize, CommandError> {
-        Ok(self.optional_count(name)?.unwrap_or(1))
-    }
-
     /// A whole number of at least 0, if there is one.
     pub(super) fn optional_count(&mut self, name: &str) -> Result<Option<usize>, CommandError> {
         match self.take(name) {
             Value::Null => Ok(None),
             Value::Int(number) => usize::try_from(number)
                 .map(Some)
-                .map_err(|_| CommandError::Value(format!("{name} must not be negative: {number}"))),
+                .map_err(|_| invalid(format!("{name} must not be negative: {number}"))),
             found => Err(CommandError::Argument(format!(
                 "'{}' object cannot be interpreted as an integer",
                 type_name(&found)

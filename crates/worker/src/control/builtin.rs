@@ -13,12 +13,11 @@ use futures_util::future::BoxFuture;
 
 use self::Call::{Async, Decoding, Memory, Sync};
 use super::arguments::{Arguments, cut};
-use super::error::{CommandError, ok};
+use super::error::{Answer, CommandError, ok};
 use super::memory::MemorySamples;
 use super::{cluster, conf, events, inspect, memory, pool, queues, revoke, stacks, stats, tasks};
 use crate::shared::Consumer;
 
-/// A built-in command.
 pub(super) struct Builtin {
     pub(super) name: &'static str,
     /// The required parameters, in Python's order.
@@ -28,18 +27,16 @@ pub(super) struct Builtin {
     pub(super) call: Call,
 }
 
-type Outcome = Result<Value, CommandError>;
-
 /// The function that carries out a command.
 #[derive(Clone, Copy)]
 pub(super) enum Call {
-    Sync(fn(&Arc<Consumer>, Arguments) -> Outcome),
+    Sync(fn(&Arc<Consumer>, Arguments) -> Answer),
     /// For commands that decode the bodies of tasks. They run on another thread, and may be overtaken.
-    Decoding(fn(&Arc<Consumer>, Arguments) -> Outcome),
+    Decoding(fn(&Arc<Consumer>, Arguments) -> Answer),
     /// For commands that use the broker.
-    Async(fn(Arc<Consumer>, Arguments) -> BoxFuture<'static, Outcome>),
+    Async(fn(Arc<Consumer>, Arguments) -> BoxFuture<'static, Answer>),
     /// For commands that collect or show samples of the used memory.
-    Memory(fn(&MemorySamples) -> Outcome),
+    Memory(fn(&MemorySamples) -> Answer),
 }
 
 /// The command with this name or alias.
@@ -55,13 +52,12 @@ impl Builtin {
         if arguments.get("state").is_some() {
             return Err(CommandError::Argument(format!("{name}() got multiple values for argument 'state'")));
         }
-        if let Some(optional) = optional {
-            let unexpected =
-                arguments.iter().find(|(key, _)| !required.contains(key) && !optional.contains(key));
-            if let Some((key, _)) = unexpected {
-                let text = format!("{name}() got an unexpected keyword argument '{}'", cut(key));
-                return Err(CommandError::Argument(text));
-            }
+        if let Some(optional) = optional
+            && let Some((key, _)) =
+                arguments.iter().find(|(key, _)| !required.contains(key) && !optional.contains(key))
+        {
+            let text = format!("{name}() got an unexpected keyword argument '{}'", cut(key));
+            return Err(CommandError::Argument(text));
         }
         let missing: Vec<_> = required
             .iter()
@@ -72,11 +68,8 @@ impl Builtin {
             [] => return Ok(()),
             [one] => format!("{name}() missing 1 required positional argument: {one}"),
             [head @ .., last] => {
-                let count = missing.len();
-                format!(
-                    "{name}() missing {count} required positional arguments: {} and {last}",
-                    head.join(", ")
-                )
+                let (count, head) = (missing.len(), head.join(", "));
+                format!("{name}() missing {count} required positional arguments: {head} and {last}")
             }
         };
         Err(CommandError::Argument(text))
@@ -86,72 +79,60 @@ impl Builtin {
 type Names = &'static [&'static str];
 
 /// A command that ignores unknown arguments.
-const fn open(name: &'static str, required: Names, call: Call) -> Builtin {
+const fn lax(name: &'static str, required: Names, call: Call) -> Builtin {
     Builtin { name, required, optional: None, call }
 }
 
 /// A command without required arguments that refuses unknown ones.
-const fn closed(name: &'static str, optional: Names, call: Call) -> Builtin {
+const fn strict(name: &'static str, optional: Names, call: Call) -> Builtin {
     Builtin { name, required: &[], optional: Some(optional), call }
 }
 
 const BUILTINS: &[Builtin] = &[
-    open("active", &[], Decoding(inspect::active)),
-    closed("active_queues", &[], Sync(queues::active_queues)),
-    open("clock", &[], Sync(clock)),
-    open("cluster", &[], Sync(cluster::cluster)),
-    open("conf", &[], Sync(conf::conf)),
-    open("hello", &["from_node"], Sync(inspect::hello)),
-    open("memdump", &[], Memory(memory::memdump)),
-    open("memsample", &[], Memory(memory::memsample)),
-    closed("objgraph", &["num", "max_depth", "type"], Sync(memory::objgraph)),
-    open("pauses", &[], Sync(queues::pauses)),
-    open("ping", &[], Sync(ping)),
-    open("query_task", &["ids"], Decoding(inspect::query_task)),
-    open("registered", &[], Sync(tasks::registered)),
-    closed("report", &[], Sync(conf::report)),
-    open("reserved", &[], Decoding(inspect::reserved)),
-    open("revoked", &[], Sync(revoke::revoked)),
-    open("scheduled", &[], Decoding(inspect::scheduled)),
-    open("stacks", &[], Async(|consumer, arguments| stacks::stacks(consumer, arguments).boxed())),
-    open("stats", &[], Sync(stats::stats)),
-    open(
-        "add_consumer",
-        &["queue"],
-        Async(|consumer, arguments| queues::add_consumer(consumer, arguments).boxed()),
-    ),
-    closed("autoscale", &["max", "min"], Sync(pool::autoscale)),
-    open("cancel_consumer", &["queue"], Sync(queues::cancel_consumer)),
-    closed("disable_events", &[], Sync(events::disable_events)),
-    open("election", &["id", "topic"], Sync(events::election)),
-    closed("enable_events", &[], Sync(events::enable_events)),
-    closed("heartbeat", &[], Async(|consumer, _| events::heartbeat(consumer).boxed())),
-    open(
-        "pause_queue",
-        &["queue"],
-        Sync(|consumer, arguments| queues::set_paused(consumer, arguments, true)),
-    ),
-    open("pool_grow", &[], Sync(pool::pool_grow)),
-    open("pool_restart", &[], Sync(pool::pool_restart)),
-    open("pool_shrink", &[], Sync(pool::pool_shrink)),
-    open("rate_limit", &["task_name", "rate_limit"], Sync(tasks::rate_limit)),
-    open(
-        "resume_queue",
-        &["queue"],
-        Sync(|consumer, arguments| queues::set_paused(consumer, arguments, false)),
-    ),
-    open("revoke", &["task_id"], Sync(revoke::revoke)),
-    open("revoke_by_stamped_headers", &["headers"], Sync(revoke::revoke_by_stamped_headers)),
-    open("shutdown", &[], Sync(pool::shutdown)),
-    open("terminate", &["signal", "task_id"], Sync(revoke::terminate)),
-    open("time_limit", &[], Sync(tasks::time_limit)),
+    lax("active", &[], Decoding(inspect::active)),
+    strict("active_queues", &[], Sync(queues::active_queues)),
+    lax("clock", &[], Sync(clock)),
+    lax("cluster", &[], Sync(cluster::cluster)),
+    lax("conf", &[], Sync(conf::conf)),
+    lax("hello", &["from_node"], Sync(inspect::hello)),
+    lax("memdump", &[], Memory(memory::memdump)),
+    lax("memsample", &[], Memory(memory::memsample)),
+    strict("objgraph", &["num", "max_depth", "type"], Sync(memory::objgraph)),
+    lax("pauses", &[], Sync(queues::pauses)),
+    lax("ping", &[], Sync(ping)),
+    lax("query_task", &["ids"], Decoding(inspect::query_task)),
+    lax("registered", &[], Sync(tasks::registered)),
+    strict("report", &[], Sync(conf::report)),
+    lax("reserved", &[], Decoding(inspect::reserved)),
+    lax("revoked", &[], Sync(revoke::revoked)),
+    lax("scheduled", &[], Decoding(inspect::scheduled)),
+    lax("stacks", &[], Async(|consumer, arguments| stacks::stacks(consumer, arguments).boxed())),
+    lax("stats", &[], Sync(stats::stats)),
+    lax("add_consumer", &["queue"], Async(|consumer, args| queues::add_consumer(consumer, args).boxed())),
+    strict("autoscale", &["max", "min"], Sync(pool::autoscale)),
+    lax("cancel_consumer", &["queue"], Sync(queues::cancel_consumer)),
+    strict("disable_events", &[], Sync(events::disable_events)),
+    lax("election", &["id", "topic"], Sync(events::election)),
+    strict("enable_events", &[], Sync(events::enable_events)),
+    strict("heartbeat", &[], Async(|consumer, _| events::heartbeat(consumer).boxed())),
+    lax("pause_queue", &["queue"], Sync(|consumer, args| queues::set_paused(consumer, args, true))),
+    lax("pool_grow", &[], Sync(pool::pool_grow)),
+    lax("pool_restart", &[], Sync(pool::pool_restart)),
+    lax("pool_shrink", &[], Sync(pool::pool_shrink)),
+    lax("rate_limit", &["task_name", "rate_limit"], Sync(tasks::rate_limit)),
+    lax("resume_queue", &["queue"], Sync(|consumer, args| queues::set_paused(consumer, args, false))),
+    lax("revoke", &["task_id"], Sync(revoke::revoke)),
+    lax("revoke_by_stamped_headers", &["headers"], Sync(revoke::revoke_by_stamped_headers)),
+    lax("shutdown", &[], Sync(pool::shutdown)),
+    lax("terminate", &["signal", "task_id"], Sync(revoke::terminate)),
+    lax("time_limit", &[], Sync(tasks::time_limit)),
 ];
 
-fn ping(_: &Arc<Consumer>, _: Arguments) -> Outcome {
+fn ping(_: &Arc<Consumer>, _: Arguments) -> Answer {
     ok("pong")
 }
 
-fn clock(consumer: &Arc<Consumer>, _: Arguments) -> Outcome {
+fn clock(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
     Ok(Map::from_iter([("clock", Value::from(consumer.clock().value()))]).into())
 }
 

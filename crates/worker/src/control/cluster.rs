@@ -1,18 +1,20 @@
 //! Shows what a worker knows of its cluster. Only celeriac has this command.
+//!
+//! A worker's *standing* is its view of gossip by watchers: the leader, its term, and the members.
 
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value};
 
 use super::arguments::Arguments;
-use super::error::CommandError;
+use super::error::Answer;
 use crate::settings::GossipMode;
 use crate::shared::Consumer;
 
 /// Shows the leader, the watchers and the number of members. Only the answer of the leader has the names of
 /// all members, because the answers of all workers of a large cluster would be too large. In classic gossip,
 /// there is no leader and every answer has them.
-pub(super) fn cluster(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
+pub(super) fn cluster(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
     let settings = &consumer.settings;
     let standing = consumer.cluster.standing();
     let standing = standing.as_ref();

@@ -5,13 +5,13 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use celeriac_protocol::{Map, Value};
+use celeriac_protocol::Map;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::arguments::Arguments;
 use super::builtin::{self, Call};
-use super::error::{CommandError, other};
+use super::error::{Answer, CommandError, other};
 use super::kept::Keeper;
 use super::memory::MemorySamples;
 use crate::base::offload;
@@ -20,27 +20,18 @@ use crate::shared::Consumer;
 /// The longest time that a command may take: the next one waits for it.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A remote control command of a program. Closures implement this: `|consumer, arguments| async move { Ok(…)
-/// }`.
+/// A remote control command of a program. A closure `|consumer, arguments| async move { Ok(…) }` is one.
 pub trait Handler: Send + Sync + 'static {
     /// Carries out the command and returns the answer. Further commands wait for it, 10 s at most.
-    fn call(
-        &self,
-        consumer: Arc<Consumer>,
-        arguments: Arguments,
-    ) -> BoxFuture<'static, Result<Value, CommandError>>;
+    fn call(&self, consumer: Arc<Consumer>, arguments: Arguments) -> BoxFuture<'static, Answer>;
 }
 
 impl<F, O> Handler for F
 where
     F: Fn(Arc<Consumer>, Arguments) -> O + Send + Sync + 'static,
-    O: Future<Output = Result<Value, CommandError>> + Send + 'static,
+    O: Future<Output = Answer> + Send + 'static,
 {
-    fn call(
-        &self,
-        consumer: Arc<Consumer>,
-        arguments: Arguments,
-    ) -> BoxFuture<'static, Result<Value, CommandError>> {
+    fn call(&self, consumer: Arc<Consumer>, arguments: Arguments) -> BoxFuture<'static, Answer> {
         self(consumer, arguments).boxed()
     }
 }
@@ -49,11 +40,7 @@ where
 ///
 /// # Errors
 /// When there is no such command, or it fails.
-pub async fn call_builtin(
-    consumer: &Arc<Consumer>,
-    name: &str,
-    arguments: Map,
-) -> Result<Value, CommandError> {
+pub async fn call_builtin(consumer: &Arc<Consumer>, name: &str, arguments: Map) -> Answer {
     Commands::default().call(consumer, name, arguments).await
 }
 
@@ -62,16 +49,16 @@ pub async fn call_builtin(
 pub(crate) struct Commands {
     /// The program's own commands by name. They replace built-in ones.
     own: HashMap<String, Arc<dyn Handler>>,
-    /// Those of them that change nothing.
+    /// The names of the program's commands that change nothing.
     pub(crate) reading: HashSet<String>,
     samples: MemorySamples,
     /// One command decodes at a time, which bounds their memory.
     decoding: Arc<tokio::sync::Mutex<()>>,
     /// Whether later commands may overtake one of the program's own that is slow.
     pub(crate) may_overtake: bool,
-    /// The command that changes the worker has it (`order.rs`).
+    /// Held while a command changes the worker, so that such commands keep their order (`order.rs`).
     pub(super) turn: tokio::sync::Mutex<()>,
-    /// Hears all requests.
+    /// Sees every request, and has the broker keep those that revoke or pause.
     pub(crate) keeper: Arc<Keeper>,
 }
 
@@ -86,7 +73,6 @@ impl Commands {
         own.or_else(|| Some(builtin::find(method)?.name)).unwrap_or("unknown")
     }
 
-    /// Whether the program has its own command with that name.
     pub(super) fn is_own(&self, method: &str) -> bool {
         self.own.contains_key(method)
     }
@@ -96,17 +82,12 @@ impl Commands {
         if self.is_own(method) {
             return self.may_overtake;
         }
-        self.may_overtake && self.turn.try_lock().is_err()
-            || builtin::find(method).is_some_and(|builtin| matches!(builtin.call, Call::Decoding(_)))
+        let is_behind_slow_one = self.may_overtake && self.turn.try_lock().is_err();
+        is_behind_slow_one || builtin::find(method).is_some_and(|one| matches!(one.call, Call::Decoding(_)))
     }
 
     /// Carries out a command, with protection against panics and commands that hang.
-    pub(super) async fn call(
-        &self,
-        consumer: &Arc<Consumer>,
-        name: &str,
-        arguments: Map,
-    ) -> Result<Value, CommandError> {
+    pub(super) async fn call(&self, consumer: &Arc<Consumer>, name: &str, arguments: Map) -> Answer {
         let call = async {
             consumer.pool.executor.poll_started();
             if let Some(handler) = self.own.get(name) {

@@ -6,7 +6,7 @@ use celeriac_broker::url;
 use celeriac_protocol::{Map, Value, repr};
 
 use super::arguments::Arguments;
-use super::error::{CommandError, ok};
+use super::error::{Answer, ok};
 use crate::shared::Consumer;
 
 /// Replaces a secret.
@@ -14,8 +14,10 @@ const MASK: &str = "********";
 /// Settings whose names contain one of these are secret (`HIDDEN_SETTINGS`).
 const HIDDEN: [&str; 9] =
     ["api", "token", "key", "secret", "pass", "profanities_list", "signature", "database", "beat_dburi"];
+/// Settings whose names contain one of these may be URLs with a password.
+const URLS: [&str; 4] = ["broker", "backend", "control_url", "limits_url"];
 
-pub(super) fn conf(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) fn conf(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let settings = &consumer.settings;
     let mut shown = shown(&settings.conf);
     if arguments.flag("with_defaults") {
@@ -24,13 +26,12 @@ pub(super) fn conf(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result
     Ok(shown.into())
 }
 
-pub(super) fn report(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
+pub(super) fn report(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
     let system = rustix::system::uname();
     let store = &consumer.store;
-    let results = if store.name() == "disabled" {
-        "disabled".to_owned()
-    } else {
-        url::sanitize(&store.display_url(), MASK)
+    let results = match store.name() {
+        "disabled" => "disabled".to_owned(),
+        _ => url::sanitize(&store.display_url(), MASK),
     };
     let settings = shown(&consumer.settings.conf);
     let settings: Vec<_> =
@@ -57,26 +58,16 @@ pub fn shown(settings: &Map) -> Map {
 
 fn censored(name: &str, value: &Value) -> Value {
     let lower = name.to_ascii_lowercase();
+    let has_any = |parts: &[&str]| parts.iter().any(|part| lower.contains(part));
     match value {
         Value::Map(map) => {
             map.iter().map(|(name, value)| (name.to_owned(), censored(name, value))).collect::<Map>().into()
         }
-        _ if is_hidden(&lower) => MASK.into(),
+        _ if has_any(&HIDDEN) => MASK.into(),
         Value::List(items) => Value::List(items.iter().map(|item| censored(name, item)).collect()),
-        Value::String(text)
-            if text.contains("://")
-                || ["broker", "backend", "control_url", "limits_url"]
-                    .iter()
-                    .any(|part| lower.contains(part)) =>
-        {
-            url::sanitize(text, MASK).into()
-        }
+        Value::String(text) if text.contains("://") || has_any(&URLS) => url::sanitize(text, MASK).into(),
         value => value.clone(),
     }
-}
-
-fn is_hidden(lower: &str) -> bool {
-    HIDDEN.iter().any(|hidden| lower.contains(hidden))
 }
 
 #[cfg(test)]

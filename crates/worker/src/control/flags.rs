@@ -1,4 +1,5 @@
-//! What a client does for a revoke on a broker that flags revoked tasks. `python/celeriac/postgres` does the same.
+//! Stores a client's revoke as rows in PostgreSQL, which then flags the revoked tasks as it delivers them.
+//! `python/celeriac/postgres` does the same.
 
 use std::time::Duration;
 
@@ -6,6 +7,7 @@ use celeriac_broker::revocation::{Stamp, is_storable};
 use celeriac_broker::{Error, PublisherConnection};
 use celeriac_protocol::control::Request;
 
+use super::request::is_broadcast;
 use super::revoke::{ids, valid_stamps};
 use crate::request::revokes::{Rows, items};
 
@@ -19,17 +21,14 @@ pub struct RevokeRows<'a> {
 impl<'a> RevokeRows<'a> {
     /// `None` unless the command revokes for all workers, as a row does, and the broker flags revoked tasks.
     pub fn of(publisher: &'a PublisherConnection, request: &Request) -> Option<Self> {
-        let is_for_all = request.destination.is_none() && request.pattern.is_none();
         let (ids, stamps) = targets(request);
-        let has_rows =
-            is_for_all && publisher.transport().quirks().flags_revoked && ids.len() + stamps.len() > 0;
+        let has_rows = is_broadcast(request)
+            && publisher.transport().quirks().flags_revoked
+            && ids.len() + stamps.len() > 0;
         has_rows.then_some(RevokeRows { publisher, ids, stamps })
     }
 
     /// Call it before the broadcast. A worker then gets the flag, or has the task when it hears the command.
-    ///
-    /// # Errors
-    /// When the broker fails.
     pub async fn store(&self, lifetime: Duration) -> Result<(), Error> {
         if !self.stamps.iter().all(|(_, stamp)| is_storable(stamp)) {
             tracing::warn!(

@@ -9,7 +9,7 @@ use celeriac_protocol::outline::Outline;
 use celeriac_protocol::{Map, Value, time};
 
 use super::arguments::{Arguments, cut, maybe_list};
-use super::error::CommandError;
+use super::error::{Answer, CommandError};
 use crate::base::offload::may_be_large;
 use crate::base::wall::now;
 use crate::cluster::watched;
@@ -18,12 +18,12 @@ use crate::shared::Consumer;
 
 /// The most bytes of bodies that are shown in one answer. For further ones, it shows the arguments as
 /// their callers formatted them.
-const SHOWN: usize = 16 << 20;
+const MAX_BODY_BYTES: usize = 16 << 20;
 /// The priority of all scheduled tasks (`celery/worker/strategy.py`).
 const PRIORITY: i64 = 6;
 
 /// Answers a worker that starts with the revoked ids and the clock.
-pub(super) fn hello(consumer: &Arc<Consumer>, arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) fn hello(consumer: &Arc<Consumer>, arguments: Arguments) -> Answer {
     let arguments = arguments.rest();
     learn_from_hello(consumer, &arguments)?;
     let hostname = consumer.hostname();
@@ -37,7 +37,7 @@ pub(super) fn hello(consumer: &Arc<Consumer>, arguments: Arguments) -> Result<Va
     Ok(reply)
 }
 
-/// Adds the revoked ids of a worker that starts. That is all if other workers answer it.
+/// Adds the revoked ids that a starting worker sends with its `hello`. A worker that does not answer does only this.
 pub(super) fn learn_from_hello(consumer: &Consumer, arguments: &Map) -> Result<(), CommandError> {
     // If the watchers have answered, gossip brings the ids with their age. Here, they would get a new time.
     if watched(arguments) == Some(true) && consumer.cluster.standing().is_some() {
@@ -56,39 +56,39 @@ fn from_node(arguments: &Map) -> &str {
     arguments.get("from_node").and_then(Value::as_str).unwrap_or_default()
 }
 
-pub(super) fn active(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
-    let mut bodies = if arguments.flag("safe") { 0 } else { SHOWN };
+pub(super) fn active(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
+    let mut budget = if arguments.flag("safe") { 0 } else { MAX_BODY_BYTES };
     let active = consumer.requests.at(Stage::Active);
-    Ok(Value::List(active.iter().map(|info| describe(consumer, info, &mut bodies)).collect()))
+    Ok(Value::List(active.iter().map(|info| describe(consumer, info, &mut budget)).collect()))
 }
 
-pub(super) fn reserved(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
-    let mut bodies = SHOWN;
+pub(super) fn reserved(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
+    let mut budget = MAX_BODY_BYTES;
     let reserved = consumer.requests.at(Stage::Reserved);
-    Ok(Value::List(reserved.iter().map(|info| describe(consumer, info, &mut bodies)).collect()))
+    Ok(Value::List(reserved.iter().map(|info| describe(consumer, info, &mut budget)).collect()))
 }
 
-pub(super) fn scheduled(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
-    let mut bodies = SHOWN;
+pub(super) fn scheduled(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
+    let mut budget = MAX_BODY_BYTES;
     let mut scheduled = consumer.requests.at(Stage::Scheduled);
     scheduled.sort_by_key(|info| info.headers.eta);
     let entry = |info: &Arc<RequestInfo>| {
         Map::from_iter([
             ("eta", Value::from(info.headers.eta.map(time::iso))),
             ("priority", PRIORITY.into()),
-            ("request", describe(consumer, info, &mut bodies)),
+            ("request", describe(consumer, info, &mut budget)),
         ])
         .into()
     };
     Ok(Value::List(scheduled.iter().map(entry).collect()))
 }
 
-pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let ids = arguments.take("ids");
     if ids.is_null() {
         return Err(CommandError::Argument("'NoneType' object is not iterable".to_owned()));
     }
-    let mut bodies = SHOWN;
+    let mut budget = MAX_BODY_BYTES;
     let ids = maybe_list(ids);
     let found = ids.iter().filter_map(|id| consumer.requests.find(&id.to_name()?));
     let described = found.map(|info| {
@@ -98,18 +98,19 @@ pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
             Stage::Reserved => "reserved",
             Stage::Scheduled => "scheduled",
         };
-        let described = describe(consumer, &info, &mut bodies);
+        let described = describe(consumer, &info, &mut budget);
         (info.headers.id.clone(), Value::List(vec![state.into(), described]))
     });
     Ok(described.collect::<Map>().into())
 }
 
-fn arguments_of(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> Option<(Value, Value)> {
-    *bodies = bodies.checked_sub(info.size().max(1))?;
+/// The `args` and `kwargs` in a body. Those of a large JSON body stay undecoded if the answer is JSON too.
+fn arguments_of(consumer: &Consumer, info: &RequestInfo, budget: &mut usize) -> Option<(Value, Value)> {
+    *budget = budget.checked_sub(info.size().max(1))?;
     let (body, is_json) = (info.plain_body().ok()?, consumer.settings.control.serializer == Serializer::Json);
     let mut accept =
         consumer.settings.accept.with_foreign(if is_json { Foreign::Keep } else { Foreign::Refuse });
-    accept.max_size = accept.max_size.min(SHOWN);
+    accept.max_size = accept.max_size.min(MAX_BODY_BYTES);
     if is_json && body.content_type == Serializer::Json.content_type() && may_be_large(&body) {
         let outline = Outline::new(&body, &accept).ok()?;
         let [args, kwargs, _] = outline.task()?;
@@ -121,11 +122,11 @@ fn arguments_of(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> 
 }
 
 /// Describes a request (`celery/worker/request.py`, `info`). The size of its body is subtracted from
-/// `bodies`. If that is too small, or the body cannot be decoded, the arguments are shown as their caller
+/// `budget`. If that is too small, or the body cannot be decoded, the arguments are shown as their caller
 /// formatted them.
-fn describe(consumer: &Consumer, info: &RequestInfo, bodies: &mut usize) -> Value {
+fn describe(consumer: &Consumer, info: &RequestInfo, budget: &mut usize) -> Value {
     let headers = &info.headers;
-    let (args, kwargs) = arguments_of(consumer, info, bodies).unwrap_or_else(|| {
+    let (args, kwargs) = arguments_of(consumer, info, budget).unwrap_or_else(|| {
         let shown = |text: &Option<String>| Value::from(text.as_deref().unwrap_or_default());
         (shown(&headers.argsrepr), shown(&headers.kwargsrepr))
     });

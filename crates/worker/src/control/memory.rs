@@ -8,7 +8,7 @@ use celeriac_broker::lock::lock;
 use celeriac_protocol::Value;
 
 use super::arguments::Arguments;
-use super::error::CommandError;
+use super::error::{Answer, invalid};
 use crate::base::main_pid;
 use crate::shared::Consumer;
 
@@ -21,7 +21,7 @@ const SHOWN: usize = 10;
 #[derive(Default)]
 pub(super) struct MemorySamples(Mutex<VecDeque<String>>);
 
-pub(super) fn memsample(samples: &MemorySamples) -> Result<Value, CommandError> {
+pub(super) fn memsample(samples: &MemorySamples) -> Answer {
     let Some(rss) = resident() else { return Ok(Value::Null) };
     let mut samples = lock(&samples.0);
     if samples.len() >= KEPT {
@@ -32,7 +32,7 @@ pub(super) fn memsample(samples: &MemorySamples) -> Result<Value, CommandError> 
 }
 
 /// Shows evenly spaced samples, and deletes all.
-pub(super) fn memdump(samples: &MemorySamples) -> Result<Value, CommandError> {
+pub(super) fn memdump(samples: &MemorySamples) -> Answer {
     let samples = std::mem::take(&mut *lock(&samples.0));
     let mut text = String::new();
     if !samples.is_empty() {
@@ -46,9 +46,9 @@ pub(super) fn memdump(samples: &MemorySamples) -> Result<Value, CommandError> {
     Ok(text.into())
 }
 
-pub(super) fn objgraph(_: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
+pub(super) fn objgraph(_: &Arc<Consumer>, _: Arguments) -> Answer {
     let text = "objgraph does not apply: this worker has no Python objects; memsample shows its memory";
-    Err(CommandError::Value(text.to_owned()))
+    Err(invalid(text))
 }
 
 /// The folders in `/proc` of the processes that share the work of Celery's main process: this one, and the main

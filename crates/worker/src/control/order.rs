@@ -9,15 +9,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use celeriac_protocol::Map;
 use celeriac_protocol::control::commands::{self, Kind};
-use celeriac_protocol::{Map, Value};
 
 use super::commands::Commands;
-use super::error::CommandError;
+use super::error::Answer;
 use super::revoke;
 use crate::shared::Consumer;
 
-/// No reply waits for a store that has taken no revoke for so long. Clients wait a second for a reply.
+/// A reply waits for the revokes to be stored, unless the store has taken none for so long. Clients wait a second.
 const STALLED: Duration = Duration::from_millis(500);
 /// The same for a command of the program, which a revoke that is stored later might undo.
 const UNAVAILABLE: Duration = Duration::from_secs(8);
@@ -31,7 +31,7 @@ pub(super) async fn call<F: Future>(
     consumer: &Arc<Consumer>,
     commands: &Commands,
     (method, arguments): (&str, Map),
-    reply: impl FnOnce(Result<Value, CommandError>) -> F,
+    reply: impl FnOnce(Answer) -> F,
 ) {
     if is_revoke(commands, method) {
         let overtakes = commands.turn.try_lock().is_err();
@@ -50,20 +50,26 @@ pub(super) async fn call<F: Future>(
         tokio::join!(repeat, answer);
         return;
     }
-    let is_free = ["shutdown", "heartbeat", "revoke_by_stamped_headers"].contains(&method)
-        || commands.reading.contains(method)
-        || commands::find(method).map_or(!commands.is_own(method), |command| command.kind == Kind::Inspect);
-    let turn = if is_free { None } else { Some(commands.turn.lock().await) };
-    if !is_free && commands.is_own(method) {
+    let is_stamp_revoke = method == "revoke_by_stamped_headers";
+    let is_ordered = !is_stamp_revoke && !changes_nothing(commands, method);
+    let turn = if is_ordered { Some(commands.turn.lock().await) } else { None };
+    if is_ordered && commands.is_own(method) {
         consumer.revoked_results.settled(UNAVAILABLE).await;
     }
     let outcome = commands.call(consumer, method, arguments).await;
     drop(turn);
-    // It may have revoked a stamp, or undone a revoke.
-    if !is_free || method == "revoke_by_stamped_headers" {
+    // An ordered command may have undone a revoke.
+    if is_ordered || is_stamp_revoke {
         until_stored(consumer, commands).await;
     }
     reply(outcome).await;
+}
+
+/// Whether the order of a command has no effect. That holds for an unknown one too.
+fn changes_nothing(commands: &Commands, method: &str) -> bool {
+    ["shutdown", "heartbeat"].contains(&method)
+        || commands.reading.contains(method)
+        || commands::find(method).map_or(!commands.is_own(method), |command| command.kind == Kind::Inspect)
 }
 
 async fn until_stored(consumer: &Consumer, commands: &Commands) {

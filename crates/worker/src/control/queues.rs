@@ -9,53 +9,45 @@ use celeriac_broker::{Error, Exchange, Queue, QueueKind};
 use celeriac_protocol::{Map, Value};
 
 use super::arguments::{Arguments, cut};
-use super::error::{CommandError, ok};
+use super::error::{Answer, CommandError, invalid, ok};
 use crate::broker::topology::TaskQueue;
 use crate::shared::Consumer;
 
 /// The most queues that a worker consumes.
 const LIMIT: usize = 1000;
-/// How long the broker may take to declare a queue.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DECLARE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Adds a queue, which is consumed now and after every reconnect. Celery answers before it declares the
 /// queue. This worker returns an error if the broker refuses the queue, and does not add it: the broker would
 /// refuse it again after each reconnect.
-pub(super) async fn add_consumer(
-    consumer: Arc<Consumer>,
-    mut arguments: Arguments,
-) -> Result<Value, CommandError> {
-    let name = options::name(&mut arguments, "queue")?
-        .ok_or_else(|| CommandError::Value("the queue's name is empty".to_owned()))?;
+pub(super) async fn add_consumer(consumer: Arc<Consumer>, mut arguments: Arguments) -> Answer {
+    let name = options::name(&mut arguments, "queue")?.ok_or_else(|| invalid("the queue's name is empty"))?;
     let answer = format!("add consumer {name}");
     if consumer.queues.lock().iter().any(|known| known.name() == name) {
         return ok(answer);
     }
     let queue = task_queue(&consumer, &name, arguments)?;
     match consumer.connection() {
-        Ok(connection) => match tokio::time::timeout(PATIENCE, connection.declare(&queue.topology())).await {
-            Ok(Ok(())) => {}
-            Ok(Err(Error::Lost(reason))) => {
-                tracing::warn!("{} will be declared after reconnecting: {reason}", queue.name())
+        Ok(connection) => {
+            match tokio::time::timeout(DECLARE_TIMEOUT, connection.declare(&queue.topology())).await {
+                Ok(Ok(())) => {}
+                Ok(Err(Error::Lost(reason))) => {
+                    tracing::warn!("{} will be declared after reconnecting: {reason}", queue.name())
+                }
+                Ok(Err(error)) => return Err(invalid(cut(&error.to_string()))),
+                Err(_) => return Err(invalid("the broker does not answer")),
             }
-            Ok(Err(error)) => return Err(CommandError::Value(cut(&error.to_string()).to_owned())),
-            Err(_) => return Err(CommandError::Value("the broker does not answer".to_owned())),
-        },
+        }
         Err(error) => tracing::debug!("{} is declared later: {error}", queue.name()),
     }
     if consumer.queues.count() >= LIMIT {
-        return Err(CommandError::Value(format!(
-            "the worker already consumes from {LIMIT} queues, which is the limit"
-        )));
+        return Err(invalid(format!("the worker already consumes from {LIMIT} queues, which is the limit")));
     }
     consumer.queues.add(queue);
     ok(answer)
 }
 
-pub(super) fn cancel_consumer(
-    consumer: &Arc<Consumer>,
-    mut arguments: Arguments,
-) -> Result<Value, CommandError> {
+pub(super) fn cancel_consumer(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let name = arguments.text("queue")?;
     tracing::info!("Canceling queue {}", cut(&name));
     let answer = ok(format!("no longer consuming from {}", cut(&name)));
@@ -63,22 +55,18 @@ pub(super) fn cancel_consumer(
     answer
 }
 
-pub(super) fn set_paused(
-    consumer: &Arc<Consumer>,
-    mut arguments: Arguments,
-    is_paused: bool,
-) -> Result<Value, CommandError> {
+pub(super) fn set_paused(consumer: &Arc<Consumer>, mut arguments: Arguments, is_paused: bool) -> Answer {
     // The broker keeps the request as it is, and a name in it must be text.
     let Value::String(name) = arguments.take("queue") else {
         return Err(CommandError::Argument("the queue's name must be str".to_owned()));
     };
     if !consumer.queues.set_paused(&name, is_paused) {
-        return Err(CommandError::Value("the name is too long, or too many queues are paused".to_owned()));
+        return Err(invalid("the name is too long, or too many queues are paused"));
     }
     ok(format!("{name} is {}", if is_paused { "paused" } else { "resumed" }))
 }
 
-pub(super) fn pauses(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
+pub(super) fn pauses(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
     let pauses = consumer.queues.pauses().into_iter();
     Ok(pauses.map(|(queue, is_paused)| (queue, Value::from(is_paused))).collect::<Map>().into())
 }
@@ -99,7 +87,7 @@ fn task_queue(consumer: &Consumer, name: &str, mut arguments: Arguments) -> Resu
     options::task_queue(queue.queue, arguments)
 }
 
-pub(super) fn active_queues(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
+pub(super) fn active_queues(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
     Ok(Value::List(consumer.queues.lock().iter().map(describe).collect()))
 }
 

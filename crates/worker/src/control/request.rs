@@ -1,4 +1,4 @@
-//! Decodes requests.
+//! Reads the requests of remote control.
 
 use celeriac_protocol::Message;
 use celeriac_protocol::codec::Foreign;
@@ -6,6 +6,11 @@ use celeriac_protocol::control::Request;
 
 use crate::broker::topology::decode;
 use crate::shared::Consumer;
+
+/// Whether a request is for all workers.
+pub(super) fn is_broadcast(request: &Request) -> bool {
+    request.destination.is_none() && request.pattern.is_none()
+}
 
 /// Also returns whether the program's codec was needed.
 pub(super) async fn read_request(consumer: &Consumer, message: &Message) -> Result<(Request, bool), String> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use celeriac_protocol::{Map, Value, repr};
 
 use super::arguments::{Arguments, cut, maybe_list, no_attribute, type_name};
-use super::error::{CommandError, ok, other};
+use super::error::{Answer, CommandError, invalid, ok, other};
 use super::signal::signum;
 use crate::request::revokes::items;
 use crate::request::{RequestInfo, Stage};
@@ -17,37 +17,33 @@ const STAMPS: usize = 1000;
 /// The most ids in a log line or an answer.
 const SHOWN: usize = 1000;
 
-pub(super) fn revoked(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
+pub(super) fn revoked(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
     let mut ids = consumer.revokes.ids();
     ids.purge(consumer.revokes.now());
     Ok(Value::List(ids.iter().map(|(id, _)| id.into()).collect()))
 }
 
-pub(super) fn revoke(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) fn revoke(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let ids = ids(arguments.take("task_id"))?;
     let terminate = arguments.flag("terminate");
     revoke_ids(consumer, ids, terminate.then(|| arguments.take("signal")))
 }
 
-pub(super) fn terminate(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) fn terminate(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let ids = ids(arguments.take("task_id"))?;
     revoke_ids(consumer, ids, Some(arguments.take("signal")))
 }
 
-/// As in Celery, an invalid signal is reported after the tasks were revoked.
-fn revoke_ids(
-    consumer: &Arc<Consumer>,
-    ids: Vec<String>,
-    signal: Option<Value>,
-) -> Result<Value, CommandError> {
+/// With a `signal`, it also terminates them. As in Celery, an invalid one is reported after the tasks were revoked.
+fn revoke_ids(consumer: &Arc<Consumer>, ids: Vec<String>, signal: Option<Value>) -> Answer {
     consumer.revokes.revoke(&ids);
     let signal = signal.map(|signal| signum(&signal)).transpose();
-    let ends = matches!(signal, Ok(Some(_)));
-    let is_reported = |id: &str| {
-        let info = consumer.requests.find(id);
-        info.is_some_and(|info| is_active(&info) && info.policy.store_errors)
-    };
-    let unreported = ids.iter().filter(|id| !(ends && is_reported(id))).cloned().collect();
+    // The executor stores the state of a running task that it terminates.
+    let terminates = matches!(signal, Ok(Some(_)));
+    let stores_itself =
+        |info: Arc<RequestInfo>| info.progress.stage() == Stage::Active && info.policy.store_errors;
+    let is_reported = |id: &str| terminates && consumer.requests.find(id).is_some_and(stores_itself);
+    let unreported = ids.iter().filter(|id| !is_reported(id)).cloned().collect();
     let backend = consumer.pool.backend.clone();
     consumer.revoked_results.store(unreported, move |ids, is_late| {
         let backend = backend.clone();
@@ -75,10 +71,7 @@ fn revoke_ids(
     ok(format!("terminate: {}", joined(&terminated, str::to_owned)))
 }
 
-pub(super) fn revoke_by_stamped_headers(
-    consumer: &Arc<Consumer>,
-    mut arguments: Arguments,
-) -> Result<Value, CommandError> {
+pub(super) fn revoke_by_stamped_headers(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let signal = signum(&arguments.take("signal"))?;
     let headers = valid_stamps(arguments.take("headers"))?;
     for (header, stamps) in headers.iter() {
@@ -88,23 +81,20 @@ pub(super) fn revoke_by_stamped_headers(
     if !arguments.flag("terminate") {
         return ok(format!("headers {shown} flagged as revoked, but not terminated"));
     }
-    let mut terminated: Vec<(&str, Vec<Value>)> = Vec::new();
+    // The stamps that have matched, by header, in the order of their first match.
+    let mut terminated: Vec<(&str, Vec<&Value>)> = Vec::new();
     for info in consumer.requests.at(Stage::Active) {
         for (header, stamps) in headers.iter() {
             let carried = info.headers.stamps.get(header).map(items).unwrap_or_default();
             let found: Vec<_> = items(stamps).iter().filter(|stamp| carried.contains(stamp)).collect();
-            if found.is_empty() {
-                continue;
+            if !found.is_empty() {
+                consumer.pool.executor.terminate(&info, signal);
             }
-            consumer.pool.executor.terminate(&info, signal);
-            let place = terminated.iter().position(|(known, _)| *known == header).unwrap_or_else(|| {
-                terminated.push((header, Vec::new()));
-                terminated.len() - 1
-            });
-            let known = &mut terminated[place].1;
             for stamp in found {
-                if !known.contains(stamp) {
-                    known.push(stamp.clone());
+                match terminated.iter_mut().find(|(known, _)| *known == header) {
+                    Some((_, known)) if known.contains(&stamp) => {}
+                    Some((_, known)) => known.push(stamp),
+                    None => terminated.push((header, vec![stamp])),
                 }
             }
         }
@@ -114,15 +104,11 @@ pub(super) fn revoke_by_stamped_headers(
     }
     // Celery shows its `defaultdict`.
     let sets = terminated.iter().map(|(header, stamps)| {
-        let stamps: Vec<_> = stamps.iter().map(repr::value).collect();
+        let stamps: Vec<_> = stamps.iter().copied().map(repr::value).collect();
         format!("{}: {{{}}}", repr::value(&(*header).into()), stamps.join(", "))
     });
     let sets: Vec<_> = sets.collect();
     ok(format!("headers defaultdict(<class 'set'>, {{{}}}) revoked", sets.join(", ")))
-}
-
-fn is_active(info: &RequestInfo) -> bool {
-    info.progress.stage() == Stage::Active
 }
 
 /// The ids of a list or a single id, without duplicates.
@@ -147,7 +133,7 @@ pub(super) fn valid_stamps(value: Value) -> Result<Map, CommandError> {
     let headers = stamped_headers(value)?;
     let count: usize = headers.iter().map(|(_, stamps)| items(stamps).len()).sum();
     if count > STAMPS {
-        return Err(CommandError::Value(format!("too many stamps: {count}; the limit is {STAMPS}")));
+        return Err(invalid(format!("too many stamps: {count}; the limit is {STAMPS}")));
     }
     if let Some((header, _)) = headers.iter().find(|(_, stamps)| stamps.is_null()) {
         return Err(CommandError::Argument(format!("the stamps of '{}' must not be None", cut(header))));

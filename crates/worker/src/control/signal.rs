@@ -4,7 +4,7 @@ use celeriac_protocol::Value;
 use rustix::process::Signal;
 
 use super::arguments::cut;
-use super::error::{CommandError, other};
+use super::error::{CommandError, invalid, other};
 
 /// The largest signal number on Linux.
 const MAX: i64 = 64;
@@ -46,9 +46,10 @@ pub(super) fn signum(signal: &Value) -> Result<i32, CommandError> {
     if !signal.is_true() {
         return Ok(Signal::TERM.as_raw());
     }
-    if let Value::Int(number) = signal {
-        let known = (1..=MAX).contains(number).then(|| i32::try_from(*number).ok()).flatten();
-        return known.ok_or_else(|| CommandError::Value(format!("signal number out of range [1; {MAX}]")));
+    match signal {
+        Value::Int(number @ 1..=MAX) => return Ok(*number as i32),
+        Value::Int(_) => return Err(invalid(format!("signal number out of range [1; {MAX}]"))),
+        _ => {}
     }
     let is_upper =
         |name: &&str| !name.chars().any(char::is_lowercase) && name.chars().any(char::is_uppercase);

@@ -1,4 +1,4 @@
-//! Shows what the running tasks use. A host adds their stacks.
+//! `inspect stacks`: the time, CPU and memory of each running task. The command of a Python app adds the stacks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use celeriac_protocol::{Map, Value};
 use tokio::time::{Instant, sleep};
 
 use super::arguments::{Arguments, maybe_list};
-use super::error::CommandError;
+use super::error::Answer;
 use crate::base::wall::now;
 use crate::health::ProcessStat;
 use crate::request::Stage;
@@ -19,7 +19,7 @@ const SAMPLE: Duration = Duration::from_millis(200);
 /// The most tasks in an answer: those that have run the longest.
 const MAX_TASKS: usize = 1000;
 
-pub(super) async fn stacks(consumer: Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) async fn stacks(consumer: Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let ids: Vec<_> =
         maybe_list(arguments.take("ids")).iter().filter_map(Value::as_str).map(str::to_owned).collect();
     let mut running = consumer.requests.at(Stage::Active);

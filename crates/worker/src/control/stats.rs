@@ -8,7 +8,7 @@ use celeriac_broker::BrokerUrl;
 use celeriac_protocol::{Map, Value};
 
 use super::arguments::Arguments;
-use super::error::CommandError;
+use super::error::Answer;
 use super::memory::processes;
 use super::tasks::seconds;
 use crate::consume::celery_count;
@@ -18,7 +18,7 @@ use crate::shared::Consumer;
 /// The size of a disk block in the system's statistics.
 const BLOCK: u64 = 512;
 
-pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, CommandError> {
+pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Answer {
     let mut total: Vec<_> = consumer
         .tasks
         .all()
@@ -39,7 +39,7 @@ pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, Com
         ("prefetch_count", u32::from(prefetch_limit(consumer)).into()),
         ("rusage", rusage().map_or_else(|| "N/A".into(), Value::from)),
         // Celery has no such key.
-        ("celeriac", own(consumer).into()),
+        ("celeriac", own_stats(consumer).into()),
     ]);
     if let Some(autoscaler) = &consumer.pool.autoscaler {
         let (bounds, executor) = (autoscaler.bounds(), &consumer.pool.executor);
@@ -55,8 +55,7 @@ pub(super) fn stats(consumer: &Arc<Consumer>, _: Arguments) -> Result<Value, Com
     Ok(stats.into())
 }
 
-/// The statistics that only celeriac has.
-fn own(consumer: &Consumer) -> Map {
+fn own_stats(consumer: &Consumer) -> Map {
     let rules = consumer.app.policy.names();
     let mut own = Map::from_iter([
         ("chatter", consumer.traffic.to_value()),

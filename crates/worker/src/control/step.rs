@@ -15,8 +15,8 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::arguments::cut;
 use super::commands::Commands;
-use super::error::CommandError;
-use super::request::read_request;
+use super::error::{Answer, invalid};
+use super::request::{is_broadcast, read_request};
 use super::{inspect, order};
 use crate::base::wall::now;
 use crate::broker::connection::Mailbox;
@@ -95,7 +95,6 @@ impl Step for Control {
     }
 }
 
-/// Opens the mailbox of this worker.
 async fn open(consumer: &Consumer) -> Result<Mailbox, Error> {
     let mut topology = consumer.settings.control.mailbox(consumer.hostname());
     // Celery 5.7 makes it exclusive by default, which kombu obeys only on AMQP. A silent worker of the same name could
@@ -130,6 +129,7 @@ async fn wait_and_answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>) {
 }
 
 async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox: Mailbox) {
+    // Commands run one at a time. One that may be overtaken goes on here if it is slow.
     let mut overtaken = JoinSet::new();
     while let Some(delivery) = mailbox.recv().await {
         // Acknowledged first, as in kombu: a command must not be repeated.
@@ -142,12 +142,12 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
             overtaken.join_next().await;
         }
         let is_revoke = order::is_revoke(commands, &request.method);
-        let patience = if commands.may_be_overtaken(&request.method) { SLOW } else { Duration::MAX };
+        let max_wait = if commands.may_be_overtaken(&request.method) { SLOW } else { Duration::MAX };
         let mut handling = Box::pin(handle(consumer.clone(), commands.clone(), delivery, request, foreign));
         let is_done = if is_revoke {
             tokio::task::unconstrained(&mut handling).now_or_never().is_some()
         } else {
-            tokio::time::timeout(patience, &mut handling).await.is_ok()
+            tokio::time::timeout(max_wait, &mut handling).await.is_ok()
         };
         if !is_done {
             overtaken.spawn(handling);
@@ -156,7 +156,8 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
     }
 }
 
-/// Returns the request if it is for this worker, and whether the program's codec was needed.
+/// Returns the request if it is for this worker, and whether it is `foreign`: only the program's codec reads it, and
+/// so encodes the answer.
 async fn accept(consumer: &Consumer, commands: &Commands, delivery: &Delivery) -> Option<(Request, bool)> {
     consumer.settings.control.hear(&delivery.message);
     // As in Celery, the clock of clients is ignored.
@@ -183,7 +184,8 @@ async fn handle(
     foreign: bool,
 ) {
     let consumer = &consumer;
-    let Request { method, arguments, ticket, reply_to, destination, pattern, .. } = request;
+    let is_broadcast = is_broadcast(&request);
+    let Request { method, arguments, ticket, reply_to, destination, .. } = request;
     let shown = ticket.as_deref().map_or("none", cut);
     tracing::debug!("pidbox received method {} [ticket:{shown}]", cut(&method));
     // Only some workers answer a `hello`. An answer has all revoked ids, which is too expensive if nobody
@@ -191,7 +193,7 @@ async fn handle(
     let is_unanswered = method == "hello"
         && (has_expired(&delivery.message) || destination.is_none() && !answers_hello(consumer, &arguments));
     let method = method.as_str();
-    let answer = |outcome: Result<Value, CommandError>| async move {
+    let answer = |outcome: Answer| async move {
         let outcome = outcome.unwrap_or_else(|error| {
             consumer.counters.invalid_control.count();
             tracing::error!("pidbox command error: {}: {error}", cut(method));
@@ -204,12 +206,9 @@ async fn handle(
     };
     if is_unanswered && !commands.is_own(method) {
         answer(inspect::learn_from_hello(consumer, &arguments).map(|()| Value::Null)).await;
-    } else if PAUSING.contains(&method)
-        && !commands.is_own(method)
-        && (destination.is_some() || pattern.is_some())
-    {
+    } else if PAUSING.contains(&method) && !commands.is_own(method) && !is_broadcast {
         let reason = "a pause is for all workers; cancel_consumer and add_consumer are for some";
-        answer(Err(CommandError::Value(reason.to_owned()))).await;
+        answer(Err(invalid(reason))).await;
     } else {
         order::call(consumer, &commands, (method, arguments), answer).await;
     }
@@ -225,15 +224,12 @@ fn has_expired(request: &Message) -> bool {
 
 /// Whether this worker answers a `hello` that is addressed to all.
 fn answers_hello(consumer: &Consumer, arguments: &Map) -> bool {
-    if !consumer.settings.gossip
-        || consumer.settings.gossip_mode == GossipMode::Classic
-        || is_for_all(arguments)
-    {
+    let settings = &consumer.settings;
+    if !settings.gossip || settings.gossip_mode == GossipMode::Classic || is_for_all(arguments) {
         return true;
     }
-    let limit = consumer.settings.gossip_watchers;
-    let knows = !consumer.revokes.ids().is_empty();
-    consumer.cluster.answers_hello(consumer.hostname(), watched(arguments), knows, limit)
+    let has_ids = !consumer.revokes.ids().is_empty();
+    consumer.cluster.answers_hello(consumer.hostname(), watched(arguments), has_ids, settings.gossip_watchers)
 }
 
 /// Sends an answer. It only goes to the exchange for answers: publishing to a missing exchange would close

@@ -6,7 +6,7 @@ use std::time::Duration;
 use celeriac_protocol::{Value, repr};
 
 use super::arguments::{Arguments, cut, maybe_list, wrong};
-use super::error::{CommandError, nok, ok};
+use super::error::{Answer, CommandError, invalid, nok, ok};
 use crate::request::TaskEntry;
 use crate::shared::{Change, Consumer};
 use crate::task::Rate;
@@ -16,7 +16,7 @@ const INFO_ITEMS: [&str; 3] = ["exchange", "routing_key", "rate_limit"];
 /// The most attributes in one request.
 const FIELDS: usize = 100;
 
-pub(super) fn registered(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) fn registered(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let mut fields: Vec<String> = Vec::new();
     for field in maybe_list(arguments.take("taskinfoitems")).into_iter().take(FIELDS) {
         match field {
@@ -36,11 +36,8 @@ pub(super) fn registered(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
 }
 
 fn describe(task: &TaskEntry, fields: &[String]) -> String {
-    let known = fields.iter().filter_map(|field| {
-        let value = attribute(task, field)?;
-        Some(format!("{field}={}", text(&value)))
-    });
-    let known: Vec<_> = known.collect();
+    let shown = |field: &String| Some(format!("{field}={}", text(&attribute(task, field)?)));
+    let known: Vec<_> = fields.iter().filter_map(shown).collect();
     if known.is_empty() { task.name.clone() } else { format!("{} [{}]", task.name, known.join(" ")) }
 }
 
@@ -82,7 +79,7 @@ pub(super) fn seconds(time: Duration) -> Value {
     if time.subsec_nanos() == 0 { time.as_secs().into() } else { time.as_secs_f64().into() }
 }
 
-pub(super) fn rate_limit(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) fn rate_limit(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let limit = arguments.take("rate_limit");
     let is_on = limit.is_true();
     let limit = match &limit {
@@ -93,10 +90,7 @@ pub(super) fn rate_limit(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
     };
     let rate = match Rate::parse(&limit) {
         Ok(rate) => rate,
-        Err(error) => {
-            let error = CommandError::Value(cut(&error.to_string()).to_owned());
-            return nok(format!("Invalid rate limit string: {error}"));
-        }
+        Err(error) => return nok(format!("Invalid rate limit string: {}", invalid(cut(&error.to_string())))),
     };
     let Some(task) = task(consumer, &arguments.take("task_name"), "Rate limit") else {
         return nok("unknown task");
@@ -111,7 +105,7 @@ pub(super) fn rate_limit(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
     ok("new rate limit set successfully")
 }
 
-pub(super) fn time_limit(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Result<Value, CommandError> {
+pub(super) fn time_limit(consumer: &Arc<Consumer>, mut arguments: Arguments) -> Answer {
     let Some(task) = task(consumer, &arguments.take("task_name"), "Change time limit") else {
         return nok("unknown task");
     };
@@ -123,12 +117,8 @@ pub(super) fn time_limit(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
         limits.time = time.or(settings.task_time_limit);
         limits.soft_time = soft_time.or(settings.task_soft_time_limit);
     });
-    tracing::info!(
-        "New time limits for tasks of type {}: soft={} hard={}",
-        task.name,
-        repr::value(&soft),
-        repr::value(&hard)
-    );
+    let (soft, hard) = (repr::value(&soft), repr::value(&hard));
+    tracing::info!("New time limits for tasks of type {}: soft={soft} hard={hard}", task.name);
     ok("time limits set successfully")
 }
 
@@ -147,6 +137,6 @@ fn duration(name: &str, value: &Value) -> Result<Option<Duration>, CommandError>
     }
     let seconds = value.as_f64().ok_or_else(|| wrong(name, "float", value))?;
     let limit = Duration::try_from_secs_f64(seconds)
-        .map_err(|_| CommandError::Value(format!("{name} is not a valid time limit: {seconds}")))?;
+        .map_err(|_| invalid(format!("{name} is not a valid time limit: {seconds}")))?;
     Ok(Some(limit).filter(|limit| !limit.is_zero()))
 }

@@ -33,12 +33,12 @@ const MAX_MESSAGES: i64 = 100_000;
 const MAX_BYTES: i64 = 64 << 20;
 /// The most messages for one snapshot.
 const BATCH: u16 = 1000;
-/// So many messages at once show that more are waiting.
+/// A batch of this size shows that more messages wait, so the reader stays.
 const BUSY: usize = 50;
 /// How long a reader waits for another question.
 const LINGER: Duration = Duration::from_secs(3);
-/// The first and the longest time between two looks whether the inbox has a reader.
-const LOOKS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(6));
+/// The first and the longest time between two checks whether the inbox has a reader.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(6));
 
 pub(super) fn address(control: &ControlSettings) -> Address {
     Address::queue(queue(control).name)
@@ -57,7 +57,8 @@ fn queue(control: &ControlSettings) -> Queue {
     queue
 }
 
-/// Declares the inbox, so that no policy adds old commands to the app's dead letters. One of 0.6.0 stays as it is.
+/// Declares the inbox, so that no policy adds old commands to the app's dead letters. An inbox that exists
+/// without these arguments stays as it is.
 async fn declare(connection: &dyn Connection, control: &ControlSettings) -> Result<QueueLoad, Error> {
     let nowhere = Some("celeriac.nowhere".to_owned());
     let own = Queue {
@@ -81,14 +82,14 @@ pub fn topology(control: &ControlSettings) -> Topology {
     topology
 }
 
-/// Gives this worker all kept revokes.
+/// Asks the reader for all kept revokes, and waits for its answer. If there is no reader, this worker becomes it.
 pub(super) async fn ask(
     consumer: &Consumer,
     keeper: &Keeper,
     connection: &dyn Connection,
 ) -> Result<(), Error> {
     let (control, mut answers) = (&consumer.settings.control, keeper.answers.subscribe());
-    let (mut looks, mut has_asked) = (Backoff::new(LOOKS.0, LOOKS.1), false);
+    let (mut polls, mut has_asked) = (Backoff::new(POLL_INTERVALS.0, POLL_INTERVALS.1), false);
     loop {
         let load = declare(connection, control).await?;
         // An answer is lost if another connection has this worker's mailbox.
@@ -99,9 +100,9 @@ pub(super) async fn ask(
             connection.publish(&address(control), message_of(consumer, question).await?).await?;
         }
         if load.consumers == 0 {
-            keeper.is_unread.notify_one();
+            keeper.needs_reader.notify_one();
         }
-        if timeout(looks.pause(), answers.changed()).await.is_ok() {
+        if timeout(polls.pause(), answers.changed()).await.is_ok() {
             return answers.borrow().clone().map_or(Ok(()), Err);
         }
     }
@@ -175,10 +176,11 @@ struct Reader<'a> {
     connection: &'a dyn Connection,
     ledger: Box<dyn Ledger>,
     snapshot: Snapshot,
-    /// They are signed once for all who ask, until the record changes.
+    /// Cached, so that they are signed once for all who ask, until the record changes.
     answers: Option<Answers>,
 }
 
+/// A worker whose ids have this digest gets the short answer.
 struct Answers {
     digest: String,
     whole: Message,
@@ -186,7 +188,7 @@ struct Answers {
 }
 
 impl Reader<'_> {
-    /// Stores the revokes of a batch, and then answers its questions. Returns whether it had any.
+    /// Stores the revokes of a batch, and then answers its questions. Returns whether it had questions.
     async fn handle(&mut self, batch: Vec<Delivery>) -> Result<bool, Error> {
         let (mut has_changed, mut questions) = (false, Vec::new());
         for Delivery { message, .. } in batch {

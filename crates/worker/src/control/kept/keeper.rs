@@ -1,4 +1,7 @@
-//! What the mailbox has heard, and the worker has yet to store. It outlives connections.
+//! Collects the revokes and pauses that the mailbox receives, until `step.rs` has added them to the broker's backlog.
+//!
+//! On RabbitMQ every command reaches the backlog by itself, so the worker adds only what its own program does: it may
+//! *forget* revokes, which undoes them. `kept.rs` defines the other terms.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -21,9 +24,9 @@ use crate::shared::{Consumer, note_pause};
 /// A backlog of this [`weight`] is worth a fold.
 pub(super) const LONG_BACKLOG: usize = 200;
 
-/// For so many seconds after this worker has undone revokes, the backlog may have later ones in front of that.
+/// For so many seconds after a forget, a later revoke may reach the backlog before it. Such a revoke is added again.
 const REORDERED: f64 = 60.0;
-/// The times of notes are milliseconds.
+/// The least time by which an entry follows a forget or a pause, so that it sorts after it. Notes count milliseconds.
 const MOMENT: f64 = 0.002;
 
 /// A request for the backlog, with its time in seconds since 1970.
@@ -35,29 +38,30 @@ pub(super) enum Unstored {
     Own(Request),
 }
 
+/// It outlives connections.
 #[derive(Default)]
 pub(crate) struct Keeper {
     /// An entry stays until the broker has it.
     pub(super) unstored: watch::Sender<VecDeque<Entry>>,
-    /// When this worker has last undone revokes.
+    /// The time of this worker's last forget.
     forgotten: Mutex<f64>,
     /// The time of the last entry that pauses or resumes a queue.
     switched: Mutex<f64>,
-    /// The pauses that the open mailbox has heard. What the broker answers may be older.
+    /// The pauses that the open mailbox has received. They win over the broker's answer, which may be older.
     pub(super) heard: Mutex<BTreeMap<String, bool>>,
     /// The broker does not let this worker keep anything.
     pub(super) is_refused: AtomicBool,
-    /// Tells of a failure to read that the next attempt is likely to meet too, as on a broker that is full.
-    pub(super) is_hindered: Notify,
-    /// The weight that the backlog has gained since this worker has last looked at it.
+    /// Notified when a read fails and the next is likely to fail too, as on a broker that is full.
+    pub(super) read_stalled: Notify,
+    /// The weight that the backlog has gained since `has_grown` was last notified.
     growth: AtomicUsize,
-    /// Tells that the backlog may be long.
+    /// Notified when the backlog may be long enough for a fold.
     pub(super) has_grown: Notify,
-    /// On RabbitMQ, it tells that this worker has asked and nobody reads the inbox.
-    pub(super) is_unread: Notify,
-    /// On RabbitMQ, it gets each answer, or the reason why none will come.
+    /// On RabbitMQ: notified when this worker has asked, and the inbox has no reader.
+    pub(super) needs_reader: Notify,
+    /// On RabbitMQ: gets `None` for each answer, or the reason why none will come.
     pub(super) answers: watch::Sender<Option<Error>>,
-    /// Elsewhere, the marks of the folds that this worker has read.
+    /// On other brokers: the marks of the folds that this worker has read.
     pub(super) folds: Mutex<Vec<Note>>,
 }
 
@@ -67,7 +71,7 @@ pub(super) fn weight(bytes: usize) -> usize {
 }
 
 /// Why this worker cannot keep revokes.
-pub(super) fn lack(consumer: &Consumer) -> Option<&'static str> {
+pub(super) fn why_unsupported(consumer: &Consumer) -> Option<&'static str> {
     if !consumer.control_broker().transport.has_ledgers() {
         Some("it needs RabbitMQ, Redis, PostgreSQL or SQLite, also as celeriac_control_url")
     } else {
@@ -87,7 +91,7 @@ impl Keeper {
         request: Request,
         message: &Message,
     ) -> Option<Request> {
-        if !consumer.app.policy.keeps_revokes || lack(consumer).is_some() {
+        if !consumer.app.policy.keeps_revokes || why_unsupported(consumer).is_some() {
             return Some(request);
         }
         if request.method == RECORD {
@@ -116,6 +120,7 @@ impl Keeper {
         self.answers.send_replace(None);
     }
 
+    /// Applies the revokes and the pauses of a record to this worker.
     pub(super) fn give(&self, consumer: &Consumer, record: &mut Record) {
         record.give_to(&consumer.revokes, now());
         let heard = lock(&self.heard);
@@ -124,7 +129,7 @@ impl Keeper {
         }
     }
 
-    /// The program has undone these revokes, and so many are left.
+    /// The program has undone the revokes of these ids, and `left` remain. An entry without ids undoes all.
     pub(super) fn forget(&self, ids: &[String], left: usize) {
         let mut sorted = ids.to_vec();
         sorted.sort();

@@ -16,8 +16,8 @@ use super::snapshot::{Snapshot, has_expired, ledger_name, request_in, text_of};
 use crate::base::wall::now;
 use crate::shared::Consumer;
 
-/// The time of marks, which therefore never make room.
-const LAST: i64 = 1 << 52;
+/// The time of marks. It is the latest, so a full ledger never drops them.
+const MARK_TIME: i64 = 1 << 52;
 
 pub(super) fn note(time: f64, message: &Message) -> Note {
     Note { time: (time * 1e3) as i64, text: text_of(message) }
@@ -67,15 +67,14 @@ async fn fold_into(
     ledger: &dyn Ledger,
     rows: &Rows,
 ) -> Result<(), Error> {
-    let name = ledger_name(&consumer.settings.control);
-    let (marks, backlog) = marks_and_backlog(notes_of(connection)?.notes(&name).await?);
+    let (name, notes) = (ledger_name(&consumer.settings.control), notes_of(connection)?);
+    let (marks, backlog) = marks_and_backlog(notes.notes(&name).await?);
     let mut snapshot = Snapshot::load(consumer, rows).await;
     let done = replay(consumer, &mut snapshot, backlog).await;
     snapshot.save(consumer, ledger).await?;
-    notes_of(connection)?
-        .leave_note(&name, &Note { time: LAST, text: Uuid::new_v4().to_string() }, Leave::Always)
-        .await?;
-    notes_of(connection)?.remove_notes(&name, &[done, marks].concat()).await
+    let mark = Note { time: MARK_TIME, text: Uuid::new_v4().to_string() };
+    notes.leave_note(&name, &mark, Leave::Always).await?;
+    notes.remove_notes(&name, &[done, marks].concat()).await
 }
 
 pub(super) fn notes_of(connection: &dyn Connection) -> Result<&dyn Notes, Error> {
@@ -83,7 +82,7 @@ pub(super) fn notes_of(connection: &dyn Connection) -> Result<&dyn Notes, Error>
 }
 
 fn marks_and_backlog(notes: Vec<Note>) -> (Vec<Note>, Vec<Note>) {
-    notes.into_iter().partition(|note| note.time == LAST)
+    notes.into_iter().partition(|note| note.time == MARK_TIME)
 }
 
 fn needs_fold(consumer: &Consumer, backlog: &[Note]) -> bool {
@@ -91,7 +90,7 @@ fn needs_fold(consumer: &Consumer, backlog: &[Note]) -> bool {
         || backlog.iter().map(|note| weight(note.text.len())).sum::<usize>() >= LONG_BACKLOG / 2
 }
 
-/// Returns the notes that are no longer needed. Another worker may be able to read the rest.
+/// Applies the backlog to the snapshot, and returns the notes that can be removed. Another worker may be able to read the rest.
 async fn replay(consumer: &Consumer, snapshot: &mut Snapshot, backlog: Vec<Note>) -> Vec<Note> {
     let (mut done, mut refusals) = (Vec::new(), Vec::new());
     for note in backlog {

@@ -1,4 +1,6 @@
-//! What a series of requests has revoked and paused, within Celery's limits.
+//! Sums up a series of requests: the revoked ids and stamps, within Celery's limits, and the paused queues.
+//!
+//! A record is itself written as one request, [`RECORD`], so a snapshot is stored and signed like any command.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,6 +11,7 @@ use celeriac_protocol::revoked::is_random_id;
 use celeriac_protocol::{Map, Revoked, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::control::request::is_broadcast;
 use crate::control::revoke::{ids, valid_stamps};
 use crate::request::revokes::{Revokes, SIZE, STAMPS, items, json};
 use crate::settings::Settings;
@@ -24,13 +27,14 @@ const MAX_ID_BYTES: usize = 6 << 20;
 /// What the time and the punctuation add to an id.
 const BYTES_BESIDE_ID: usize = 16;
 
-/// Which revokes count for a worker that has not heard them.
+/// Which of the kept revokes a starting worker applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Extent {
-    /// Apps use names and stamps again, and rely on a restart to end their revokes.
+    /// The default. Apps reuse chosen ids and stamps, and rely on a restart to end the revokes of these.
     RandomIds,
-    /// For a broker that flags them anyway. Its flag does not reach the limit store.
+    /// All ids, on a broker that flags their tasks anyway. Its flag does not reach the limit store.
     Ids,
+    /// Ids and stamps, with `celeriac_keep_revokes`.
     All,
 }
 
@@ -63,9 +67,9 @@ pub(super) fn digest(ids: &Revoked) -> String {
 
 /// The queue that a request pauses or resumes for all workers, and whether it pauses it.
 pub(super) fn pause_in(request: &Request) -> Option<(&str, bool)> {
-    let is_valid =
-        PAUSING.contains(&&*request.method) && request.destination.is_none() && request.pattern.is_none();
-    Some((request.arguments.get("queue").filter(|_| is_valid)?.as_str()?, request.method == PAUSING[0]))
+    let queue = request.arguments.get("queue")?.as_str()?;
+    let is_pause = PAUSING.contains(&&*request.method) && is_broadcast(request);
+    is_pause.then_some((queue, request.method == "pause_queue"))
 }
 
 pub(super) fn request(method: &str, arguments: impl IntoIterator<Item = (&'static str, Value)>) -> Request {
@@ -84,7 +88,7 @@ impl Record {
         if let Some((queue, is_paused)) = pause_in(&request) {
             return note_pause(&mut self.pauses, queue, is_paused);
         }
-        let is_for_all = request.destination.is_none() && request.pattern.is_none();
+        let is_for_all = is_broadcast(&request);
         let mut arguments = request.arguments;
         let mut take = |name| arguments.remove(name).unwrap_or_default();
         match &*request.method {
@@ -172,11 +176,8 @@ impl Record {
         });
         let (ids, times): (Vec<_>, Vec<_>) = newest.map(|(id, time)| (id.into(), seconds(time))).unzip();
         if ids.len() < self.ids.len() {
-            tracing::warn!(
-                "The broker keeps only the newest {} of {} revoked ids",
-                ids.len(),
-                self.ids.len()
-            );
+            let (kept, all) = (ids.len(), self.ids.len());
+            tracing::warn!("The broker keeps only the newest {kept} of {all} revoked ids");
         }
         let mut whole = self.without_ids();
         whole.arguments.insert("ids", Value::List(ids));
@@ -199,7 +200,7 @@ impl Record {
         Value::List(self.stamps.iter().map(stamp).collect())
     }
 
-    /// Lets a worker skip these tasks. The record has the others too, for workers with another setting.
+    /// Gives a worker the revokes of its [`Extent`]. The record keeps the others too, for workers with another setting.
     pub(super) fn give_to(&mut self, revokes: &Revokes, now: f64) {
         self.purge(now);
         if !self.ids.is_empty() {

@@ -1,4 +1,5 @@
-//! What a client does for a revoke or a pause that no worker may hear. `python/celeriac/kept_revokes.py` does the same.
+//! Adds a client's revoke or pause to the backlog, since no worker may be running to hear it.
+//! `python/celeriac/kept_revokes.py` does the same.
 
 use celeriac_broker::Error;
 use celeriac_broker::ledger::Leave;
@@ -17,11 +18,11 @@ pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method:
     if !is_kept(method) {
         return;
     }
-    let is_set = producer.settings().keeps_all_revokes;
-    let when = if is_set { Leave::Always } else { Leave::IfRead };
+    let keeps_all = producer.settings().keeps_all_revokes;
+    let when = if keeps_all { Leave::Always } else { Leave::IfRead };
     // The broadcast reaches an inbox too, unless a restart of the broker has removed its binding.
     let has_inbox = producer.control_publisher().transport().quirks().speaks_amqp;
-    if has_inbox && !is_set {
+    if has_inbox && !keeps_all {
         return;
     }
     let stored = match store(producer, control, (now(), message), when).await {
@@ -30,7 +31,9 @@ pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method:
         stored => stored,
     };
     match stored {
-        Err(error) if is_set && !has_inbox => tracing::warn!("Only running workers get this revoke: {error}"),
+        Err(error) if keeps_all && !has_inbox => {
+            tracing::warn!("Only running workers get this revoke: {error}")
+        }
         Err(error) => tracing::debug!("cannot keep a revoke: {error}"),
         Ok(()) => {}
     }

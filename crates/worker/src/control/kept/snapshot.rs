@@ -1,4 +1,5 @@
-//! The row of the ledger, and requests as text. Both are encoded like any command, so only a signed one counts in a signed app.
+//! Stores a record as a row of the ledger, and a request as text. Both are
+//! encoded like any command, so only a signed one counts in a signed app.
 
 use std::time::Duration;
 

@@ -15,20 +15,20 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::keeper::{Entry, Keeper, Unstored, has_inbox, lack};
+use super::keeper::{Entry, Keeper, Unstored, has_inbox, why_unsupported};
 use super::snapshot::message_of;
 use super::{inbox, notes, sender};
 use crate::shared::{Consumer, Include, Step};
 
-/// How long tasks wait for the kept revokes in an app that has asked for them, as for mingle.
-const PATIENCE: Duration = Duration::from_secs(180);
+/// How long tasks wait for the kept revokes in an app that has set `celeriac_keep_revokes`, as for mingle.
+const LONG_WAIT: Duration = Duration::from_secs(180);
 /// How long mingle waits for them, and the tasks of any other app.
-const AHEAD: Duration = Duration::from_secs(20);
-/// The time between two looks whether RabbitMQ blocks the question.
+const SHORT_WAIT: Duration = Duration::from_secs(20);
+/// The time between two checks whether RabbitMQ blocks the question.
 const BLOCKED: Duration = Duration::from_secs(2);
 /// How long a stop waits for the broker to store what the worker has heard.
 const FLUSH: Duration = Duration::from_secs(3);
-/// All workers see the backlog grow at once. Each waits for a part of this time, and the first one folds it.
+/// All workers see the backlog grow at once. A jitter up to this time lets one of `CROWD` workers fold it first.
 const SPREAD: Duration = Duration::from_secs(10);
 const CROWD: usize = 1000;
 /// The first and the longest pause after a failure.
@@ -39,14 +39,15 @@ const WITHOUT: &str = "Starting without the kept revokes: the broker does not de
 
 fn include(consumer: &Consumer) -> Include {
     let is_on = consumer.app.policy.keeps_revokes;
-    Include::when(is_on && lack(consumer).is_none(), "celeriac_keep_revokes is off")
+    Include::when(is_on && why_unsupported(consumer).is_none(), "celeriac_keep_revokes is off")
 }
 
 fn is_asked_for(consumer: &Consumer) -> bool {
     consumer.app.config.celeriac_keep_revokes == Some(true)
 }
 
-/// Reads before mingle, which then has only the difference to send. On RabbitMQ, the reader of the inbox avoids a second list.
+/// Reads before mingle, which then has only the difference to send. RabbitMQ needs no such step: its reader leaves the
+/// ids out for a worker that has them.
 pub(crate) struct ReadAhead(pub Arc<Keeper>);
 
 #[async_trait]
@@ -62,7 +63,7 @@ impl Step for ReadAhead {
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         // The next attempt reports a failure.
-        let _ = timeout(AHEAD, read(consumer, &self.0)).await;
+        let _ = timeout(SHORT_WAIT, read(consumer, &self.0)).await;
         Ok(())
     }
 
@@ -92,8 +93,8 @@ impl Step for KeepRevokes {
     }
 
     fn include(&self, consumer: &Consumer) -> Include {
-        if let Some(lack) = lack(consumer).filter(|_| is_asked_for(consumer)) {
-            tracing::warn!("celeriac_keep_revokes has no effect: {lack}");
+        if let Some(reason) = why_unsupported(consumer).filter(|_| is_asked_for(consumer)) {
+            tracing::warn!("celeriac_keep_revokes has no effect: {reason}");
         }
         include(consumer)
     }
@@ -102,34 +103,12 @@ impl Step for KeepRevokes {
         let keeper = self.keeper.clone();
         consumer.revokes.on_forget(move |ids, left| keeper.forget(ids, left));
         self.keeper.is_refused.store(false, Ordering::Relaxed);
-        let is_hindered = self.keeper.is_hindered.notified();
+        let read_stalled = self.keeper.read_stalled.notified();
         let (has_read, reading) = oneshot::channel();
-        let (consumer_of_task, keeper) = (consumer.clone(), self.keeper.clone());
-        self.running.spawn(async move {
-            let (consumer, keeper) = (&*consumer_of_task, &*keeper);
-            let mut keeping =
-                pin!(async { tokio::join!(keep_storing(consumer, keeper), keep_folding(consumer, keeper)) });
-            let outcome = tokio::select! {
-                outcome = retried(|| read(consumer, keeper)) => outcome,
-                _ = &mut keeping => return,
-            };
-            match outcome {
-                Ok(()) => {}
-                Err(error) if is_asked_for(consumer) => {
-                    tracing::error!("Cannot read the kept revokes: {error}")
-                }
-                Err(error) => {
-                    keeper.is_refused.store(true, Ordering::Relaxed);
-                    keeper.unstored.send_modify(|entries| entries.clear());
-                    return tracing::info!("The broker keeps no revokes and pauses for this worker: {error}");
-                }
-            }
-            drop(has_read);
-            keeping.await;
-        });
+        self.running.spawn(read_and_keep(consumer.clone(), self.keeper.clone(), has_read));
         tokio::select! {
             () = wait_for(consumer, reading) => {}
-            () = is_hindered, if !is_asked_for(consumer) => tracing::warn!("{WITHOUT}"),
+            () = read_stalled, if !is_asked_for(consumer) => tracing::warn!("{WITHOUT}"),
         }
         Ok(())
     }
@@ -143,13 +122,37 @@ impl Step for KeepRevokes {
     }
 }
 
-/// If it gives up, the reading goes on beside the tasks. Only these can end an alarm of RabbitMQ.
+/// Reads the kept revokes, and then drops `has_read`. It stores and folds from the start, because on RabbitMQ this worker
+/// may have to answer its own question.
+async fn read_and_keep(consumer: Arc<Consumer>, keeper: Arc<Keeper>, has_read: oneshot::Sender<()>) {
+    let (consumer, keeper) = (&*consumer, &*keeper);
+    let mut keeping =
+        pin!(async { tokio::join!(keep_storing(consumer, keeper), keep_folding(consumer, keeper)) });
+    let outcome = tokio::select! {
+        outcome = retried(|| read(consumer, keeper)) => outcome,
+        _ = &mut keeping => return,
+    };
+    match outcome {
+        Ok(()) => {}
+        Err(error) if is_asked_for(consumer) => tracing::error!("Cannot read the kept revokes: {error}"),
+        Err(error) => {
+            keeper.is_refused.store(true, Ordering::Relaxed);
+            keeper.unstored.send_modify(|entries| entries.clear());
+            return tracing::info!("The broker keeps no revokes and pauses for this worker: {error}");
+        }
+    }
+    drop(has_read);
+    keeping.await;
+}
+
+/// Waits for the first read. It gives up at once if RabbitMQ blocks publishers, because only consuming ends that alarm.
+/// The read then goes on beside the tasks.
 async fn wait_for(consumer: &Consumer, mut reading: oneshot::Receiver<()>) {
     let (begun, publisher) = (Instant::now(), consumer.producer.control_publisher());
-    let patience = if is_asked_for(consumer) { PATIENCE } else { AHEAD };
+    let max_wait = if is_asked_for(consumer) { LONG_WAIT } else { SHORT_WAIT };
     while timeout(BLOCKED, &mut reading).await.is_err() {
-        if begun.elapsed() >= patience || has_inbox(consumer) && publisher.state() == ConnectionState::Blocked
-        {
+        let is_blocked = has_inbox(consumer) && publisher.state() == ConnectionState::Blocked;
+        if is_blocked || begun.elapsed() >= max_wait {
             return tracing::warn!("{WITHOUT}");
         }
     }
@@ -165,7 +168,7 @@ async fn read(consumer: &Consumer, keeper: &Keeper) -> Result<(), Error> {
     publisher.notice(&connection, &read).await;
     read.inspect_err(|error| {
         if is_outage(error) && !matches!(error, Error::Lost(_)) {
-            keeper.is_hindered.notify_waiters();
+            keeper.read_stalled.notify_waiters();
         }
     })
 }
@@ -199,10 +202,10 @@ async fn keep_folding(consumer: &Consumer, keeper: &Keeper) {
             sleep(SPREAD.mul_f64(late_share(CROWD))).await;
         };
         tokio::select! {
-            () = keeper.is_unread.notified() => match inbox::take_turn(consumer, keeper).await {
+            () = keeper.needs_reader.notified() => match inbox::take_turn(consumer, keeper).await {
                 Err(error) if !is_outage(&error) => _ = keeper.answers.send_replace(Some(error)),
                 // Without an answer, the worker asks again.
-                Err(Error::Connect { .. }) => keeper.is_hindered.notify_waiters(),
+                Err(Error::Connect { .. }) => keeper.read_stalled.notify_waiters(),
                 _ => {}
             },
             () = has_grown => match fold(consumer, keeper).await {

@@ -7,7 +7,7 @@ use celeriac_protocol::{Map, Value};
 
 use crate::broker::topology::TaskQueue;
 use crate::control::arguments::{Arguments, cut, maybe_list, wrong};
-use crate::control::error::CommandError;
+use crate::control::error::{CommandError, invalid};
 
 /// The longest name in AMQP, in bytes.
 const NAME: usize = 255;
@@ -44,7 +44,7 @@ fn binding(options: Value, flags: Flags) -> Result<(Exchange, String), CommandEr
     let options = &mut Arguments(options);
     let exchange = exchange(options, "", flags)?;
     if exchange.name.is_empty() {
-        return Err(CommandError::Value("a binding has no exchange".to_owned()));
+        return Err(invalid("a binding has no exchange"));
     }
     Ok((exchange, name(options, "routing_key")?.unwrap_or_default()))
 }
@@ -104,7 +104,7 @@ pub(super) fn name(arguments: &mut Arguments, of: &str) -> Result<Option<String>
     let name = arguments.optional_text(of)?.filter(|name| !name.is_empty());
     match name {
         Some(name) if name.len() > NAME => {
-            Err(CommandError::Value(format!("{of} is longer than {NAME} bytes")))
+            Err(invalid(format!("{of} is longer than {NAME} bytes")))
         }
         name => Ok(name),
     }
@@ -128,7 +128,7 @@ fn map(arguments: &mut Arguments, name: &str) -> Result<Map, CommandError> {
 
 fn priority(arguments: &mut Arguments, name: &str) -> Result<Option<u8>, CommandError> {
     let priority = arguments.optional_count(name)?.map(u8::try_from).transpose();
-    priority.map_err(|_| CommandError::Value(format!("{name} is greater than {}", u8::MAX)))
+    priority.map_err(|_| invalid(format!("{name} is greater than {}", u8::MAX)))
 }
 
 fn seconds(arguments: &mut Arguments, name: &str) -> Result<Option<Duration>, CommandError> {
@@ -138,9 +138,9 @@ fn seconds(arguments: &mut Arguments, name: &str) -> Result<Option<Duration>, Co
     }
     let seconds = value.as_f64().ok_or_else(|| wrong(name, "float", &value))?;
     let time = Duration::try_from_secs_f64(seconds);
-    time.map(Some).map_err(|_| CommandError::Value(format!("{name} is out of range: {seconds}")))
+    time.map(Some).map_err(|_| invalid(format!("{name} is out of range: {seconds}")))
 }
 
 fn unsupported(what: &str, found: &str) -> CommandError {
-    CommandError::Value(format!("{what} '{}' is not supported", cut(found)))
+    invalid(format!("{what} '{}' is not supported", cut(found)))
 }
