@@ -52,6 +52,7 @@ pub enum Probe {
 }
 
 /// The health and the metrics of one worker. It answers before the worker exists, and after its end.
+#[derive(Default)]
 pub struct Monitor {
     pub(crate) measures_tasks: bool,
     consumer: OnceLock<Weak<Consumer>>,
@@ -67,16 +68,8 @@ impl Monitor {
     /// Creates a monitor. A fault must last for `liveness_timeout` before the worker is not live. Tasks have
     /// metrics only with `measures_tasks`.
     pub fn new(liveness_timeout: Duration, measures_tasks: bool) -> Self {
-        Monitor {
-            measures_tasks,
-            consumer: OnceLock::new(),
-            children: OnceLock::new(),
-            has_started: AtomicBool::new(false),
-            liveness_timeout,
-            pool_check: PoolCheck::new(liveness_timeout),
-            broker_check: BrokerCheck::default(),
-            queue_lengths: QueueLengths::default(),
-        }
+        let pool_check = PoolCheck::new(liveness_timeout);
+        Monitor { measures_tasks, liveness_timeout, pool_check, ..Monitor::default() }
     }
 
     /// Includes the processes of a pool in the checks. Call it once, before the worker runs.
@@ -84,10 +77,8 @@ impl Monitor {
         let _ = self.children.set(children);
     }
 
-    /// Answers a probe. Call it on the worker's event loop: the answer then proves that the loop runs.
-    ///
-    /// # Errors
-    /// The reason why the probe fails.
+    /// Answers a probe. An error is the reason why it fails. Call it on the worker's event loop, so that an answer
+    /// proves that the loop runs.
     pub fn check(&self, probe: Probe) -> Result<(), String> {
         let running = self.consumer().filter(|consumer| consumer.shutdown.current() == Shutdown::No);
         match (probe, running) {
@@ -142,8 +133,8 @@ impl Monitor {
         self.children.get()?.dropping_results()
     }
 
-    /// A restart reads a changed password, for example, without which the waiting results only become more. Celery's worker
-    /// would go on, so that restart must kill no task.
+    /// Whether the store has refused results for the timeout. A restart may repair that, as by reading a changed password.
+    /// Celery's worker would go on, so that restart must kill no long task.
     fn needs_restart(&self, consumer: &Consumer) -> bool {
         let has_long_task = || {
             let running = consumer.requests.at(Stage::Active);

@@ -13,7 +13,7 @@ use celeriac_broker::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::base::log_target;
+use crate::base::log_target::BROKER_CHECK;
 use crate::shared::Consumer;
 
 /// The pause between two questions.
@@ -60,6 +60,7 @@ impl BrokerCheck {
             if let (true, Some(queue)) = (consumer.lifecycle.state().consumes(), queue) {
                 let asking = async {
                     let connection = consumer.connection()?;
+                    // A transport that polls gets answers all the time, and needs no question.
                     let is_answered = consumer.broker.transport.quirks().is_polled
                         && connection.state() == ConnectionState::Open
                         && connection.silence().is_zero();
@@ -87,14 +88,12 @@ impl BrokerCheck {
             match self.majority.ask(unchecked.consume()).await {
                 Ok(checked) => canary = Some(checked),
                 Err(error) if error.is_recoverable() || matches!(error, Error::NotFound(_)) => {}
-                Err(error) => {
-                    return tracing::warn!(target: log_target::BROKER_CHECK, "{NOT_CHECKED}: {error}");
-                }
+                Err(error) => return tracing::warn!(target: BROKER_CHECK, "{NOT_CHECKED}: {error}"),
             }
         }
     }
 
-    /// A connection that fails says nothing about a majority.
+    /// The kept canary, or a new one. A connection that fails says nothing about a majority, so the check pauses.
     async fn or_connect(&self, kept: Option<Canary>, consumer: &Consumer) -> Option<Canary> {
         if kept.is_some() {
             return kept;
@@ -104,7 +103,7 @@ impl BrokerCheck {
             Ok(connection) => Some(Canary { session: None, connection, reconnects }),
             Err(error) => {
                 self.majority.forget();
-                tracing::warn!(target: log_target::BROKER_CHECK, "{NOT_CHECKED}: {error}");
+                tracing::warn!(target: BROKER_CHECK, "{NOT_CHECKED}: {error}");
                 let until = Instant::now() + CONNECT_PAUSE;
                 // If the whole broker was away, the check goes on as soon as the worker is back.
                 while Instant::now() < until && consumer.broker.reconnects() == reconnects {
@@ -122,12 +121,8 @@ impl BrokerCheck {
             let verdict = self.verdict();
             match &verdict {
                 _ if verdict == last => {}
-                Ok(()) => {
-                    tracing::warn!(target: log_target::BROKER_CHECK, "The broker passes the readiness check again")
-                }
-                Err(reason) => {
-                    tracing::warn!(target: log_target::BROKER_CHECK, "The worker is not ready: {reason}")
-                }
+                Ok(()) => tracing::warn!(target: BROKER_CHECK, "The broker passes the readiness check again"),
+                Err(reason) => tracing::warn!(target: BROKER_CHECK, "The worker is not ready: {reason}"),
             }
             last = verdict;
         }
@@ -154,7 +149,7 @@ impl Question {
             timeout(TIMEOUT, asking).await.unwrap_or_else(|_| Err(Error::Lost("no answer".to_owned())));
         match &answer {
             Err(error) if error.is_recoverable() => {
-                tracing::debug!(target: log_target::BROKER_CHECK, "the readiness check fails: {error}")
+                tracing::debug!(target: BROKER_CHECK, "the readiness check fails: {error}")
             }
             _ => self.forget(),
         }

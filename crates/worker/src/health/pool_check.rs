@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::broker_check::BrokerCheck;
 use super::procfs::ProcessStat;
-use crate::base::log_target;
+use crate::base::log_target::POOL_CHECK;
 use crate::request::Stage;
 use crate::shared::Consumer;
 
@@ -30,18 +30,15 @@ pub trait ChildProcesses: Send + Sync {
     async fn ping(&self) -> bool;
 
     /// What else keeps the pool from running tasks at this moment.
-    fn fault(&self) -> Option<String> {
-        None
-    }
+    fn fault(&self) -> Option<String>;
 
     /// `Some` while the results of its tasks keep getting lost, with the time for which the store has refused them. That
     /// is zero if a restart would not help: the store is away or full, or has taken no result since the last start.
-    fn dropping_results(&self) -> Option<Duration> {
-        None
-    }
+    fn dropping_results(&self) -> Option<Duration>;
 }
 
 /// Remembers for how long the checks have failed without a break.
+#[derive(Default)]
 pub(super) struct PoolCheck {
     timeout: Duration,
     fault: Mutex<Option<Fault>>,
@@ -95,11 +92,9 @@ impl PoolCheck {
         let is_confirmed = since.elapsed() >= self.timeout;
         match &reason {
             Some(reason) if is_confirmed && !was_confirmed => {
-                tracing::error!(target: log_target::POOL_CHECK, "The pool is unhealthy: {reason}")
+                tracing::error!(target: POOL_CHECK, "The pool is unhealthy: {reason}")
             }
-            None if was_confirmed => {
-                tracing::warn!(target: log_target::POOL_CHECK, "The pool is healthy again")
-            }
+            None if was_confirmed => tracing::warn!(target: POOL_CHECK, "The pool is healthy again"),
             _ => {}
         }
         *fault = reason.map(|reason| Fault { since, reason, is_confirmed });

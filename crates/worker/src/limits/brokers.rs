@@ -1,4 +1,7 @@
 //! Finds out which tasks in the store are from this worker's broker, and warns of a store that may lose them.
+//!
+//! Several brokers may share a store, and one broker may have several names. So a worker leaves a *label* with its name on
+//! its broker, and then *registers* that name in the store. Any name whose label it finds there is its own broker's.
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
@@ -15,13 +18,13 @@ use crate::shared::limiter::Limiter;
 /// The first and the longest pause after a failure of the broker, and how long that may take.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A broker may lose its labels without a lost connection.
+/// The time between two renewals of the labels. A broker may lose them without a lost connection.
 const RELABEL: Duration = Duration::from_secs(300);
 
 /// The worker stores and takes no task before it has examined all names that the store got before its own. Unique keys
 /// belong to a broker's oldest name, on which workers that start together would otherwise disagree.
 pub(super) async fn identify(consumer: &Consumer, limiter: &Limiter) -> ! {
-    let (mut labelled, mut told) = (None, HashSet::new());
+    let (mut labelled, mut warned_of) = (None, HashSet::new());
     loop {
         limiter.answered.notified().await;
         let is_registered = limiter.is_registered();
@@ -29,13 +32,9 @@ pub(super) async fn identify(consumer: &Consumer, limiter: &Limiter) -> ! {
         while !matches!(timeout(TIMEOUT, examine(consumer, limiter, &mut labelled)).await, Ok(Ok(()))) {
             sleep(pauses.pause()).await;
         }
-        let is_foreign = |name: &&String| !limiter.broker.has(Some(name)) && !limiter.broker.is_unknown(name);
-        if lock(&limiter.view)
-            .iter()
-            .flat_map(|view| &view.strangers)
-            .filter(is_foreign)
-            .any(|name| told.insert(name.clone()))
-        {
+        let is_foreign = |name: &String| !limiter.broker.has(Some(name)) && !limiter.broker.is_unknown(name);
+        let mut strangers = lock(&limiter.view).clone().into_iter().flat_map(|view| view.strangers.clone());
+        if strangers.any(|name| is_foreign(&name) && warned_of.insert(name)) {
             tracing::warn!(
                 "The limit store has tasks of another broker. They do not run here, but count for the limits of equal keys. \
                  If that broker is gone, run `celeriac limits return --all-brokers --force`."

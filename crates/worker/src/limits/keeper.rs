@@ -1,4 +1,14 @@
-//! Talks to the limit store: renews the lease, reports permits, and sends the rounds of the delivery loop.
+//! Talks to the limit store for the worker's whole life, one exchange at a time. `celeriac-limits` defines the terms.
+//!
+//! Each exchange renews the lease and reports the permits that have changed. It also carries the delivery loop's *round*, if
+//! there is one: the messages that it offers, and its free slots.
+//!
+//! | the next exchange comes | when |
+//! |---|---|
+//! | at once | there is a round, or a task waits for the store |
+//! | after [`LINGER`] | a permit has changed |
+//! | after [`PULSE`] or [`QUICK_PULSE`] | nothing happens |
+//! | after a backoff | the last one has failed |
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -28,10 +38,10 @@ const QUICK_PULSE: Duration = Duration::from_millis(250);
 const LATELY: Duration = Duration::from_secs(10);
 /// How long the end of a permit waits for a round to go with.
 const LINGER: Duration = Duration::from_millis(2);
-/// An early task waits so long for the answer to its acknowledgement. A kill in a longer wait would lose it.
-const WRITTEN: Duration = Duration::from_millis(1);
+/// The longest wait of an early task for the exchange that acknowledges it. A kill in a longer wait would lose it.
+const MAX_ACK_WAIT: Duration = Duration::from_millis(1);
 /// After a failure, other workers get this time to restore their permits: the store may have lost its last changes.
-const CALM: Duration = Duration::from_secs(1);
+const GRACE: Duration = Duration::from_secs(1);
 /// The time between two log lines about failures.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 /// How long the store may take at the end of the worker.
@@ -77,9 +87,11 @@ struct Keeper<'a> {
     /// When an exchange has last failed, and when that was last logged.
     failed: Option<Instant>,
     logged: Option<Instant>,
+    /// The worker takes no task before this time ([`GRACE`]).
     takes_at: Instant,
-    /// Whether the last exchange has reported any.
+    /// Whether the last exchange has reported permits.
     has_permits: bool,
+    /// Sends rejected messages to their queues.
     rejecting: JoinSet<()>,
 }
 
@@ -89,24 +101,25 @@ impl Keeper<'_> {
         let (limiter, mut quick_until) = (self.limiter, Instant::now());
         let mut backoff = Backoff::new(Duration::from_millis(50), PULSE);
         loop {
-            let pause = if self.exchange(false).await {
+            let is_answered = self.exchange(false).await;
+            let mut pause = Duration::ZERO;
+            if is_answered {
                 if limiter.view().is_some_and(|view| !view.backlogs.is_empty()) {
                     quick_until = Instant::now() + LATELY;
                 }
                 backoff.reset();
-                None
             } else if self.has_permits {
-                // The store may have lost them, and others take tasks again after `CALM`.
-                Some(backoff.pause().min(CALM.mul_f64(0.25 + 0.25 * random())))
+                // The store may have lost them, and others take tasks again after `GRACE`.
+                pause = backoff.pause().min(GRACE.mul_f64(0.25 + 0.25 * random()));
             } else {
-                Some(backoff.pause())
-            };
+                pause = backoff.pause();
+            }
             let pulse = Instant::now() + if Instant::now() < quick_until { QUICK_PULSE } else { PULSE };
             tokio::select! {
                 biased;
                 () = ended.notified() => break,
-                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-                () = self.wait_for_work(), if pause.is_none() => {}
+                () = sleep(pause), if !is_answered => {}
+                () = self.wait_for_work(), if is_answered => {}
                 () = sleep_until(pulse) => {}
             }
         }
@@ -119,27 +132,26 @@ impl Keeper<'_> {
         let limiter @ Limiter { permits, outbox, asked, is_labelled, .. } = self.limiter;
         let must_register = || is_labelled.load(Ordering::Relaxed) && !limiter.is_registered();
         let has_round = || must_register() || lock(outbox).round.is_some() || permits.is_urgent();
-        let round = async || {
-            while !has_round() {
-                tokio::select! {
-                    () = asked.notified() => {}
-                    () = permits.changed.notified() => {}
-                }
-            }
-        };
-        loop {
-            self.reject();
-            if has_round() || permits.has_changes() || !lock(outbox).retries.is_empty() {
-                return drop(timeout(LINGER, round()).await);
-            }
+        let news = async || {
             tokio::select! {
                 () = asked.notified() => {}
                 () = permits.changed.notified() => {}
             }
+        };
+        self.reject();
+        while !has_round() && !permits.has_changes() && lock(outbox).retries.is_empty() {
+            news().await;
+            self.reject();
         }
+        let round = async {
+            while !has_round() {
+                news().await;
+            }
+        };
+        let _ = timeout(LINGER, round).await;
     }
 
-    /// Returns whether the store has answered.
+    /// Returns whether the store has answered. `leaves` says that this is the worker's last exchange.
     async fn exchange(&mut self, leaves: bool) -> bool {
         let (limiter, now) = (self.limiter, Instant::now());
         let (round, mut retries, term) = {
@@ -150,6 +162,7 @@ impl Keeper<'_> {
         let Round { offers, wants, room } = round.unwrap_or_default();
         let (was_away, room) = (limiter.permits.is_store_away(), if now < self.takes_at { 0 } else { room });
         let is_labelled = limiter.is_labelled.load(Ordering::Relaxed);
+        // A complete exchange lists all permits, so that a store which has lost some gets them back.
         let is_complete =
             leaves || !limiter.is_registered() || self.completed.is_none_or(|at| now >= at + PULSE);
         let (holds, starts) = limiter.permits.report(is_complete);
@@ -177,7 +190,7 @@ impl Keeper<'_> {
         };
         let start = async {
             if !starts.is_empty() {
-                sleep(WRITTEN).await;
+                sleep(MAX_ACK_WAIT).await;
             }
             drop(starts);
             std::future::pending().await
@@ -191,7 +204,7 @@ impl Keeper<'_> {
             Ok(mut reply) => {
                 if was_away {
                     tracing::info!("Connected to the limit store again");
-                    self.takes_at = Instant::now() + CALM;
+                    self.takes_at = Instant::now() + GRACE;
                 }
                 self.completed = self.completed.filter(|_| !is_complete).or(Some(now));
                 if holds_countdowns && !retries.is_empty() {
@@ -201,7 +214,7 @@ impl Keeper<'_> {
                 limiter.permits.confirm(now, &ended, &reply.lost);
                 let verdicts = std::mem::take(&mut reply.verdicts);
                 let taken = reply.taken.drain(..).filter_map(|taken| self.accept(taken)).collect();
-                self.show(reply, is_complete, is_labelled);
+                self.update_view(reply, is_complete, is_labelled);
                 // Without a delivery loop, the permits are dropped and their messages return.
                 drop(answer.map(|answer| answer.send(Answer { verdicts, taken })));
             }
@@ -223,7 +236,7 @@ impl Keeper<'_> {
         !limiter.permits.is_store_away()
     }
 
-    /// The sources whose tasks the worker would take: later, and for the next free slot.
+    /// The sources whose tasks the worker would take: those for later, and those for its next free slot.
     fn served(&self) -> (Vec<Source>, Vec<Source>) {
         let view = lock(&self.limiter.view).clone().filter(|_| self.consumer.lifecycle.state().consumes());
         let sources = view.iter().flat_map(|view| &view.backlogs).map(|backlog| &backlog.source);
@@ -233,8 +246,8 @@ impl Keeper<'_> {
             .partition(|source| lock(&self.limiter.outbox).rests.contains(source))
     }
 
-    /// Makes the worker's part of a reply its view.
-    fn show(&self, reply: Reply, is_complete: bool, is_registered: bool) {
+    /// Keeps what a reply says about this worker's queues and broker.
+    fn update_view(&self, reply: Reply, is_complete: bool, is_registered: bool) {
         let Reply { mut backlogs, brokers, clients, lost_at, .. } = reply;
         let (limiter, before) = (self.limiter, lock(&self.limiter.view).clone());
         if before.as_ref().is_some_and(|view| lost_at > view.lost_at) {
@@ -268,10 +281,8 @@ impl Keeper<'_> {
                 Some((delivery, permits.add(taken.hold, kept), taken.waited, taken.source.task))
             }
             Err(error) => {
-                tracing::error!(
-                    "Deleted an invalid message of {} from the limit store: {error}",
-                    taken.source.task
-                );
+                let task = taken.source.task;
+                tracing::error!("Deleted an invalid message of {task} from the limit store: {error}");
                 permits.add(taken.hold, None).ack();
                 None
             }

@@ -1,4 +1,4 @@
-//! Makes the keys of a request, and its form in the store.
+//! Turns a request into an *offer* for the limit store: its message, the keys of its limits, and its rank.
 
 use celeriac_broker::lock::lock;
 use celeriac_broker::{Envelope, HeldRow, QueueKind};
@@ -14,7 +14,7 @@ use crate::request::{RequestInfo, TaskEntry};
 use crate::settings::Settings;
 use crate::shared::Consumer;
 
-/// Senders may make up the names of headers.
+/// The most headers that get a warning. Senders may make up their names.
 const MAX_NAMED_HEADERS: usize = 100;
 
 /// Why a request cannot be offered.
@@ -37,7 +37,7 @@ pub(crate) fn rule(task: &TaskEntry) -> Rule {
     Rule { concurrency, interval }
 }
 
-/// By its `publication`, the store knows a message that a broker delivers again as new.
+/// `publication` is the broker's id of the message. By it, the store recognizes one that comes again without a mark.
 pub(crate) async fn offer(
     consumer: &Consumer,
     info: &RequestInfo,
@@ -69,7 +69,7 @@ pub(crate) async fn offer(
     if let Ok(Some(limits)) = limits {
         let app = consumer.app.recovery.as_ref().map_or("", |settings| &settings.app);
         let headers = [&info.headers.other, &info.headers.stamps];
-        name_headers(consumer, task, limits.confine(&mut keys, app, &headers).map_err(NoOffer::Unfit)?);
+        warn_of_headers(consumer, task, limits.confine(&mut keys, app, &headers).map_err(NoOffer::Unfit)?);
     }
     let envelope = Envelope {
         message: info.marked_message(),
@@ -85,7 +85,7 @@ pub(crate) async fn offer(
         Some((key, id)) => format!("{key}{}", id.simple()),
         None => Uuid::new_v4().simple().to_string(),
     };
-    // Of two equal messages, nobody knows which has come again.
+    // The key is the same for each delivery of a message, but it cannot tell two equal messages apart.
     let key = info.key.filter(|key| !consumer.requests.acknowledged.has_twins(*key));
     Ok(Offer {
         id: key.map_or_else(|| delivery.clone(), |key| key.to_string()),
@@ -106,8 +106,8 @@ pub(crate) async fn offer(
     })
 }
 
-/// A header that differs in each call would let all duplicates run unnoticed.
-fn name_headers(consumer: &Consumer, task: &str, headers: Vec<&str>) {
+/// Warns once of each header that is part of a unique key. One that differs in each call would let all duplicates run.
+fn warn_of_headers(consumer: &Consumer, task: &str, headers: Vec<&str>) {
     let Some(limiter) = &consumer.limiter else { return };
     for header in headers {
         let named = &mut *lock(&limiter.named_headers);
@@ -126,7 +126,7 @@ pub(super) async fn with_arguments<T: Send + 'static>(
     info: &RequestInfo,
     read: impl Fn(Part<'_>, Part<'_>) -> Result<T, String> + Clone + Send + Sync + 'static,
 ) -> Result<T, NoOffer> {
-    // An inner error is final. After an outer one, the app's serializer may read more than Rust's.
+    // The outer error says that Rust cannot read the arguments, so the app's serializer gets a try. The inner one is final.
     let attempt = |body: EncodedBody, accept: Accept| {
         let read = read.clone();
         offload::run(offload::may_be_large(&body), move || {

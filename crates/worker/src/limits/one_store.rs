@@ -16,8 +16,8 @@ pub(crate) async fn ensure_one_store(consumer: &Consumer, connection: &dyn Conne
     };
     let (broker, label) =
         (&consumer.broker.transport, format!("{:016x}.limits", xxh3_64(settings.app.as_bytes())));
-    let is_named = consumer.app.config.celeriac_limits_url.as_ref().is_some_and(|url| !url.is_empty());
-    let outcome = match is_named {
+    let has_setting = consumer.app.config.celeriac_limits_url.as_ref().is_some_and(|url| !url.is_empty());
+    let has_other_store = match has_setting {
         false => labels.has_label(&label).await,
         // On RabbitMQ, no worker starts without the setting.
         true if broker.quirks().speaks_amqp || limiter.store.display_url() == broker.display_url() => {
@@ -25,7 +25,7 @@ pub(crate) async fn ensure_one_store(consumer: &Consumer, connection: &dyn Conne
         }
         true => labels.set_label(&label).await.map(|()| false),
     };
-    match outcome {
+    match has_other_store {
         Ok(true) => Err(Error::Unsupported {
             transport: broker.name(),
             what: "be the limit store by default, because workers of this app have used another one. Set \

@@ -32,11 +32,11 @@ pub fn disobeying(worker: &str, active_queues: &Value, queues: &[String]) -> Opt
     (!shared.is_empty()).then(|| format!("{worker} consumes from {shared} and does not obey limits"))
 }
 
-/// Asks each new member that the store does not know. Without gossip, it asks all workers once.
+/// Asks each new member that the store does not know for its queues. Without gossip, it asks all workers once.
 pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> ! {
     // How often each member is still to be asked.
     let (mut attempts, mut is_first) = (BTreeMap::<String, u8>::new(), true);
-    let lot = random();
+    let lot = random(); // decides whether this worker is one of the examiners
     loop {
         sleep(INTERVAL).await;
         let has_limits = || consumer.tasks.all().iter().any(|task| task.task.has_limits());
@@ -48,14 +48,8 @@ pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> ! {
         if lot * workers as f64 > EXAMINERS {
             continue;
         }
-        let with_attempts = |name: String| (name.clone(), attempts.get(&name).copied().unwrap_or(ATTEMPTS));
-        attempts = consumer
-            .cluster
-            .members()
-            .iter()
-            .map(|one| one.hostname.to_string())
-            .map(with_attempts)
-            .collect();
+        let members = consumer.cluster.members().into_iter().map(|one| one.hostname.to_string());
+        attempts = members.map(|name| (name.clone(), *attempts.get(&name).unwrap_or(&ATTEMPTS))).collect();
         let new: Vec<_> =
             attempts.iter().filter(|(_, left)| **left > 0).map(|(name, _)| name.clone()).collect();
         let asks_all = is_first && !consumer.settings.gossip;
@@ -70,6 +64,7 @@ pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> ! {
     }
 }
 
+/// Asks these workers, or all, and warns of those that the store knows neither before nor after.
 /// Returns those that have not answered; `None` if the store or the broker has failed.
 async fn examine(
     consumer: &Consumer,

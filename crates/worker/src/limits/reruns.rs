@@ -1,7 +1,11 @@
-//! Runs a late task from the store again if a fault of the broker may have spoiled its run.
+//! Runs a late task from the store again if its run is *spoiled*: the broker may have lost the messages that it has sent.
 //!
-//! With Celery, the fault that loses a task's messages also loses its acknowledgement (`acks/rerun.rs`). The store keeps that.
-//! So a *stamp* on the broker stands in for it: a number that counts the tasks which have ended.
+//! With Celery, such a fault also loses the task's acknowledgement, so the task runs again (`acks/rerun.rs`). Here the store
+//! has the acknowledgement. So after tasks have ended, the worker writes their running count to the broker, as a *stamp*.
+//! A task is sent to its queue again in two cases:
+//!
+//! - The broker returns an older stamp than the task's. It has rolled back.
+//! - The connection is lost before the task's stamp is written, and the task may have sent something.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +28,7 @@ use crate::shared::limiter::permits::MAX_ENDED;
 const PAUSE: Duration = Duration::from_millis(50);
 const CHECK: Duration = Duration::from_secs(1);
 const IDLE: Duration = Duration::from_secs(3_600);
-/// For so long a broker may forget a task's messages, and for so many bytes of tasks.
+/// How long counted tasks are kept for a rollback, and the most bytes of them.
 const KEPT: Duration = Duration::from_secs(20);
 const MAX_BYTES: usize = 16 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,6 +42,7 @@ struct Counted {
     info: Arc<RequestInfo>,
 }
 
+/// Stamps the tasks that end, and sends the spoiled ones again.
 pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> ! {
     let name = Uuid::new_v4().simple().to_string();
     let history = &consumer.requests.acknowledged;
@@ -108,7 +113,8 @@ fn drop_old(kept: &mut VecDeque<Counted>) {
     kept.drain(..old);
 }
 
-/// A broker without stamps has to answer too, if a run may be spoiled.
+/// Writes a stamp, and returns the one before it. If a run may be spoiled, a broker without stamps gets another request,
+/// which shows whether the connection holds.
 async fn stamp(
     consumer: &Consumer,
     name: &str,
@@ -134,7 +140,7 @@ async fn stamp(
 async fn send_again(consumer: &Consumer, info: &RequestInfo) {
     tracing::warn!("Task {} runs again: the broker may have lost what it has sent", info.label());
     let mut message = info.message().into_message();
-    // The store would take it for one that has run.
+    // Without a new header, the store would take it for the message that has run.
     message.headers.insert("celeriac_rerun", Uuid::new_v4().simple().to_string());
     return_to_queue(consumer, &info.origin.queue, message).await;
 }

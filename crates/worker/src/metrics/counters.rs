@@ -2,59 +2,68 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The counters of a worker since its start.
-#[derive(Debug, Default)]
-pub struct Counters {
-    /// Task messages that were read.
-    pub received: Counter,
-    /// Tasks that were started. With a state file, it includes earlier runs of the worker.
-    pub started: Counter,
-    /// Tasks that returned a value.
-    pub succeeded: Counter,
-    /// Tasks that failed, timed out or got invalid arguments.
-    pub failed: Counter,
-    /// Tasks that were scheduled for a retry.
-    pub retried: Counter,
-    /// Tasks that expired before they ran.
-    pub expired: Counter,
-    /// Tasks that were revoked before or while they ran.
-    pub revoked: Counter,
-    /// Tasks that ended with `Reject` or `Ignore`.
-    pub rejected: Counter,
-    /// Messages of tasks that are not registered.
-    pub unregistered: Counter,
-    /// Messages that are no valid task messages.
-    pub invalid: Counter,
-    /// Remote control requests that were invalid or failed.
-    pub invalid_control: Counter,
-    /// Invalid events of other workers.
-    pub invalid_events: Counter,
-    /// Cluster messages that were invalid, not plausible or out of date.
-    pub ignored_cluster: Counter,
-    /// Cluster messages that were dropped because too many waited for the broker, or for too long.
-    pub cluster_dropped: Counter,
-    /// Events that were dropped because too many waited for the broker.
-    pub events_dropped: Counter,
+/// Declares the counters, and lists them by name.
+macro_rules! counters {
+    ($($(#[$doc:meta])+ $counter:ident,)+) => {
+        /// The counters of a worker since its start.
+        #[derive(Debug, Default)]
+        pub struct Counters {
+            $($(#[$doc])+ pub $counter: Counter,)+
+        }
+
+        impl Counters {
+            /// All counters by name.
+            pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
+                [$((stringify!($counter), self.$counter.value())),+].into_iter()
+            }
+        }
+    };
 }
 
-/// A state of a task that is counted.
+counters! {
+    /// Task messages that were read.
+    received,
+    /// Tasks that were started. With a state file, it includes earlier runs of the worker.
+    started,
+    /// Tasks that returned a value.
+    succeeded,
+    /// Tasks that failed, timed out or got invalid arguments.
+    failed,
+    /// Tasks that were scheduled for a retry.
+    retried,
+    /// Tasks that expired before they ran.
+    expired,
+    /// Tasks that were revoked before or while they ran.
+    revoked,
+    /// Tasks that ended with `Reject` or `Ignore`.
+    rejected,
+    /// Messages of tasks that are not registered.
+    unregistered,
+    /// Messages that are no valid task messages.
+    invalid,
+    /// Remote control requests that were invalid or failed.
+    invalid_control,
+    /// Invalid events of other workers.
+    invalid_events,
+    /// Cluster messages that were invalid, not plausible or out of date.
+    ignored_cluster,
+    /// Cluster messages that were dropped because too many waited for the broker, or for too long.
+    cluster_dropped,
+    /// Events that were dropped because too many waited for the broker.
+    events_dropped,
+}
+
+/// A state of a task that is counted. Each has the counter of its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TaskState {
-    /// Its message was read.
     Received,
-    /// It has started.
     Started,
-    /// It has returned a value.
     Succeeded,
-    /// It has failed, timed out or lost its process.
+    /// Also if its process is lost.
     Failed,
-    /// It was scheduled for a retry.
     Retried,
-    /// It expired before it ran.
     Expired,
-    /// It was revoked before or while it ran.
     Revoked,
-    /// It has ended with `Reject` or `Ignore`.
     Rejected,
 }
 
@@ -86,37 +95,6 @@ impl Counters {
         }
     }
 }
-
-/// Lists every counter by name. A missing one is a compile error.
-macro_rules! counters {
-    ($($counter:ident),* $(,)?) => {
-        impl Counters {
-            /// All counters by name.
-            pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
-                let Counters { $($counter),* } = self;
-                [$((stringify!($counter), $counter.value())),*].into_iter()
-            }
-        }
-    };
-}
-
-counters![
-    received,
-    started,
-    succeeded,
-    failed,
-    retried,
-    expired,
-    revoked,
-    rejected,
-    unregistered,
-    invalid,
-    invalid_control,
-    invalid_events,
-    ignored_cluster,
-    cluster_dropped,
-    events_dropped,
-];
 
 /// A number that only increases.
 #[derive(Debug, Default)]

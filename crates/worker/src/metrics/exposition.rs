@@ -10,17 +10,14 @@ pub struct Exposition {
 }
 
 impl Exposition {
-    /// Declares a counter.
     pub fn counter(&mut self, name: &'static str, help: &str) -> &mut Self {
         self.declare(name, "counter", help)
     }
 
-    /// Declares a gauge.
     pub fn gauge(&mut self, name: &'static str, help: &str) -> &mut Self {
         self.declare(name, "gauge", help)
     }
 
-    /// Declares a histogram.
     pub fn histogram(&mut self, name: &'static str, help: &str) -> &mut Self {
         self.declare(name, "histogram", help)
     }
@@ -30,7 +27,6 @@ impl Exposition {
         self.sample(&[], value);
     }
 
-    /// Adds a sample.
     pub fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
         self.suffixed("", labels, value);
     }
@@ -53,7 +49,6 @@ impl Exposition {
         let _ = writeln!(self.text, "{end} {value}"); // writing to a string cannot fail
     }
 
-    /// The text.
     pub fn finish(self) -> String {
         self.text
     }

@@ -14,7 +14,6 @@ use crate::base::log_target;
 const KINDS: usize = 64;
 /// The longest kind of an event that is counted separately, in bytes.
 const LONGEST: usize = 64;
-/// The kind of everything else.
 const OTHER: &str = "other";
 /// The most kinds that a log line names.
 const NAMED: usize = 8;
@@ -41,22 +40,16 @@ struct Kinds(BTreeMap<String, u64>);
 
 impl Default for ClusterTraffic {
     fn default() -> Self {
-        let now = Instant::now();
-        ClusterTraffic {
-            started: now,
-            counts: Mutex::default(),
-            logged: Mutex::new((Counts::default(), now)),
-        }
+        let started = Instant::now();
+        ClusterTraffic { started, counts: Mutex::default(), logged: Mutex::new((Counts::default(), started)) }
     }
 }
 
 impl ClusterTraffic {
-    /// Counts a published message.
     pub(crate) fn sent(&self, kind: &str) {
         lock(&self.counts).sent.count(kind);
     }
 
-    /// Counts a received message.
     pub(crate) fn received(&self, kind: &str) {
         lock(&self.counts).received.count(kind);
     }
@@ -75,10 +68,8 @@ impl ClusterTraffic {
     pub fn to_value(&self) -> Value {
         let mut all = Map::new();
         for (direction, kinds) in self.by_direction() {
-            all.insert(
-                direction,
-                kinds.into_iter().map(|(kind, count)| (kind, count.into())).collect::<Map>(),
-            );
+            let counts: Map = kinds.into_iter().map(|(kind, count)| (kind, count.into())).collect();
+            all.insert(direction, counts);
         }
         all.insert("since", (self.started.elapsed().as_secs_f64() * 1000.0).round() / 1000.0);
         all.into()

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::format::EventFormat;
 use super::groups::Groups;
 use super::unsent::{Batch, TASKS, UnsentEvents};
-use crate::base::log_target;
+use crate::base::log_target::DISPATCHER;
 use crate::base::wall::now;
 use crate::broker::topology::EventSettings;
 use crate::metrics::counters::Counters;
@@ -54,6 +54,7 @@ pub struct Dispatcher {
     /// The offset from UTC in hours, as the bits of a float.
     utcoffset: AtomicU64,
     unsent: UnsentEvents,
+    /// Wakes [`run`](Self::run) for new events.
     soon: Notify,
     end: Notify,
     traffic: Arc<ClusterTraffic>,
@@ -195,7 +196,7 @@ impl Dispatcher {
         self.transmit(&self.hostname, &routing_key, event.into_value(), mandatory).await
     }
 
-    /// Declares the exchange, once for each connection. Returns whether an event would not wait behind an unanswered request.
+    /// Declares the exchange, once for each connection. Returns false if an event would have to wait for the broker.
     pub(crate) async fn prepare(&self) -> bool {
         !self.sends("worker")
             || !self.publisher.is_stalled().await && self.publisher.declare(&self.exchange).await.is_ok()
@@ -241,7 +242,7 @@ impl Dispatcher {
                     () = self.end.notified() => return last(flush).await,
                 };
                 let Err(error) = flushed else { break };
-                tracing::debug!(target: log_target::DISPATCHER, "events wait: {error}");
+                tracing::debug!(target: DISPATCHER, "events wait: {error}");
                 tokio::select! {
                     // The broker may be available again.
                     () = self.end.notified() => return last(self.flush()).await,
@@ -257,7 +258,7 @@ impl Dispatcher {
         self.end.notify_one();
     }
 
-    /// Sends all collected events.
+    /// Sends all collected events. Each message waits for a confirm, but at most [`CONFIRM_TIMEOUT`].
     async fn flush(&self) -> Result<(), Error> {
         let mut unconfirmed = FuturesUnordered::new();
         loop {
@@ -307,7 +308,7 @@ impl Dispatcher {
         let message = match encoded.await {
             Ok(message) => message,
             Err(error) => {
-                tracing::error!(target: log_target::DISPATCHER, "cannot encode an event: {error}");
+                tracing::error!(target: DISPATCHER, "cannot encode an event: {error}");
                 return Ok(Published::Accepted);
             }
         };
@@ -330,11 +331,9 @@ fn counted(routing_key: &str) -> Cow<'static, str> {
 async fn last(flush: impl Future<Output = Result<(), Error>>) {
     match tokio::time::timeout(LAST_TIMEOUT, flush).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => {
-            tracing::debug!(target: log_target::DISPATCHER, "the last events could not be sent: {error}")
-        }
+        Ok(Err(error)) => tracing::debug!(target: DISPATCHER, "the last events could not be sent: {error}"),
         Err(_) => {
-            tracing::debug!(target: log_target::DISPATCHER, "the last events could not be sent within {LAST_TIMEOUT:?}")
+            tracing::debug!(target: DISPATCHER, "the last events could not be sent within {LAST_TIMEOUT:?}")
         }
     }
 }

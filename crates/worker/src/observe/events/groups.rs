@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 /// The groups of events that are sent: all except the named ones, or only these.
 pub(super) struct Groups {
+    /// Whether a group is on unless it is named.
     all: bool,
     named: BTreeSet<String>,
 }

@@ -19,7 +19,6 @@ const LIMIT: usize = 10_000;
 /// The events that wait, oldest first.
 pub(super) struct UnsentEvents {
     events: Mutex<VecDeque<Event>>,
-    /// Counts the dropped events.
     counters: Arc<Counters>,
 }
 
@@ -77,7 +76,6 @@ pub(super) struct Batch<'a> {
 }
 
 impl Batch<'_> {
-    /// Marks them as sent.
     pub(super) fn sent(mut self) {
         self.events.clear();
     }
