@@ -8,6 +8,14 @@
 //!    └───────────────────────────── answer ─────────────────────────────────┘
 //! ```
 //!
+//! | term | meaning |
+//! |---|---|
+//! | early, late | A task is acknowledged before its run, or after it. Only the log can end an early one whose worker dies. |
+//! | young | An early task has run for less than 0.6 s. |
+//! | gone | A worker's process is known to have ended. Otherwise, it is at most *silent*. |
+//! | verdict | The judge fails an early task of a dead worker, or reports that its outcome is unknown. |
+//! | mark | A token on the broker that a restart erases. |
+//!
 //! | entry | written |
 //! |---|---|
 //! | starts | when early tasks start. It has their first records, which are transient, and usually a heartbeat. |

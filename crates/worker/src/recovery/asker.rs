@@ -15,10 +15,10 @@ use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::{Entry, MISSED, State};
 use crate::shared::recovery_log::records::RENEWAL;
 
-/// How long a task waits for an answer with `celeriac_wait_for_first_run`, and how long if it has run elsewhere.
+/// With `celeriac_wait_for_first_run`: how long a question waits for its answer, and how long an answer holds.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const UNANSWERED: Duration = Duration::from_secs(120);
-/// How long no question is asked after one has failed slowly.
+const VALIDITY: Duration = Duration::from_secs(120);
+/// After a question that has failed and taken longer than `SLOW`, none is asked for `PAUSE`.
 const PAUSE: Duration = Duration::from_secs(60);
 const SLOW: Duration = Duration::from_secs(2);
 /// How often a worker that waits checks that the log has a judge.
@@ -28,8 +28,9 @@ const CHECK: Duration = Duration::from_millis(200);
 pub(crate) struct Asker {
     log: Arc<RecoveryLog>,
     answers: Option<Answers>,
+    /// The time of the last answer, and the start of the pause.
     answered: Option<Instant>,
-    unanswered: Option<Instant>,
+    paused: Option<Instant>,
 }
 
 /// The queue for answers, which ends with its session.
@@ -41,7 +42,7 @@ struct Answers {
 
 impl Asker {
     pub(crate) fn new(log: Arc<RecoveryLog>) -> Self {
-        Asker { log, answers: None, answered: None, unanswered: None }
+        Asker { log, answers: None, answered: None, paused: None }
     }
 
     /// Gives up the queue for answers until the next question.
@@ -51,7 +52,7 @@ impl Asker {
 
     /// Whether a task that has run elsewhere goes on waiting without a new answer.
     pub(crate) fn is_last_answer_valid(&self) -> bool {
-        let limit = if self.log.settings.policy.waits_for_first_run { UNANSWERED } else { MISSED };
+        let limit = if self.log.settings.policy.waits_for_first_run { VALIDITY } else { MISSED };
         self.answered.is_some_and(|at| at.elapsed() < limit)
     }
 
@@ -62,7 +63,7 @@ impl Asker {
         limit: Duration,
         runs: impl Fn(Answer) -> bool,
     ) -> Option<Answer> {
-        if self.log.is_denied() || self.unanswered.is_some_and(|at| at.elapsed() < PAUSE) {
+        if self.log.is_denied() || self.paused.is_some_and(|at| at.elapsed() < PAUSE) {
             return None;
         }
         let limit = limit.min(if self.log.settings.policy.waits_for_first_run { TIMEOUT } else { MISSED });
@@ -82,7 +83,7 @@ impl Asker {
         if answer.is_some() {
             self.answered = Some(Instant::now());
         } else if info.progress.end().is_none() {
-            (self.answers, self.unanswered) = (None, (asked.elapsed() > SLOW).then(Instant::now));
+            (self.answers, self.paused) = (None, (asked.elapsed() > SLOW).then(Instant::now));
         }
         if !answer.is_some_and(runs) {
             self.log.records().close(serial);

@@ -1,4 +1,5 @@
-//! Writes this worker's heartbeats, and knows what the log has learned from them.
+//! Writes this worker's heartbeats to the recovery log. Each shows that the worker lives, and closes the records that it
+//! does not list. A *pulse* is the longest time between two of them. `recovery.rs` defines the other terms.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,49 +16,52 @@ use crate::shared::recovery_log::records::RENEWAL;
 pub(super) struct Heartbeats {
     log: Arc<RecoveryLog>,
     shutdown: ShutdownHandle,
-    told: Mutex<Told>,
+    written: Mutex<Written>,
 }
 
+/// What the log has learned so far.
 #[derive(Default)]
-struct Told {
+struct Written {
     /// `Records::closings` at the last heartbeat that was written.
     closings: u64,
     written_at: Option<Instant>,
     has_failed: bool,
-    looked_at: Option<Instant>,
+    /// When a heartbeat has last woken the poller.
+    polled_at: Option<Instant>,
     was_draining: bool,
+    /// The mark that heartbeats name, and when it was left.
     mark: Option<String>,
     marked_at: Option<Instant>,
 }
 
 impl Heartbeats {
     pub(super) fn new(log: Arc<RecoveryLog>, shutdown: ShutdownHandle) -> Self {
-        Heartbeats { log, shutdown, told: Mutex::default() }
+        Heartbeats { log, shutdown, written: Mutex::default() }
     }
 
     /// Whether the log may have a record that is closed here.
     pub(super) fn are_behind(&self) -> bool {
         let closings = self.log.records().closings;
-        closings != lock(&self.told).closings
+        closings != lock(&self.written).closings
     }
 
     /// Whether the last write has failed.
     pub(super) fn are_failing(&self) -> bool {
-        lock(&self.told).has_failed
+        lock(&self.written).has_failed
     }
 
     /// Whether the next one needs a new mark, and perhaps a new connection.
     pub(super) fn need_mark(&self) -> bool {
-        lock(&self.told).marked_at.is_none_or(|at| at.elapsed() > RENEWAL)
+        lock(&self.written).marked_at.is_none_or(|at| at.elapsed() > RENEWAL)
     }
 
     pub(super) fn forget_mark(&self) {
-        lock(&self.told).marked_at = None;
+        lock(&self.written).marked_at = None;
     }
 
     /// When a worker with open records owes the next one. `None` before the first.
     pub(super) fn next_pulse(&self) -> Option<Instant> {
-        lock(&self.told).written_at.map(|at| at + pulse(self.log.settings.lost_after))
+        lock(&self.written).written_at.map(|at| at + pulse(self.log.settings.lost_after))
     }
 
     /// Returns false if one is due, and is not written.
@@ -68,70 +72,62 @@ impl Heartbeats {
     /// Writes the records of young tasks. They bring a heartbeat, which closes those before them, unless that would be long.
     pub(super) async fn write_starts(&self, records: Vec<Record>, redelivered: Vec<String>) {
         let worker = self.log.worker.clone();
+        let starts = |heartbeat| Entry::Starts { worker, heartbeat, records, redelivered };
         if self.log.records().are_few() || self.is_pulse_due() {
             self.log.records().update();
-            self.write(|heartbeat| Entry::Starts {
-                worker,
-                heartbeat: Some(heartbeat),
-                records,
-                redelivered,
-            })
-            .await;
-        } else if self
-            .log
-            .write(&Entry::Starts { worker, heartbeat: None, records, redelivered })
-            .await
-            .is_err()
-        {
-            lock(&self.told).has_failed = true;
+            self.write(|heartbeat| starts(Some(heartbeat))).await;
+        } else if self.log.write(&starts(None)).await.is_err() {
+            lock(&self.written).has_failed = true;
         }
     }
 
     /// Closes a few of many records by blanks, since a heartbeat would list all others. If that fails, a heartbeat is still due.
     pub(super) async fn write_blanks(&self) {
-        let (log, told) = (&self.log, lock(&self.told).closings);
+        let (log, written) = (&self.log, lock(&self.written).closings);
         if self.is_pulse_due() || !log.has_written() {
             return;
         }
         let (closed, closings) = {
             let records = log.records();
-            (records.closed_since(told), records.closings)
+            (records.closed_since(written), records.closings)
         };
         let Some(closed) = closed else { return };
         let blanks: Vec<_> = closed.into_iter().map(|serial| log.blank(serial)).collect();
         if try_join_all(blanks.iter().map(|blank| log.write(blank))).await.is_ok() {
-            let mut told = lock(&self.told);
-            told.closings = told.closings.max(closings);
+            let mut written = lock(&self.written);
+            written.closings = written.closings.max(closings);
         }
     }
 
     async fn write(&self, entry: impl FnOnce(Heartbeat) -> Entry) -> bool {
         let (log, is_draining) = (&self.log, self.is_draining());
+        // A log that the broker denies, and that has no record of this worker, counts as up to date.
         let is_useless = log.is_denied() && !log.has_written();
         if !is_useless && self.need_mark() {
             match log.mark().await {
                 Err(error) if error.is_recoverable() => {}
                 mark => {
-                    let mut told = lock(&self.told);
-                    (told.mark, told.marked_at) = (mark.ok().flatten(), Some(Instant::now()));
+                    let mut written = lock(&self.written);
+                    (written.mark, written.marked_at) = (mark.ok().flatten(), Some(Instant::now()));
                 }
             }
         }
-        let mark = lock(&self.told).mark.clone();
+        let mark = lock(&self.written).mark.clone();
         let (heartbeat, closings) = {
             let mut records = log.records();
             (Heartbeat { mark, is_draining, ..records.heartbeat(&log.worker) }, records.closings)
         };
         let (now, is_written) = (Instant::now(), is_useless || log.write(&entry(heartbeat)).await.is_ok());
-        let mut told = lock(&self.told);
-        told.has_failed = !is_written;
+        let mut written = lock(&self.written);
+        written.has_failed = !is_written;
         if is_written {
             // The answers to two writes may come in any order.
-            (told.written_at, told.closings) = (told.written_at.max(Some(now)), told.closings.max(closings));
-            told.was_draining |= is_draining;
-            // Each look for a judge is a request to the broker.
-            if told.looked_at.is_none_or(|at| now - at >= pulse(log.settings.lost_after)) {
-                told.looked_at = Some(now);
+            (written.written_at, written.closings) =
+                (written.written_at.max(Some(now)), written.closings.max(closings));
+            written.was_draining |= is_draining;
+            // Each poll is a request to the broker.
+            if written.polled_at.is_none_or(|at| now - at >= pulse(log.settings.lost_after)) {
+                written.polled_at = Some(now);
                 log.wanted.notify_one();
             }
         }
@@ -152,14 +148,15 @@ impl Heartbeats {
             let records = log.records();
             (records.is_empty(), records.has_leftovers)
         };
-        match is_empty {
-            _ if self.are_behind() || is_draining && has_leftovers => true,
-            true => {
-                let is_older = |age| lock(&self.told).written_at.is_none_or(|at| at.elapsed() >= age);
-                log.may_have_stragglers()
-                    && log.settings.lost_after.is_some_and(|silence| is_older(silence.min(REMEMBERED) / 3))
-            }
-            false => self.is_pulse_due() || is_draining != lock(&self.told).was_draining,
+        if self.are_behind() || is_draining && has_leftovers {
+            return true;
         }
+        if !is_empty {
+            return self.is_pulse_due() || is_draining != lock(&self.written).was_draining;
+        }
+        // A replaced connection may still deliver a closed record, so the judge must remember a heartbeat that closes it.
+        let is_older = |age| lock(&self.written).written_at.is_none_or(|at| at.elapsed() >= age);
+        log.may_have_stragglers()
+            && log.settings.lost_after.is_some_and(|silence| is_older(silence.min(REMEMBERED) / 3))
     }
 }

@@ -1,13 +1,13 @@
 //! Decides which workers are dead, and what that means for their tasks. It has no I/O and no clock.
 //!
-//! It decides only when one of its own ticks has come back through the log, and only then does a worker's silence grow.
+//! A *tick* is an entry that the judge writes to itself. It decides only when one has come back, and only then does a worker's silence grow.
 //! So a broker that is away, blocked or behind makes nobody look dead, and neither does a pause of the judge.
 
 #[cfg(test)]
 mod tests;
 mod worker;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -121,7 +121,7 @@ impl Judge {
         self.settled.extend(outdated);
     }
 
-    /// A worker has got these calls, so the young tasks of others were not acknowledged.
+    /// Drops other workers' records of these young calls. They are redelivered, so their acknowledgements were lost.
     pub(super) fn redelivered(&mut self, receiver: &str, calls: &[String]) {
         if calls.is_empty() {
             return;
@@ -157,7 +157,7 @@ impl Judge {
         self.workers.values_mut().for_each(|worker| worker.was_refused = true);
     }
 
-    /// A tick has come back.
+    /// A tick has come back: the silences grow, and the due verdicts and all answers follow.
     pub(super) fn ticked(&mut self, now: Instant) -> Vec<Decision> {
         let mut decisions = Vec::new();
         for (name, worker) in &mut self.workers {
@@ -166,18 +166,13 @@ impl Judge {
             let due = worker.records.iter().filter(|(_, held)| worker.awaits_verdict(held, now));
             let due = due.map(|(serial, held)| (*serial, worker.evidence(&held.record)));
             for (serial, evidence) in due.take(MAX_VERDICTS - self.verdicts).collect::<Vec<_>>() {
-                if let Some(Held {
-                    record: Record { task: Task::Early(task), hostname, .. },
-                    verdict_at,
-                    attempts,
-                    ..
-                }) = worker.records.get_mut(&serial)
-                {
-                    (*verdict_at, self.verdicts) = (None, self.verdicts + 1);
-                    let (id, hostname, task) = ((name.clone(), serial), hostname.clone(), task.clone());
-                    let may_postpone = *attempts < MIN_RETRIES;
-                    decisions.push(Decision::Fail { id, hostname, task, evidence, may_postpone });
-                }
+                let Some(held) = worker.records.get_mut(&serial) else { continue };
+                let Task::Early(task) = &held.record.task else { continue };
+                (held.verdict_at, self.verdicts) = (None, self.verdicts + 1);
+                let (id, hostname, task) =
+                    ((name.clone(), serial), held.record.hostname.clone(), task.clone());
+                let may_postpone = held.attempts < MIN_RETRIES;
+                decisions.push(Decision::Fail { id, hostname, task, evidence, may_postpone });
             }
         }
         for ((asker, serial), queue) in std::mem::take(&mut self.questions) {
@@ -218,14 +213,18 @@ impl Judge {
         self.workers.retain(|_, worker| !worker.records.is_empty() || now - worker.heard < REMEMBERED);
     }
 
-    /// It changes nothing, because the next judge answers the same questions again.
+    /// What other workers' records say about a late call: it has finished, it still runs, or so many have died with it.
+    /// This changes nothing, because the next judge answers the same questions again.
     fn answer(&self, asker: &str, asked: &Late) -> Answer {
         let (mut deaths, mut is_running, mut first_deaths) = (0, false, 0);
         let is_returned = self.workers.values().any(|worker| worker.has_returned(&asked.call));
-        let records =
-            self.workers.values().flat_map(|worker| worker.records.values().map(|held| &held.record));
-        let has_advanced = |record: &&Record| matches!(&record.task, Task::Late(late) if late.has_advanced && late.call == asked.call);
-        let advanced = records.filter(has_advanced).map(|record| record.written).max().unwrap_or(0);
+        let records = self.workers.values().flat_map(|worker| worker.records.values());
+        // No death counts that came before the last run with a checkpoint.
+        let checkpoints = records.filter_map(|Held { record, .. }| match &record.task {
+            Task::Late(late) if late.has_advanced && late.call == asked.call => Some(record.written),
+            _ => None,
+        });
+        let advanced = checkpoints.max().unwrap_or(0);
         for (_, worker) in self.workers.iter().filter(|(name, _)| *name != asker) {
             for Held { record, .. } in worker.records.values() {
                 let Task::Late(late) = &record.task else { continue };
@@ -254,24 +253,13 @@ impl Judge {
         self.bytes + self.workers.len() * OVERHEAD < MAX_BYTES
     }
 
+    /// Ends the silence of a worker. `None` if it is new, and there is no room for it.
     fn hear(&mut self, name: &str, now: Instant) -> Option<&mut Worker> {
         if !self.workers.contains_key(name) && !self.has_room() {
             return None;
         }
-        let (records, silence) = (BTreeMap::new(), Duration::ZERO);
-        let new = Worker {
-            records,
-            heartbeat: None,
-            heartbeat_tag: None,
-            heard: now,
-            silence,
-            counted: now,
-            is_gone: false,
-            was_cut_off: false,
-            was_refused: false,
-        };
-        let worker = self.workers.entry(name.to_owned()).or_insert(new);
-        (worker.heard, worker.silence, worker.counted) = (now, silence, now);
+        let worker = self.workers.entry(name.to_owned()).or_insert_with(|| Worker::new(now));
+        (worker.heard, worker.silence, worker.counted) = (now, Duration::ZERO, now);
         (worker.is_gone, worker.was_cut_off, worker.was_refused) = (false, false, false);
         Some(worker)
     }

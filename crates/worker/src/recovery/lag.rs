@@ -1,4 +1,5 @@
-//! An empty queue by which a worker tells all judges that it cannot write to the log.
+//! A worker *lags* while it cannot write to the recovery log. It then declares an empty queue with its name, by which a
+//! judge knows that the log may lack the ends of its tasks.
 //!
 //! A broker at its limit of connections, or with a new password, still serves the connection that consumes. That one
 //! must not publish, because an alarm would then block its acknowledgements.
@@ -44,9 +45,9 @@ impl Lag {
         let expires = Some(KEPT + lost_after.unwrap_or_default());
         let queue = Queue { expires, ..declaration(&name, &*log.broker.transport) };
         let topology = Topology { queues: vec![queue], ..Topology::default() };
-        // It is set while the queue may exist.
+        // The time of the next declaration. It is `None` only while the queue certainly does not exist.
         let mut declare_at = None;
-        // A broker that is as slow for the consuming connection would otherwise get a new queue with each heartbeat.
+        // The queue lingers after the lag. A slow broker would otherwise get a new one with each heartbeat.
         let (mut linger, mut delete_at) = (Duration::ZERO, Instant::now());
         loop {
             if declare_at.is_none() && lock(&self.since).is_none() {
@@ -55,7 +56,8 @@ impl Lag {
             sleep(pulse(lost_after) / 2).await;
             let Ok(connection) = log.broker.current() else { continue };
             let now = Instant::now();
-            if log.has_written() && lock(&self.since).is_some_and(|since| now - since >= pulse(lost_after)) {
+            let is_lagging = lock(&self.since).is_some_and(|since| now - since >= pulse(lost_after));
+            if log.has_written() && is_lagging {
                 if *declare_at.get_or_insert(now) <= now && is_final(connection.declare(&topology).await) {
                     tracing::debug!("the queue {name} shows that the log is behind");
                     declare_at = Some(Instant::now() + RENEWAL);
@@ -77,6 +79,7 @@ pub(super) async fn is_shown(connection: &dyn Connection, worker: &str) -> Resul
     }
 }
 
+/// Whether another attempt would change nothing.
 fn is_final(outcome: Result<(), Error>) -> bool {
     !outcome.is_err_and(|error| error.is_recoverable())
 }

@@ -1,4 +1,4 @@
-//! Looks for another call with the id of a lost task. Its caller would take the failure for its own.
+//! Looks for another call with the id of a lost task before that fails. Its caller would take the failure for its own.
 //!
 //! Remote control finds those that Celery's workers hold too. Nobody can look into a queue, so an id that the app has
 //! chosen counts as unused only while its queue is empty. So does that of a task which may have sent its retry unnoticed,
@@ -50,7 +50,7 @@ pub(super) enum OtherRun {
     Unknown,
 }
 
-/// The last search, and how many verdicts on each of its ids have not used it yet. One that is tried again needs a new one.
+/// The last search, and for each of its ids how many verdicts may still use it. A verdict that is tried again needs a new one.
 #[derive(Default)]
 pub(super) struct Searches(Option<(Arc<Search>, HashMap<String, usize>)>);
 
@@ -65,7 +65,7 @@ impl Searches {
     ) -> Arc<Search> {
         let id_of = |task: &Early| Some(task.read(&consumer.settings.accept).ok()?.0.headers.id);
         let mut search =
-            Search { minds_queues: !log.settings.policy.fails_unknown_outcomes, ..Search::default() };
+            Search { checks_queues: !log.settings.policy.fails_unknown_outcomes, ..Search::default() };
         let Some(id) = id_of(task) else { return Arc::new(search) };
         if let Some((search, unused)) = self.0.as_mut().filter(|(search, _)| search.is_valid(&id))
             && let Some(count @ 1..) = unused.get_mut(&id)
@@ -90,7 +90,8 @@ pub(super) struct Search {
     ids: HashSet<String>,
     /// The queues in which other calls with these ids may wait.
     queues: HashSet<String>,
-    minds_queues: bool,
+    /// Whether a queue with messages postpones a verdict.
+    checks_queues: bool,
     findings: OnceCell<(Result<Findings, Error>, Instant)>,
 }
 
@@ -106,7 +107,7 @@ struct Findings {
 impl Search {
     fn add(&mut self, id: String, task: &Early) {
         self.queues.extend(may_be_queued(&id, task).then(|| task.queue.clone()));
-        self.minds_queues |= task.is_young;
+        self.checks_queues |= task.is_young;
         self.ids.insert(id);
     }
 
@@ -126,7 +127,7 @@ impl Search {
         }
         // A message may leave the queue for a worker that has answered already, or arrive meanwhile.
         let may_wait = may_be_queued(id, task)
-            && self.minds_queues
+            && self.checks_queues
             && (busy.contains(queue) || in_time(may_have_messages(consumer, queue)).await?);
         Ok(match held {
             _ if consumer.requests.find(id).is_some() => OtherRun::Held,
@@ -144,7 +145,7 @@ impl Search {
                 try_join_all(Vec::from_iter(ids.iter().map(|id| has_countdown(consumer, id)))).await?;
             scheduled.extend(ids.iter().zip(found).filter(|(_, waits)| *waits).map(|(id, _)| (*id).clone()));
         }
-        for queue in self.queues.iter().filter(|_| self.minds_queues) {
+        for queue in self.queues.iter().filter(|_| self.checks_queues) {
             busy.extend(may_have_messages(consumer, queue).await?.then(|| queue.clone()));
         }
         let held = match consumer.settings.enable_remote_control {
@@ -201,11 +202,8 @@ async fn ask_workers(
     // A broker that is slow to open the queue is slow to deliver the answers.
     let silence = REPLIES + begun.elapsed();
     let send = |method: &str, arguments| {
-        question.send(
-            consumer,
-            Request { method: method.to_owned(), arguments, ..Request::default() },
-            REPLIES,
-        )
+        let request = Request { method: method.to_owned(), arguments, ..Request::default() };
+        question.send(consumer, request, REPLIES)
     };
     let asking = async {
         let listed = ids.iter().map(|id| id.as_str().into()).collect();

@@ -39,25 +39,21 @@ pub(super) async fn take_turn(
     let subscription = Subscription { exclusive: true, ..Subscription::new(&log.settings.queue) };
     let outcome = match session.subscribe(&subscription).await {
         Ok(()) => {
-            let (judge, verdicts, sending) = (Judge::default(), JoinSet::new(), JoinSet::new());
-            let (tick, heard, complaints) = (None, Instant::now(), 0);
-            Turn {
+            let turn = Turn {
                 consumer,
                 log,
                 connection,
                 session: &*session,
-                judge,
-                tick,
-                heard,
-                complaints,
-                verdicts,
-                sending,
+                judge: Judge::default(),
+                tick: None,
+                heard: Instant::now(),
+                complaints: 0,
+                verdicts: JoinSet::new(),
+                sending: JoinSet::new(),
                 searches: Searches::default(),
                 parts: HashMap::new(),
-            }
-            .run(inbox)
-            .await
-            .map(|()| true)
+            };
+            turn.run(inbox).await.map(|()| true)
         }
         Err(Error::AccessRefused { reason, .. }) if reason.contains("exclusive use") => Ok(false),
         Err(error) => Err(error),
@@ -75,7 +71,9 @@ struct Turn<'a> {
     judge: Judge,
     /// The tick that is on its way.
     tick: Option<(String, Instant)>,
+    /// When the last entry was read.
     heard: Instant,
+    /// The number of ignored entries, of which ever fewer are logged.
     complaints: u64,
     verdicts: JoinSet<(RecordId, bool)>,
     /// Ticks and answers. Each returns its id and its error if it is a tick that the broker cannot take at the moment.
@@ -122,7 +120,7 @@ impl Turn<'_> {
             }
             self.settle().await?;
         }
-        // The next judge would call their errbacks again.
+        // The running verdicts finish first, or the next judge would call their errbacks again.
         while let Some(Ok((id, is_done))) = self.verdicts.join_next().await {
             self.judge.judged(&id, is_done, Instant::now());
         }
@@ -177,7 +175,7 @@ impl Turn<'_> {
         }
     }
 
-    /// It will not come back, and questions would wait for its timeout.
+    /// A tick that the broker has refused never comes back, so the next one need not wait for its timeout.
     fn forget_refused_tick(&mut self) {
         while let Some(sent) = self.sending.try_join_next() {
             let Ok(Some((refused, error))) = sent else { continue };

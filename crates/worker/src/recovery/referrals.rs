@@ -1,4 +1,5 @@
-//! Looks for the cases that a judge has referred to others, because it lacks their result store or their errbacks.
+//! Takes over the verdicts that a judge cannot carry out, because it lacks the task's result store or errbacks. The judge
+//! *refers* such a *case* to a second queue, which all workers poll.
 //!
 //! Services whose apps have one name share a log. Each worker takes its own cases, and the rest return to the queue.
 

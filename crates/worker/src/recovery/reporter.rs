@@ -1,7 +1,8 @@
-//! Keeps this worker's records in the log up to date.
+//! Keeps this worker's records in the recovery log up to date. `recovery.rs` defines the terms.
 //!
-//! It looks for tasks that have run for a while, and it sleeps while the worker is idle. It
-//! uses the publishing connection, and goes on while the worker reconnects or drains.
+//! Each turn opens records for the tasks that are no longer young. Until the next turn, it writes whenever a task ends or a
+//! heartbeat is due. It sleeps while the worker is idle. It uses the publishing connection, so it goes on while the worker
+//! reconnects or drains.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,10 +25,10 @@ use crate::request::{End, RequestInfo, Stage};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::describe::call;
-use crate::shared::recovery_log::entry::pulse;
+use crate::shared::recovery_log::entry::{State, pulse};
 use crate::shared::recovery_log::records::{YOUTH, is_leftover};
 
-/// The pause between two looks. Together with a task's youth it stays below a second.
+/// The pause between two turns. Together with a task's youth it stays below a second.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The first pause after a failure. The later ones stay below the silence after which others start a late task.
 const RETRY: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ pub(crate) async fn report_during<T>(
         ended: consumer.requests.follow_ends(),
         reconnects: 0,
         heartbeats,
-        has_told_denial: false,
+        has_logged_denial: false,
         returns: Vec::new(),
         are_returns_due: false,
         retries: Backoff::new(RETRY, RETRY.max(2 * pulse(log.settings.lost_after))),
@@ -96,14 +97,14 @@ struct Reporter<'a> {
     /// The late calls that have gone back to their queues.
     returns: Vec<String>,
     are_returns_due: bool,
-    has_told_denial: bool,
+    has_logged_denial: bool,
     retries: Backoff,
 }
 
 impl Reporter<'_> {
     async fn turn(&mut self, lag: &Lag) {
         self.open_records();
-        // A look takes long among a million tasks that wait for their ETA. Its duration would also count the time that a
+        // Opening records takes long among a million tasks that wait for their ETA. Its duration would also count the time that a
         // busy machine gives to other programs.
         let next = Instant::now() + PAUSE.max(Duration::from_micros(2 * self.consumer.requests.len() as u64));
         loop {
@@ -145,8 +146,8 @@ impl Reporter<'_> {
         }
     }
 
-    /// Skips the ends that wait for the next pulse anyway, because each write looks at all records. That of a young task
-    /// waits a moment for others, and for the next start, which may close its record.
+    /// The next end that needs a write, which is costly. The end of a late task that has succeeded needs none before the next
+    /// heartbeat. That of a young task waits one [`STEP`] for further ends, or for a start that closes its record.
     async fn next_urgent_end(&mut self) -> Option<Arc<RequestInfo>> {
         let mut young: Option<(Arc<RequestInfo>, Instant)> = None;
         loop {
@@ -210,36 +211,14 @@ impl Reporter<'_> {
             return false;
         }
         self.write_returns().await;
-        if !due.is_empty() && log.is_denied() && !std::mem::replace(&mut self.has_told_denial, true) {
+        if !due.is_empty() && log.is_denied() && !std::mem::replace(&mut self.has_logged_denial, true) {
             let queue = &log.settings.queue;
             tracing::info!(
                 "The broker denies the queue {queue}: if this worker dies, its tasks stay unfinished"
             );
         }
         let has_large = due.iter().any(|(.., info)| offload::may_be_large(&info.body));
-        let written = stream::iter(due).map(|(serial, state, info)| async move {
-            let entry = if log.is_denied() && !log.has_written() {
-                None
-            } else {
-                let (log, info) = (log.clone(), info.clone());
-                offload::run(offload::may_be_large(&info.body), move || {
-                    log.record(serial, state, &info, None)
-                })
-                .await
-            };
-            let outcome = match entry {
-                Some(entry) => {
-                    log.write(&entry).await.inspect(|()| tracing::debug!("Task {} is recorded", info.label()))
-                }
-                None => Ok(()),
-            };
-            // One that is too large would be again.
-            let is_over = outcome.err().is_none_or(|error| matches!(error, Error::TooLarge { .. }));
-            if is_over {
-                log.records().written(serial, state);
-            }
-            is_over
-        });
+        let written = stream::iter(due).map(|(serial, state, info)| write_record(log, serial, state, info));
         let beating = async {
             loop {
                 sleep(PAUSE).await;
@@ -262,6 +241,23 @@ impl Reporter<'_> {
             self.returns.clear();
         }
     }
+}
+
+/// Returns false if the record has to be written again.
+async fn write_record(log: &Arc<RecoveryLog>, serial: u64, state: State, info: Arc<RequestInfo>) -> bool {
+    let (own_log, own_info) = (log.clone(), info.clone());
+    let describe = move || own_log.record(serial, state, &own_info, None);
+    let is_useless = log.is_denied() && !log.has_written();
+    if !is_useless && let Some(entry) = offload::run(offload::may_be_large(&info.body), describe).await {
+        match log.write(&entry).await {
+            Ok(()) => tracing::debug!("Task {} is recorded", info.label()),
+            // It would be too large again.
+            Err(Error::TooLarge { .. }) => {}
+            Err(_) => return false,
+        }
+    }
+    log.records().written(serial, state);
+    true
 }
 
 /// Whether this is a young task whose stored state, if it has one, keeps a verdict away.

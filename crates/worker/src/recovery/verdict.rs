@@ -56,6 +56,7 @@ pub(super) async fn pass(
     }
 }
 
+/// Fails the task of a case only if it has certainly not ended, and its id has no other run. In doubt, its outcome is unknown.
 pub(super) async fn carry_out(
     consumer: &Consumer,
     log: &RecoveryLog,
@@ -134,8 +135,8 @@ fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders, task:
         Some(task) => Policy::new(headers, &task, &consumer.settings).ignore_result,
         None => headers.ignore_result,
     };
-    log.settings.shares_results && !ignores_result
-        || log.settings.policy.fails_unknown_outcomes && !task.is_young
+    let shows_end = log.settings.shares_results && !ignores_result;
+    shows_end || log.settings.policy.fails_unknown_outcomes && !task.is_young
 }
 
 /// Stores and reports the failure, unless the task has a final state. A message that `is_whole` is kept for a retry.
@@ -158,8 +159,7 @@ pub(crate) async fn fail_lost(
                 let (queue, worker, size) =
                     (origin.queue.clone(), worker.to_owned(), message.body.data.len());
                 let keep = async move {
-                    let (queue, worker, exception) = (&*queue, &*worker, &*exception);
-                    let failed = Failed::new(queue, worker, exception, had_checkpoints);
+                    let failed = Failed::new(&queue, &worker, &exception, had_checkpoints);
                     keeper.keep_patiently(&outbox, message, failed).await;
                 };
                 consumer.pool.outbox.finish(size, keep).await;
@@ -191,7 +191,7 @@ async fn report_unknown(consumer: &Consumer, case: &Case, message: TaskMessage, 
     }
 }
 
-/// A consumer of the task's queue stores results where its callers look, by whatever URL.
+/// Whether this worker has the task's result store and errbacks. Any consumer of its queue has that store, by whatever URL.
 fn is_competent(consumer: &Consumer, log: &RecoveryLog, task: &Early, name: Option<&str>) -> bool {
     let (has, needs) = (|name: &str| consumer.tasks.get(name).is_some(), task.needs.as_ref());
     let has_store = consumer.queues.lock().iter().any(|queue| queue.name() == task.queue)

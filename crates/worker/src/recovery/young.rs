@@ -73,6 +73,7 @@ impl Recorder<'_> {
         loop {
             let (mut due, mut redelivered) = (Vec::new(), Vec::new());
             match step_end {
+                // After a pause, the first starts are due at once.
                 None => {
                     starts.changed.notified().await;
                     yield_now().await; // for the acknowledgement
@@ -92,11 +93,7 @@ impl Recorder<'_> {
             }
             for started in due {
                 match started.info.upgrade().filter(|info| needs_record(info)) {
-                    Some(info)
-                        if info.progress.started().is_none() || started.ack.transit() < self.needed =>
-                    {
-                        earlier.push(started)
-                    }
+                    Some(info) if self.is_unacknowledged(&info, &started) => earlier.push(started),
                     Some(info) => self.open(info),
                     None => {}
                 }
@@ -104,6 +101,10 @@ impl Recorder<'_> {
             self.write(redelivered).await;
             drop(waiting); // their acknowledgements leave now
         }
+    }
+
+    fn is_unacknowledged(&self, info: &RequestInfo, started: &Started) -> bool {
+        info.progress.started().is_none() || started.ack.transit() < self.needed
     }
 
     fn is_log_ready(&mut self) -> bool {
@@ -127,7 +128,7 @@ impl Recorder<'_> {
         let redelivered: Vec<String> = redelivered.iter().map(|info| call(info)).collect();
         let (log, heartbeats) = (self.log.clone(), self.heartbeats.clone());
         let (leaving, left) = oneshot::channel::<()>(); // nothing is sent: the sender lives until the entry has left
-        // Only the answer shows it if a connection has to open first, or if another thread writes to a file.
+        // Only the broker's answer shows that it has left if a connection has to open first, or another thread writes it to a file.
         let is_first = heartbeats.need_mark() && self.writes.is_empty();
         let awaits_answer = is_first || log.broker.transport.quirks().is_file;
         self.writes.spawn(async move {

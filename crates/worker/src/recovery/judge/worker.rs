@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::shared::recovery_log::entry::{Early, Heartbeat, Record, State, Task, pulse};
 
 /// The silence after which a redelivered task starts if `celeriac_lost_after` is off.
-const PATIENCE: Duration = Duration::from_secs(60);
+const DEFAULT_MAX_SILENCE: Duration = Duration::from_secs(60);
 /// How much longer the verdict on a young task waits. If its acknowledgement was lost, its message has returned by then.
 const RETURN: Duration = Duration::from_secs(10);
 /// For how many seconds a record is kept that needs no verdict, and one whose verdict cannot be carried out.
@@ -36,6 +36,7 @@ pub(super) struct Worker {
     /// The silence so far, and up to when it is counted.
     pub(super) silence: Duration,
     pub(super) counted: Instant,
+    /// Whether its process is known to have ended.
     pub(super) is_gone: bool,
     /// Whether its process was seen while it was silent.
     pub(super) was_cut_off: bool,
@@ -43,6 +44,7 @@ pub(super) struct Worker {
     pub(super) was_refused: bool,
 }
 
+/// A record that the judge holds unacknowledged.
 pub(super) struct Held {
     pub(super) tag: u64,
     pub(super) record: Record,
@@ -52,15 +54,29 @@ pub(super) struct Held {
 }
 
 impl Worker {
+    pub(super) fn new(now: Instant) -> Self {
+        Worker {
+            records: BTreeMap::new(),
+            heartbeat: None,
+            heartbeat_tag: None,
+            heard: now,
+            silence: Duration::ZERO,
+            counted: now,
+            is_gone: false,
+            was_cut_off: false,
+            was_refused: false,
+        }
+    }
+
     pub(super) fn is_draining(&self) -> bool {
         self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.is_draining)
     }
 
     pub(super) fn may_live(&self, record: &Record) -> bool {
-        !self.is_gone && self.silence < patience(record)
+        !self.is_gone && self.silence < max_silence(record)
     }
 
-    /// Whether it explains a redelivery without a death. A kill during a shutdown is a deploy.
+    /// Whether it explains a redelivery without a death: it has returned the call, may still live, or was shutting down.
     pub(super) fn has_returned(&self, call: &String) -> bool {
         self.records.values().any(|Held { record, .. }| match &record.task {
             Task::Returned(calls) => calls.contains(call),
@@ -98,9 +114,10 @@ impl Worker {
 
     pub(super) fn needs_tick(&self, held: &Held, now: Instant) -> bool {
         let pulse = pulse(lost_after(&held.record));
-        let is_undecided = held.record.state == State::Open && self.silence < patience(&held.record);
-        is_undecided && now - self.heard > pulse * 3 / 2 && now - self.counted >= pulse / 2
-            || self.awaits_verdict(held, now)
+        let is_undecided = held.record.state == State::Open && self.silence < max_silence(&held.record);
+        let has_missed_heartbeat = now - self.heard > pulse * 3 / 2;
+        let is_count_due = now - self.counted >= pulse / 2;
+        is_undecided && has_missed_heartbeat && is_count_due || self.awaits_verdict(held, now)
     }
 
     pub(super) fn has_expired(&self, Held { record, attempts, .. }: &Held, wall: u64) -> bool {
@@ -109,7 +126,7 @@ impl Worker {
             // The next worker may start weeks later, and its store a little after it.
             return age > RETRIED && *attempts > MIN_RETRIES;
         }
-        age > KEPT && (record.state != State::Open || self.silence >= patience(record))
+        age > KEPT && (record.state != State::Open || self.silence >= max_silence(record))
     }
 }
 
@@ -118,8 +135,8 @@ pub(super) fn lost_after(record: &Record) -> Option<Duration> {
 }
 
 /// The silence after which nothing more is to be learned about a record by waiting.
-fn patience(record: &Record) -> Duration {
-    lost_after(record).unwrap_or(PATIENCE) + grace(record)
+fn max_silence(record: &Record) -> Duration {
+    lost_after(record).unwrap_or(DEFAULT_MAX_SILENCE) + grace(record)
 }
 
 fn grace(record: &Record) -> Duration {
