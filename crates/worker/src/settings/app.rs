@@ -13,7 +13,6 @@ pub struct AppSettings {
     pub id: Option<String>,
     /// The settings as the user has written them.
     pub config: Config,
-    /// The rules.
     pub policy: Policy,
     /// Set if its workers recover each other's tasks.
     pub recovery: Option<RecoverySettings>,

@@ -5,9 +5,7 @@ use super::declare::HonouredBy::{self, App, Celeriac, Clients, Nobody};
 /// Settings that are documented together.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
-    /// Their names.
     pub names: &'static [&'static str],
-    /// Who honours them.
     pub by: HonouredBy,
     /// How, or why not.
     pub note: &'static str,
@@ -17,7 +15,6 @@ const fn row(by: HonouredBy, names: &'static [&'static str], note: &'static str)
     Row { names, by, note }
 }
 
-/// All of them.
 #[rustfmt::skip]
 pub const OTHERS: &[Row] = &[
     row(App, &["enable_utc", "timezone", "imports", "include"], ""),

@@ -1,18 +1,18 @@
-//! The cures of the default that can change the outcome of a task, and the preset `celery`, which turns all of them off.
+//! The *cures*: defects of Celery that a worker mends by default, although that can change the outcome of a task. Each has
+//! a switch, and the *preset* `celeriac_delivery = "celery"` turns all of them off.
 //!
 //! `docs/reference/guarantees.md` shows this table.
 
 use super::policy::Policy;
 
-/// One way in which the default departs from Celery.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Cure {
     pub name: &'static str,
     /// The setting that turns it off.
     pub switch: &'static str,
     pub is_on: fn(&Policy) -> bool,
     pub scope: Scope,
+    /// For users: what it mends, and whom it can hurt.
     pub cures: &'static str,
     pub hurts: &'static str,
 }

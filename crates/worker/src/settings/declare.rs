@@ -27,7 +27,6 @@ impl HonouredBy {
 /// What the documentation says about a setting.
 #[derive(Debug, Clone, Copy)]
 pub struct Declared {
-    /// The setting's name.
     pub name: &'static str,
     /// The lines of its documentation.
     pub doc: &'static [&'static str],
@@ -112,9 +111,6 @@ macro_rules! settings {
             }
 
             /// Sets a setting of a Rust program from text: an argument `name=value`, or a variable of the environment.
-            ///
-            /// # Errors
-            /// When there is no such setting, or the text is no value of it.
             #[doc(hidden)]
             pub fn set(&mut self, name: &str, text: &str) -> Result<(), SettingError> {
                 let invalid = |reason| SettingError::Value { name: name.to_owned(), reason };
@@ -132,9 +128,6 @@ macro_rules! settings {
             }
 
             /// The settings that celeriac honours in a Python app, from its `app.conf`; the others have their defaults.
-            ///
-            /// # Errors
-            /// When a value has the wrong type.
             #[doc(hidden)]
             pub fn from_app<A: AppConf>(conf: &A) -> Result<Self, A::Error> {
                 let mut config = $Config::default();

@@ -1,3 +1,5 @@
+//! The errors of settings.
+
 use celeriac_broker::url::UrlError;
 
 /// Settings that cannot work.
@@ -22,6 +24,12 @@ pub enum ConfigError {
         /// What is wrong with it.
         reason: String,
     },
+}
+
+impl ConfigError {
+    pub(crate) fn setting(setting: &'static str, reason: impl ToString) -> Self {
+        ConfigError::Setting { setting, reason: reason.to_string() }
+    }
 }
 
 impl From<UrlError> for ConfigError {

@@ -60,41 +60,24 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// The policy of a Rust program, which lacks the cures of Python's processes.
-    ///
-    /// # Errors
-    /// When a flag is set whose cure is off.
+    /// The policy of a Rust program, which lacks the cures of Python's processes. It fails as [`of_python`](Self::of_python).
     pub fn new(config: &Config) -> Result<Self, ConfigError> {
         Self::of_python(config).map(Self::without_python)
     }
 
-    /// The policy of a Python app.
-    ///
-    /// # Errors
-    /// As [`new`](Self::new).
+    /// The policy of a Python app. It fails if a flag is set whose cure is off.
     pub fn of_python(config: &Config) -> Result<Self, ConfigError> {
         let policy = Self::resolve(config);
-        let flags = [
-            (
-                "celeriac_fail_unknown_outcomes",
-                policy.fails_unknown_outcomes,
-                "celeriac_recovery",
-                policy.recovers,
-            ),
-            ("celeriac_wait_for_first_run", policy.waits_for_first_run, "celeriac_recovery", policy.recovers),
-            (
-                "celeriac_restart_late_tasks",
-                policy.restarts_late_tasks,
-                "celeriac_early_return",
-                policy.returns_early,
-            ),
-        ];
-        match flags.into_iter().find(|(_, is_set, _, is_on)| *is_set && !is_on) {
-            Some((setting, _, cure, _)) => {
-                Err(ConfigError::Setting { setting, reason: format!("it needs {cure}, which is off") })
-            }
-            None => Ok(policy),
-        }
+        let (flag, cure) = if policy.fails_unknown_outcomes && !policy.recovers {
+            ("celeriac_fail_unknown_outcomes", "celeriac_recovery")
+        } else if policy.waits_for_first_run && !policy.recovers {
+            ("celeriac_wait_for_first_run", "celeriac_recovery")
+        } else if policy.restarts_late_tasks && !policy.returns_early {
+            ("celeriac_restart_late_tasks", "celeriac_early_return")
+        } else {
+            return Ok(policy);
+        };
+        Err(ConfigError::setting(flag, format!("it needs {cure}, which is off")))
     }
 
     fn resolve(config: &Config) -> Self {
@@ -103,17 +86,17 @@ impl Policy {
         let recovers = is_on(config.celeriac_recovery);
         // Recovery needs it, because the log's records are among the messages of a dead worker.
         let returns_early = config.celeriac_early_return.unwrap_or(!has_preset || recovers);
-        let minds_silence = !has_preset || recovers || returns_early;
+        let detects_deaths = !has_preset || recovers || returns_early;
         let wait_for_unknown = if has_preset { Duration::ZERO } else { WAIT_FOR_UNKNOWN };
         Policy {
             has_preset,
             is_adaptive: matches!(config.celeriac_delivery, None | Some(DeliveryMode::Adaptive)),
             recovers,
-            lost_after: if minds_silence { config.celeriac_lost_after } else { Duration::ZERO },
+            lost_after: if detects_deaths { config.celeriac_lost_after } else { Duration::ZERO },
             wait_for_unknown: config.celeriac_wait_for_unknown.unwrap_or(wait_for_unknown),
             fails_unknown_outcomes: config.celeriac_fail_unknown_outcomes,
             waits_for_first_run: config.celeriac_wait_for_first_run,
-            guards_against_poison: false,
+            guards_against_poison: recovers && config.celeriac_max_deliveries.is_some_and(|limit| limit > 0),
             returns_early,
             restarts_late_tasks: config.celeriac_restart_late_tasks,
             renews_leases: is_on(config.celeriac_renew_leases),
@@ -131,7 +114,7 @@ impl Policy {
         Policy { shields_tasks: false, has_fast_paths: false, follows_sentinel: false, ..self }
     }
 
-    /// Adds `Settings::max_deliveries`, which a Rust program may give to each of its workers.
+    /// The policy of one worker of a Rust program, which has a `Settings::max_deliveries` of its own.
     #[must_use]
     pub fn with_max_deliveries(self, limit: Option<u32>) -> Self {
         Policy { guards_against_poison: self.recovers && limit.is_some(), ..self }

@@ -1,10 +1,9 @@
-//! The configuration of a producer.
+//! The settings that a producer uses, as `resolve.rs` makes them.
 
 use celeriac_protocol::codec::{Compression, Serializer};
 
 use crate::broker::topology::{EventSettings, Queues};
 
-/// The configuration of a producer.
 #[derive(Debug, Clone)]
 pub struct ProducerSettings {
     /// The known queues, and the default one.

@@ -16,7 +16,7 @@ use super::host::{host, origin};
 use super::producer::ProducerSettings;
 use super::worker::Settings;
 use crate::broker::topology::{ControlSettings, EventSettings, Queues, TaskQueue};
-use crate::task::{Rate, RateError};
+use crate::task::Rate;
 
 /// How many workers may listen to the heartbeats of all.
 const WATCHERS: RangeInclusive<usize> = 1..=MAX_WATCHERS;
@@ -29,13 +29,9 @@ impl Config {
     /// # Errors
     /// [`ConfigError::Setting`].
     pub fn worker_settings(&self) -> Result<Settings, ConfigError> {
-        if let Some((setting, ..)) =
-            self.with_defaults().find(|(setting, own, default)| setting.is_python_only && own != default)
-        {
-            return Err(ConfigError::Setting {
-                setting: setting.name,
-                reason: "only a Python app has it".to_owned(),
-            });
+        let mut changed = self.with_defaults().filter(|(_, own, default)| own != default);
+        if let Some((setting, ..)) = changed.find(|(setting, ..)| setting.is_python_only) {
+            return Err(ConfigError::setting(setting.name, "only a Python app has it"));
         }
         let (gossip_watchers, gossip_beat) = self.gossip()?;
         Ok(Settings {
@@ -55,9 +51,6 @@ impl Config {
     }
 
     /// The number of watchers, and the interval of the leader's messages.
-    ///
-    /// # Errors
-    /// [`ConfigError::Setting`].
     #[doc(hidden)]
     pub fn gossip(&self) -> Result<(usize, Duration), ConfigError> {
         Ok((
@@ -118,11 +111,8 @@ impl Config {
     }
 
     fn rate_limit(&self) -> Result<Option<Rate>, ConfigError> {
-        let wrong = |error: RateError| ConfigError::Setting {
-            setting: "task_default_rate_limit",
-            reason: error.to_string(),
-        };
-        self.task_default_rate_limit.as_deref().map_or(Ok(None), |text| Rate::parse(text).map_err(wrong))
+        let text = self.task_default_rate_limit.as_deref().unwrap_or_default();
+        Rate::parse(text).map_err(|error| ConfigError::setting("task_default_rate_limit", error))
     }
 
     fn retry(&self) -> Retry {
@@ -212,29 +202,25 @@ fn within<T: PartialOrd + std::fmt::Debug>(
 /// An exclusive queue is deleted with its connection, so it cannot be durable too (`celery/app/control.py`).
 fn never_both(setting: &'static str, durable: bool, exclusive: bool) -> Result<(), ConfigError> {
     if durable && exclusive {
-        let reason = "a queue cannot be both durable and exclusive".to_owned();
-        return Err(ConfigError::Setting { setting, reason });
+        return Err(ConfigError::setting(setting, "a queue cannot be both durable and exclusive"));
     }
     Ok(())
 }
 
 fn included(setting: &'static str, name: &str) -> Result<(), ConfigError> {
-    check_included(name)
-        .map_err(|reason| ConfigError::Setting { setting, reason: format!("{name}: {reason}") })
+    check_included(name).map_err(|reason| ConfigError::setting(setting, format!("{name}: {reason}")))
 }
 
 fn accept(setting: &'static str, names: &[String]) -> Result<Accept, ConfigError> {
     names.iter().try_for_each(|name| included(setting, name))?;
-    Accept::new(names).map_err(|error| ConfigError::Setting { setting, reason: error.to_string() })
+    Accept::new(names).map_err(|error| ConfigError::setting(setting, error))
 }
 
 fn compression(setting: &'static str, name: Option<&str>) -> Result<Option<Compression>, ConfigError> {
-    name.map_or(Ok(()), |name| included(setting, name))?;
-    let unknown = |name: &str| {
-        let reason = format!("unknown compression {name:?}; use zlib (gzip), bzip2, lzma, zstd or brotli");
-        ConfigError::Setting { setting, reason }
-    };
-    name.map(|name| Compression::from_name(name).ok_or_else(|| unknown(name))).transpose()
+    let Some(name) = name else { return Ok(None) };
+    included(setting, name)?;
+    let reason = || format!("unknown compression {name:?}; use zlib (gzip), bzip2, lzma, zstd or brotli");
+    Compression::from_name(name).map(Some).ok_or_else(|| ConfigError::setting(setting, reason()))
 }
 
 fn serializer(setting: &'static str, name: &str) -> Result<Serializer, ConfigError> {

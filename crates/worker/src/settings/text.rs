@@ -4,9 +4,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// Reads Celery's words for true and false (`celery/utils/serialization.py`, `strtobool`).
-///
-/// # Errors
-/// When it is none of them.
 pub fn flag(text: &str) -> Result<bool, String> {
     match text.to_lowercase().as_str() {
         "true" | "yes" | "1" | "on" => Ok(true),
@@ -16,9 +13,6 @@ pub fn flag(text: &str) -> Result<bool, String> {
 }
 
 /// Reads a number as Python does: blanks may surround it, and an underscore may stand between two digits.
-///
-/// # Errors
-/// When it is no such number.
 pub fn number<T: FromStr>(text: &str) -> Result<T, T::Err> {
     let is_digit = |letter: char| letter.is_ascii_digit();
     let mut neighbours = text.split('_').zip(text.split('_').skip(1));
@@ -26,10 +20,7 @@ pub fn number<T: FromStr>(text: &str) -> Result<T, T::Err> {
     if is_grouped { text.trim().replace('_', "").parse() } else { text.parse() }
 }
 
-/// Reads a number of seconds, which may be a fraction.
-///
-/// # Errors
-/// When it is no number, negative or infinite.
+/// Reads a number of seconds, which may be a fraction, but not negative or infinite.
 pub fn seconds(text: &str) -> Result<Duration, String> {
     let seconds = number(text).ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     seconds.ok_or_else(|| "expected a number of seconds, 0 or more".to_owned())

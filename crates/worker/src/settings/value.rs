@@ -22,9 +22,6 @@ pub trait SettingValue: Sized {
     }
 
     /// Reads a setting that a Python app has. `None`: the value is Python's `None`, or cannot be read; the default holds.
-    ///
-    /// # Errors
-    /// When the value has the wrong type.
     fn from_app<A: AppConf>(_conf: &A, _name: &str) -> Result<Option<Self>, A::Error> {
         Ok(None)
     }
@@ -33,9 +30,8 @@ pub trait SettingValue: Sized {
     fn shown(&self) -> Value;
 }
 
-/// The settings of a Python app.
+/// The settings of a Python app. A value of the wrong type is an error.
 pub trait AppConf {
-    /// A value of the wrong type.
     type Error;
 
     /// Whether the app has the setting; else its default holds.
@@ -44,16 +40,10 @@ pub trait AppConf {
     /// Whether the value counts as true in Python.
     fn flag(&self, name: &str) -> bool;
 
-    /// A whole number, or `None`.
-    ///
-    /// # Errors
-    /// When it is none, or does not fit.
+    /// A whole number that fits, or `None`.
     fn number<T: TryFrom<i64>>(&self, name: &str) -> Result<Option<T>, Self::Error>;
 
     /// A time, or `None`.
-    ///
-    /// # Errors
-    /// When it is none.
     fn seconds(&self, name: &str) -> Result<Option<Duration>, Self::Error>;
 
     /// Text that is not empty, or `None`.

@@ -1,3 +1,5 @@
+//! The settings that a worker uses. `resolve.rs` makes them from a `Config`.
+
 use std::path::PathBuf;
 use std::time::Duration;
 

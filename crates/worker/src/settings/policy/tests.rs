@@ -68,4 +68,8 @@ fn no_rule_holds_under_the_preset() {
 fn a_limit_on_deliveries_asks_for_protection_from_poison_tasks() {
     let rules = Policy::default().with_max_deliveries(Some(3));
     assert!(rules.guards_against_poison && rules.always_waits());
+    for (limit, guards) in [(None, false), (Some(0), false), (Some(3), true)] {
+        let config = Config { celeriac_max_deliveries: limit, ..Config::default() };
+        assert_eq!(Policy::of_python(&config).unwrap().guards_against_poison, guards, "{limit:?}");
+    }
 }
