@@ -12,7 +12,7 @@ use crate::request::forget_delay;
 
 /// The time that may have passed since the countdown of a call began. Delays are rounded down to two seconds,
 /// so the broker would otherwise hold such a call for two seconds less.
-const PREPARED: Duration = Duration::from_millis(50);
+const SLACK: Duration = Duration::from_millis(50);
 
 /// Whether and how the broker delays the tasks of a producer.
 pub(super) struct Delays {
@@ -38,7 +38,7 @@ impl Delays {
     pub(super) fn of(&self, queue: &Queue, task: &mut TaskMessage) -> Option<Delayed> {
         let eta = task.headers.eta.filter(|_| queue.kind == QueueKind::Quorum)?;
         let delay = (eta - Utc::now()).to_std().ok().filter(|_| self.possible.load(Ordering::Relaxed))?;
-        let address = delayed::address(&queue.name, delay + PREPARED)?;
+        let address = delayed::address(&queue.name, delay + SLACK)?;
         // A time to live would end the delay. The worker checks `expires`.
         task.properties.expiration = None;
         forget_delay(&mut task.headers.other);

@@ -1,4 +1,4 @@
-//! Sending tasks.
+//! The producer: it turns calls into messages, and publishes them. Clients, schedulers and workers all send by it.
 
 mod deliver;
 mod message;
@@ -11,6 +11,7 @@ use celeriac_broker::{Address, Error, PublisherConnection, QueueKind, Topology, 
 use celeriac_protocol::{LamportClock, Message, TaskMessage};
 use chrono::{DateTime, Utc};
 
+use self::message::Sender;
 use super::call::{Call, CallOptions};
 use super::delay::Delays;
 use super::priorities::IgnoredPriorities;
@@ -23,7 +24,6 @@ use crate::observe::spans::OptionalSpan;
 use crate::request::Origin;
 use crate::settings::producer::ProducerSettings;
 
-/// Sends calls.
 pub struct Producer {
     publisher: Arc<PublisherConnection>,
     /// The connection to the broker of `celeriac_control_url`.
@@ -38,7 +38,6 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// A producer that uses this connection.
     pub fn new(publisher: Arc<PublisherConnection>, settings: ProducerSettings) -> Self {
         let capabilities = publisher.transport().capabilities();
         let sent_events = settings.sent_events.map(|events| events.suited(capabilities));
@@ -92,6 +91,11 @@ impl Producer {
         self
     }
 
+    /// Whether it belongs to a program's test.
+    pub fn is_for_tests(&self) -> bool {
+        self.testing.is_some()
+    }
+
     /// In a test, keeps revoked ids for workers that have not started. Returns all of them.
     pub fn revoked_in_test(&self, more: &[String]) -> Vec<String> {
         self.testing.as_ref().map(|testing| testing.revoke(more)).unwrap_or_default()
@@ -115,11 +119,9 @@ impl Producer {
     /// # Errors
     /// [`SendError::Broker`], also if there is no such queue.
     pub async fn send_to_queue(&self, queue: &str, task: TaskMessage) -> Result<(), SendError> {
-        let route = Route { address: Address::queue(queue).mandatory(), queue: None, delayed: None };
-        self.deliver(route, task).await
+        self.deliver(Route::to_existing(queue), task).await
     }
 
-    /// The connection that it uses.
     pub fn publisher(&self) -> &Arc<PublisherConnection> {
         &self.publisher
     }
@@ -130,7 +132,6 @@ impl Producer {
         self.control.as_ref().unwrap_or(&self.publisher)
     }
 
-    /// The second broker, if there is one.
     pub(crate) fn control_transport(&self) -> Option<&Arc<dyn Transport>> {
         self.control.as_ref().map(|control| control.transport())
     }
@@ -141,7 +142,6 @@ impl Producer {
         self.control_publisher().close().await;
     }
 
-    /// Its configuration.
     pub fn settings(&self) -> &ProducerSettings {
         &self.settings
     }
@@ -157,24 +157,21 @@ impl Producer {
     /// [`SendError::Encode`]: nothing was sent. [`SendError::Broker`]: after the retries, it may or may not
     /// have been sent.
     pub async fn send(&self, id: String, call: Call) -> Result<(), SendError> {
-        let (message, route) = self.message(id, call)?;
+        let (message, route) = self.message(id, call, Sender::Caller)?;
         self.deliver(route, message).await
     }
 
     /// Makes the message of a periodic call, for a scheduler that publishes it by itself. Returns what must be declared, the address,
     /// the message, and what to await once the broker has it.
-    ///
-    /// # Errors
-    /// Those of [`send`](Self::send).
     pub async fn prepare(
         self: &Arc<Self>,
         id: String,
         call: Call,
     ) -> Result<(Topology, Address, Message, impl Future<Output = ()> + Send + use<>), SendError> {
-        let (mut task, route) = self.message_of(id, call, true)?;
+        let (mut task, route) = self.message(id, call, Sender::Scheduler)?;
         let (producer, event) = (self.clone(), self.sent_event(&task, &route.address));
         drop(OptionalSpan::sending(&mut task, &route.address));
-        let address = self.routes().delayed_address(&route).await.map_err(SendError::Broker)?;
+        let address = self.delayed_address(&route).await.map_err(SendError::Broker)?;
         let address = address.unwrap_or(&route.address).clone();
         let announce = async move { producer.announce(event).await };
         Ok((route.queue.unwrap_or_default(), address, task.into_message(), announce))
@@ -196,8 +193,7 @@ impl Producer {
 
     /// Sends a copy of a message that its sender still holds. There is one attempt, because each one may leave a copy.
     pub(crate) async fn copy_to(&self, queue: &str, task: TaskMessage) -> Result<(), SendError> {
-        let route = Route { address: Address::queue(queue).mandatory(), queue: None, delayed: None };
-        self.deliver_within(0, route, task).await
+        self.deliver_within(0, Route::to_existing(queue), task).await
     }
 }
 

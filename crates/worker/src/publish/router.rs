@@ -25,18 +25,13 @@ impl Router {
     pub fn new(routes: &[Route], registry: &Registry) -> Result<Self, ConfigError> {
         let mut router = Router::default();
         for route in routes {
-            router.add(route).map_err(|reason| ConfigError::Setting {
-                setting: "task_routes",
-                reason: format!("{}: {reason}", route.tasks),
-            })?;
+            let invalid = |reason| ConfigError::setting("task_routes", format!("{}: {reason}", route.tasks));
+            router.add(route).map_err(invalid)?;
         }
-        for (name, task) in registry.names().into_iter().filter_map(|name| Some((name, registry.task(name)?)))
-        {
+        for (name, task) in registry.sorted() {
             let mut options = own(&task.options);
-            included([&options.serializer, &options.compression]).map_err(|reason| ConfigError::Setting {
-                setting: "tasks",
-                reason: format!("{name}: {reason}"),
-            })?;
+            let invalid = |reason| ConfigError::setting("tasks", format!("{name}: {reason}"));
+            included([&options.serializer, &options.compression]).map_err(invalid)?;
             router.apply(name, &mut options);
             if options != CallOptions::default() {
                 router.names.insert(name.to_owned(), options);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use celeriac_broker::{Address, PublisherConnection};
 use celeriac_protocol::event::Event;
-use celeriac_protocol::{LamportClock, Map, TaskHeaders, Value, time};
+use celeriac_protocol::{LamportClock, Map, TaskHeaders, time};
 use chrono::{DateTime, Utc};
 use tokio::time::timeout;
 
@@ -19,7 +19,7 @@ pub(super) fn fields(headers: &TaskHeaders, address: &Address) -> Map {
     let iso = |time: Option<DateTime<Utc>>| time.map(time::iso);
     // The default exchange routes to the queue with the name of the routing key.
     let queue = address.exchange.is_empty().then(|| address.routing_key.clone());
-    let fields: [(&str, Value); 12] = [
+    Map::from_iter([
         ("uuid", headers.id.as_str().into()),
         ("root_id", headers.root_id.clone().into()),
         ("parent_id", headers.parent_id.clone().into()),
@@ -32,8 +32,7 @@ pub(super) fn fields(headers: &TaskHeaders, address: &Address) -> Map {
         ("queue", queue.into()),
         ("exchange", address.exchange.as_str().into()),
         ("routing_key", address.routing_key.as_str().into()),
-    ];
-    Map::from_iter(fields)
+    ])
 }
 
 /// Publishes the event. The call is sent already, so errors are only logged.

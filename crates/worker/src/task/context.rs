@@ -199,15 +199,11 @@ impl Task {
 
     /// A task that is replaced or has stopped has succeeded, whichever type of error it has made of that.
     fn or_continued(&self, outcome: Result<Value, TaskError>) -> Result<Value, TaskError> {
-        outcome.or_else(|error| {
-            let has_stopped =
-                self.0.checkpoints.as_ref().is_some_and(|checkpoints| checkpoints.has_stopped());
-            if has_stopped || lock(&self.0.additions).replacement.is_some() {
-                Ok(Value::Null)
-            } else {
-                Err(error)
-            }
-        })
+        let has_stopped = || self.0.checkpoints.as_deref().is_some_and(Checkpoints::has_stopped);
+        match outcome {
+            Err(_) if has_stopped() || lock(&self.0.additions).replacement.is_some() => Ok(Value::Null),
+            outcome => outcome,
+        }
     }
 
     /// The steps that take the place of the task. There are none if middleware has failed it.
@@ -263,13 +259,8 @@ impl Task {
         let result = to_value(meta)
             .map_err(|error| StoreError::Encode { id: headers.id.clone(), reason: error.to_string() })?;
         let (group_id, parent_id) = (headers.group.clone(), headers.parent_id.clone());
-        let meta = TaskMeta {
-            state: State::from_name(state),
-            result,
-            group_id,
-            parent_id,
-            ..TaskMeta::pending(self.id())
-        };
+        let state = State::from_name(state);
+        let meta = TaskMeta { state, result, group_id, parent_id, ..TaskMeta::pending(self.id()) };
         self.0.status.store(meta, headers).await
     }
 

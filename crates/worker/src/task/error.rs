@@ -67,14 +67,10 @@ impl TaskError {
 
     /// The outcome of code that has panicked.
     pub(crate) fn of_panic(panic: Box<dyn Any + Send>) -> Result<Value, Self> {
-        let text = panic
-            .downcast_ref::<&str>()
-            .copied()
-            .or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-        Err(TaskError::Failure(Failure {
-            module: None,
-            ..Failure::new("Panic", text.unwrap_or("the task panicked"))
-        }))
+        let text = panic.downcast_ref::<&str>().copied();
+        let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+        let failure = Failure::new("Panic", text.unwrap_or("the task panicked"));
+        Err(TaskError::Failure(Failure { module: None, ..failure }))
     }
 }
 

@@ -1,21 +1,15 @@
-//! Gives a moved task the options of its twin in Python.
+//! A task that has moved from a Python app to Rust inherits the options of its *twin*, the Python task with its name.
+//! An option that the Rust task sets itself wins, and gets a line for the log if it differs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_limits::{Options as LimitOptions, Parameter, Parameters};
-use celeriac_protocol::{Map, Value, repr};
+use celeriac_protocol::{Value, repr};
 
 use super::twin::{ANY_ERROR, PythonApp, Twin, TwinLimits};
-use super::{ArgumentError, Declaration, NativeTask, Rate, Registered, Registry, Run, Task, TaskOptions};
-
-/// A task with its twin's options.
-struct Moved {
-    own: Arc<Registered>,
-    options: TaskOptions,
-    limits: LimitOptions,
-}
+use super::{Declaration, Rate, Registered, Registry, TaskOptions};
 
 impl Registry {
     /// Gives each task the options of its twin, unless it has its own. Returns a line for each difference.
@@ -29,7 +23,7 @@ impl Registry {
             twin.choose_retries(&own, &mut notes);
             lines.extend(notes.iter().map(|note| format!("Task {name}: {note}")));
             app.tasks.insert(name.clone(), (twin, options.clone()));
-            self.add(Moved { own, options, limits });
+            self.insert(own.task.clone(), options, Declaration { limits, ..own.declared.clone() });
         }
         self.environment.python = Arc::new(app);
         lines
@@ -90,9 +84,9 @@ impl Twin {
         let number = |value: &Value| value.to_name()?.parse::<f64>().ok();
         for (name, value) in own.values {
             let given = values.get(&name);
-            if given.is_none_or(|given| {
-                *given != value && number(given).is_none_or(|one| Some(one) != number(&value))
-            }) {
+            let is_equal =
+                |given: &Value| *given == value || number(given).is_some() && number(given) == number(&value);
+            if !given.is_some_and(is_equal) {
                 notes.push(difference(&name, given));
             }
             values.insert(name, value);
@@ -100,14 +94,12 @@ impl Twin {
         LimitOptions { values, parameters }
     }
 
+    /// Drops the twin's `autoretry_for` if the Rust task says itself which errors it retries.
     fn choose_retries(&mut self, own: &Registered, notes: &mut Vec<String>) {
         let is_choice = |name: &&str| ["autoretry", "autoretry_for", "retry_if"].contains(name);
         if own.declared.named_options.iter().any(is_choice) {
-            let theirs = self
-                .autoretry_for
-                .drain(..)
-                .next()
-                .filter(|class| class != ANY_ERROR || !own.options.autoretry);
+            let first = self.autoretry_for.drain(..).next();
+            let theirs = first.filter(|class| class != ANY_ERROR || !own.options.autoretry);
             notes.extend(theirs.map(|class| difference("autoretry_for", Some(&class.into()))));
         } else if let Some(class) = self.autoretry_for.first().filter(|class| *class != ANY_ERROR) {
             notes.push(format!(
@@ -121,22 +113,4 @@ impl Twin {
 fn difference(option: &str, of_twin: Option<&Value>) -> String {
     let theirs = of_twin.map_or_else(|| "none of its own".to_owned(), repr::value);
     format!("its own {option} applies, and the Python task has {theirs}")
-}
-
-impl NativeTask for Moved {
-    fn name(&self) -> &str {
-        self.own.task.name()
-    }
-
-    fn options(&self) -> TaskOptions {
-        self.options.clone()
-    }
-
-    fn declaration(&self) -> Declaration {
-        Declaration { limits: self.limits.clone(), ..self.own.declared.clone() }
-    }
-
-    fn prepare(&self, task: &Task, args: Vec<Value>, kwargs: Map) -> Result<Run, ArgumentError> {
-        self.own.task.prepare(task, args, kwargs)
-    }
 }

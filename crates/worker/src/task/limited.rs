@@ -1,6 +1,6 @@
 //! Checks that the limits of a program's tasks can do what they say.
 
-use super::Registry;
+use super::{Registered, Registry};
 
 impl Registry {
     /// Whether a task has limits for the whole cluster.
@@ -8,20 +8,15 @@ impl Registry {
         !self.limited().is_empty()
     }
 
-    /// Returns the names of the tasks that have limits for the whole cluster.
-    ///
-    /// # Errors
-    /// The name of a task whose limits are invalid, and the reason.
+    /// Returns the names of the tasks that have limits for the whole cluster, or why those of one are invalid.
     pub fn check_limits(&self) -> Result<Vec<&str>, String> {
-        let invalid = |name: &str| Some(format!("task {name}: {}", self.task(name)?.limits.as_ref().err()?));
-        let limited = self.limited();
-        limited.iter().find_map(|name| invalid(name)).map_or(Ok(limited), Err)
+        for (name, task) in self.sorted() {
+            task.limits.as_ref().map_err(|reason| format!("task {name}: {reason}"))?;
+        }
+        Ok(self.limited())
     }
 
-    /// Checks that a worker with or without a limit store would obey the limits.
-    ///
-    /// # Errors
-    /// Why it must not start, with the remedy.
+    /// Checks that a worker with or without a limit store would obey the limits. An error names the remedy.
     pub fn check_enforcement(&self, has_store: bool) -> Result<(), String> {
         if !has_store && self.has_limits() {
             return Err(format!(
@@ -30,7 +25,7 @@ impl Registry {
                 self.limited().join(", ")
             ));
         }
-        // A template that names something may stand for work that its tasks share, and their runs must not overlap unasked.
+        // The same key with a word in it, such as `report:{id}`, suggests that the tasks mean to exclude each other. They do not.
         let has_name = |(shape, _): &(String, String)| shape.contains(char::is_alphanumeric);
         self.equal_unique_keys().into_iter().find(has_name).map_or(Ok(()), |(shape, names)| {
             Err(format!(
@@ -53,9 +48,8 @@ impl Registry {
 
     /// The templates that several tasks without a `unique_group` have, each with the names of these tasks.
     fn equal_unique_keys(&self) -> Vec<(String, String)> {
-        let shape = |name: &str| self.task(name)?.limits.as_ref().ok()?.as_ref()?.ungrouped_unique_shape();
-        let mut keys: Vec<_> =
-            self.names().into_iter().filter_map(|name| Some((shape(name)?, name))).collect();
+        let shape = |task: &Registered| task.limits.as_ref().ok()?.as_ref()?.ungrouped_unique_shape();
+        let mut keys: Vec<_> = self.sorted().filter_map(|(name, task)| Some((shape(task)?, name))).collect();
         keys.sort();
         let with_names = |same: &[(String, &str)]| {
             (same[0].0.clone(), same.iter().map(|(_, name)| *name).collect::<Vec<_>>().join(", "))
@@ -64,9 +58,6 @@ impl Registry {
     }
 
     fn limited(&self) -> Vec<&str> {
-        self.names()
-            .into_iter()
-            .filter(|name| self.task(name).is_some_and(|task| task.has_limits()))
-            .collect()
+        self.sorted().filter(|(_, task)| task.has_limits()).map(|(name, _)| name).collect()
     }
 }

@@ -36,18 +36,16 @@ impl NativeTask for MapTask {
         let (Some(Ok(signature)), Some(Value::List(items))) =
             (kwargs.remove("task").map(Signature::from_value), kwargs.remove("it"))
         else {
-            return Err(ArgumentError::new(format!(
-                "{}() needs a signature `task` and a list `it`",
-                self.name
-            )));
+            let name = self.name;
+            return Err(ArgumentError::new(format!("{name}() needs a signature `task` and a list `it`")));
         };
         let Some(called) = self.tasks.task(&signature.task).cloned() else {
             let failure = Failure::celery("NotRegistered", repr::value(&signature.task.into()));
             return Ok(Run::Async(Box::pin(async { Err(TaskError::Failure(failure)) })));
         };
-        let (spreads, task, watched) = (self.name == STARMAP, task.clone(), task.clone());
+        let (is_starmap, task, watched) = (self.name == STARMAP, task.clone(), task.clone());
         let prepare = move |item: Value| match item {
-            item if !spreads => called.task.prepare(&task, vec![item], Map::new()),
+            item if !is_starmap => called.task.prepare(&task, vec![item], Map::new()),
             Value::List(args) => called.task.prepare(&task, args, Map::new()),
             other => {
                 Err(ArgumentError::new(format!("argument after * must be a list, not {}", other.type_name())))

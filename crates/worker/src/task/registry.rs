@@ -65,13 +65,10 @@ pub enum Period {
 
 /// A registered task.
 pub struct Registered {
-    /// The task.
-    pub task: Box<dyn NativeTask>,
-    /// Its options.
+    pub task: Arc<dyn NativeTask>,
+    /// The options that apply. They differ from the task's own if it has a twin in Python.
     pub options: TaskOptions,
-    /// What else it declares.
     pub declared: Declaration,
-    /// Its typical duration.
     pub(crate) pace: Pace,
     /// Its limits for the whole cluster, or why they are invalid.
     pub(crate) limits: Result<Option<Limits>, String>,
@@ -124,28 +121,20 @@ impl Pace {
     }
 }
 
-/// A declared task that only another executor can run.
-struct Declared {
-    name: String,
-    options: TaskOptions,
-    declaration: Declaration,
-}
+/// The name of a task that only another executor can run.
+struct Foreign(String);
 
-impl NativeTask for Declared {
+impl NativeTask for Foreign {
     fn name(&self) -> &str {
-        &self.name
+        &self.0
     }
 
     fn options(&self) -> TaskOptions {
-        self.options.clone()
-    }
-
-    fn declaration(&self) -> Declaration {
-        self.declaration.clone()
+        TaskOptions::default()
     }
 
     fn prepare(&self, _: &Task, _: Vec<Value>, _: Map) -> Result<Run, ArgumentError> {
-        Err(ArgumentError::new(format!("{} is not a Rust task", self.name)))
+        Err(ArgumentError::new(format!("{} is not a Rust task", self.0)))
     }
 }
 
@@ -159,18 +148,25 @@ pub struct Registry {
 impl Registry {
     /// Adds a task and replaces one with the same name.
     pub fn add(&mut self, task: impl NativeTask) {
-        let (name, mut options, declared) = (task.name().to_owned(), task.options(), task.declaration());
-        options.acks_late = declared.is_resumable.then_some(true).or(options.acks_late);
-        let limits = read_limits(&name, declared.limits.clone());
-        self.tasks.insert(
-            name,
-            Arc::new(Registered { task: Box::new(task), options, declared, pace: Pace::default(), limits }),
-        );
+        let (options, declared) = (task.options(), task.declaration());
+        self.insert(Arc::new(task), options, declared);
     }
 
     /// Declares a task that another executor runs.
     pub fn declare(&mut self, name: impl Into<String>, options: TaskOptions, declaration: Declaration) {
-        self.add(Declared { name: name.into(), options, declaration });
+        self.insert(Arc::new(Foreign(name.into())), options, declaration);
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        task: Arc<dyn NativeTask>,
+        mut options: TaskOptions,
+        declared: Declaration,
+    ) {
+        options.acks_late = declared.is_resumable.then_some(true).or(options.acks_late);
+        let (name, limits) = (task.name().to_owned(), read_limits(task.name(), declared.limits.clone()));
+        let registered = Registered { task, options, declared, pace: Pace::default(), limits };
+        self.tasks.insert(name, Arc::new(registered));
     }
 
     /// Why the result store with this name cannot serve the resumable tasks.
@@ -181,8 +177,7 @@ impl Registry {
             "memory" if is_broker_durable => "memory:// ends with this process",
             _ => return Ok(()),
         };
-        let task = self.names().into_iter().find(|name| self.tasks[*name].declared.is_resumable);
-        task.map_or(Ok(()), |name| {
+        self.sorted().find(|(_, task)| task.declared.is_resumable).map_or(Ok(()), |(name, _)| {
             Err(format!("the resumable task {name} needs a result store for its checkpoints, but {reason}"))
         })
     }
@@ -192,7 +187,6 @@ impl Registry {
         self.environment.state.insert(state);
     }
 
-    /// Whether there is state of a type.
     pub fn has_state(&self, state: StateType) -> bool {
         self.environment.state.contains(state)
     }
@@ -205,14 +199,17 @@ impl Registry {
         self.environment.middleware.push(Arc::new(move |task, next| Box::pin(middleware(task, next))));
     }
 
-    /// Whether there is any middleware.
     pub fn has_middleware(&self) -> bool {
         !self.environment.middleware.is_empty()
     }
 
-    /// The task with this name.
     pub fn task(&self, name: &str) -> Option<&Arc<Registered>> {
         self.tasks.get(name)
+    }
+
+    /// All tasks, in the order of their names.
+    pub(crate) fn sorted(&self) -> impl Iterator<Item = (&str, &Registered)> {
+        self.names().into_iter().map(|name| (name, &*self.tasks[name]))
     }
 
     /// All names, sorted.

@@ -7,6 +7,13 @@
 //!            request/handover.rs ── the task unwinds ──▶ a copy of its message, then the acknowledgement
 //! ```
 //!
+//! | term | meaning |
+//! |---|---|
+//! | checkpoint | the value of a finished step, or the *cursor* of a loop: the key of its last finished item |
+//! | record | all checkpoints of a call |
+//! | scope | the checkpoints of the task itself, or those inside one item of a loop |
+//! | handover | The task stops at a checkpoint, and a copy of its message continues it. |
+//!
 //! | fault | why no work is skipped |
 //! |---|---|
 //! | The store loses or rolls back a record. | Each write has all checkpoints, so an older one is consistent too. |

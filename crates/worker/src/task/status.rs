@@ -1,4 +1,7 @@
-//! The state of a running call: what its task stores itself, and whether the worker has ended it.
+//! Stores the states that a task has while it runs, such as `STARTED` or its progress, and knows whether it is terminated.
+//!
+//! If the store is away, the task goes on, and its latest state is *delayed* until the store is back. No such state
+//! replaces the task's outcome.
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -17,7 +20,7 @@ use tokio::time::timeout;
 use crate::base::outbox::{Outbox, Write};
 
 /// How long a task that runs waits for the store. An outage must not use up its time limit.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MAX_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Status {
     store: Arc<dyn ResultStore>,
@@ -48,15 +51,14 @@ impl Status {
         extended: Option<Extended>,
         is_redelivered: bool,
     ) -> Self {
-        let (extended, is_terminated) = (extended.map(Box::new), AtomicBool::new(false));
         Status {
             store,
             outbox,
             reply_to,
             runtime: Handle::current(),
-            extended,
+            extended: extended.map(Box::new),
             first_run: (!is_redelivered).then(Instant::now),
-            is_terminated,
+            is_terminated: AtomicBool::new(false),
             may_store: Mutex::new(true),
             delayed: std::sync::Mutex::default(),
             has_delayed: Notify::new(),
@@ -80,12 +82,11 @@ impl Status {
         meta.extended = self.extended.as_deref().cloned();
         let writes = &self.outbox.writes;
         if !writes.holds {
-            return writes
-                .insist(Write::to_store("state", headers), |_| self.report(&meta, headers, false))
-                .await;
+            let attempt = |_| self.report(&meta, headers, false);
+            return writes.insist(Write::to_store("state", headers), attempt).await;
         }
         if lock(&self.delayed).is_none() && writes.waiting().for_store == 0 {
-            match timeout(PATIENCE, self.report(&meta, headers, false)).await {
+            match timeout(MAX_WAIT, self.report(&meta, headers, false)).await {
                 Ok(Err(error)) if error.is_recoverable() => {}
                 Ok(stored) => return stored,
                 Err(_) => {}
@@ -170,6 +171,7 @@ impl Status {
     }
 }
 
+/// Sets its flag when it is dropped.
 struct Terminate<'a>(Option<&'a AtomicBool>);
 
 impl Drop for Terminate<'_> {

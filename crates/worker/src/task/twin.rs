@@ -1,4 +1,5 @@
-//! What a task that has moved to Rust keeps of its twin in Python (`python/celeriac/client/twins.py`).
+//! The *twin* of a task that has moved to Rust is the Python task with its name. These types read its options from the
+//! exported file (`python/celeriac/client/twins.py`).
 
 use std::collections::BTreeMap;
 
@@ -48,6 +49,7 @@ impl PythonApp {
         is_known.then_some(&self.default_queue)
     }
 
+    /// Whether the twin's `autoretry_for` covers this failure.
     pub(crate) fn retries(&self, task: &str, failure: &Failure) -> bool {
         let class = format!("{}.{}", failure.module.as_deref().unwrap_or_default(), failure.kind);
         let has = |classes: &[String]| classes.iter().any(|one| *one == class || one == ANY_ERROR);
@@ -62,7 +64,6 @@ impl PythonApp {
 }
 
 impl Twin {
-    /// Its own `ignore_result`.
     pub fn ignores_result(&self) -> Option<bool> {
         self.options.get("ignore_result")?.as_bool()
     }

@@ -20,10 +20,7 @@ pub fn copy_for_celery(errback: &Signature) -> Signature {
 }
 
 /// Sends the callbacks and the next task of the chain. Returns the children in the format of
-/// `AsyncResult.as_tuple`.
-///
-/// # Errors
-/// When one of them can never be sent.
+/// `AsyncResult.as_tuple`, or an error if one of them can never be sent.
 pub(crate) async fn after_success(
     sender: &SignatureSender<'_>,
     embed: &mut Embed,

@@ -1,5 +1,6 @@
-//! Counts the parts of chords in the result store, where the last part calls the body (`celery/backends/redis.py`,
-//! `on_chord_part_return`). Ends the tasks that never run, since they may be parts too.
+//! Counts the *parts* of chords, the tasks of their headers, in the result store (`celery/backends/redis.py`,
+//! `on_chord_part_return`). The last part gets the *claim*, a lease on the right to call the body. After a failure, the tasks
+//! that never run are *abandoned*: they are stored as failed, and counted if they are parts too.
 //!
 //! All of this comes before the message of the task is settled: if the worker dies in between, it is repeated. The
 //! methods return false when the store has failed, and the task should run again for that.
@@ -33,7 +34,6 @@ const RENEWAL: Duration = Duration::from_millis(CHORD_CLAIM.as_millis() as u64 /
 /// wait for.
 const MAX_SUSPENSION: Duration = Duration::from_secs(30);
 
-/// Counts the parts of chords.
 #[derive(Clone)]
 pub(crate) struct Chords {
     pub(crate) producer: Arc<Producer>,
@@ -90,11 +90,8 @@ impl Chords {
         let Some(group) = ended.headers.group.as_deref() else { return true };
         let chord = Chord { ended, group, body };
         // Boxed, so that the futures of all other tasks stay small.
-        match Box::pin(self.end_part(chord, ended.headers.group_index, outcome)).await {
-            Next::Nothing => true,
-            Next::Abandon(abandoned) => Box::pin(self.end_all(ended, *abandoned)).await,
-            Next::RunAgain => false,
-        }
+        let next = Box::pin(self.end_part(chord, ended.headers.group_index, outcome)).await;
+        self.follow(ended, next).await
     }
 
     /// Calls or fails the body of a chord whose header is complete, unless another worker has done so.
@@ -106,9 +103,14 @@ impl Chords {
             Ok(false) => return true,
             Err(_) => return false,
         }
-        match self.call_with_claim(chord, header, claimant).await {
+        let next = self.call_with_claim(chord, header, claimant).await;
+        self.follow(ended, next).await
+    }
+
+    async fn follow(&self, ended: Ended<'_>, next: Next) -> bool {
+        match next {
             Next::Nothing => true,
-            Next::Abandon(abandoned) => self.end_all(ended, *abandoned).await,
+            Next::Abandon(abandoned) => Box::pin(self.end_all(ended, *abandoned)).await,
             Next::RunAgain => false,
         }
     }
@@ -121,7 +123,7 @@ impl Chords {
         Box::pin(self.end_all(ended, abandoned)).await
     }
 
-    /// Ends these tasks, and the bodies of the chords that fail with them.
+    /// Stores the failure for each of these tasks, and counts it in its chord. A chord that fails by that adds its body to the stack.
     async fn end_all(&self, ended: Ended<'_>, first: Abandoned) -> bool {
         let mut failed_chords: HashSet<_> = first.chord.iter().cloned().collect();
         let mut stack = vec![first];
@@ -134,8 +136,8 @@ impl Chords {
                 continue;
             };
             let id = text(&options, "task_id");
-            let asks = options.get("ignore_result").and_then(Value::as_bool) == Some(false);
-            let is_awaited = id.is_some() && (*stores_errors || asks);
+            let wants_result = options.get("ignore_result").and_then(Value::as_bool) == Some(false);
+            let is_awaited = id.is_some() && (*stores_errors || wants_result);
             let (group_id, parent_id) = (text(&options, "group_id"), text(&options, "parent_id"));
             let meta = TaskMeta { id: id.unwrap_or_else(new_id), group_id, parent_id, ..failure.clone() };
             if is_awaited && !self.store_failure(ended, &task, meta.clone()).await {

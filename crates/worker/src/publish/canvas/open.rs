@@ -29,10 +29,7 @@ pub(super) enum Opened {
     Chord { id: String, members: Vec<Signature>, args: Vec<Value>, body: Signature },
 }
 
-/// Opens a signature at a depth of nesting.
-///
-/// # Errors
-/// When it is nested too deeply, incomplete, or of a kind that only Python has.
+/// Fails if the signature is nested too deeply, incomplete, or of a kind that only Python has.
 pub(super) fn open(signature: Signature, depth: usize) -> Result<Opened, SendError> {
     check_depth(depth)?;
     match signature.subtask_type.as_deref() {
@@ -46,7 +43,8 @@ pub(super) fn open(signature: Signature, depth: usize) -> Result<Opened, SendErr
     }
 }
 
-/// The tasks that a client or a chord may wait for when some steps never run.
+/// Iterates over the tasks of steps that never run, as far as a client or a chord may wait for them. It leaves out the
+/// headers of chords.
 pub(super) struct Unreached {
     /// The members of a group share the body that they carry until it is their turn.
     pending: Vec<(Signature, Option<Arc<Value>>)>,
@@ -100,7 +98,7 @@ fn open_chain(mut chain: Signature, depth: usize) -> Result<Opened, SendError> {
             id.iter().for_each(|id| fill(end, "task_id", id.clone()));
             extend(end, "link", link.clone());
         });
-        // Also of a chord these are its own options: after an earlier failure, Celery's worker looks for them there.
+        // These go to the last step itself, even if it is a chord: after an earlier failure, Celery's worker looks for them there.
         for key in MEMBERSHIP {
             if let Some(value) = options.remove(key).filter(|value| !value.is_null()) {
                 last.options.insert(key, value);
@@ -137,6 +135,7 @@ fn with_chords(steps: Vec<Signature>, depth: usize) -> Result<Vec<Signature>, Se
     Ok(later)
 }
 
+/// The chord of a group and the step after it.
 fn upgrade(mut header: Signature, body: Signature) -> Signature {
     // Celery gives a group at the end of a chord's member the id of that chord.
     if header.options.get("task_id") == header.options.get("group_id") {
@@ -225,9 +224,6 @@ fn last_task(signature: &Signature, depth: usize) -> Result<Option<Signature>, S
 }
 
 /// The id of the task with which a member of a header ends. If there is none, the member gets one for that task.
-///
-/// # Errors
-/// When it is nested too deeply.
 pub(super) fn end_id(member: &mut Signature, depth: usize) -> Result<String, SendError> {
     fn given(signature: &Signature, depth: usize) -> Result<Option<String>, SendError> {
         check_depth(depth)?;

@@ -60,9 +60,6 @@ pub(crate) struct SignatureSender<'a> {
 
 impl SignatureSender<'_> {
     /// Sends a signature with further first arguments, and returns the ids of the sent tasks.
-    ///
-    /// # Errors
-    /// When a part of it can never be sent.
     pub(crate) async fn send(&self, signature: Signature, args: &[Value]) -> Result<Vec<String>, SendError> {
         self.nested(signature, args, 0).await
     }

@@ -5,12 +5,10 @@ use celeriac_protocol::{Map, Signature, Value};
 /// The task that polls for the end of a chord.
 pub(super) const UNLOCK: &str = "celery.chord_unlock";
 
-/// A chain of these steps.
 pub fn chain(steps: Vec<Signature>) -> Signature {
     compound("chain", [("tasks", list(steps))])
 }
 
-/// A group of these members.
 pub fn group(members: Vec<Signature>) -> Signature {
     compound("group", [("tasks", list(members))])
 }
@@ -139,12 +137,10 @@ pub(super) fn fill(options: &mut Map, key: &'static str, value: impl Into<Value>
     }
 }
 
-/// An option that is a text.
 pub(super) fn text(options: &Map, key: &str) -> Option<String> {
     options.get(key).and_then(Value::as_str).map(str::to_owned)
 }
 
-/// A random task id.
 pub(super) fn new_id() -> String {
     uuid::Uuid::new_v4().to_string()
 }

@@ -71,7 +71,7 @@ impl NativeTask for Unlock {
     }
 }
 
-/// The header, once all its parts have ended. The error is one that another attempt may not have.
+/// The header, once all its parts have ended. It fails only for an error that may pass.
 async fn header(chords: &Chords, group: &str, members: Vec<Value>) -> Result<Option<ChordHeader>, Error> {
     let is_flat = members.iter().all(|member| matches!(Saved::read(member), Some(Saved::Result(_))));
     let saved = Saved::group(group, members);

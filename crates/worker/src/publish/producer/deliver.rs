@@ -1,12 +1,15 @@
-//! Publishes the message of a task with retries, and announces it.
+//! Publishes the message of a task with retries, declares what its route needs, and sends the event `task-sent`.
 
-use celeriac_broker::{Address, Error, Published, StandardFeature};
+use std::time::Duration;
+
+use celeriac_broker::backoff::Backoff;
+use celeriac_broker::{Address, Error, Exchange, Published, StandardFeature};
 use celeriac_protocol::{Map, Message, TaskMessage};
 
 use super::Producer;
 use crate::error::SendError;
 use crate::observe::spans::OptionalSpan;
-use crate::publish::route::{Route, Routes, publish_backoff};
+use crate::publish::route::Route;
 use crate::publish::{sends, sent_event};
 use crate::task::Failure;
 
@@ -50,7 +53,7 @@ impl Producer {
         sends::add();
         let (mut backoff, mut tries) = (publish_backoff(), 0);
         loop {
-            match self.routes().attempt(route, message.clone()).await {
+            match self.attempt(route, message.clone()).await {
                 Ok(Published::Accepted) => return Ok(()),
                 Ok(Published::Returned) => {
                     let queue = format!("the queue {}", route.address.routing_key);
@@ -66,7 +69,53 @@ impl Producer {
         }
     }
 
-    pub(super) fn routes(&self) -> Routes<'_> {
-        Routes { publisher: &self.publisher, delays: &self.delays, queues: &self.settings.queues }
+    async fn attempt(&self, route: &Route, message: Message) -> Result<Published, Error> {
+        if let Some(address) = self.delayed_address(route).await? {
+            return match self.publisher.publish(address, message).await {
+                // The exchange was deleted: the next attempt declares it again.
+                Err(Error::NotFound(reason)) => Err(Error::Lost(reason)),
+                published => published,
+            };
+        }
+        match &route.queue {
+            Some(queue) => self.publisher.publish_to(queue, &route.address, message).await,
+            None => {
+                self.declare_bindings(&route.address).await?;
+                self.publisher.publish(&route.address, message).await
+            }
+        }
     }
+
+    /// Declares what the broker needs to hold a task until its ETA, and returns the address for that.
+    pub(super) async fn delayed_address<'a>(&self, route: &'a Route) -> Result<Option<&'a Address>, Error> {
+        let Some(delayed) = &route.delayed else { return Ok(None) };
+        if let Some(queue) = &route.queue {
+            self.publisher.declare(queue).await?;
+        }
+        self.delays.address(&self.publisher, delayed).await
+    }
+
+    /// Declares the known queues at an address, where the sender routes messages instead of the broker.
+    async fn declare_bindings(&self, address: &Address) -> Result<(), Error> {
+        if self.publisher.transport().supports(StandardFeature::StoredBindings) {
+            return Ok(());
+        }
+        let is_addressed = |exchange: &Exchange, key: &str| {
+            exchange.name == address.exchange && exchange.kind.matches(key, &address.routing_key)
+        };
+        let queues = &self.settings.queues;
+        for queue in queues.known.iter().chain([&queues.queue(None)]) {
+            if is_addressed(&queue.exchange, &queue.routing_key)
+                || queue.bindings.iter().any(|(exchange, key)| is_addressed(exchange, key))
+            {
+                self.publisher.declare(&queue.topology()).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The pauses between attempts. They resemble kombu's default, which tries again at once and then waits 0.2 s longer each time.
+pub(super) fn publish_backoff() -> Backoff {
+    Backoff::new(Duration::from_millis(100), Duration::from_secs(1))
 }

@@ -11,17 +11,19 @@ use crate::error::SendError;
 use crate::publish::call::{Call, CallOptions, Expires};
 use crate::publish::route::Route;
 
-impl Producer {
-    pub(super) fn message(&self, id: String, call: Call) -> Result<(TaskMessage, Route), SendError> {
-        self.message_of(id, call, false)
-    }
+#[derive(PartialEq)]
+pub(super) enum Sender {
+    Caller,
+    /// Nobody waits for the results of its calls, and they would pile up in a queue without workers.
+    Scheduler,
+}
 
-    /// The calls of a scheduler would pile up in a queue without workers, and nobody waits for their results.
-    pub(super) fn message_of(
+impl Producer {
+    pub(super) fn message(
         &self,
         id: String,
         mut call: Call,
-        is_periodic: bool,
+        sender: Sender,
     ) -> Result<(TaskMessage, Route), SendError> {
         let unknown = |kind: &str, name: &str| SendError::Encode(format!("unknown {kind} {name:?}"));
         let options = &mut call.options;
@@ -43,14 +45,15 @@ impl Producer {
             Expires::At(time) => (time - now).to_std().unwrap_or_default(),
         });
         let (headers, body) = call.into_parts(id, now, &self.settings.origin);
-        // A retry or the next step of a workflow goes on in any order, because an error would end work that has begun.
+        // A priority is refused if the broker's order of priorities is not set. A retry or the next step of a workflow is
+        // sent anyway, because an error would end work that has begun.
         let is_new = headers.parent_id.is_none() && headers.retries == 0;
         if priority > Some(0) && is_new && self.publisher.transport().quirks().lacks_priority_order {
             return Err(SendError::Encode(UNSTATED.to_owned()));
         }
         let Embed { errbacks, chain, chord, .. } = &body.embed;
         let has_workflow = !errbacks.is_empty() || !chain.is_empty() || chord.is_some();
-        let is_awaited = has_workflow || !(headers.ignore_result || is_periodic);
+        let is_awaited = has_workflow || !(headers.ignore_result || sender == Sender::Scheduler);
         let mut task = TaskMessage::new(headers, &body, serializer, compression)
             .map_err(|error| SendError::Encode(error.to_string()))?;
         task.properties.priority = priority;

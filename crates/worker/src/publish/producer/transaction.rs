@@ -8,22 +8,18 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::Producer;
+use super::deliver::publish_backoff;
+use super::message::Sender;
 use crate::error::SendError;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::call::Call;
-use crate::publish::route::publish_backoff;
 use crate::publish::{sends, sent_event};
 use crate::task::Failure;
 
 /// How long a call waits for its declarations and events, which would be lost if the program ended.
-const PATIENCE: Duration = Duration::from_millis(50);
+const MAX_WAIT: Duration = Duration::from_millis(50);
 
 impl Producer {
-    /// Whether it belongs to a program's test.
-    pub fn is_for_tests(&self) -> bool {
-        self.testing.is_some()
-    }
-
     /// Stores all of these calls in a transaction, or none. Their declarations and events do not join it.
     ///
     /// # Errors
@@ -38,14 +34,11 @@ impl Producer {
     {
         let (mut tasks, mut events, mut spans) = (vec![], vec![], vec![]);
         for (id, call) in calls {
-            let (mut task, route) = self.message(id, call)?;
+            let (mut task, route) = self.message(id, call, Sender::Caller)?;
             events.push(self.sent_event(&task, &route.address));
             spans.push(OptionalSpan::sending(&mut task, &route.address));
-            tasks.push(Joining {
-                address: route.address,
-                message: task.into_message(),
-                declared: route.queue,
-            });
+            let (address, declared) = (route.address, route.queue);
+            tasks.push(Joining { address, message: task.into_message(), declared });
         }
         sends::add();
         self.declare_soon(&tasks).await;
@@ -58,7 +51,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Callers that waited for their events could hold all connections of a pooler, so that none is sent.
+    /// Sends the events in the background. They need a second connection, and waiting callers may hold all of a pooler's.
     async fn announce_soon(&self, events: Vec<Map>) {
         let Some(settings) = self.settings.sent_events.clone() else { return };
         let (publisher, origin, clock) =
@@ -67,10 +60,10 @@ impl Producer {
             let publish = |fields| sent_event::publish(&publisher, &settings, &origin, &clock, fields);
             join_all(Vec::from_iter(events.into_iter().map(publish))).await;
         });
-        let _ = timeout(PATIENCE, sending).await; // it goes on alone
+        let _ = timeout(MAX_WAIT, sending).await; // it goes on alone
     }
 
-    /// Callers that waited for their declarations could hold all connections of a pooler too. The tasks carry what they need.
+    /// Declares the queues in the background, for the same reason. The tasks do not depend on it: they carry their queues.
     async fn declare_soon(&self, tasks: &[Joining]) {
         let (publisher, wanted) =
             (self.publisher.clone(), Vec::from_iter(tasks.iter().map(|task| task.declared.clone())));
@@ -83,7 +76,7 @@ impl Producer {
                 tracing::warn!("Cannot declare the queue of a task in a transaction: {error}")
             })
         });
-        let _ = timeout(PATIENCE, declaring).await; // it goes on alone
+        let _ = timeout(MAX_WAIT, declaring).await; // it goes on alone
     }
 
     /// The broker's own connection fails only before anything is stored, so another attempt leaves no second copy.

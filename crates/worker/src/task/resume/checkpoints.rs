@@ -1,4 +1,7 @@
-//! One run of a resumable task: when its checkpoints are stored, and where it stops.
+//! One run of a resumable task: when its checkpoints are stored, and where it stops. `resume.rs` defines the terms.
+//!
+//! It stores after each step and loop, and every [`INTERVAL`] within a loop. It stops only before a step or an item. It is
+//! handed over only if it has advanced, no other step runs, and the store has all checkpoints.
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -42,7 +45,15 @@ pub(crate) enum Stop {
     Superseded,
 }
 
-/// Gets the length of the run, and whether that has stored progress.
+#[derive(PartialEq)]
+pub(super) enum Point {
+    /// Before a step or an item.
+    Before,
+    /// After a step or a loop.
+    After,
+}
+
+/// Asks the worker whether the task should stop. It gets the length of the run, and whether that has stored progress.
 type Ask = Box<dyn Fn(Duration, bool) -> Option<Stop> + Send + Sync>;
 
 pub(crate) struct Checkpoints {
@@ -75,6 +86,7 @@ pub(super) struct State {
     /// Whether `celeriac_handover_after` does not apply.
     is_untimed: bool,
     has_warned: bool,
+    /// Whether the last request to the store has failed.
     is_failing: bool,
     /// Whether it stores nothing more.
     is_closed: bool,
@@ -237,7 +249,7 @@ impl Checkpoints {
         self.tolerate("store", write).await == Some(true)
     }
 
-    /// A replacement has the same id, and may have started.
+    /// Removes the record if it is still this call's: a replacement has the same id, and may have started.
     pub(crate) async fn remove(&self) {
         let (store, id) = (self.store.lock().await, &self.message.headers.id);
         let remove = async {
@@ -254,7 +266,7 @@ impl Checkpoints {
         self.tolerate("remove", remove).await;
     }
 
-    /// A task goes on without its store, and spends at most a fifth of its time on attempts.
+    /// Logs a failed request and delays the next write. The task goes on, and spends at most a fifth of its time on attempts.
     async fn tolerate<T>(&self, action: &str, request: impl Future<Output = Result<T, Error>>) -> Option<T> {
         let since = Instant::now();
         let outcome = request.await.inspect_err(|error| {
@@ -273,39 +285,21 @@ impl Checkpoints {
         state.has_advanced |= is_progress;
     }
 
-    /// The task is before a step or an item, where it may stop; or at the end of a step or a loop.
-    pub(super) async fn checkpoint(&self, is_end: bool) -> Result<(), CheckpointError> {
+    /// Stores the checkpoints if that is due, and fails if the task has to stop.
+    pub(super) async fn checkpoint(&self, point: Point) -> Result<(), CheckpointError> {
         self.unless_stopped()?;
-        let (now, is_between) = (self.began.elapsed(), || Arc::strong_count(&self.busy) == 1);
-        let (is_due, is_failing, has_advanced, ran) = {
+        let (now, is_end) = (self.began.elapsed(), point == Point::After);
+        let (is_due, was_failing, has_advanced, ran) = {
             let state = &mut *lock(&self.state);
-            let gap = now.saturating_sub(state.last_chance);
-            if gap > LONG_STEP && !std::mem::replace(&mut state.has_warned, true) {
-                let (seconds, name) = (gap.as_secs(), state.record.step.as_deref().unwrap_or_default());
-                tracing::warn!(
-                    "Task {self:?} could not stop for {seconds} s, up to {name:?}: a deploy may not wait so long"
-                );
-            }
-            state.last_chance = if is_between() { now } else { state.last_chance };
-            (
-                now >= state.store_at,
-                state.is_failing,
-                state.has_advanced,
-                if state.is_untimed { Duration::ZERO } else { now },
-            )
+            self.warn_of_long_step(state, now);
+            let ran = if state.is_untimed { Duration::ZERO } else { now };
+            (now >= state.store_at, state.is_failing, state.has_advanced, ran)
         };
-        let has_failed =
-            if is_due || is_end && !is_failing { !self.save(false).await && is_failing } else { is_failing };
+        let is_saved = (is_due || is_end && !was_failing) && self.save(false).await;
         let has_progress = lock(&self.state).has_progress;
         let stop = match (self.ask)(ran, has_progress).filter(|_| !is_end) {
-            Some(Stop::Handover) if !has_advanced || has_failed => None,
-            Some(Stop::Handover) => {
-                let until = *lock(&self.state).drains_until.get_or_insert(now + LONG_STEP);
-                while !is_between() && self.began.elapsed() < until {
-                    sleep(Duration::from_millis(20)).await;
-                }
-                (is_between() && self.save(false).await && is_between()).then_some(Stop::Handover)
-            }
+            Some(Stop::Handover) if !has_advanced || was_failing && !is_saved => None,
+            Some(Stop::Handover) => self.prepare_handover(now).await.then_some(Stop::Handover),
             other => other,
         };
         if let Some(stop) = stop {
@@ -314,11 +308,36 @@ impl Checkpoints {
         self.unless_stopped()
     }
 
+    fn warn_of_long_step(&self, state: &mut State, now: Duration) {
+        let gap = now.saturating_sub(state.last_chance);
+        if gap > LONG_STEP && !std::mem::replace(&mut state.has_warned, true) {
+            let (seconds, name) = (gap.as_secs(), state.record.step.as_deref().unwrap_or_default());
+            tracing::warn!(
+                "Task {self:?} could not stop for {seconds} s, up to {name:?}: a deploy may not wait so long"
+            );
+        }
+        if !self.runs_step() {
+            state.last_chance = now;
+        }
+    }
+
+    /// Waits for concurrent steps, and stores all checkpoints. Returns whether the task can stop.
+    async fn prepare_handover(&self, now: Duration) -> bool {
+        let until = *lock(&self.state).drains_until.get_or_insert(now + LONG_STEP);
+        while self.runs_step() && self.began.elapsed() < until {
+            sleep(Duration::from_millis(20)).await;
+        }
+        !self.runs_step() && self.save(false).await && !self.runs_step()
+    }
+
+    pub(super) fn runs_step(&self) -> bool {
+        Arc::strong_count(&self.busy) > 1
+    }
+
     pub(super) fn unless_stopped(&self) -> Result<(), CheckpointError> {
-        if self.has_stopped() {
-            Err(CheckpointError("the task stops at this checkpoint".to_owned()))
-        } else {
-            Ok(())
+        match self.has_stopped() {
+            true => Err(CheckpointError("the task stops at this checkpoint".to_owned())),
+            false => Ok(()),
         }
     }
 }

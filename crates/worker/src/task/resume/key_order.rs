@@ -1,4 +1,4 @@
-//! Notices a source that filters by its key and orders by something else.
+//! Notices a mistake in the source of a resumable loop: it filters by its key and orders by something else.
 //!
 //! Keys in no order prove nothing, since a service may look an id up to continue after it. But a source that compares them
 //! returns some again, and has then skipped others.
@@ -51,11 +51,10 @@ fn compare(one: &Value, other: &Value) -> Option<Ordering> {
         | (Uuid(one), Uuid(other))
         | (Date(one), Date(other))
         | (DateTime(one), DateTime(other)) => one.partial_cmp(other),
-        (List(one), List(other)) => one
-            .iter()
-            .zip(other)
-            .find(|(one, other)| one != other)
-            .and_then(|(one, other)| compare(one, other)),
+        (List(one), List(other)) => {
+            let (one, other) = one.iter().zip(other).find(|(one, other)| one != other)?;
+            compare(one, other)
+        }
         _ => None,
     }
 }

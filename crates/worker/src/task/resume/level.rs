@@ -1,4 +1,5 @@
-//! Where a step or a loop is, and the rules for the names and the size of checkpoints.
+//! The nesting level of a step or a loop, which leads to its scope in the record. It enforces the rules for the names and
+//! the size of checkpoints.
 
 use celeriac_broker::lock::lock;
 use celeriac_protocol::codec::{Serializer, encode};
@@ -80,12 +81,10 @@ impl<'a> Level<'a> {
     pub(super) fn check_size(&self, name: &str, added: &Value) -> Result<(), CheckpointError> {
         let all = to_value(&(&lock(&self.checkpoints.state).record.scope, name, added))
             .map_err(|error| misuse(name, error))?;
-        match encode(&all, Serializer::Json, None).map_err(|error| misuse(name, error))?.data.len() {
-            ..=MAX_SIZE => Ok(()),
-            _ => Err(misuse(
-                name,
-                format!("the checkpoints exceed {MAX_SIZE} bytes; keep large data elsewhere"),
-            )),
+        if encode(&all, Serializer::Json, None).map_err(|error| misuse(name, error))?.data.len() > MAX_SIZE {
+            let reason = format!("the checkpoints exceed {MAX_SIZE} bytes; keep large data elsewhere");
+            return Err(misuse(name, reason));
         }
+        Ok(())
     }
 }

@@ -37,10 +37,8 @@ impl<V> LoopState<V> {
     pub fn update<R>(&self, change: impl FnOnce(&mut V) -> R) -> Result<R, CheckpointError> {
         let Slot { name, value, item } = &mut *lock(&self.0);
         if is_within_step() {
-            Err(misuse(
-                name,
-                "a step cannot change its state, because a later run skips the step; return a value",
-            ))
+            let rule = "a step cannot change its state, because a later run skips the step; return a value";
+            Err(misuse(name, rule))
         } else if item.strong_count() == 0 {
             Err(misuse(name, "its state can change only within its items"))
         } else {

@@ -20,6 +20,7 @@ pub fn mark_new_call(headers: &mut Map) {
 /// What a message says about earlier runs.
 pub(crate) struct Past {
     pub handovers: u32,
+    /// Whether the message was delivered before.
     pub is_repeated: bool,
     /// The id under which the call has failed, if an operator has sent it again.
     pub failed: Option<String>,
@@ -60,7 +61,7 @@ impl RunMessage {
         self.headers.other.get(TOKEN).and_then(Value::as_str).filter(|token| !token.is_empty())
     }
 
-    /// Its idempotency keys follow from the message where they can, so that they outlast the checkpoints.
+    /// An empty record. Its idempotency keys follow from the message where they can, so that they outlast the checkpoints.
     pub(super) fn new_record(&self) -> Record {
         let first_id = self.past.failed.as_deref().unwrap_or(&self.headers.id);
         let unique = if is_random(first_id) { Some(first_id) } else { self.token() };

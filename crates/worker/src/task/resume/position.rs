@@ -1,4 +1,6 @@
-//! How far a loop has come: its cursor, its states, and its current item.
+//! How far a loop of a resumable task has come: its cursor, its states, and its current item. `Each` and `Pages` share this.
+//!
+//! Their `next` calls `advance`, fetches by `argument`, and then calls `enter` for an item or `finish` at the end.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -8,7 +10,7 @@ use celeriac_protocol::{Value, from_value, to_value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::checkpoints::{CheckpointError, misuse};
+use super::checkpoints::{CheckpointError, Point, misuse};
 use super::level::Level;
 use super::loop_state::{LoopState, SharedState, share};
 
@@ -26,7 +28,7 @@ pub(super) struct Position<'a> {
     states: Vec<SharedState>,
     has_own_state: bool,
     has_started: bool,
-    /// `None` after its end.
+    /// The scope sees by it that the loop is open. `None` after its end.
     open: Option<Arc<()>>,
 }
 
@@ -60,10 +62,8 @@ impl<'a> Position<'a> {
         V: Serialize + DeserializeOwned + Send + 'static,
     {
         if self.has_started || std::mem::replace(&mut self.has_own_state, true) {
-            return Err(misuse(
-                &self.name,
-                "a loop gets one state, before its first item; use a tuple or a struct",
-            ));
+            let rule = "a loop gets one state, before its first item; use a tuple or a struct";
+            return Err(misuse(&self.name, rule));
         }
         let (state, shared) = share(&self.name, first);
         self.states.push(shared);
@@ -74,11 +74,8 @@ impl<'a> Position<'a> {
     pub(super) fn inside(&self) -> Result<Level<'_>, CheckpointError> {
         let level = self.level.as_ref().map_err(Clone::clone)?;
         let item = self.item.as_ref().ok_or_else(|| misuse(&self.name, "the loop has no current item"))?;
-        Ok(Level {
-            checkpoints: level.checkpoints,
-            within: Some((level, &self.name, item)),
-            states: &self.states,
-        })
+        let within = Some((level, &*self.name, item));
+        Ok(Level { checkpoints: level.checkpoints, within, states: &self.states })
     }
 
     /// Counts the current item as finished. Returns the loop's level, unless it has ended.
@@ -99,7 +96,7 @@ impl<'a> Position<'a> {
         if self.open.is_none() {
             return Ok(None);
         }
-        level.checkpoints.checkpoint(false).await.map(|()| Some(level))
+        level.checkpoints.checkpoint(Point::Before).await.map(|()| Some(level))
     }
 
     /// What the source gets.
@@ -130,7 +127,7 @@ impl<'a> Position<'a> {
         checkpoints
             .change(false, |record| level.scope(record).finish_loop(&self.name, &checkpoints.warnings));
         // The end of an inner loop would cost a write for each outer item.
-        if level.within.is_none() { checkpoints.checkpoint(true).await } else { Ok(()) }
+        if level.within.is_none() { checkpoints.checkpoint(Point::After).await } else { Ok(()) }
     }
 
     /// The cursor cannot be trusted, so a retry starts the loop anew.
@@ -144,7 +141,8 @@ impl<'a> Position<'a> {
         f.debug_struct(kind).field("name", &self.name).field("last", &self.cursor).finish_non_exhaustive()
     }
 
-    /// The states are read back in the first run too, so that it shows a type which cannot be read.
+    /// Restores the stored states, and refuses a loop whose code has changed. The first run reads its states back too, so that
+    /// it shows a type which cannot be read.
     fn start<K: Serialize + DeserializeOwned>(&mut self, level: Level<'_>) -> Result<(), CheckpointError> {
         let (name, first) = (&*self.name, self.snapshot()?);
         let (order, states) = level.with_scope(|scope| {
@@ -217,9 +215,8 @@ fn open(level: Level<'_>, name: &str) -> Result<(Value, Option<Arc<()>>), Checkp
         scope.open_loop = open.as_ref().map(Arc::downgrade).unwrap_or_default();
         (scope.cursors.get(name).cloned().unwrap_or_default(), open)
     })?;
-    if Arc::strong_count(&level.checkpoints.busy) > 1 {
-        Err(misuse(name, "a loop cannot run beside a step"))
-    } else {
-        Ok(opened)
+    if level.checkpoints.runs_step() {
+        return Err(misuse(name, "a loop cannot run beside a step"));
     }
+    Ok(opened)
 }

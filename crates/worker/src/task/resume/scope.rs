@@ -1,4 +1,5 @@
-//! The checkpoints of a task or of one item, and whether a run finds its way back to where the last one stopped.
+//! The checkpoints of a resumable task, or those inside one item of a loop. It warns if a run does not get back to the
+//! *place* where the last one stopped, or to an item that was begun: work may then be missing.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Weak;
@@ -43,6 +44,7 @@ pub(super) struct Scope {
     /// Where the last run stopped, until this one gets there.
     #[serde(skip)]
     awaited: Option<String>,
+    /// Whether this run has reached it.
     #[serde(skip)]
     is_entered: bool,
 }
@@ -89,7 +91,8 @@ impl Scope {
             if let (None, Some(other)) = (&found, begun.last()) {
                 other.warn_of_item(name, warnings);
             }
-            // Otherwise its inner loops would put back states that lack the items in between. NaN equals only as text.
+            // A begun item continues only if the loop's states are as at its start. Otherwise its inner loops would restore
+            // states that lack the items in between. NaN equals only as text.
             let fits = |found: &Scope| {
                 found.states.is_empty()
                     || found.before == before

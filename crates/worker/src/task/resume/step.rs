@@ -1,10 +1,10 @@
-//! Named steps.
+//! Runs a named step of a resumable task and stores its value, or returns the value that an earlier run has stored.
 
 use celeriac_protocol::{from_value, to_value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::checkpoints::{CheckpointError, WITHIN_STEP, misuse};
+use super::checkpoints::{CheckpointError, Point, WITHIN_STEP, misuse};
 use super::level::Level;
 
 /// Frees the name of a step that has failed or is cancelled, because the task may try it again.
@@ -34,7 +34,7 @@ impl Level<'_> {
             return read(value);
         }
         let _taken = Taken { level: self, name };
-        self.checkpoints.checkpoint(false).await?;
+        self.checkpoints.checkpoint(Point::Before).await?;
         let _busy = self.checkpoints.busy.clone();
         let value = match WITHIN_STEP.scope((), work).await {
             Ok(value) => to_value(&value).map_err(|error| misuse(name, error))?,
@@ -47,7 +47,7 @@ impl Level<'_> {
                 (record.step, record.cursor, record.newer_cursor) = (Some(name.to_owned()), None, None);
             }
         });
-        self.checkpoints.checkpoint(true).await?;
+        self.checkpoints.checkpoint(Point::After).await?;
         read(value)
     }
 }

@@ -1,4 +1,4 @@
-//! Signs that a run may miss work.
+//! The warnings of a resumable task that may miss work, for the log and the monitor.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
