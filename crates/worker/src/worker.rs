@@ -41,14 +41,15 @@ use crate::shared::{Consumer, Step};
 
 /// A worker that runs the tasks of a program.
 pub struct Worker {
+    parts: Parts,
     assembly: Assembly,
     commands: Commands,
     handlers: Handlers,
     steps: Vec<Box<dyn Step>>,
     revoked: Vec<String>,
-    /// That of the command line.
+    /// Answers the health checks of the command line.
     monitor: Option<Arc<Monitor>>,
-    /// That of the program, once it has asked for it.
+    /// Answers those of the program, once it has asked for it.
     health: OnceLock<Health>,
 }
 
@@ -56,19 +57,9 @@ impl Worker {
     /// Creates a worker, which starts with [`run`](Self::run).
     #[doc(hidden)]
     pub fn new(parts: Parts) -> Self {
-        let assembly = Assembly {
-            parts,
-            counters: Arc::default(),
-            shutdown: ShutdownHandle::default(),
-            codec: None,
-            event_codec: None,
-            executor: None,
-            observer: None,
-            tasks_apart: false,
-            measures_tasks: false,
-        };
         Worker {
-            assembly,
+            parts,
+            assembly: Assembly::default(),
             commands: Commands::default(),
             handlers: Handlers::default(),
             steps: Vec::new(),
@@ -262,12 +253,11 @@ impl Worker {
     /// When the broker cannot be used and no retry is left or would help, the state file cannot be used, the
     /// result store cannot keep checkpoints, limits have no store, priorities have no order, or the steps cannot be ordered.
     pub async fn run(self) -> Result<(), WorkerError> {
-        let Worker { mut assembly, commands, handlers, steps, revoked, monitor, health } = self;
-        let Parts { settings, app, transport, store, producer, registry, limits, .. } = &assembly.parts;
+        let Worker { parts, mut assembly, commands, handlers, steps, revoked, monitor, health } = self;
+        let Parts { settings, app, transport, store, producer, registry, limits, .. } = &parts;
         if assembly.executor.is_none() {
-            registry
-                .check_checkpoints(store.name(), transport.capabilities().durable)
-                .map_err(WorkerError::Settings)?;
+            let is_durable = transport.capabilities().durable;
+            registry.check_checkpoints(store.name(), is_durable).map_err(WorkerError::Settings)?;
         }
         if !celeriac_limits::is_off(app.config.celeriac_limits_url.as_deref()) {
             registry.check_enforcement(limits.is_some()).map_err(WorkerError::Settings)?;
@@ -280,8 +270,8 @@ impl Worker {
         let health = health.into_inner().map(|health| health.0);
         assembly.measures_tasks |= health.is_some();
         let mut blueprint = Blueprint::new(builtin_steps::all(steps, commands, handlers))?;
-        let (file, acknowledged) = statedb::open(assembly.parts.settings.statedb.as_deref()).await?.unzip();
-        let consumer = Arc::new(assembly.assemble(acknowledged.unwrap_or_default()));
+        let (file, acknowledged) = statedb::open(settings.statedb.as_deref()).await?.unzip();
+        let consumer = Arc::new(assembly.assemble(parts, acknowledged.unwrap_or_default()));
         let mut statedb = None;
         if let Some(file) = file {
             match StateDb::start(consumer.clone(), file).await {

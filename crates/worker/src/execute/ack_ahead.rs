@@ -1,8 +1,8 @@
 //! Acknowledges very short early tasks in batches.
 //!
-//! An early task starts only when its acknowledgement has left, or a kill would repeat it. For a very short one that takes
-//! much longer than its run, so the tasks behind it share that wait. From then on they count as started: they do not
-//! return to their queue, and end with their worker.
+//! An *early* task, one without `acks_late`, starts only when its acknowledgement is sent, or a kill would repeat it. A very
+//! short one would wait longer than it runs, so the tasks behind it are acknowledged with it. From then on they count as
+//! started: they do not return to their queue, and end with their worker.
 
 use super::load::Loaded;
 use super::run_queue::RunQueue;

@@ -15,6 +15,7 @@ const TICK: Duration = Duration::from_secs(1);
 
 /// Resizes an executor by its load. Remote control can change the bounds.
 pub(crate) struct Autoscaler {
+    /// Checks again one [`TICK`] after each `needs_check`, so a pool that is idle and at its minimum has no timer.
     clock: JoinHandle<()>,
     executor: Arc<dyn Executor>,
     scale: Mutex<Scale>,
@@ -59,12 +60,10 @@ impl Autoscaler {
         })
     }
 
-    /// The current bounds.
     pub(crate) fn bounds(&self) -> Autoscale {
         lock(&self.scale).bounds
     }
 
-    /// Changes the bounds.
     pub(crate) fn update(&self, max: usize, min: usize) {
         {
             let bounds = &mut lock(&self.scale).bounds;

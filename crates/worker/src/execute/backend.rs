@@ -8,12 +8,12 @@ use crate::metrics::counters::{Counters, TaskState};
 use crate::request::revokes::Revocation;
 use crate::request::{Origin, Request, RequestInfo};
 
-/// Why its limits keep a task from ever running.
+/// Why a task with limits for the whole cluster never runs.
 #[derive(Debug, Clone)]
 pub enum Dismissal {
-    /// The task with this id has its unique key. It is stored as revoked.
+    /// Another task, with this id, holds its unique key. It is stored as revoked.
     Duplicate(String),
-    /// It has no keys, for this reason. It fails.
+    /// The keys of its limits cannot be made, for this reason. It fails.
     Unfit(String),
 }
 

@@ -93,7 +93,6 @@ pub trait Executor: Send + Sync {
     /// Restarts the processes of the pool, if it has any (`pool_restart`).
     fn restart(&self);
 
-    /// Its statistics.
     fn stats(&self) -> PoolStats;
 }
 
@@ -112,9 +111,7 @@ pub enum Blocking {
 /// What `inspect stats` shows of a pool besides its concurrency and its time limits.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PoolStats {
-    /// The name of the implementation.
     pub implementation: &'static str,
-    /// The ids of its processes.
     pub processes: Vec<u32>,
     /// The number of threads for tasks, if tasks run in threads.
     pub threads: Option<usize>,
@@ -127,16 +124,15 @@ pub struct PoolStats {
 impl PoolStats {
     /// Converts it to Celery's format (`celery/concurrency/prefork.py`, `_get_info`).
     pub(crate) fn into_map(self, concurrency: usize, timeouts: Value) -> Map {
-        let or_none = |known: bool, value: Value| if known { value } else { "N/A".into() };
-        let max_tasks = self.max_tasks_per_child;
+        let max_tasks = self.max_tasks_per_child.map_or_else(|| "N/A".into(), Value::from);
         let mut map = Map::from_iter([
             ("implementation", Value::from(self.implementation)),
             ("max-concurrency", (concurrency as u64).into()),
             ("processes", Value::List(self.processes.into_iter().map(Value::from).collect())),
-            ("max-tasks-per-child", or_none(max_tasks.is_some(), max_tasks.into())),
+            ("max-tasks-per-child", max_tasks),
             ("put-guarded-by-semaphore", false.into()),
             ("timeouts", timeouts),
-            ("writes", or_none(!self.writes.is_empty(), self.writes.into())),
+            ("writes", if self.writes.is_empty() { "N/A".into() } else { self.writes.into() }),
         ]);
         if let Some(threads) = self.threads {
             map.insert("threads", threads as u64);
@@ -149,16 +145,12 @@ impl PoolStats {
 pub struct ExecutorContext {
     /// The settings of the worker, including `hostname` and `concurrency`.
     pub settings: Settings,
-    /// Those of its app.
+    /// The settings of its app.
     pub app: Arc<AppSettings>,
     pub(crate) keeper: Option<Arc<Keeper>>,
-    /// Sends events.
     pub events: Arc<Dispatcher>,
-    /// The revoked tasks.
     pub revokes: Arc<Revokes>,
-    /// The counters of the worker.
     pub counters: Arc<Counters>,
-    /// Sends tasks.
     pub producer: Arc<Producer>,
     /// With a state file: the file of acknowledged messages. The worker writes it when their tasks end.
     pub acknowledged: Option<Arc<File>>,
@@ -166,13 +158,12 @@ pub struct ExecutorContext {
     pub shutdown: ShutdownHandle,
     /// Keeps the writes that a server has not taken.
     pub outbox: Arc<Outbox>,
-    /// Keeps the messages that do not run.
+    /// Keeps the messages that are rejected without a run.
     pub unrun: Arc<Unrun>,
 }
 
 /// An executor, and the backend that belongs to it.
 pub struct HostedExecutor {
-    /// Runs the requests.
     pub executor: Arc<dyn Executor>,
     /// Stores the state of tasks that never run.
     pub backend: Arc<dyn Backend>,

@@ -21,7 +21,7 @@ use super::load::{Load, Loaded};
 use super::outcome::{Running, Success};
 use super::tracer::Tracer;
 
-/// A longer task gains little.
+/// The longest run of a task that leaves its slot. A longer one gains little.
 const SHORT: Duration = Duration::from_millis(20);
 /// So many tasks are finished at once. Further ones keep their slots.
 const MAX_TASKS: usize = 2_000;
@@ -35,11 +35,11 @@ type Finishing = Box<(Running, Success, Loaded)>;
 pub(super) struct Finisher {
     sender: mpsc::Sender<Finishing>,
     load: Arc<Load>,
-    flow: Arc<Mutex<Flow>>,
+    progress: Arc<Mutex<Progress>>,
 }
 
 /// How many tasks the finisher has, and since when none of them has finished.
-struct Flow {
+struct Progress {
     count: usize,
     since: Instant,
 }
@@ -48,11 +48,11 @@ impl Finisher {
     /// Also returns the task that does the work. Aborting it returns the messages to their queues.
     pub(super) fn start(tracer: Arc<Tracer>, load: Arc<Load>) -> (Self, JoinHandle<()>) {
         let (sender, mut receiver) = mpsc::channel(MAX_TASKS);
-        let flow = Arc::new(Mutex::new(Flow { count: 0, since: Instant::now() }));
-        let finisher = Finisher { sender, load, flow: flow.clone() };
+        let progress = Arc::new(Mutex::new(Progress { count: 0, since: Instant::now() }));
+        let finisher = Finisher { sender, load, progress: progress.clone() };
         let task = tokio::spawn(async move {
             let all = poll_fn(|context| receiver.poll_recv(context));
-            all.for_each_concurrent(MAX_TASKS, |finishing| finish(&tracer, &flow, finishing)).await;
+            all.for_each_concurrent(MAX_TASKS, |finishing| finish(&tracer, &progress, finishing)).await;
         });
         (finisher, task)
     }
@@ -63,7 +63,7 @@ impl Finisher {
             && let Ok(place) = self.sender.try_reserve()
             && self.enter()
         {
-            running.task.request().status.forget_delayed();
+            running.status().forget_delayed();
             return place.send(Box::new((running, success, self.load.add())));
         }
         running.finish(tracer, success).await;
@@ -71,24 +71,25 @@ impl Finisher {
 
     /// Counts a task, unless the others are stalled or too many.
     fn enter(&self) -> bool {
-        let (now, mut flow) = (Instant::now(), lock(&self.flow));
-        if flow.count == 0 {
-            flow.since = now;
+        let (now, mut progress) = (Instant::now(), lock(&self.progress));
+        if progress.count == 0 {
+            progress.since = now;
         }
-        let is_flowing = now < flow.since + STALL && flow.count < MAX_TASKS;
-        flow.count += usize::from(is_flowing);
-        is_flowing
+        let has_room = now < progress.since + STALL && progress.count < MAX_TASKS;
+        progress.count += usize::from(has_room);
+        has_room
     }
 }
 
 fn may_leave_slot(tracer: &Tracer, running: &Running, success: &Success) -> bool {
-    let stores = !running.policy().ignore_result && tracer.store.name() != "disabled";
-    let is_safe = running.policy().acks_late && !running.info.is_settled();
-    // A second copy of a step looks for this result, so that the rest of the workflow runs once.
-    let is_alone =
-        running.embed.chain.is_empty() && running.embed.chord.is_none() && !running.may_be_repeated();
+    let policy = &running.info.policy;
+    let stores = !policy.ignore_result && tracer.store.name() != "disabled";
+    let outlasts_kill = policy.acks_late && !running.info.is_settled();
+    // A second copy of a workflow's step looks for this result, so that the rest of the workflow runs once.
+    let in_workflow =
+        !running.embed.chain.is_empty() || running.embed.chord.is_some() || running.may_be_repeated();
     let is_small = || running.info.body.data.len() <= SMALL && room_after(&success.value, SMALL).is_some();
-    stores && is_safe && is_alone && success.runtime < SHORT && is_small()
+    stores && outlasts_kill && !in_workflow && success.runtime < SHORT && is_small()
 }
 
 /// Estimates the bytes of a value.
@@ -110,13 +111,13 @@ fn room_after(value: &Value, room: usize) -> Option<usize> {
     }
 }
 
-async fn finish(tracer: &Tracer, flow: &Mutex<Flow>, finishing: Finishing) {
+async fn finish(tracer: &Tracer, progress: &Mutex<Progress>, finishing: Finishing) {
     let (mut running, success, _counted) = *finishing;
     let span = running.span.clone();
     let finished = async move { span.around(pin!(running.finish(tracer, success))).await };
     if AssertUnwindSafe(tracer.outbox.in_slot(finished)).catch_unwind().await.is_err() {
         tracing::error!("storing a result panicked");
     }
-    let (now, mut flow) = (Instant::now(), lock(flow));
-    *flow = Flow { count: flow.count - 1, since: now };
+    let (now, mut progress) = (Instant::now(), lock(progress));
+    *progress = Progress { count: progress.count - 1, since: now };
 }

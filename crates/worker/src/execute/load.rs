@@ -1,6 +1,5 @@
 //! The number of requests that the executor of native tasks has taken and not ended.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -28,8 +27,7 @@ impl Load {
     /// Waits until there is no request.
     pub(super) async fn empty(&self) {
         loop {
-            let mut empty = pin!(self.empty.notified());
-            empty.as_mut().enable();
+            let empty = self.empty.notified(); // gets each `notify_waiters` from here on
             if self.count() == 0 {
                 return;
             }

@@ -25,7 +25,9 @@ use super::threads::Threads;
 use super::tracer::Tracer;
 use crate::request::{Request, RequestInfo};
 
-/// Runners that take requests from one queue. A busy runner takes none, so no request waits behind a long one
+/// *Runners* are async tasks, one for each slot, that take requests from one queue.
+///
+/// A busy runner takes none, so no request waits behind a long one
 /// while another runner is free. Tasks that were measured as short share a runner, because waking another
 /// costs more than running them.
 pub(crate) struct NativeExecutor {
@@ -35,7 +37,6 @@ pub(crate) struct NativeExecutor {
     threads: Threads,
 }
 
-/// The state that the runners share.
 struct Shared {
     queue: RunQueue<(Box<Request>, Loaded)>,
     load: Arc<Load>,

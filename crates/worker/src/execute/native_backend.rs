@@ -33,9 +33,8 @@ impl Backend for Arc<Tracer> {
         let end = async move {
             tracer.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
             if info.headers.other.get(celeriac_limits::CANCELLED).is_some() {
-                tracer
-                    .call_errbacks_of(&info, &TaskMeta::revoked(&info.headers.id, revocation.state()))
-                    .await;
+                let meta = TaskMeta::revoked(&info.headers.id, revocation.state());
+                tracer.call_errbacks_of(&info, &meta).await;
             }
         };
         if self.outbox.finish(size, end).await != Finish::GivenUp {
@@ -44,7 +43,8 @@ impl Backend for Arc<Tracer> {
     }
 
     async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
-        if !matches!(why, Dismissal::Duplicate(_))
+        let is_duplicate = matches!(why, Dismissal::Duplicate(_));
+        if !is_duplicate
             && let Err(error) =
                 offload::decode(&request.info.body, &self.accept, EncodedBody::decode_lazily).await
         {
@@ -52,7 +52,6 @@ impl Backend for Arc<Tracer> {
         }
         let (info, text) = (request.info.clone(), why.tell(&request.info, &self.counters));
         let (size, tracer) = (info.body.data.len(), self.clone());
-        let is_duplicate = matches!(why, Dismissal::Duplicate(_));
         let end = async move {
             let RequestInfo { headers, body, .. } = &*info;
             if is_duplicate {
@@ -66,9 +65,7 @@ impl Backend for Arc<Tracer> {
             }
             tracer.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
             tracer.call_errbacks_of(&info, &meta).await;
-            tracer
-                .events
-                .task("task-failed", &info, |fields| drop(fields.insert("exception", shown.as_str())));
+            tracer.events.task("task-failed", &info, |fields| _ = fields.insert("exception", &*shown));
             tracer.unrun.keep_request(&info, &shown, true).await;
         };
         if self.outbox.finish(size, end).await != Finish::GivenUp {
@@ -81,13 +78,8 @@ impl Backend for Arc<Tracer> {
         log_unregistered(message);
         let name = repr::value(&message.headers.task.as_str().into());
         let shown = format!("NotRegistered({name})");
-        fail_unrun(
-            self,
-            message,
-            origin,
-            (Exception::new("NotRegistered", "celery.exceptions", name), shown),
-        )
-        .await;
+        let exception = Exception::new("NotRegistered", "celery.exceptions", name);
+        fail_unrun(self, message, origin, (exception, shown)).await;
     }
 
     async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str) {
@@ -137,8 +129,7 @@ impl Backend for Arc<Tracer> {
             let reply_to = properties.reply_to.as_deref();
             let ended = Ended { headers, reply_to, again: true, settled: false, stores_errors };
             tracer.end_workflow(ended, body, &meta).await;
-            let errbacks = tracer.decode(body).await.map(|body| body.embed.errbacks).unwrap_or_default();
-            tracer.call_errbacks(headers, &origin, body, &meta, errbacks).await;
+            tracer.call_errbacks_in(headers, &origin, body, &meta).await;
         };
         self.outbox.finish(body.data.len(), end).await;
         self.events.send_for(worker, "task-failed", Map::from_iter(fields));
@@ -150,6 +141,7 @@ impl Backend for Arc<Tracer> {
     }
 }
 
+/// Runs [`Tracer::fail_unrun`] in the outbox, so that a store that is away holds up no message.
 async fn fail_unrun(
     tracer: &Arc<Tracer>,
     message: &TaskMessage,

@@ -18,8 +18,8 @@ use crate::metrics::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::canvas::{after_success, in_place_of};
 use crate::publish::sends;
-use crate::request::{Outcome, Policy, Request, RequestInfo, Settlement};
-use crate::task::{Checkpoints, Failure, Task, TaskOptions};
+use crate::request::{Outcome, Request, RequestInfo, Settlement};
+use crate::task::{Checkpoints, Failure, Status, Task, TaskOptions};
 
 /// A request whose arguments were passed to its task.
 pub(super) struct Running {
@@ -29,14 +29,14 @@ pub(super) struct Running {
     pub(super) embed: Embed,
     pub(super) span: OptionalSpan,
     pub(super) started: Instant,
-    /// [`sends::count`] before its start.
+    /// [`sends::count`] before its start, which shows afterwards whether it may have sent a task.
     pub(super) sends: u32,
     /// Whether its result could not be stored or counted in its chord. Its message goes back to the queue
     /// then.
     pub(super) is_unstored: bool,
 }
 
-/// A task has returned, and what follows it is sent.
+/// The result of a task whose callbacks and next step are sent, and which is not stored yet.
 pub(super) struct Success {
     pub(super) value: Value,
     children: Vec<Value>,
@@ -48,8 +48,8 @@ impl Running {
         &self.info.headers
     }
 
-    pub(super) fn policy(&self) -> &Policy {
-        &self.info.policy
+    pub(super) fn status(&self) -> &Status {
+        &self.task.request().status
     }
 
     pub(super) fn options(&self) -> &TaskOptions {
@@ -74,7 +74,7 @@ impl Running {
         repeats::may_be_repeated(&self.info, &self.embed)
     }
 
-    /// Sends what follows. Returns `None` if the task has failed at that.
+    /// Sends the callbacks and the next step of the chain. If that fails, so does the task, and this returns `None`.
     pub(super) async fn succeed(&mut self, tracer: &Tracer, value: Value) -> Option<Success> {
         let runtime = self.started.elapsed();
         self.info.record_runtime(runtime.as_secs_f64());
@@ -105,7 +105,7 @@ impl Running {
         let shown = (tracing::enabled!(tracing::Level::INFO) || tracer.events.wants_tasks())
             .then(|| repr::value(&value));
         let part = self.embed.chord.is_some().then(|| TaskMeta::success(self.task.id(), value.clone()));
-        if !self.policy().ignore_result {
+        if !self.info.policy.ignore_result {
             let mut meta = TaskMeta::success(self.task.id(), value);
             meta.children = children;
             match self.store(tracer, meta).await {
@@ -135,11 +135,9 @@ impl Running {
         self.remove_checkpoints().await;
     }
 
-    /// Handles the hard time limit.
     pub(super) async fn time_out(&mut self, tracer: &Tracer, limit: Duration) {
         tracing::error!("Hard time limit ({}s) exceeded for {}", seconds(limit), self.label());
-        let module = Some("billiard.exceptions".to_owned());
-        let failure = Failure { module, ..Failure::new("TimeLimitExceeded", seconds(limit)) };
+        let failure = Failure::new("billiard.exceptions.TimeLimitExceeded", seconds(limit));
         self.fail(tracer, failure, Outcome::TimedOut).await;
     }
 
@@ -166,7 +164,7 @@ impl Running {
         let (shown, traceback) = (failure.repr(), traceback(&self.label(), &tracer.hostname, &failure));
         log_failure(&self.label(), &tracer.hostname, failure.clone());
         let meta = TaskMeta::failure(self.task.id(), exception(&failure), Some(traceback.clone()));
-        if self.policy().store_errors {
+        if self.info.policy.store_errors {
             self.store(tracer, meta.clone()).await;
         }
         if self.is_unstored {
@@ -213,9 +211,9 @@ impl Running {
         }
     }
 
-    /// Stores a state. Afterwards it `is_unstored` if the task must run again because that failed.
+    /// Stores a state, and sets `is_unstored` if that fails and the message can still return to its queue.
     pub(super) async fn store(&mut self, tracer: &Tracer, mut meta: TaskMeta) -> Option<Error> {
-        let status = &self.task.request().status;
+        let status = self.status();
         status.forget_delayed();
         meta.extended = status.extended.as_deref().cloned();
         let (reply_to, settled) = (self.info.reply_to(), self.info.is_settled());
@@ -229,8 +227,7 @@ impl Running {
     /// Fails a task whose result the store cannot hold. The next step of its chain is sent already.
     async fn fail_to_encode(&mut self, tracer: &Tracer, error: &Error) {
         self.embed.chain.clear();
-        let module = Some("kombu.exceptions".to_owned());
-        let failure = Failure { module, ..Failure::new("EncodeError", error.to_string()) };
+        let failure = Failure::new("kombu.exceptions.EncodeError", error.to_string());
         self.fail(tracer, failure, Outcome::Failed).await;
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Semaphore, oneshot};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_secs(30);
 
 /// Closes when the blocking code of a task has returned.
 pub(super) type ThreadEnd = oneshot::Receiver<()>;
@@ -35,7 +35,7 @@ impl Overruns {
         let place = tokio::select! {
             _ = &mut thread => return,
             place = self.0.clone().acquire_owned() => place,
-            () = tokio::time::sleep(PATIENCE) => {
+            () = tokio::time::sleep(MAX_WAIT) => {
                 return tracing::error!("Task {} hangs: only a restart of the worker frees its thread", label());
             }
         };

@@ -1,4 +1,4 @@
-//! The executor of a worker with what belongs to it.
+//! The executor of a worker, with its autoscaler, its backend and its outbox.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use crate::base::outbox::Outbox;
 /// How long the writes of cancelled tasks may take.
 const LAST_WRITES: Duration = Duration::from_secs(5);
 
-/// The executor of a worker with what belongs to it.
 pub(crate) struct Pool {
     pub(crate) executor: Arc<dyn Executor>,
     /// Resizes the executor, with `--autoscale`.
@@ -39,7 +38,7 @@ impl Pool {
     /// Stops resizing the executor, and [cancels](Executor::cancel) its tasks.
     pub(crate) async fn cancel(&self) {
         self.autoscaler.iter().for_each(|autoscaler| autoscaler.stop());
-        // The tasks that it cancels may still have to be kept.
+        // Cancelled tasks may still write, so the outbox stays open for a while. Closing it ends the writes that hang.
         let mut cancel = pin!(self.executor.cancel());
         let is_cancelled = timeout(LAST_WRITES, &mut cancel).await.is_ok();
         self.outbox.close().await;

@@ -1,13 +1,14 @@
-//! Asks the result store about a task whose past the worker may not know.
+//! Asks the result store whether a task is revoked, or is a repeated step of a chain.
 //!
-//! Workers forget revokes when all of them restart, but the store does not.
+//! **Revokes.** Workers forget them when all of them restart, but the store does not.
 //!
-//! A chain's step sends the next one and then stores its result. If it is delivered again after that, it would start the
-//! rest of the chain a second time. So it is skipped if its result is stored. Without a result, it may still have sent the
-//! next step. It then marks the one that it sends, and a marked step stops as soon as its twin has succeeded.
+//! **Chains.** A step sends the next one and then stores its result, so a second delivery could start the rest of the chain twice:
 //!
-//! A broker may lose the next step together with the acknowledgement. There, a redelivered step is skipped only if it has
-//! sent nothing but the next one, and that has a state.
+//! - If its result is stored, it is skipped.
+//! - If not, its first run may still have sent the next step. So it marks the one that it sends, and a marked step stops as
+//!   soon as its *twin*, the other copy, has succeeded.
+//! - A broker that rolls back may lose the next step together with the acknowledgement. There, a step is skipped only if it
+//!   has no callbacks, and the next step has a state.
 
 use std::time::Duration;
 
@@ -24,22 +25,21 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Whether a task with an ETA, or one that was handed over, is stored as revoked. An id that is not random may be that of an
 /// earlier call. A task that ignores its result must not wait for the store.
 pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
-    (info.headers.eta.is_some() && !info.policy.ignore_result || info.handovers() > 0)
-        && (info.key.is_some() || info.origin.redelivered && tracer.app.policy.skips_repeats)
-        && stored(tracer, &info.headers.id).await.is_some_and(|meta| {
-            meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")
-        })
+    let has_waited = info.headers.eta.is_some() && !info.policy.ignore_result || info.handovers() > 0;
+    let trusts_state = info.key.is_some() || info.origin.redelivered && tracer.app.policy.skips_repeats;
+    let is_revoke = |meta: TaskMeta| {
+        meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")
+    };
+    has_waited && trusts_state && stored(tracer, &info.headers.id).await.is_some_and(is_revoke)
 }
 
 /// Whether this is a step of a chain that may have run before. A part of a chord may not be counted yet, so it runs again.
 pub(super) fn may_be_repeated(info: &RequestInfo, embed: &Embed) -> bool {
-    (info.origin.redelivered && !embed.chain.is_empty() || is_marked(info))
-        && embed.chord.is_none()
-        && info.key.is_some()
-        && !info.policy.ignore_result
+    let may_have_twin = info.origin.redelivered && !embed.chain.is_empty() || is_marked(info);
+    may_have_twin && embed.chord.is_none() && info.key.is_some() && !info.policy.ignore_result
 }
 
-/// A success that has not sent the next step is that of an earlier call with this id.
+/// Whether the twin has succeeded. A success that has not sent the next step is that of an earlier call with this id.
 pub(super) async fn has_succeeded(tracer: &Tracer, request: &Request, embed: &Embed) -> bool {
     let info = &request.info;
     let next = embed.chain.last().filter(|next| next.subtask_type.is_none());

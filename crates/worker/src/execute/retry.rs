@@ -15,7 +15,7 @@ use crate::publish::expiration;
 use crate::request::{Outcome, forget_delay};
 use crate::task::{Failure, RetryOptions};
 
-/// By so much the clock of the retry's worker may be ahead.
+/// How far the clock of the worker that runs the retry may be ahead.
 const SKEW: Duration = Duration::from_millis(500);
 
 impl Running {
@@ -73,9 +73,9 @@ impl Running {
             span.set_state(&State::Retry);
             span.set_retry_reason(&reason);
         });
-        // The caller of `rpc://` keeps the last reply, even if the retry's outcome has come before it.
+        // The caller of `rpc://` keeps the last reply, so a late `RETRY` would replace the outcome of a retry that is due.
         let may_be_outdated = tracer.store.name() == "rpc" && eta <= tracer.producer.now() + SKEW;
-        if !self.policy().ignore_result && !may_be_outdated {
+        if !self.info.policy.ignore_result && !may_be_outdated {
             let exception = Exception::new("Retry", "celery.exceptions", &reason);
             self.store(tracer, TaskMeta::retry(self.task.id(), exception, traceback.clone())).await;
         }

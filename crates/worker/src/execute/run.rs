@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use celeriac_broker::StandardFeature;
-use celeriac_protocol::{Body, EncodedBody, Signature, State, TaskMeta};
+use celeriac_protocol::{Body, EncodedBody, State, TaskMeta};
 use futures_util::future::OptionFuture;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -21,7 +21,6 @@ use super::{repeats, unreadable};
 use crate::base::offload::{decode, may_be_large};
 use crate::base::outbox::Finish;
 use crate::base::spool::{IS_TASK_THREAD, OUTPUT};
-use crate::error::SendError;
 use crate::metrics::counters::TaskState;
 use crate::observe::spans::OptionalSpan;
 use crate::publish::sends;
@@ -32,26 +31,21 @@ use crate::task::{
     Warnings,
 };
 
-/// An early task of this length is recorded before it starts. For a shorter one that would take longer than its run.
+/// A task that usually takes so long gets its record for recovery before it starts. A shorter one would wait longer for that
+/// than it runs.
 const AWAITS_RECORD: Duration = Duration::from_millis(2);
 
-/// What a run leaves for its runner.
+/// What a run tells its runner.
 #[derive(Default)]
 pub(super) struct Aftermath {
-    /// The time for which its acknowledgement has delayed it.
+    /// How long it has waited for its early acknowledgement. That is no part of the task's duration.
     pub(super) waited: Duration,
-    /// It was dropped before its start, so its time says nothing about its task.
+    /// It has not started, because the broker has taken its message back. Its time says nothing about its task.
     pub(super) was_unclaimed: bool,
-    /// Its end waits for a server outside its slot.
+    /// Its writes wait in the outbox for a server, outside its slot.
     pub(super) has_left: bool,
+    /// The thread of blocking code, which may still run.
     pub(super) thread: Option<ThreadEnd>,
-}
-
-/// Why a task ends.
-enum End {
-    Exit(Exit),
-    /// Its arguments do not fit.
-    Unrunnable(Failure),
 }
 
 /// Runs a request and settles it.
@@ -96,27 +90,30 @@ async fn run_steps(
         Ok(code) => running.add_middleware(code, aftermath),
         Err(error) => {
             let failure = Failure::new("TypeError", error.to_string());
-            return Box::pin(running.end(tracer, finisher, End::Unrunnable(failure), aftermath)).await;
+            return Box::pin(running.end(tracer, finisher, Exit::Unrunnable(failure), aftermath)).await;
         }
     };
     if running.may_be_repeated() && repeats::has_succeeded(tracer, &running.request, &running.embed).await {
-        return running.skip(tracer);
+        tracing::info!("Task {} has succeeded before, so it does not run again", running.label());
+        return running.request.end(Outcome::Superseded, &tracer.events);
     }
     if let Some(checkpoints) = running.checkpoints()
         && let Some(stop) = Box::pin(checkpoints.load()).await
     {
         return Box::pin(running.stop(tracer, stop)).await;
     }
-    // Blocking code runs at once, and its first state must follow `STARTED`.
-    let tracked = running.policy().track_started.then(|| running.task.clone());
+    // Blocking code runs at once, so the states that it stores are held back until `STARTED` is stored.
+    let tracked = running.info.policy.track_started.then(|| running.task.clone());
     let reserved = OptionFuture::from(tracked.as_ref().map(|task| task.request().status.reserve())).await;
     let is_long = !running.info.task.task.pace.is_below(AWAITS_RECORD);
     if is_long {
         OUTPUT.catch_up();
     }
-    let awaits_ack = !running.policy().acks_late && !running.request.has_ack_left();
-    let (go, held) = (awaits_ack && blocks).then(oneshot::channel).unzip();
-    let Some(mut code) = time_limits::start(code, held, &running.info.termination).await else {
+    // Without `acks_late`, the code runs only when the acknowledgement is sent. Blocking code gets its thread first, and
+    // waits there at a gate.
+    let awaits_ack = !running.info.policy.acks_late && !running.request.has_ack_left();
+    let (open_gate, gate) = (awaits_ack && blocks).then(oneshot::channel).unzip();
+    let Some(mut code) = time_limits::start(code, gate, &running.info.termination).await else {
         return tracer.discard(running.request, Revocation::Id).await;
     };
     if is_long {
@@ -124,13 +121,14 @@ async fn run_steps(
     } else if awaits_ack {
         running.request.ack_now();
     }
-    running.report_started(tracer);
+    running.request.count_start(tracer.pid, &tracer.counters);
+    tracer.events.task("task-started", &running.info, |_| {});
     if awaits_ack {
         let since = std::time::Instant::now();
         running.request.until_ack_is_sent().await;
         aftermath.waited = since.elapsed();
         code.restart_clock();
-        drop(go);
+        drop(open_gate);
     }
     if let Some(_reserved) = reserved {
         Box::pin(running.store_started(tracer)).await;
@@ -138,20 +136,17 @@ async fn run_steps(
     running.started = code.since();
     let exit = {
         let run = pin!(time_limits::run(&running.task, code, blocks, &running.info, soft_limit));
-        running
-            .task
-            .request()
-            .status
-            .during(running.headers(), run, |exit| matches!(exit, Exit::Returned(_)))
-            .await
+        running.status().during(running.headers(), run, |exit| matches!(exit, Exit::Returned(_))).await
     };
+    // A stop at a checkpoint ends the task with an error, which does not count. With middleware, the stop is a success,
+    // and an error is that of the middleware.
     if let Some(checkpoints) = running.checkpoints()
         && let Some(stop) = Box::pin(checkpoints.end()).await
         && matches!(&exit, Exit::Returned(returned) if returned.is_ok() || !running.task.has_middleware())
     {
         return Box::pin(running.stop(tracer, stop)).await;
     }
-    running.end(tracer, finisher, End::Exit(exit), aftermath).await;
+    running.end(tracer, finisher, exit, aftermath).await;
 }
 
 /// Passes the arguments to the task. Also returns its code, and the sender that notifies it of its soft time limit.
@@ -225,30 +220,26 @@ impl Running {
         mut self,
         tracer: &Arc<Tracer>,
         finisher: &Arc<Finisher>,
-        end: End,
+        exit: Exit,
         aftermath: &mut Aftermath,
     ) {
-        let result = if let End::Exit(Exit::Returned(Ok(value))) = &end { finisher::size(value) } else { 0 };
-        // Both are also in the messages and the states that wait.
+        let result = if let Exit::Returned(Ok(value)) = &exit { finisher::size(value) } else { 0 };
+        // The outbox counts its memory. The body and the result are also in the messages and the states that wait.
         let size = (self.info.body.data.len() + result).saturating_mul(3);
         let _place = self.request.ack.take_place();
         let (ending, finisher) = (tracer.clone(), finisher.clone());
         let end = async move {
             let (span, task) = (self.span.clone(), self.task.clone());
-            span.around(pin!(self.conclude(&ending, &finisher, end))).await;
+            span.around(pin!(self.conclude(&ending, &finisher, exit))).await;
             task.request().status.catch_up(&task.request().headers).await;
         };
         aftermath.has_left = tracer.outbox.finish(size, end).await == Finish::Later;
     }
 
-    async fn conclude(mut self, tracer: &Tracer, finisher: &Finisher, end: End) {
-        let exit = match end {
-            End::Exit(exit) => exit,
-            End::Unrunnable(failure) => {
-                return Box::pin(self.fail(tracer, failure, Outcome::Unrunnable)).await;
-            }
-        };
-        if let Some(steps) = self.replacement(&exit) {
+    async fn conclude(mut self, tracer: &Tracer, finisher: &Finisher, exit: Exit) {
+        if let Exit::Returned(returned) = &exit
+            && let Some(steps) = self.task.take_replacement(returned.is_ok())
+        {
             self.on_return();
             return Box::pin(self.replace(tracer, steps)).await;
         }
@@ -265,7 +256,7 @@ impl Running {
             }
             Exit::Returned(Err(TaskError::Retry(options))) => Box::pin(self.retry(tracer, *options)).await,
             Exit::Returned(Err(TaskError::Reject { requeue, reason })) => {
-                self.decline(tracer, requeue, &reason).await;
+                self.reject(tracer, requeue, &reason).await;
             }
             Exit::Returned(Err(TaskError::Ignore)) => {
                 self.on_return();
@@ -273,6 +264,7 @@ impl Running {
             }
             Exit::TimedOut(limit) => Box::pin(self.time_out(tracer, limit)).await,
             Exit::Terminated(signal) => Box::pin(self.terminate(tracer, signal)).await,
+            Exit::Unrunnable(failure) => Box::pin(self.fail(tracer, failure, Outcome::Unrunnable)).await,
         }
     }
 
@@ -294,31 +286,13 @@ impl Running {
         (self.task.with_middleware(code), blocks)
     }
 
-    /// Acknowledges a step of a chain that has succeeded before.
-    fn skip(&mut self, tracer: &Tracer) {
-        tracing::info!("Task {} has succeeded before, so it does not run again", self.label());
-        self.request.end(Outcome::Superseded, &tracer.events);
-    }
-
-    /// Counts the start, and reports it to monitors.
-    fn report_started(&self, tracer: &Tracer) {
-        self.request.count_start(tracer.pid, &tracer.counters);
-        tracer.events.task("task-started", &self.info, |_| {});
-    }
-
     async fn store_started(&self, tracer: &Tracer) {
         let mut meta = TaskMeta::started(self.task.id(), tracer.pid, &*tracer.hostname);
-        meta.extended = self.task.request().status.extended.as_deref().cloned();
+        meta.extended = self.status().extended.as_deref().cloned();
         tracer.complete(&mut meta, self.headers());
-        if let Err(error) = self.task.request().status.store_or_delay(meta, self.headers()).await {
+        if let Err(error) = self.status().store_or_delay(meta, self.headers()).await {
             tracing::error!("Cannot store the result of {}: {error}", self.label());
         }
-    }
-
-    /// The steps that the task has put in its place, if any.
-    fn replacement(&self, exit: &Exit) -> Option<Result<Vec<Signature>, SendError>> {
-        let Exit::Returned(returned) = exit else { return None };
-        self.task.take_replacement(returned.is_ok())
     }
 
     fn on_return(&self) {
@@ -336,17 +310,15 @@ impl Running {
                 tracer.discard(self.request, Revocation::Id).await;
             }
             Stop::Superseded => {
-                tracing::warn!(
-                    "Task {} stops here, because a later message of it runs elsewhere",
-                    self.label()
-                );
+                let label = self.label();
+                tracing::warn!("Task {label} stops here, because a later message of it runs elsewhere");
                 self.request.end(Outcome::Superseded, &tracer.events);
             }
         }
     }
 
     /// Handles `Reject`: no state is stored.
-    async fn decline(&mut self, tracer: &Tracer, requeue: bool, reason: &str) {
+    async fn reject(&mut self, tracer: &Tracer, requeue: bool, reason: &str) {
         if let (false, Some(checkpoints)) = (requeue, self.checkpoints()) {
             Box::pin(checkpoints.on_reject()).await;
         }

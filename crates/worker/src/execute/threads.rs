@@ -1,4 +1,4 @@
-//! The threads of native tasks.
+//! Chooses the runtime on which native tasks run, and starts a separate one for `Worker::tasks_apart`.
 
 use std::sync::OnceLock;
 use std::thread::available_parallelism;

@@ -26,6 +26,8 @@ pub(super) enum Exit {
     TimedOut(Duration),
     /// Remote control terminated it as by this signal.
     Terminated(i32),
+    /// It never started, because its arguments do not fit.
+    Unrunnable(Failure),
 }
 
 /// The code of a task that has started, or starts when it is polled.
@@ -51,11 +53,11 @@ impl StartedCode {
     }
 }
 
-/// Starts the code of a task. `None` if the task is terminated before that: blocking code waits for a free
-/// thread, and there until the sender of `held` is dropped.
+/// Starts the code of a task. Blocking code waits for a free thread, and there until the sender of `gate` is dropped.
+/// Returns `None` if the task is terminated before it has a thread.
 pub(super) async fn start(
     run: Run,
-    held: Option<oneshot::Receiver<()>>,
+    gate: Option<oneshot::Receiver<()>>,
     termination: &Termination,
 ) -> Option<StartedCode> {
     match run {
@@ -64,7 +66,7 @@ pub(super) async fn start(
             let (started, has_started) = oneshot::channel();
             let thread = BlockingCode::spawn(move || {
                 let _ = started.send(Instant::now());
-                held.map(oneshot::Receiver::blocking_recv);
+                gate.map(oneshot::Receiver::blocking_recv);
                 code()
             });
             tokio::select! {
@@ -125,9 +127,7 @@ async fn within_limits(
     loop {
         tokio::select! {
             biased;
-            caught = &mut run => {
-                return Exit::Returned(caught.unwrap_or_else(TaskError::of_panic));
-            }
+            caught = &mut run => return Exit::Returned(caught.unwrap_or_else(TaskError::of_panic)),
             signal = info.termination.requested() => return Exit::Terminated(signal),
             () = &mut hard => return Exit::TimedOut(policy.time_limit.unwrap_or_default()),
             () = &mut soft, if !is_notified => {

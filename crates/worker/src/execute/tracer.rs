@@ -1,4 +1,4 @@
-//! Stores results, and reports tasks that were revoked or cancelled.
+//! What the ends of native tasks share: storing a state, ending a workflow, calling errbacks, and reporting a revoke.
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ impl Tracer {
     ) {
         self.events.task("task-revoked", info, |fields| {
             fields.insert("terminated", signal.is_some());
-            fields.insert("signum", signal.map_or(Value::Null, |signal| Value::Int(signal.into())));
+            fields.insert("signum", signal);
             fields.insert("expired", expired);
             if let Some(id) = reason.strip_prefix("duplicate of ") {
                 fields.insert("celeriac", Map::from_iter([("duplicate_of", Value::from(id))]));
@@ -74,7 +74,8 @@ impl Tracer {
             // An earlier delivery that has succeeded has sent the next step.
             let has_succeeded =
                 async || self.store.fetch(&meta.id).await.is_ok_and(|meta| meta.state == State::Success);
-            if !(body.embed.chain.is_empty() || ended.again && has_succeeded().await) {
+            let is_continued = body.embed.chain.is_empty() || ended.again && has_succeeded().await;
+            if !is_continued {
                 self.chords.abandon(ended, body.embed.chain, meta).await;
             }
         }
@@ -100,8 +101,7 @@ impl Tracer {
         self.end_workflow(Ended { headers, reply_to, again, settled: true, stores_errors }, &body, &meta)
             .await;
         if self.unrun.is_final {
-            let errbacks = self.decode(&body).await.map(|body| body.embed.errbacks).unwrap_or_default();
-            self.call_errbacks(headers, origin, &body, &meta, errbacks).await;
+            self.call_errbacks_in(headers, origin, &body, &meta).await;
         }
     }
 
@@ -132,9 +132,20 @@ impl Tracer {
         }
     }
 
+    /// Calls the errbacks that are in this body.
+    pub(super) async fn call_errbacks_in(
+        &self,
+        task: &TaskHeaders,
+        origin: &Origin,
+        body: &EncodedBody,
+        failure: &TaskMeta,
+    ) {
+        let errbacks = self.decode(body).await.map(|body| body.embed.errbacks).unwrap_or_default();
+        self.call_errbacks(task, origin, body, failure, errbacks).await;
+    }
+
     pub(super) async fn call_errbacks_of(&self, info: &RequestInfo, failure: &TaskMeta) {
-        let errbacks = self.decode(&info.body).await.map(|body| body.embed.errbacks).unwrap_or_default();
-        self.call_errbacks(&info.headers, &info.origin, &info.body, failure, errbacks).await;
+        self.call_errbacks_in(&info.headers, &info.origin, &info.body, failure).await;
     }
 
     /// Reports a task that was cancelled because the broker is lost. It runs again
@@ -163,7 +174,7 @@ impl Tracer {
         Some(error)
     }
 
-    /// Adds what the message of a task says to its state.
+    /// Adds the time, the group, the parent and the stamps of a task to its state.
     pub(super) fn complete(&self, meta: &mut TaskMeta, headers: &TaskHeaders) {
         meta.date_done = meta.state.is_ready().then(|| time::iso(self.producer.now()));
         meta.group_id = headers.group.clone();

@@ -28,14 +28,13 @@ async fn end(tracer: &Tracer, mut request: Box<Request>, reason: &str) {
     tracing::error!("Received invalid task message: {}: {logged}", info.label());
     let exception = Exception::new("InvalidTaskError", "celery.exceptions", reason);
     let shown = exception.repr();
-    tracer
-        .fail_unrun(&info.message(), &info.origin, (exception, shown.clone()), info.policy.store_errors)
-        .await;
+    let stores_errors = info.policy.store_errors;
+    tracer.fail_unrun(&info.message(), &info.origin, (exception, shown.clone()), stores_errors).await;
     tracer.unrun.keep_request(&info, &shown, true).await;
     request.end(Outcome::Unreadable, &tracer.events);
 }
 
-/// Sends the call of a moved task to its Python version. Returns the queue.
+/// If the task has moved here from a Python app, sends its call to that app's workers. Returns their queue.
 async fn pass_on<'a>(tracer: &'a Tracer, info: &RequestInfo) -> Option<&'a str> {
     let queue = tracer.environment.python.queue_for(&info.headers.task)?;
     let mut message = info.message();
@@ -44,7 +43,6 @@ async fn pass_on<'a>(tracer: &'a Tracer, info: &RequestInfo) -> Option<&'a str> 
     }
     let write = Write::to_queue(queue, "message", &info.headers);
     let sent = tracer.outbox.writes.insist(write, |_| tracer.producer.move_to(queue, message.clone())).await;
-    sent.inspect_err(|error| tracing::error!("Cannot send {} to {queue}: {error}", info.label()))
-        .ok()
-        .map(|()| queue)
+    sent.inspect_err(|error| tracing::error!("Cannot send {} to {queue}: {error}", info.label())).ok()?;
+    Some(queue)
 }

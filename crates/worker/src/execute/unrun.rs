@@ -10,38 +10,20 @@ use crate::base::outbox::Outbox;
 use crate::failed::{Failed, Keeper};
 use crate::publish::Producer;
 use crate::request::{Origin, RequestInfo, is_original};
-use crate::settings::Settings;
 
 /// What happens to a message that cannot run here.
 pub struct Unrun {
-    producer: Arc<Producer>,
-    keeper: Option<Arc<Keeper>>,
-    outbox: Arc<Outbox>,
-    hostname: String,
-    accept: Accept,
+    pub(crate) producer: Arc<Producer>,
+    pub(crate) keeper: Option<Arc<Keeper>>,
+    pub(crate) outbox: Arc<Outbox>,
+    pub(crate) hostname: String,
+    pub(crate) accept: Accept,
     /// Whether it is kept, and its workflow ends. Celery does neither, and some brokers deliver a rejected message again.
     pub is_final: bool,
 }
 
 impl Unrun {
-    pub(crate) fn new(
-        producer: &Arc<Producer>,
-        keeper: Option<Arc<Keeper>>,
-        outbox: &Arc<Outbox>,
-        settings: &Settings,
-        is_final: bool,
-    ) -> Self {
-        Unrun {
-            producer: producer.clone(),
-            keeper: keeper.filter(|_| !producer.is_for_tests()),
-            outbox: outbox.clone(),
-            hostname: settings.hostname.clone(),
-            accept: settings.accept.clone(),
-            is_final,
-        }
-    }
-
-    /// Keeps the message of a request. Call it before the settlement, which `may_reject` the message.
+    /// Keeps the message of a request. Call it before the settlement. `may_reject` says that this may reject the message.
     pub async fn keep_request(&self, info: &RequestInfo, exception: &str, may_reject: bool) {
         self.keep(info.message(), &info.origin, exception, may_reject && !info.is_settled()).await;
     }
@@ -61,15 +43,15 @@ impl Unrun {
             is_refused: !self.accept.allows(&message.body.content_type),
             ..Failed::new(&origin.queue, &self.hostname, exception, had_checkpoints)
         };
+        let is_dead_lettered = || is_rejected && self.has_dead_letters(&origin.queue);
         if keeper.keeps_failed {
             keeper.keep_patiently(&self.outbox, message, failed).await;
-        } else if self.is_final && keeper.may_keep() && !(is_rejected && self.has_dead_letters(&origin.queue))
-        {
+        } else if self.is_final && keeper.may_keep() && !is_dead_lettered() {
             keeper.keep(message, failed).await;
         }
     }
 
-    /// The exchange of a policy is not visible, so its messages are kept as well.
+    /// It does not see a dead-letter exchange that a policy of RabbitMQ sets, so those messages are kept as well.
     fn has_dead_letters(&self, queue: &str) -> bool {
         self.producer.publisher().transport().capabilities().dead_letters
             && self.producer.settings().queues.queue(Some(queue)).has_dead_letters()

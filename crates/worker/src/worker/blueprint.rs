@@ -38,11 +38,11 @@ impl Blueprint {
     pub(super) fn include(&mut self, consumer: &Consumer) {
         let transport = consumer.control_broker().transport.name();
         self.0.retain(|step| {
-            let compatible = step.compatible_transports().is_none_or(|names| names.contains(&transport));
-            let include = if compatible {
-                step.include(consumer)
-            } else {
-                Include::No(format!("it does not work on {transport}"))
+            let include = match step.compatible_transports() {
+                Some(names) if !names.contains(&transport) => {
+                    Include::No(format!("it does not work on {transport}"))
+                }
+                _ => step.include(consumer),
             };
             if let Include::No(reason) = &include {
                 tracing::debug!("| Consumer: Without {}: {reason}", step.label());

@@ -71,7 +71,7 @@ async fn leave_silent_brokers(consumer: &Consumer) -> ! {
     let (pool, mut has_given_up) = (&consumer.pool, false);
     loop {
         let has_ended = pool.executor.load() == 0 && pool.outbox.is_empty();
-        let patience = match (consumer.requests.owed(), consumer.shutdown.current()) {
+        let max_silence = match (consumer.requests.owed(), consumer.shutdown.current()) {
             (Owed::Nothing, _) if has_ended => IDLE_SILENCE,
             (Owed::Messages, _) if has_ended => HOLDING_SILENCE,
             (_, Shutdown::Cold | Shutdown::Now) => COLD_SILENCE,
@@ -79,7 +79,7 @@ async fn leave_silent_brokers(consumer: &Consumer) -> ! {
         };
         let connections =
             [consumer.broker.current(), consumer.control_broker().current()].into_iter().flatten();
-        for silent in connections.filter(|connection| connection.silence() >= patience) {
+        for silent in connections.filter(|connection| connection.silence() >= max_silence) {
             if !std::mem::replace(&mut has_given_up, true) {
                 tracing::warn!("The broker does not answer: the worker exits without it");
             }
@@ -138,7 +138,8 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
 
 /// Starts the steps, again and again until that succeeds (`celery/worker/consumer/consumer.py`, `connect`).
 ///
-/// It tries whenever Celery would, and in between. Only the former count, so it outlasts the same outages.
+/// It tries more often than Celery. Only the attempts at Celery's times count for `broker_connection_max_retries`, so it
+/// outlasts the same outages.
 async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: bool) -> Result<(), Error> {
     let settings = &consumer.settings;
     let mut reconnect = Reconnect::new(consumer.broker.transport.clone());
@@ -158,11 +159,11 @@ async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: b
         // The step that failed may come after the one that consumes.
         discard_undelivered(consumer);
         let may_retry = was_ready || settings.connection_retry_on_startup;
-        let left = !counts || settings.connection_max_retries.is_none_or(|limit| tries < limit);
+        let has_tries = !counts || settings.connection_max_retries.is_none_or(|limit| tries < limit);
         first_refusal = is_refused_login(&error).then(|| first_refusal.unwrap_or_else(Instant::now));
         let needs_restart =
             consumer.installed.exists && first_refusal.is_some_and(|at| at.elapsed() >= REFUSAL_TIMEOUT);
-        if !error.is_recoverable() || !may_retry || !left || needs_restart {
+        if !error.is_recoverable() || !may_retry || !has_tries || needs_restart {
             return Err(error);
         }
         if counts {
@@ -208,7 +209,7 @@ async fn drain_and_stop(
     blueprint.quiet().await;
     executor.discard_waiting();
     returned.log();
-    // Other executors know which of their tasks need that.
+    // An executor for Python tasks abandons its stuck ones by itself.
     let abandon_stuck = || {
         if consumer.pool.is_native {
             abandon_early(consumer);

@@ -18,7 +18,7 @@ const APPLICATION: i32 = 0x6365_6c72;
 /// The version of the tables.
 const VERSION: i32 = 1;
 /// How long to wait for another worker that still uses the file.
-const PATIENCE: Duration = Duration::from_secs(1);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// `revoked` is sorted by the order in which ids expire.
 const SCHEMA: &str = "
@@ -47,6 +47,7 @@ pub(super) struct Loaded {
 #[derive(Default, Clone)]
 pub(super) struct Saved {
     clock: u64,
+    /// `Revokes::id_changes` at that time; `None` before the first save.
     id_changes: Option<u64>,
     /// The newest time of the ids, and their number.
     newest: Option<f64>,
@@ -56,10 +57,7 @@ pub(super) struct Saved {
 }
 
 impl File {
-    /// Opens or creates a state file.
-    ///
-    /// # Errors
-    /// When it is a file of another program, which is not changed, or another process uses it.
+    /// Opens or creates a state file. It refuses a file that is in use or another program's, and does not change that.
     pub(super) fn open(path: &Path) -> Result<Self, String> {
         foreign::check(path)?;
         celeriac_broker::private_file::create(path);
@@ -67,16 +65,16 @@ impl File {
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_CREATE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let connection = Connection::open_with_flags(path, flags).map_err(|error| said(&error))?;
+        let connection = Connection::open_with_flags(path, flags).map_err(|error| explain(&error))?;
         let mut file = File(connection);
-        file.claim().map_err(|error| said(&error))??;
+        file.claim().map_err(|error| explain(&error))??;
         Ok(file)
     }
 
     /// Locks the file and creates the tables, if it is a state file or empty.
     fn claim(&mut self) -> rusqlite::Result<Result<(), String>> {
         let connection = &mut self.0;
-        connection.busy_timeout(PATIENCE)?;
+        connection.busy_timeout(BUSY_TIMEOUT)?;
         connection.pragma_update(None, "locking_mode", "EXCLUSIVE")?;
         let pragma = |name| connection.pragma_query_value(None, name, |row| row.get::<_, i32>(0));
         let (application, version) = (pragma("application_id")?, pragma("user_version")?);
@@ -107,7 +105,6 @@ impl File {
         Ok(Ok(()))
     }
 
-    /// The content of the file.
     pub(super) fn load(&self) -> rusqlite::Result<Loaded> {
         let connection = &self.0;
         let clock: i64 = connection.query_row("SELECT value FROM clock", [], |row| row.get(0))?;
@@ -215,7 +212,7 @@ fn save_runs(transaction: &Transaction<'_>, consumer: &Consumer, saved: &mut Sav
     Ok(())
 }
 
-fn said(error: &rusqlite::Error) -> String {
+fn explain(error: &rusqlite::Error) -> String {
     match error.sqlite_error_code() {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
             "another process uses it; each worker needs a file of its own".to_owned()

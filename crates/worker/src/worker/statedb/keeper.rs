@@ -9,7 +9,6 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::file::{File, Saved};
-use super::foreign::appended;
 use crate::acks::AckHistory;
 use crate::base::log_target;
 use crate::base::wall::now;
@@ -27,9 +26,6 @@ pub(crate) struct StateDb {
 
 impl StateDb {
     /// Loads a file, and keeps it up to date.
-    ///
-    /// # Errors
-    /// [`WorkerError::StateDb`], when it cannot be read.
     pub(crate) async fn start(consumer: Arc<Consumer>, file: File) -> Result<Self, WorkerError> {
         let path = consumer.settings.statedb.clone();
         let (end, is_over) = channel();
@@ -55,14 +51,11 @@ impl StateDb {
 }
 
 /// Opens the state file, if there is one, and the file of acknowledgements beside it.
-///
-/// # Errors
-/// [`WorkerError::StateDb`], when it is another kind of file, is in use, or cannot be created.
 pub(crate) async fn open(path: Option<&Path>) -> Result<Option<(File, AckHistory)>, WorkerError> {
     let Some(named) = path.map(Path::to_owned) else { return Ok(None) };
     let opening = move || {
         let file = File::open(&named)?;
-        let beside = appended(&named, ".acknowledged");
+        let beside = named.with_added_extension("acknowledged");
         let acknowledged =
             AckHistory::open(&beside).map_err(|error| format!("{}: {error}", beside.display()))?;
         Ok((file, acknowledged))
