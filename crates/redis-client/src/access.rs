@@ -1,4 +1,4 @@
-//! How a server is entered, whatever its address.
+//! The login, TLS and socket options for a server. They hold for whichever address sentinels or a cluster name.
 
 use std::time::Duration;
 
@@ -8,7 +8,6 @@ use redis::RedisConnectionInfo;
 use crate::credentials::Provider;
 use crate::tls::Tls;
 
-/// User, password, database and certificates.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Access {
     pub login: RedisConnectionInfo,

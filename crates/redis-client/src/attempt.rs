@@ -14,30 +14,30 @@ use crate::target::Target;
 /// For how long a connection that nobody has waited for counts as one to the current master.
 const FRESH: Duration = Duration::from_secs(5);
 
-/// Without it, callers with less patience than the name server would never get a connection.
+/// The attempt runs in a task of its own. Otherwise a caller whose timeout is shorter than a DNS lookup would never connect.
 #[derive(Debug, Default)]
 pub struct Attempt(JoinSet<(RedisResult<Connection>, Instant)>);
 
 impl Attempt {
-    /// Continues the last attempt, or begins one. Each step may take `socket_connect_timeout`, or else `patience`.
+    /// Continues the last attempt, or begins one. Each step may take `socket_connect_timeout`, or else `timeout`.
     ///
     /// # Errors
     /// When the server cannot be reached, or one side refuses the other.
     pub async fn connect(
         &mut self,
         target: &Target,
-        patience: Duration,
+        timeout: Duration,
         answer_timeout: Option<Duration>,
     ) -> RedisResult<Connection> {
-        // A failure for which nobody has waited says nothing about now.
+        // The last attempt may have ended without a caller. Only a recent success counts then.
         if let Some(Ok((Ok(connection), at))) = self.0.try_join_next()
             && at.elapsed() < FRESH
         {
             return Ok(connection);
         }
         if self.0.is_empty() {
-            let patience = target.sockets().connect_timeout.unwrap_or(patience);
-            let opening = open(target.clone(), patience, answer_timeout);
+            let timeout = target.sockets().connect_timeout.unwrap_or(timeout);
+            let opening = open(target.clone(), timeout, answer_timeout);
             self.0.spawn(async move { (opening.await, Instant::now()) });
         }
         let ended = self.0.join_next().await.and_then(|ended| Some(ended.ok()?.0));
@@ -47,16 +47,15 @@ impl Attempt {
 
 async fn open(
     target: Target,
-    patience: Duration,
+    timeout: Duration,
     answer_timeout: Option<Duration>,
 ) -> RedisResult<Connection> {
     let config = AsyncConnectionConfig::new().set_response_timeout(answer_timeout);
-    let server = target.server(patience).await?;
-    let mut connection = server.connect_with(patience, config).await?;
+    let server = target.server(timeout).await?;
+    let mut connection = server.connect_with(timeout, config).await?;
     if let Some(name) = &target.sockets().client_name {
-        let mut command = redis::cmd("CLIENT");
-        let naming = command.arg("SETNAME").arg(name).exec_async(&mut *connection);
-        match server.dialer(patience).step(naming).await {
+        let dialer = server.dialer(timeout);
+        match dialer.step(redis::cmd("CLIENT").arg("SETNAME").arg(name).exec_async(&mut *connection)).await {
             Err(error) if is_lost(&error) => return Err(error),
             Err(error) => tracing::warn!("{}: client_name has no effect: {error}", target.display_url()),
             Ok(()) => {}

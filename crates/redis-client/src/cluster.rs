@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redis::{Cmd, ErrorKind, RedisError, RedisResult, Value};
+use redis::{ErrorKind, RedisError, RedisResult, Value, cmd};
 
 use crate::access::Access;
 use crate::discovery::{ask_all, at};
@@ -37,33 +37,26 @@ pub(crate) fn prefix(given: &str) -> Result<String, String> {
 
 impl Cluster {
     /// The node that has the slot of the keys.
-    pub(crate) async fn master(&self, access: &Access, patience: Duration) -> RedisResult<Server> {
+    pub(crate) async fn master(&self, access: &Access, timeout: Duration) -> RedisResult<Server> {
         let failure =
             (ErrorKind::ClusterConnectionNotFound, "no cluster node knows the master for the key prefix");
-        ask_all(&self.nodes, failure, |host, port| self.ask(host, port, access, patience)).await
+        ask_all(&self.nodes, failure, |host, port| self.ask(host, port, access, timeout)).await
     }
 
-    async fn ask(&self, host: &str, port: u16, access: &Access, patience: Duration) -> RedisResult<Server> {
-        let mut node = Server::at(host, port, access).connect(patience).await?;
-        let mut slot = Cmd::new();
-        let slot: i64 = slot.arg("CLUSTER").arg("KEYSLOT").arg(&self.key).query_async(&mut *node).await?;
-        let mut slots = Cmd::new();
-        let slots: Value = slots.arg("CLUSTER").arg("SLOTS").query_async(&mut *node).await?;
-        let (found, port) = master_of(slots, slot).ok_or_else(|| {
-            RedisError::from((
-                ErrorKind::ClusterConnectionNotFound,
-                "no node serves the hash slot",
-                slot.to_string(),
-            ))
-        })?;
+    async fn ask(&self, host: &str, port: u16, access: &Access, timeout: Duration) -> RedisResult<Server> {
+        let mut node = Server::at(host, port, access).connect(timeout).await?;
+        let slot: i64 = cmd("CLUSTER").arg("KEYSLOT").arg(&self.key).query_async(&mut *node).await?;
+        let slots: Value = cmd("CLUSTER").arg("SLOTS").query_async(&mut *node).await?;
+        let unserved =
+            (ErrorKind::ClusterConnectionNotFound, "no node serves the hash slot", slot.to_string());
+        let (found, port) = master_of(slots, slot).ok_or_else(|| RedisError::from(unserved))?;
         // A node that does not know its own address leaves it empty: it is the one that was asked.
         let host = if found.is_empty() { host } else { &found };
         let server = Server::at(host, port, access);
         // The node that has the key answers; one that had it before answers MOVED.
         let answers = async {
-            let mut exists = Cmd::new();
-            let mut node = server.connect(patience).await?;
-            exists.arg("EXISTS").arg(&self.key).query_async::<Value>(&mut *node).await
+            let mut node = server.connect(timeout).await?;
+            cmd("EXISTS").arg(&self.key).query_async::<Value>(&mut *node).await
         };
         answers.await.map_err(|error| at(host, port, error))?;
         Ok(server)

@@ -1,3 +1,5 @@
+//! An open connection to Redis, and what its socket shows of the server's health.
+
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::traffic::Traffic;
 
-/// An open connection, which takes the commands of [`MultiplexedConnection`]. The socket closes when the last clone
+/// It takes the commands of [`MultiplexedConnection`]. The socket closes when the last clone
 /// is dropped, also if the server still owes an answer.
 #[derive(Debug, Clone)]
 pub struct Connection {

@@ -1,7 +1,6 @@
 //! Users and passwords that change, such as the tokens of IAM and Entra ID (redis-py's `CredentialProvider`).
 
 use std::error::Error;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -54,10 +53,6 @@ impl fmt::Debug for Credentials {
 /// A source of credentials.
 #[derive(Clone)]
 pub(crate) struct Provider(Arc<dyn Fn() -> BoxFuture<'static, Result<Credentials, String>> + Send + Sync>);
-
-// It keeps no state of ours, and `Target` has had these traits since its release.
-impl UnwindSafe for Provider {}
-impl RefUnwindSafe for Provider {}
 
 impl Provider {
     pub(crate) fn new<Answer>(ask: impl Fn() -> Answer + Send + Sync + 'static) -> Self

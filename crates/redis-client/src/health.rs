@@ -1,11 +1,13 @@
-//! Finds out why a connection is silent.
+//! The health check: it pings a silent connection, and finds out why no answer comes.
 //!
 //! | cause | sign | the connection is |
 //! |---|---|---|
 //! | The host is dead. | Its kernel acknowledges nothing, so the socket fails. | dead |
 //! | A gateway has forgotten the connection. | A new connection is not kept waiting. | dead |
 //! | The server has been replaced. | The sentinels or the cluster name another. | dead |
-//! | Redis is frozen, paused or busy. | A new connection waits too. | blocked |
+//! | Redis is *stalled*: frozen, paused or busy. | A new connection waits too. | blocked |
+//!
+//! A dead connection is closed. A blocked one goes on waiting.
 
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ use crate::target::Target;
 use crate::traffic::Traffic;
 
 /// How long a ping waits before a new connection is tried.
-const SUSPICION: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long it waits after that. A server that wakes up serves its connections in any order.
 const GRACE: Duration = Duration::from_secs(4);
 /// The first and the longest pause after a new connection that waits too. Redis has to accept them all when it wakes up.
@@ -34,21 +36,21 @@ const DEAD: &str = "the connection is silent, although Redis does not keep a new
 pub struct HealthCheck {
     target: Target,
     server: Server,
-    patience: Duration,
+    timeout: Duration,
     interval: Duration,
     /// How much longer a connection may be silent while it awaits no answer.
     idle: Duration,
 }
 
 impl HealthCheck {
-    /// Each step of connecting may take `patience`.
-    pub fn new(target: &Target, server: Server, patience: Duration) -> Self {
+    /// Each step of connecting may take `timeout`.
+    pub fn new(target: &Target, server: Server, timeout: Duration) -> Self {
         HealthCheck {
             interval: target.sockets().health_check_interval,
             idle: Duration::ZERO,
             target: target.clone(),
             server,
-            patience,
+            timeout,
         }
     }
 
@@ -65,11 +67,8 @@ impl HealthCheck {
     }
 
     /// Opens a connection whose calls all fail once it is dead.
-    ///
-    /// # Errors
-    /// As [`Server::connect`].
     pub async fn connect(self, config: AsyncConnectionConfig) -> RedisResult<Connection> {
-        let (server, patience) = (self.server.clone(), self.patience);
+        let (server, timeout) = (self.server.clone(), self.timeout);
         let check = |traffic, commands: MultiplexedConnection| async move {
             let ping = || {
                 let mut commands = commands.clone();
@@ -77,16 +76,13 @@ impl HealthCheck {
             };
             self.until_dead(&traffic, false, ping).await;
         };
-        server.open(patience, config, check).await
+        server.open(timeout, config, check).await
     }
 
     /// Opens a connection that only receives messages of channels. Their stream ends once it is dead.
-    ///
-    /// # Errors
-    /// As [`Server::connect`].
     pub async fn pubsub(self) -> RedisResult<(PubSubSink, BoxStream<'static, Msg>)> {
         let traffic = Traffic::new();
-        let (sink, messages) = self.server.open_pubsub(self.patience, &traffic).await?.split();
+        let (sink, messages) = self.server.open_pubsub(self.timeout, &traffic).await?.split();
         let own = sink.clone();
         let dead = async move {
             let ping = || {
@@ -98,22 +94,26 @@ impl HealthCheck {
         Ok((sink, messages.take_until(dead).boxed()))
     }
 
+    /// Pings after each silence of `interval`, and returns when the connection is dead.
+    ///
     /// Answers come in order, so an answered ping shows that Redis owes none. Hosted servers bill by command, so only a
     /// subscriber pings again before its next request.
     async fn until_dead<Pong>(&self, traffic: &Traffic, is_subscriber: bool, ping: impl Fn() -> Pong)
     where
         Pong: Future<Output = RedisResult<()>>,
     {
-        let (mut answered, mut idle_at) = (None, Instant::now());
+        // The number of bytes written up to the last answered ping, and when the first request after that ping left.
+        let (mut answered, mut resumed_at) = (None, Instant::now());
         loop {
             let (heard, written, is_idle) = {
                 let record = traffic.record();
                 (record.heard, record.bytes_written, record.asked.is_none())
             };
-            let due = heard.max(idle_at) + self.interval + if is_idle { self.idle } else { Duration::ZERO };
+            let due =
+                heard.max(resumed_at) + self.interval + if is_idle { self.idle } else { Duration::ZERO };
             if answered == Some(written) && !is_subscriber {
                 traffic.until_written_beyond(written).await;
-                idle_at = Instant::now();
+                resumed_at = Instant::now();
             } else if Instant::now() < due {
                 sleep_until(due.min(Instant::now() + self.interval)).await;
             } else {
@@ -124,18 +124,19 @@ impl HealthCheck {
                         Err(error) if error.is_io_error() => return fail(traffic, &error.to_string()),
                         _ => answered = Some(written.wrapping_add(PING_BYTES)),
                     },
-                    () = self.until_passed_over(traffic) => return fail(traffic, DEAD),
+                    () = self.until_only_this_is_silent(traffic) => return fail(traffic, DEAD),
                 }
             }
         }
     }
 
-    async fn until_passed_over(&self, traffic: &Traffic) {
+    /// Returns when this connection stays silent although Redis is not stalled.
+    async fn until_only_this_is_silent(&self, traffic: &Traffic) {
         let mut pauses = Backoff::new(PAUSES.0, PAUSES.1);
         loop {
             let heard = traffic.record().heard;
             let is_silent = || traffic.record().heard == heard;
-            sleep(SUSPICION).await;
+            sleep(PING_TIMEOUT).await;
             if !is_silent() {
                 sleep(self.interval).await;
                 continue;
@@ -152,13 +153,14 @@ impl HealthCheck {
         }
     }
 
+    /// Whether this is still the current server, and it keeps a new connection waiting.
     async fn is_stalled(&self) -> bool {
         // No script has this hash. Unlike a ping, the call waits during `CLIENT PAUSE WRITE`.
         let asking = async {
-            let mut other = self.server.connect(self.patience).await?;
+            let mut other = self.server.connect(self.timeout).await?;
             redis::cmd("EVALSHA").arg("0".repeat(40)).arg(0).exec_async(&mut *other).await
         };
-        let current = self.target.server(self.patience).await;
+        let current = self.target.server(self.timeout).await;
         if current.is_ok_and(|current| current.address != self.server.address) {
             return false;
         }

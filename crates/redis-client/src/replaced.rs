@@ -1,6 +1,8 @@
 //! Ends a connection to a silent master as soon as the sentinels name another one.
+//!
+//! [`Watched`] wraps the socket. While an answer is overdue, it asks the sentinels every [`SILENCE`], and fails if they have
+//! a new master.
 
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -17,13 +19,9 @@ use crate::stream::Stream;
 /// After so long without an answer, the sentinels are asked, and may take as long.
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// Asks the sentinels, with this patience, whether a master is replaced.
+/// Asks the sentinels, with this timeout, whether a master is replaced.
 #[derive(Clone)]
 pub(crate) struct Question(pub(crate) Arc<dyn Fn(Duration) -> BoxFuture<'static, bool> + Send + Sync>);
-
-// It changes no state.
-impl UnwindSafe for Question {}
-impl RefUnwindSafe for Question {}
 
 impl fmt::Debug for Question {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,6 +32,7 @@ impl fmt::Debug for Question {
 pub(crate) struct Watched {
     stream: Box<dyn Stream>,
     ask: Question,
+    /// Whether a request has been written since the last read.
     awaits_answer: bool,
     next_question: Pin<Box<Sleep>>,
     /// Each says whether the master is replaced.

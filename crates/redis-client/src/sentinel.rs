@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use celeriac_broker::url::UrlError;
-use redis::{Cmd, ErrorKind, RedisConnectionInfo, RedisError, RedisResult, Value};
+use redis::{ErrorKind, RedisConnectionInfo, RedisError, RedisResult, Value, cmd};
 
 use crate::access::Access;
 use crate::discovery::{ask_all, at};
@@ -59,34 +59,30 @@ impl Sentinels {
         })
     }
 
-    /// The master: the first server that a sentinel names and that confirms its role.
-    pub(crate) async fn master(&self, access: &Access, patience: Duration) -> RedisResult<Server> {
-        self.master_besides(None, access, patience).await
-    }
-
-    /// The same, unless it is the known one. That is slow already, and gets no further connection.
+    /// The first server that a sentinel names and that confirms its role. `known` does not count: it is slow already, and
+    /// gets no further connection.
     async fn master_besides(
         &self,
         known: Option<&Server>,
         access: &Access,
-        patience: Duration,
+        timeout: Duration,
     ) -> RedisResult<Server> {
         let failure = (ErrorKind::MasterNameNotFoundBySentinel, "no sentinel reports a usable master");
-        ask_all(&self.hosts, failure, |host, port| self.ask((host, port), known, access, patience)).await
+        ask_all(&self.hosts, failure, |host, port| self.ask((host, port), known, access, timeout)).await
     }
 
-    /// The same, with connections that end when it is silent and replaced.
+    /// The master. Its connections end when it is silent and replaced (`replaced.rs`).
     pub(crate) async fn watched_master(
         self: Arc<Self>,
         access: &Access,
-        patience: Duration,
+        timeout: Duration,
     ) -> RedisResult<Server> {
-        let master = self.master(access, patience).await?;
+        let master = self.master_besides(None, access, timeout).await?;
         let known = master.clone();
-        let question = Question(Arc::new(move |patience| {
+        let question = Question(Arc::new(move |timeout| {
             let (sentinels, known) = (self.clone(), known.clone());
             Box::pin(
-                async move { sentinels.master_besides(Some(&known), &known.access, patience).await.is_ok() },
+                async move { sentinels.master_besides(Some(&known), &known.access, timeout).await.is_ok() },
             )
         }));
         Ok(Server { sentinels: Some(question), ..master })
@@ -97,21 +93,19 @@ impl Sentinels {
         (host, port): (&str, u16),
         known: Option<&Server>,
         access: &Access,
-        patience: Duration,
+        timeout: Duration,
     ) -> RedisResult<Server> {
-        let mut sentinel = Server::at(host, port, &self.own).connect(patience).await?;
-        let mut masters = Cmd::new();
+        let mut sentinel = Server::at(host, port, &self.own).connect(timeout).await?;
         let masters: Vec<HashMap<String, String>> =
-            masters.arg("SENTINEL").arg("MASTERS").query_async(&mut *sentinel).await?;
+            cmd("SENTINEL").arg("MASTERS").query_async(&mut *sentinel).await?;
         let none = |reason| RedisError::from((ErrorKind::MasterNameNotFoundBySentinel, "no master", reason));
         let (host, port) = self.pick(&masters).map_err(none)?;
         let server = Server::at(&host, port, access);
         if known.is_some_and(|known| known.address == server.address) {
             return Err(none(format!("{host}:{port} is still the master")));
         }
-        let mut master = server.connect(patience).await.map_err(|error| at(&host, port, error))?;
-        let mut role = Cmd::new();
-        match role.arg("ROLE").query_async::<Value>(&mut *master).await {
+        let mut master = server.connect(timeout).await.map_err(|error| at(&host, port, error))?;
+        match cmd("ROLE").query_async::<Value>(&mut *master).await {
             Ok(Value::Array(role)) if role.first() != Some(&Value::BulkString(b"master".into())) => {
                 Err(none(format!("{host}:{port} is reported as the master, but does not have that role")))
             }

@@ -25,7 +25,7 @@ use crate::traffic::Traffic;
 pub struct Server {
     pub(crate) address: Address,
     pub(crate) access: Access,
-    /// Those that have named it as the master.
+    /// For a master behind sentinels: asks them whether it is replaced.
     pub(crate) sentinels: Option<Question>,
 }
 
@@ -47,24 +47,18 @@ impl Server {
         self
     }
 
-    /// The same server, for connections that block. They would ask the sentinels all the time why it is silent.
+    /// The same server for blocking commands, whose silence is normal and so causes no question to the sentinels.
     #[must_use]
     pub fn unwatched(self) -> Self {
         Server { sentinels: None, ..self }
     }
 
     /// Connects. Each address, the login and each answer may take as long as `timeout`; the look-up of a name has no limit.
-    ///
-    /// # Errors
-    /// When the server cannot be reached, or one side refuses the other.
     pub async fn connect(&self, timeout: Duration) -> RedisResult<Connection> {
         self.connect_with(timeout, AsyncConnectionConfig::new().set_response_timeout(Some(timeout))).await
     }
 
     /// Like [`connect`](Self::connect), but `config` says how long an answer may take, and who receives pushes.
-    ///
-    /// # Errors
-    /// As [`connect`](Self::connect).
     pub async fn connect_with(
         &self,
         timeout: Duration,
@@ -105,9 +99,6 @@ impl Server {
     }
 
     /// Opens a connection that only receives messages of channels. Its login cannot be renewed.
-    ///
-    /// # Errors
-    /// As [`connect`](Self::connect).
     pub async fn pubsub(&self, timeout: Duration) -> RedisResult<PubSub> {
         self.open_pubsub(timeout, &Traffic::new()).await
     }
@@ -147,7 +138,7 @@ impl Server {
         Ok((credentials.replace(&self.access.login), Some(credentials)))
     }
 
-    /// Corrects whether another attempt may succeed.
+    /// Reclassifies a failed login, since callers retry I/O errors and give up after refusals.
     fn login_error(&self, error: RedisError) -> RedisError {
         let reason = error.to_string();
         if self.access.provider.is_some() && is_refused(&error) {

@@ -18,7 +18,6 @@ const LONGEST: Duration = Duration::from_secs(24 * 86_400);
 
 /// What the broker, the result store and the limit store read alike.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct SocketOptions {
     /// `socket_timeout`, if it is set.
     pub timeout: Option<Duration>,
@@ -36,6 +35,7 @@ impl SocketOptions {
         self.tcp.keepalive
     }
 
+    /// The least time for TLS and for the login: `socket_timeout` up to 30 s, or else 5 s if `socket_connect_timeout` is set.
     /// redis-py applies `socket_connect_timeout` only to TCP, so apps choose one that is too short for a login.
     pub(crate) fn handshake_timeout(&self) -> Duration {
         self.timeout.or(self.connect_timeout.and(Some(HANDSHAKE.0))).unwrap_or_default().min(HANDSHAKE.1)

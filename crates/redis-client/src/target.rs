@@ -1,7 +1,7 @@
 //! What URLs lead to, and which server that is now.
 
 use std::error::Error;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use celeriac_broker::lock::lock;
@@ -19,7 +19,7 @@ use crate::sockets::{SocketOptions, is_common};
 use crate::tls::{self, Tls};
 use crate::urls::{Kind, Urls};
 
-/// Time between two checks whether Redis is ready, behind sentinels and in clusters: each check logs in at all of
+/// Time between two checks whether Redis is reachable, behind sentinels and in clusters: each check logs in at all of
 /// them. A single server needs no such pause, since one that is down refuses the connection at next to no cost.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -30,20 +30,13 @@ pub struct Target {
     place: Place,
     access: Access,
     sockets: Arc<SocketOptions>,
-    /// When it was last checked whether Redis is ready, and the result.
-    last_check: Arc<Mutex<Option<(Instant, Readiness)>>>,
+    /// When it was last checked whether Redis is reachable, and the result.
+    last_check: Arc<Mutex<Option<(Instant, bool)>>>,
     /// Logged at the first use, since a program reads its URLs before it sets up its log.
     warnings: Arc<Mutex<Vec<String>>>,
     database: i64,
     prefix: String,
     display: String,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq)]
-enum Readiness {
-    Ready,
-    RefusesUser,
-    Away,
 }
 
 #[derive(Debug, Clone)]
@@ -107,11 +100,7 @@ impl Target {
     pub fn warn_of_unread(&self, urls: &Urls, own: &[&str]) {
         let unread =
             urls.first.query.iter().filter(|(name, _)| !is_common(name) && !own.contains(&name.as_str()));
-        self.warnings().extend(unread.map(|(name, _)| format!("the parameter {name} has no effect")));
-    }
-
-    fn warnings(&self) -> MutexGuard<'_, Vec<String>> {
-        lock(&self.warnings)
+        lock(&self.warnings).extend(unread.map(|(name, _)| format!("the parameter {name} has no effect")));
     }
 
     /// Takes user and password from `ask` instead of the URL. It is called for each new connection, but not for those
@@ -125,7 +114,7 @@ impl Target {
         self
     }
 
-    /// Makes connecting fail on a read-only replica, which then does not count as ready either. `sorted_set` is a key
+    /// Makes connecting fail on a read-only replica, which then does not count as reachable either. `sorted_set` is a key
     /// that the user may change; it stays as it is.
     #[must_use]
     pub fn refuse_replicas(mut self, sorted_set: String) -> Self {
@@ -142,7 +131,6 @@ impl Target {
         matches!(self.place, Place::Sentinel(_))
     }
 
-    /// The number of the database.
     pub fn database(&self) -> i64 {
         self.database
     }
@@ -158,51 +146,40 @@ impl Target {
     }
 
     /// The server that has the keys now. Sentinels or cluster nodes are asked, all at once; each
-    /// connection and each answer may take as long as `patience`.
+    /// connection and each answer may take as long as `timeout`.
     ///
     /// # Errors
     /// When none of them knows the server, with the answer of each.
-    pub async fn server(&self, patience: Duration) -> RedisResult<Server> {
-        self.warnings().drain(..).for_each(|warning| tracing::warn!("{}: {warning}", self.display));
+    pub async fn server(&self, timeout: Duration) -> RedisResult<Server> {
+        lock(&self.warnings).drain(..).for_each(|warning| tracing::warn!("{}: {warning}", self.display));
         match &self.place {
             Place::Server(address) => {
                 Ok(Server { address: address.clone(), access: self.access.clone(), sentinels: None })
             }
-            Place::Sentinel(sentinels) => sentinels.clone().watched_master(&self.access, patience).await,
-            Place::Cluster(cluster) => cluster.master(&self.access, patience).await,
+            Place::Sentinel(sentinels) => sentinels.clone().watched_master(&self.access, timeout).await,
+            Place::Cluster(cluster) => cluster.master(&self.access, timeout).await,
         }
     }
 
-    /// Whether the server that has the keys accepts commands; one that still loads its data does not. Sentinels,
-    /// clusters and credential providers are asked at most once a second; in between the last answer counts.
-    pub async fn is_ready(&self, patience: Duration) -> bool {
-        self.readiness(patience).await == Readiness::Ready
-    }
-
-    /// The same, but a server that refuses the user counts too, so that nobody tries a password several times a second.
-    pub async fn is_reachable(&self, patience: Duration) -> bool {
-        self.readiness(patience).await != Readiness::Away
-    }
-
-    async fn readiness(&self, patience: Duration) -> Readiness {
-        let last_check = || lock(&self.last_check);
-        if (!matches!(self.place, Place::Server(_)) || self.access.provider.is_some())
-            && let Some((at, last)) = *last_check()
+    /// Whether the server that has the keys accepts commands; one that still loads its data does not. A server that refuses
+    /// the user counts too, so that nobody tries a password several times a second.
+    ///
+    /// Sentinels, clusters and credential providers are asked at most once a second; in between the last answer counts.
+    pub async fn is_reachable(&self, timeout: Duration) -> bool {
+        let asks_others = !matches!(self.place, Place::Server(_)) || self.access.provider.is_some();
+        if asks_others
+            && let Some((at, last)) = *lock(&self.last_check)
             && at.elapsed() < CHECK_INTERVAL
         {
             return last;
         }
         let ping = async {
-            let mut server = self.server(patience).await?.connect(patience).await?;
+            let mut server = self.server(timeout).await?.connect(timeout).await?;
             redis::cmd("PING").query_async::<redis::Value>(&mut *server).await
         };
-        let readiness = match ping.await {
-            Ok(_) => Readiness::Ready,
-            Err(error) if is_refused(&error) => Readiness::RefusesUser,
-            Err(_) => Readiness::Away,
-        };
-        *last_check() = Some((Instant::now(), readiness));
-        readiness
+        let is_reachable = ping.await.err().is_none_or(|error| is_refused(&error));
+        *lock(&self.last_check) = Some((Instant::now(), is_reachable));
+        is_reachable
     }
 }
 
@@ -286,18 +263,18 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let target = read(&format!("sentinel://127.0.0.1:{port}?master_name=m"), Dialect::Kombu).unwrap();
-        let patience = Duration::from_secs(10);
+        let timeout = Duration::from_secs(10);
         let hang_up = async { drop(listener.accept().await.unwrap()) };
         let begun = Instant::now();
-        assert!(!tokio::join!(target.is_ready(patience), hang_up).0);
-        let (at, was_ready) = target.last_check.lock().unwrap().expect("the answer is kept");
+        assert!(!tokio::join!(target.is_reachable(timeout), hang_up).0);
+        let (at, was_reachable) = target.last_check.lock().unwrap().expect("the answer is kept");
         assert!(at >= begun);
         // The answer stays fresh, however slow this test is.
-        *target.last_check.lock().unwrap() = Some((at + Duration::from_secs(3600), was_ready));
+        *target.last_check.lock().unwrap() = Some((at + Duration::from_secs(3600), was_reachable));
         // The listener accepts no second connection, so another login would wait until it times out.
         let other = target.clone();
         assert!(
-            !tokio::time::timeout(patience / 2, other.is_ready(patience)).await.expect("the last answer")
+            !tokio::time::timeout(timeout / 2, other.is_reachable(timeout)).await.expect("the last answer")
         );
     }
 

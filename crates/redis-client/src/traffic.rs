@@ -1,4 +1,4 @@
-//! Records when a socket has last shown life.
+//! Records the traffic of a socket, so that the health check and callers know for how long the server has been silent.
 
 use std::io;
 use std::pin::Pin;
@@ -18,14 +18,14 @@ pub(crate) struct Traffic(Arc<Mutex<Record>>);
 pub(crate) struct Record {
     /// When bytes last arrived, or a full socket took more.
     pub heard: Instant,
-    /// When the first request since then was written.
+    /// When the first request after `heard` was written.
     pub asked: Option<Instant>,
     pub bytes_written: usize,
-    /// Whether a health check has found the server stalled since then.
+    /// Whether a health check has found the server stalled since `heard`.
     pub is_blocked: bool,
     /// Why the socket has failed. The redis crate tells only the oldest request.
     pub failure: Option<String>,
-    /// Waits for the next request.
+    /// The health check, while it waits for the next request.
     idler: Option<Waker>,
 }
 
@@ -73,6 +73,7 @@ impl Traffic {
 struct Observed {
     stream: Box<dyn Stream>,
     traffic: Traffic,
+    /// The last write had to wait. If a later one succeeds, the server has read something, which is a sign of life.
     was_full: bool,
 }
 

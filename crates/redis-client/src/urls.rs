@@ -1,7 +1,7 @@
 //! Parses the URLs of one Redis: a single URL, or several that name sentinels or cluster nodes.
 
 use celeriac_broker::BrokerUrl;
-use celeriac_broker::url::UrlError;
+use celeriac_broker::url::{UrlError, split};
 
 /// The schemes of Redis.
 pub const SCHEMES: &[&str] = &[
@@ -48,7 +48,7 @@ pub struct Urls {
     /// The first URL, which gives user, password and database. It has the parameters of all URLs.
     pub first: BrokerUrl,
     /// All hosts with their ports, including those of the first URL.
-    pub hosts: Vec<(String, Option<u16>)>,
+    pub(crate) hosts: Vec<(String, Option<u16>)>,
     pub(crate) kind: Kind,
     display: String,
 }
@@ -116,21 +116,6 @@ impl TryFrom<BrokerUrl> for Urls {
     fn try_from(url: BrokerUrl) -> Result<Self, UrlError> {
         Self::new(vec![url])
     }
-}
-
-/// Splits at each semicolon that is followed by another URL; any other is part of a password.
-fn split(text: &str) -> Vec<String> {
-    let mut urls: Vec<String> = Vec::new();
-    for piece in text.split(';') {
-        match urls.last_mut() {
-            Some(url) if !piece.contains("://") => {
-                url.push(';');
-                url.push_str(piece);
-            }
-            _ => urls.push(piece.to_owned()),
-        }
-    }
-    urls
 }
 
 /// One URL for each host of a URL whose hosts are separated by commas.

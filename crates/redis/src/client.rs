@@ -1,4 +1,4 @@
-//! The socket of a connection, and what is sent over it.
+//! The socket of a connection: sends commands and scripts over it, and converts their errors.
 
 mod calls;
 mod connect;
@@ -15,7 +15,7 @@ use celeriac_broker::lock::lock;
 use celeriac_redis_client::{Connection, HealthCheck, Server, Target};
 use futures_util::stream::BoxStream;
 use redis::aio::PubSubSink;
-use redis::{AsyncConnectionConfig, Cmd, Msg, PushInfo, RedisError, RedisResult, Value};
+use redis::{AsyncConnectionConfig, Cmd, Msg, PushInfo, RedisError, RedisResult, Value, cmd};
 use tokio::sync::{OnceCell, mpsc};
 use tokio::time::Instant;
 
@@ -36,6 +36,7 @@ pub(crate) struct RedisClient {
     pub display_url: String,
     /// Whether Redis may send over this socket what was not asked for (RESP3).
     pub has_pushes: bool,
+    /// Set by the first `CLIENT TRACKING`: why Redis has refused it, if it has.
     tracking_refusal: OnceCell<Option<String>>,
     logged: Arc<Logged>,
     /// A call has ended with [`Error::Lost`]. The socket may still be open, as to a server that has become a replica.
@@ -67,10 +68,9 @@ impl RedisClient {
             timed_out: Mutex::default(),
         };
         // A server that still loads its data refuses this.
-        client.send(&redis::cmd("PING")).await.map_err(refused)?;
+        client.send(&cmd("PING")).await.map_err(refused)?;
         if let Some(name) = &endpoint.keys.options.client_name {
-            let mut command = Cmd::new();
-            client.send(command.arg("CLIENT").arg("SETNAME").arg(name)).await.map_err(refused)?;
+            client.send(cmd("CLIENT").arg("SETNAME").arg(name)).await.map_err(refused)?;
         }
         client.keys = Arc::new(client.permitted_keys().await.map_err(refused)?);
         client.scripts = Arc::new(Scripts::new(&client.keys));
@@ -106,18 +106,15 @@ impl RedisClient {
         let mut socket =
             self.server.clone().unwatched().connect_with(options.socket_connect_timeout, config).await?;
         if let Some(name) = &options.client_name {
-            within(
-                options.socket_timeout,
-                redis::cmd("CLIENT").arg("SETNAME").arg(name).exec_async(&mut *socket),
-            )
-            .await?;
+            within(options.socket_timeout, cmd("CLIENT").arg("SETNAME").arg(name).exec_async(&mut *socket))
+                .await?;
         }
         Ok(socket)
     }
 
     /// How many of these keys exist; one that is named twice counts twice. `None` when Redis refuses to say.
     pub(crate) async fn count_existing(&self, keys: &[String]) -> Result<Option<usize>, Error> {
-        match self.query(redis::cmd("EXISTS").arg(keys)).await {
+        match self.query(cmd("EXISTS").arg(keys)).await {
             Err(error @ Error::Lost(_)) => Err(error),
             answer => Ok(answer.ok().and_then(|count| redis::from_redis_value(count).ok())),
         }
@@ -160,13 +157,13 @@ impl RedisClient {
 
     /// Asks for these notifications once (`CLIENT TRACKING`). Returns why Redis sends none.
     pub(crate) async fn request_tracking(&self) -> Option<&str> {
-        let request = async || {
-            let mut command = Cmd::new();
-            command.arg("CLIENT").arg("TRACKING").arg("ON").arg("NOLOOP");
-            match self.has_pushes {
-                true => self.send(&command).await.err().map(|error| error.to_string()),
-                false => Some("it does not support RESP3".to_owned()),
-            }
+        let request = async || match self.has_pushes {
+            true => self
+                .send(cmd("CLIENT").arg(&["TRACKING", "ON", "NOLOOP"]))
+                .await
+                .err()
+                .map(|error| error.to_string()),
+            false => Some("it does not support RESP3".to_owned()),
         };
         self.tracking_refusal.get_or_init(request).await.as_deref()
     }
@@ -197,11 +194,12 @@ impl RedisClient {
 
     /// Whether nothing has arrived for this long, or since a timeout. A call can time out after a shorter silence,
     /// because the answers to earlier calls arrive while it waits.
-    pub(crate) fn is_silent(&self, patience: Duration) -> bool {
-        let since = Instant::now().checked_sub(patience).max(*lock(&self.timed_out));
+    pub(crate) fn is_silent(&self, timeout: Duration) -> bool {
+        let since = Instant::now().checked_sub(timeout).max(*lock(&self.timed_out));
         since.is_some_and(|since| !self.socket.has_heard_since(since))
     }
 
+    /// Returns the error, and remembers if it means that the connection is lost.
     pub(crate) fn noted(&self, error: Error) -> Error {
         self.is_lost.fetch_or(matches!(error, Error::Lost(_)), Ordering::Relaxed);
         error
@@ -215,10 +213,6 @@ impl RedisClient {
         self.target.sockets().has_keepalive()
     }
 
-    pub(crate) fn display_url(&self) -> &str {
-        &self.display_url
-    }
-
     async fn send(&self, command: &Cmd) -> RedisResult<Value> {
         match self.socket.clone().send_packed_command(command).await {
             Ok(answer) => answer.extract_error(),
@@ -227,6 +221,7 @@ impl RedisClient {
     }
 }
 
+/// Limits the time for an answer.
 pub(crate) async fn within<T>(
     time: Duration,
     answer: impl Future<Output = RedisResult<T>>,

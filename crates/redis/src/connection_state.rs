@@ -50,9 +50,9 @@ use crate::session_registry::SessionRegistry;
 use crate::signals::EndReason;
 use crate::taken::TakenLeases;
 
-/// For how long after a request that Redis has answered a worker may start tasks. No version reaps an owner that soon.
+/// For how long after a request that Redis has answered a worker may start tasks. No owner is reaped that soon.
 pub(crate) const CLAIM: Duration = Duration::from_secs(5);
-/// A connection that ends after this silence has been given up here. A reset comes without one.
+/// The longest `silence_limit`. It tells a connection that has timed out from one that Redis has reset.
 const SILENCE: Duration = Duration::from_secs(20);
 
 /// A connection, as its sessions and its background tasks share it.
@@ -60,7 +60,7 @@ pub(crate) struct ConnectionState {
     pub client: RedisClient,
     /// The name under which this connection holds leases.
     pub owner: String,
-    /// The place of this process (`owner_name.rs`).
+    /// The machine or pod of this process (`owner_name.rs`).
     pub place: Option<String>,
     pub pulse: Arc<Pulse>,
     pub taken: Arc<TakenLeases>,
@@ -76,8 +76,9 @@ pub(crate) struct ConnectionState {
     /// Shared by all connections of the transport.
     pub lost_owners: watch::Sender<Vec<LostOwner>>,
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
-    /// Held while this connection settles some of them.
+    /// Held while this connection settles lost sessions (`owner/carried.rs`).
     pub carrying: tokio::sync::Mutex<()>,
+    /// The time up to which nobody reaps this owner, so that its worker may start tasks.
     pub claim: Arc<Claim>,
     /// The silence after which others may reap a worker.
     lost_after: Duration,
@@ -85,8 +86,8 @@ pub(crate) struct ConnectionState {
     pub renews: bool,
     /// See [`LeaseTerms`](celeriac_broker::LeaseTerms).
     pub blocks_at: Option<u64>,
-    /// The silence for which it ends, and whether it has.
-    patience: Duration,
+    /// A connection that is lost after this silence sets `was_silent`.
+    silence_limit: Duration,
     pub was_silent: AtomicBool,
     /// For a worker, the mark of its server (`client/marks.rs`).
     pub mark: Option<String>,
@@ -122,13 +123,7 @@ impl Phase {
 }
 
 impl ConnectionState {
-    /// The state of a connection that has just been opened.
-    pub(crate) fn new(
-        endpoint: &Endpoint,
-        client: RedisClient,
-        mark: Option<String>,
-        runtime: &'static Handle,
-    ) -> Self {
+    pub(crate) fn new(endpoint: &Endpoint, client: RedisClient, runtime: &'static Handle) -> Self {
         ConnectionState {
             fresh: Mutex::default(),
             requeued: AtomicU64::new(0),
@@ -147,9 +142,9 @@ impl ConnectionState {
             lost_after: endpoint.terms.map(|terms| terms.lost_after).unwrap_or_default(),
             renews: endpoint.terms.is_none_or(|terms| terms.renews),
             blocks_at: endpoint.terms.and_then(|terms| terms.blocks_at),
-            patience: endpoint.target.sockets().timeout.map_or(SILENCE, |timeout| timeout.min(SILENCE)),
+            silence_limit: endpoint.target.sockets().timeout.map_or(SILENCE, |timeout| timeout.min(SILENCE)),
             was_silent: AtomicBool::new(false),
-            mark,
+            mark: None,
             epoch: None,
             phase: watch::Sender::new(Phase::Open),
             registration: tokio::sync::Mutex::default(),
@@ -158,12 +153,14 @@ impl ConnectionState {
         }
     }
 
-    /// Checks that the connection can still be used.
-    ///
-    /// # Errors
-    /// The reason why it has ended.
+    /// Fails with the reason why the connection has ended, if it has.
     pub(crate) fn check(&self) -> Result<(), Error> {
         self.phase.borrow().end_reason().map_or(Ok(()), Err)
+    }
+
+    /// The client, unless the connection has ended.
+    pub(crate) fn open_client(&self) -> Result<&RedisClient, Error> {
+        self.check().map(|()| &self.client)
     }
 
     /// Redis has found this owner registered, in answer to a request of that time.
@@ -171,7 +168,7 @@ impl ConnectionState {
         self.claim.extend(asked + CLAIM);
     }
 
-    /// The same for the request after one that was slow. No task would start if Redis is always so slow.
+    /// The same after a slow request. It adds the latency, or no task would ever start on a Redis that is always so slow.
     pub(crate) fn confirm_claim_again(&self, asked: Instant) {
         self.claim.extend(asked + term(asked.elapsed(), self.lost_after));
     }
@@ -186,9 +183,6 @@ impl ConnectionState {
 
     /// Open → Registered: runs `start` unless the connection is registered already. `start` sends the first heartbeat
     /// and returns the tasks that run for as long as the connection is an owner.
-    ///
-    /// # Errors
-    /// Those of `start`, and why the connection has ended, if it has.
     pub(crate) async fn register(
         &self,
         start: impl Future<Output = Result<Vec<JoinHandle<()>>, Error>>,
@@ -217,7 +211,7 @@ impl ConnectionState {
     pub(crate) fn lose(&self, error: Error) {
         // Whoever learns of the end may read this at once.
         if self.check().is_ok() {
-            self.was_silent.store(self.client.is_silent(self.patience), Ordering::Relaxed);
+            self.was_silent.store(self.client.is_silent(self.silence_limit), Ordering::Relaxed);
         }
         let Some(last) = self.end(Phase::Lost(error.clone())) else { return };
         if matches!(last, Phase::Registered) {

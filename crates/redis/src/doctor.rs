@@ -10,7 +10,7 @@ mod repair;
 mod report;
 mod server;
 
-pub use report::{Finding, Holder, Life, QueueState, Remedy, Report, Server};
+pub use report::{Finding, Holder, Life, QueueState, Repair, Report, Server};
 
 use celeriac_broker::Error;
 
@@ -24,10 +24,6 @@ pub struct Doctor {
 }
 
 impl Doctor {
-    /// Opens a connection.
-    ///
-    /// # Errors
-    /// Those of any connection.
     pub async fn open(transport: &RedisTransport) -> Result<Self, Error> {
         let (connection, _) = open(&transport.endpoint).await?;
         Ok(Doctor { queries: Queries { connection } })
@@ -54,7 +50,6 @@ impl Doctor {
         repair::repair_all(&self.queries, report).await
     }
 
-    /// Closes the connection.
     pub async fn close(&self) {
         self.queries.connection.close().await;
     }

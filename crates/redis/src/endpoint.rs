@@ -1,3 +1,5 @@
+//! What the connections of one transport share: the server, the names of keys, and what lost connections have left behind.
+
 use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -11,15 +13,14 @@ use tokio::time::Instant;
 use crate::keys::Keys;
 use crate::taken::TakenLeases;
 
-/// What the connections of one transport share.
 #[derive(Debug, Clone)]
 pub(crate) struct Endpoint {
     pub target: Target,
     pub keys: Arc<Keys>,
     pub logged: Arc<Logged>,
-    /// The connections that could not take leave. Any other one requeues what they held.
+    /// The connections that have ended without unregistering. The next one requeues what they held.
     pub lost_owners: watch::Sender<Vec<LostOwner>>,
-    /// It takes over the leases of these before that (`owner/carried.rs`).
+    /// The sessions of such connections. The next one first takes over the leases of their tasks (`owner/carried.rs`).
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
     /// Set for the connection of a worker.
     pub terms: Option<LeaseTerms>,
@@ -37,11 +38,11 @@ impl Endpoint {
 pub(crate) struct LostOwner {
     pub name: String,
     pub taken: Arc<TakenLeases>,
-    /// The server's mark when it connected.
+    /// The server's mark when it connected (`client/marks.rs`).
     pub mark: Option<String>,
 }
 
-/// What the log has said about this server.
+/// The warnings about this server that have been logged, since each comes only once.
 #[derive(Debug, Default)]
 pub(crate) struct Logged {
     /// It does not notify of changed lists.
@@ -56,7 +57,7 @@ pub(crate) struct LostSession {
     /// What precedes the tags of its leases. There are several while it is not certain that a renaming has arrived.
     pub prefixes: Vec<String>,
     pub unsettled: AskUnsettled,
-    /// The server's mark when the session connected.
+    /// The server's mark, epoch and address when the session connected (`client/marks.rs`, `owner/vanished.rs`).
     pub mark: Option<String>,
     pub epoch: Option<String>,
     pub display_url: String,
@@ -65,11 +66,11 @@ pub(crate) struct LostSession {
     pub question: Arc<Mutex<Option<LeaseQuestion>>>,
     /// The owner that has its leases now.
     pub carrier: Option<String>,
-    /// Their tags, and when they were renewed.
+    /// The tags of the leases that the carrier keeps, and when it has renewed them.
     pub carried: Option<(Vec<u64>, Instant)>,
 }
 
-/// Which of these leases have vanished (`owner/vanished.rs`).
+/// A worker's question which of these leases Redis has lost (`owner/vanished.rs`).
 pub(crate) struct LeaseQuestion {
     pub tags: Vec<u64>,
     pub answer: oneshot::Sender<Vec<u64>>,

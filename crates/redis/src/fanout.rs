@@ -157,24 +157,18 @@ impl FanoutSubscriptions {
             return Ok(());
         }
         let client = &self.connection.client;
-        let answer = if client.has_pushes {
-            let request = async {
-                match channel {
-                    Channel::Exact(name) => client.socket().subscribe(name).await,
-                    Channel::Pattern(glob) => client.socket().psubscribe(glob).await,
-                }
-            };
-            client.wait(&subject("SUBSCRIBE", channel), request).await
-        } else {
-            let socket = self.second_socket(wanted).await?;
-            let request = async {
-                match channel {
-                    Channel::Exact(name) => socket.subscribe(name).await,
-                    Channel::Pattern(glob) => socket.psubscribe(glob).await,
-                }
-            };
-            client.wait(&subject("SUBSCRIBE", channel), request).await
+        if !client.has_pushes && wanted.second_socket.is_none() {
+            wanted.second_socket = Some(self.open_second_socket().await?);
+        }
+        let request = async {
+            match (&mut wanted.second_socket, channel) {
+                (Some(socket), Channel::Exact(name)) => socket.subscribe(name).await,
+                (Some(socket), Channel::Pattern(glob)) => socket.psubscribe(glob).await,
+                (None, Channel::Exact(name)) => client.socket().subscribe(name).await,
+                (None, Channel::Pattern(glob)) => client.socket().psubscribe(glob).await,
+            }
         };
+        let answer = client.wait(&subject("SUBSCRIBE", channel), request).await;
         answer.inspect_err(|_| drop(lock(&self.routes).channels.remove(channel)))
     }
 
@@ -207,30 +201,24 @@ impl FanoutSubscriptions {
         client.wait(&subject("UNSUBSCRIBE", channel), request).await
     }
 
-    /// The socket for subscriptions; opened when it is first needed.
-    async fn second_socket<'a>(
-        self: &Arc<Self>,
-        wanted: &'a mut Wanted,
-    ) -> Result<&'a mut PubSubSink, Error> {
-        if wanted.second_socket.is_none() {
-            let connection = self.connection.clone();
-            let (sink, messages) = IO.run(async move { connection.client.open_pubsub().await }).await?;
-            wanted.second_socket = Some(sink);
-            let subscriptions = Arc::downgrade(self);
-            let closed = self.connection.client.socket().closed();
-            self.connection.runtime.spawn(async move {
-                let mut messages = std::pin::pin!(messages.take_until(closed));
-                while let Some(message) = messages.next().await {
-                    let Some(subscriptions) = subscriptions.upgrade() else { return };
-                    subscriptions.deliver_message(&message);
-                }
-                if let Some(subscriptions) = subscriptions.upgrade() {
-                    let error = Error::Lost("the socket for subscriptions is closed or dead".to_owned());
-                    subscriptions.connection.lose(error);
-                }
-            });
-        }
-        wanted.second_socket.as_mut().ok_or_else(|| Error::Lost("no socket for messages".to_owned()))
+    /// Opens the socket for subscriptions, and starts to deliver its messages.
+    async fn open_second_socket(self: &Arc<Self>) -> Result<PubSubSink, Error> {
+        let connection = self.connection.clone();
+        let (sink, messages) = IO.run(async move { connection.client.open_pubsub().await }).await?;
+        let subscriptions = Arc::downgrade(self);
+        let closed = self.connection.client.socket().closed();
+        self.connection.runtime.spawn(async move {
+            let mut messages = std::pin::pin!(messages.take_until(closed));
+            while let Some(message) = messages.next().await {
+                let Some(subscriptions) = subscriptions.upgrade() else { return };
+                subscriptions.deliver_message(&message);
+            }
+            if let Some(subscriptions) = subscriptions.upgrade() {
+                let error = Error::Lost("the socket for subscriptions is closed or dead".to_owned());
+                subscriptions.connection.lose(error);
+            }
+        });
+        Ok(sink)
     }
 
     /// Delivers a message of the second socket.

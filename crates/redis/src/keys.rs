@@ -20,23 +20,12 @@ pub(crate) struct Keys {
     pub namespace: Namespace,
     /// Whether the user may use the keys by which bindings expire since kombu 5.7.
     pub has_deadlines: bool,
-    /// Whether `expires` applies to all queues, and not only to temporary ones and celeriac's own.
-    pub has_queue_expiry: bool,
-    /// Whether `*` in a new binding matches several words too.
-    pub has_wide_wildcards: bool,
 }
 
 impl Keys {
     pub(crate) fn new(options: Options, database: i64, is_sentinel: bool) -> Self {
         let channels = Channels::new(&options, database, is_sentinel);
-        Keys {
-            options,
-            channels,
-            namespace: NAMESPACES[0],
-            has_deadlines: true,
-            has_queue_expiry: true,
-            has_wide_wildcards: false,
-        }
+        Keys { options, channels, namespace: NAMESPACES[0], has_deadlines: true }
     }
 
     /// The priority step of a message: each step has a list of its own.
@@ -78,7 +67,7 @@ impl Keys {
         self.own(&format!("owner.{owner}"))
     }
 
-    /// The list through which a message passes on its way to a session that waits in line.
+    /// The list through which a message passes on its way to a blocked session (`session/claim.rs`).
     pub(crate) fn handover(&self, queue: &str) -> String {
         self.own(&format!("handover.{queue}"))
     }
@@ -116,7 +105,7 @@ impl Keys {
             return String::new();
         }
         let words = binding_key.split('.').map(|word| match word {
-            "*" if self.has_wide_wildcards => r".*?[^\.]".to_owned(),
+            "*" if self.options.has_wide_wildcards => r".*?[^\.]".to_owned(),
             "*" => r"[^\.]+".to_owned(),
             "#" => ".*?".to_owned(),
             word => escape_regex(word),
@@ -199,7 +188,7 @@ mod tests {
             assert_eq!(keys(|_| {}).binding_pattern(ExchangeKind::Topic, key), pattern);
         }
         assert_eq!(keys(|_| {}).binding_pattern(ExchangeKind::Direct, "a.*"), "");
-        let wide = Keys { has_wide_wildcards: true, ..keys(|_| {}) };
+        let wide = keys(|options| options.has_wide_wildcards = true);
         assert_eq!(wide.binding_pattern(ExchangeKind::Topic, "a.*"), r"^a\..*?[^\.]$");
     }
 

@@ -67,6 +67,7 @@ pub(crate) async fn requeue_abandoned(
             return Err(Error::NotAccepted("unexpected reply from Redis".to_owned()));
         };
         let done = leases.len().clamp(1, batch.len());
+        // In place of a lease that is too large for an answer, the script returns its size.
         count += match leases.as_slice() {
             [Value::Int(size)] => {
                 large.push((batch[0].clone(), *size));
@@ -147,14 +148,12 @@ async fn requeue_permitted(
     }
     let route = |(_, message): &Leased<'_>| (message.exchange.clone(), message.routing_key.clone());
     messages.sort_by_cached_key(route);
-    let (mut count, mut rest) = (0, &messages[..]);
-    while let Some(first) = rest.first() {
-        let (same, others) = rest.split_at(rest.partition_point(|other| route(other) == route(first)));
+    let mut count = 0;
+    for same in messages.chunk_by(|one, next| route(one) == route(next)) {
         match requeue_batch(client, same, limit).await {
             Err(error @ Error::AccessRefused { .. }) => *denial = Some(error),
             outcome => count += outcome?,
         }
-        rest = others;
     }
     Ok(count)
 }
@@ -172,6 +171,7 @@ async fn requeue_batch(
     lists.dedup();
     let call = client.call_with(&client.scripts.requeue, &mut lists, |call| {
         for (tag, message) in messages {
+            // Without a limit, celeriac's leases return at any age. One of Python's never does.
             let is_own = owner_of(tag).is_some();
             let limit = if is_own { limit.unwrap_or_default() } else { limit.unwrap_or("0") };
             call.arg(tag).arg(&message.exchange).arg(&message.routing_key).arg(message.step);
@@ -193,6 +193,7 @@ fn read(tag: &str, lease: Option<Vec<u8>>, keys: &Keys, mark: Mark) -> Option<Re
     message
 }
 
+/// How a requeued message is marked. A request to keep it fresh applies once.
 fn take_mark(connection: &ConnectionState, tag: &str, last_seen: Option<u64>) -> Mark {
     let returned = last_seen.map_or(Mark::Redelivered, Mark::Abandoned);
     lock(&connection.fresh).remove(tag).map_or(returned, Mark::Fresh)

@@ -47,6 +47,4 @@ mod transport;
 pub use celeriac_redis_client::Credentials;
 pub use description::DESCRIPTION;
 pub use io::serve_here;
-pub use options::{Options, Order};
-pub use transport::AddressList;
-pub use transport::RedisTransport;
+pub use transport::{AddressList, RedisTransport};

@@ -9,8 +9,7 @@
 pub(crate) struct Namespace {
     /// Precedes the keys, after `global_keyprefix`.
     pub key_prefix: &'static str,
-    /// Precedes the names of owners, and so the tags of their leases. Version 0.1.4 knows the first namespace only: its
-    /// doctor would requeue the leases of any `celeriac-` owner that is not registered there.
+    /// Precedes the names of owners, and so the tags of their leases. It shows in which namespace an owner is registered.
     pub owner_prefix: &'static str,
     /// Matches the tags of leases of the other namespaces.
     pub foreign_tags: &'static str,

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use celeriac_broker::BrokerUrl;
+use celeriac_broker::description::kombu::{QUEUE_EXPIRY, WIDE_WILDCARDS};
 
 /// The names of keys and channels, the order of queues, and timeouts. Each option has kombu's name and, except for
 /// those of sockets, kombu's default.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Options {
+pub(crate) struct Options {
     /// Precedes every key and channel (`global_keyprefix`).
     pub global_keyprefix: String,
     /// Separates the parts of a key (`sep`).
@@ -43,13 +44,16 @@ pub struct Options {
     pub socket_connect_timeout: Duration,
     /// The name that `CLIENT LIST` shows (`client_name`).
     pub client_name: Option<String>,
+    /// Whether `expires` applies to all queues, and not only to temporary ones and celeriac's own.
+    pub has_queue_expiry: bool,
+    /// Whether `*` in a new binding matches several words too.
+    pub has_wide_wildcards: bool,
 }
 
 /// The order in which several queues are served.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Order {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
     /// Each queue gets an equal share; they take turns in being first.
-    #[default]
     RoundRobin,
     /// By name; a queue is served when all before it are empty.
     Sorted,
@@ -76,6 +80,8 @@ impl Default for Options {
             socket_timeout: Duration::from_secs(30),
             socket_connect_timeout: Duration::from_secs(5),
             client_name: None,
+            has_queue_expiry: true,
+            has_wide_wildcards: false,
         }
     }
 }
@@ -85,7 +91,7 @@ impl Options {
     ///
     /// # Errors
     /// A description of the first invalid parameter.
-    pub fn read(url: &BrokerUrl) -> Result<Self, String> {
+    pub(crate) fn read(url: &BrokerUrl) -> Result<Self, String> {
         let mut options = Options::default();
         let pairs = url.query.iter().filter(|(_, value)| !value.is_empty());
         for (name, value) in pairs {
@@ -95,6 +101,8 @@ impl Options {
                 seconds.ok_or_else(|| format!("{name} must be a number of seconds above 0, not {value:?}"))
             };
             let text = || value.clone();
+            let switch = || flag(value).ok_or_else(|| format!("{name} must be true or false, not {value:?}"));
+            let is_first = url.parameter(name).is_some_and(|first| first == value);
             match name.as_str() {
                 "global_keyprefix" => options.global_keyprefix = text(),
                 "sep" => options.sep = text(),
@@ -116,26 +124,12 @@ impl Options {
                         None => text(),
                     }
                 }
-                "fanout_patterns" | "sentinel_fanout_compat" => {
-                    let wrong = || format!("{name} must be true or false, not {value:?}");
-                    let flag = flag(value).ok_or_else(wrong)?;
-                    match name.as_str() {
-                        "fanout_patterns" => options.fanout_patterns = flag,
-                        _ => options.sentinel_fanout_compat = flag,
-                    }
-                }
-                "queue_order_strategy" => {
-                    options.queue_order_strategy = match value.as_str() {
-                        "round_robin" => Order::RoundRobin,
-                        "sorted" => Order::Sorted,
-                        "priority" => Order::Priority,
-                        _ => {
-                            return Err(format!(
-                                "{name} must be round_robin, sorted or priority, not {value:?}"
-                            ));
-                        }
-                    }
-                }
+                "fanout_patterns" => options.fanout_patterns = switch()?,
+                "sentinel_fanout_compat" => options.sentinel_fanout_compat = switch()?,
+                // If these two are repeated, their first value counts.
+                QUEUE_EXPIRY if is_first => options.has_queue_expiry = switch()?,
+                WIDE_WILDCARDS if is_first => options.has_wide_wildcards = switch()?,
+                "queue_order_strategy" => options.queue_order_strategy = order(value)?,
                 "socket_timeout" => options.socket_timeout = seconds()?,
                 "socket_connect_timeout" => options.socket_connect_timeout = seconds()?,
                 "client_name" => options.client_name = Some(text()),
@@ -146,10 +140,13 @@ impl Options {
     }
 }
 
-/// A switch that [`Options`] cannot get a field for, because programs construct it.
-pub(crate) fn switch(url: &BrokerUrl, name: &str) -> Result<Option<bool>, String> {
-    let read = |value| flag(value).ok_or_else(|| format!("{name} must be true or false, not {value:?}"));
-    url.parameter(name).filter(|value| !value.is_empty()).map(read).transpose()
+fn order(value: &str) -> Result<Order, String> {
+    match value {
+        "round_robin" => Ok(Order::RoundRobin),
+        "sorted" => Ok(Order::Sorted),
+        "priority" => Ok(Order::Priority),
+        _ => Err(format!("queue_order_strategy must be round_robin, sorted or priority, not {value:?}")),
+    }
 }
 
 fn flag(value: &str) -> Option<bool> {

@@ -31,7 +31,8 @@ pub(crate) async fn register(connection: &Arc<ConnectionState>) -> Result<(), Er
     connection.register(start(connection)).await
 }
 
-/// Confirms the claim by the answer to a fetch. A slow answer may be outdated, so the owner asks again.
+/// Extends the owner's claim, since an answered fetch shows that it is registered. A slow answer may be outdated, so a
+/// heartbeat then asks again.
 ///
 /// # Errors
 /// [`Error::Lost`], also when others have reaped the owner meanwhile.

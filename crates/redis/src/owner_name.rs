@@ -1,9 +1,11 @@
 //! The name of an owner. That of a worker tells all others when they may take its messages.
 //!
 //! ```text
-//! celeriac-RANDOM                         after 6 s of silence: clients, and workers before 0.4.0
-//! celeriac-PLACE-PROCESS-NUMBER-SECONDS   after so many seconds, or once a connection of that place misses the process
+//! celeriac-RANDOM                         a client: after 6 s of silence
+//! celeriac-PLACE-PROCESS-NUMBER-SECONDS   a worker: after so many seconds, or once a connection of that place misses the process
 //! ```
+//!
+//! A *place* is a machine or pod. Its processes can tell for certain whether another one has ended, by that one's [`Presence`].
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -74,8 +76,8 @@ mod tests {
         let elsewhere = gone.replace(&place().unwrap(), "0");
         let mut terms = LeaseTerms::from(minute);
         terms.returns_early = false;
-        let patient = create("celeriac-", Some(terms)).replace(&PROCESS.0, "0");
-        let names = [alive, elsewhere, patient, gone, create("celeriac-", None), "----x".to_owned()];
+        let unplaced = create("celeriac-", Some(terms)).replace(&PROCESS.0, "0");
+        let names = [alive, elsewhere, unplaced, gone, create("celeriac-", None), "----x".to_owned()];
         assert_eq!(names.map(|name| allowed_silence(&name).as_secs()), [60, 60, 60, 0, 0, 0]);
     }
 }

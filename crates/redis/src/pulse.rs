@@ -1,7 +1,7 @@
 //! The pace of an owner's heartbeats. Its other periodic work goes with them, so that an idle process wakes once for all.
 //!
-//! With `polling_interval`, a worker *dozes* while no lease exists: it dates its heartbeat ahead by that time, so every
-//! release takes it for alive until then. The script that leases a message for it sets the date back to now.
+//! With `polling_interval`, a worker *dozes* while no lease exists: it dates its heartbeat ahead by that time, so others
+//! take it for alive until then. A fetch *stirs* it, and the script that leases a message sets the date back to now.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

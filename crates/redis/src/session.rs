@@ -60,25 +60,18 @@ impl RedisSession {
         let consumer = Consumer::new(connection.clone(), fanout.clone(), prefetch, sender);
         let (id, publications) = (consumer.id, consumer.publications.clone());
         connection.runtime.spawn(task::run(consumer, receiver));
-        (
-            RedisSession {
-                id,
-                publications,
-                commands,
-                connection: connection.clone(),
-                question: Mutex::default(),
-            },
-            inbox,
-        )
+        let (connection, question) = (connection.clone(), Mutex::default());
+        (RedisSession { id, publications, commands, connection, question }, inbox)
     }
 
     /// Sends a command and waits for the answer. The command is carried out even when the caller stops waiting.
     async fn send(&self, command: impl FnOnce(Reply) -> Command) -> Result<(), Error> {
         let (reply, answer) = oneshot::channel();
-        let is_sent = self.commands.send(command(reply)).is_ok();
-        let answer = if is_sent { answer.await.ok() } else { None };
-        let closed = || Err(Error::Lost("the session is closed".to_owned()));
-        answer.unwrap_or_else(|| self.connection.check().map_or_else(Err, |()| closed()))
+        let _ = self.commands.send(command(reply)); // a closed session drops the reply
+        answer.await.unwrap_or_else(|_| {
+            self.connection.check()?;
+            Err(Error::Lost("the session is closed".to_owned()))
+        })
     }
 }
 

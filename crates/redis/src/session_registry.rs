@@ -1,3 +1,5 @@
+//! The open sessions of a connection, each with the [`Signals`] by which the connection reaches it.
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -6,7 +8,6 @@ use celeriac_broker::lock::lock;
 
 use crate::signals::Signals;
 
-/// The open sessions of a connection.
 #[derive(Default)]
 pub(crate) struct SessionRegistry {
     last_id: AtomicU64,

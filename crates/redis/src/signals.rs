@@ -30,7 +30,7 @@ pub(crate) struct Signals {
 struct Pending {
     /// The lists that the session consumes.
     lists: HashSet<Vec<u8>>,
-    changed_lists: Option<HashSet<Vec<u8>>>,
+    changed_lists: HashSet<Vec<u8>>,
     fanout: FanoutBuffer,
     end: Option<EndReason>,
 }
@@ -61,15 +61,14 @@ impl Signals {
         let watched: Vec<_> = keys.into_iter().flatten().filter(|key| pending.lists.contains(*key)).collect();
         if keys.is_none() || !watched.is_empty() {
             let names = watched.into_iter().cloned().chain(keys.is_none().then(Vec::new));
-            pending.changed_lists.get_or_insert_default().extend(names);
+            pending.changed_lists.extend(names);
             self.notify.notify_one();
         }
     }
 
-    /// `None` unless a list has changed since the last call. The set has those that Redis has named, and an empty
-    /// name if any other may have changed.
-    pub(crate) fn take_changed_lists(&self) -> Option<HashSet<Vec<u8>>> {
-        self.pending().changed_lists.take()
+    /// The lists that Redis has reported as changed since the last call, and an empty name if any other may have changed.
+    pub(crate) fn take_changed_lists(&self) -> HashSet<Vec<u8>> {
+        std::mem::take(&mut self.pending().changed_lists)
     }
 
     /// Buffers a message of a fan-out exchange, for `ttl` at most.
@@ -108,15 +107,15 @@ mod tests {
         signals.watch(["q", "q3"].map(str::to_owned).into_iter());
         let keys = |name: &str| [name.as_bytes().to_vec()];
         signals.lists_changed(Some(&keys("other")));
-        assert_eq!(signals.take_changed_lists(), None);
+        assert_eq!(signals.take_changed_lists(), HashSet::new());
         for _ in 0..1000 {
             signals.lists_changed(Some(&keys("q3")));
         }
         signals.notified().await;
-        assert_eq!(signals.take_changed_lists(), Some(keys("q3").into()));
-        assert_eq!(signals.take_changed_lists(), None);
+        assert_eq!(signals.take_changed_lists(), keys("q3").into());
+        assert_eq!(signals.take_changed_lists(), HashSet::new());
         signals.lists_changed(None);
-        assert_eq!(signals.take_changed_lists(), Some(keys("").into()));
+        assert_eq!(signals.take_changed_lists(), keys("").into());
     }
 
     #[test]

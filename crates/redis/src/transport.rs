@@ -1,12 +1,13 @@
+//! The transport: reads the URLs of one Redis, and opens connections to it.
+
 use std::str::FromStr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use celeriac_broker::description::Description;
-use celeriac_broker::description::kombu::{QUEUE_EXPIRY, WIDE_WILDCARDS};
 use celeriac_broker::url::UrlError;
-use celeriac_broker::{BrokerUrl, Connection, Error, LeaseTerms, Transport};
+use celeriac_broker::{Connection, Error, LeaseTerms, Transport};
 use celeriac_redis_client::{Credentials, Dialect, Target, Urls};
 use tokio::sync::watch;
 
@@ -29,35 +30,6 @@ pub struct RedisTransport {
 }
 
 impl RedisTransport {
-    /// Reads `redis://user:password@host:port/database`, `rediss://` (feature `tls`), `redis+socket:///path` and
-    /// `unix:///path` with `?virtual_host=database`; the parameters are [`Options`](crate::Options). Several hosts or
-    /// URLs are parsed from text ([`FromStr`]).
-    ///
-    /// # Errors
-    /// When the URL is invalid.
-    pub fn from_url(url: &BrokerUrl) -> Result<Self, UrlError> {
-        Self::new(&Urls::try_from(url.clone())?)
-    }
-
-    fn new(urls: &Urls) -> Result<Self, UrlError> {
-        let mut options = Options::read(&urls.first).map_err(|reason| urls.error(reason))?;
-        let target = Target::read(urls, Dialect::Kombu, Some(&options.global_keyprefix))?;
-        // The messenger of a Python app reads the last one.
-        target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL, &["python_credentials"]].concat());
-        target.prefix().clone_into(&mut options.global_keyprefix);
-        let switch = |name| crate::options::switch(&urls.first, name).map_err(|reason| urls.error(reason));
-        let keys = Arc::new(Keys {
-            has_queue_expiry: switch(QUEUE_EXPIRY)?.unwrap_or(true),
-            has_wide_wildcards: switch(WIDE_WILDCARDS)?.unwrap_or(false),
-            ..Keys::new(options, target.database(), target.is_sentinel())
-        });
-        let (logged, lost_owners) = (Arc::default(), watch::Sender::default());
-        let (lost_sessions, terms) = (Arc::default(), None);
-        let polling_interval = polling_interval(&urls.first);
-        let endpoint = Endpoint { target, keys, logged, lost_owners, lost_sessions, terms, polling_interval };
-        Ok(RedisTransport { endpoint })
-    }
-
     /// Takes user and password from `ask` instead of the URL, like kombu's `credential_provider`. It is called for
     /// each new connection, and for open ones after [`Credentials::renew_after`]. It may take 30 s. If it fails, or
     /// Redis refuses its answer, connecting fails with [`Error::Connect`], which a worker retries.
@@ -84,9 +56,7 @@ impl RedisTransport {
     /// Makes connecting fail on a read-only replica, so that a caller with several URLs tries the next.
     #[must_use]
     pub fn refuse_replicas(mut self) -> Self {
-        let keys = &self.endpoint.keys;
-        let index = keys.prefixed(&keys.options.unacked_index_key);
-        self.endpoint.target = self.endpoint.target.refuse_replicas(index);
+        self.endpoint.target = self.endpoint.target.refuse_replicas(self.endpoint.keys.unacked_index());
         self
     }
 
@@ -104,7 +74,7 @@ pub struct AddressList {
 }
 
 impl AddressList {
-    /// A replica stands for a server that is not the master now. A connection to any address settles what a lost one has held.
+    /// Makes a transport one of the addresses: it refuses replicas, and settles what a lost connection to any of them has held.
     pub fn add(&self, mut transport: RedisTransport) -> RedisTransport {
         transport.endpoint.lost_owners = self.lost_owners.clone();
         transport.endpoint.lost_sessions = self.lost_sessions.clone();
@@ -112,13 +82,23 @@ impl AddressList {
     }
 }
 
-/// Parses one URL or several that name one place: `sentinel://a:26379;sentinel://b:26379/database?master_name=name`,
-/// `redis+cluster://a:6379,b:6379`.
+/// Reads `redis://user:password@host:port/database`, `rediss://` (feature `tls`), `redis+socket:///path` and `unix:///path` with
+/// `?virtual_host=database`, or several URLs of one Redis ([`Urls::parse`]). `options.rs` has the parameters.
 impl FromStr for RedisTransport {
     type Err = UrlError;
 
     fn from_str(urls: &str) -> Result<Self, UrlError> {
-        Self::new(&Urls::parse(urls)?)
+        let urls = &Urls::parse(urls)?;
+        let mut options = Options::read(&urls.first).map_err(|reason| urls.error(reason))?;
+        let target = Target::read(urls, Dialect::Kombu, Some(&options.global_keyprefix))?;
+        // The messenger of a Python app reads the last one.
+        target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL, &["python_credentials"]].concat());
+        target.prefix().clone_into(&mut options.global_keyprefix);
+        let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
+        let (logged, lost_owners, lost_sessions, terms) = Default::default();
+        let polling_interval = polling_interval(&urls.first);
+        let endpoint = Endpoint { target, keys, logged, lost_owners, lost_sessions, terms, polling_interval };
+        Ok(RedisTransport { endpoint })
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn connect(
     pushes: mpsc::UnboundedSender<PushInfo>,
 ) -> RedisResult<Socket> {
     let (target, timeout) = (&endpoint.target, endpoint.keys.options.socket_connect_timeout);
-    // The silence of a worker that dozes would cost it a ping each time.
+    // A worker that dozes (`pulse.rs`) is silent on purpose, which must not cost it a ping each time.
     let doze = endpoint.doze().unwrap_or_default();
     let checked = |server: &Server| HealthCheck::new(target, server.clone(), timeout).when_idle(doze);
     let config = || AsyncConnectionConfig::new().set_response_timeout(target.sockets().timeout);
@@ -40,7 +40,7 @@ pub(super) async fn connect(
     };
     let plain = server.clone().speaking(ProtocolVersion::RESP2);
     match checked(&plain).connect(config()).await {
-        // The refusal may have had a cause that is over, such as an old token.
+        // RESP3 gets a second attempt, since its refusal may have had a passing cause, such as an old token.
         Ok(connection) => match with_pushes().await {
             Err(error) if is_answer(&error) => Ok(Socket { server: plain, connection, has_pushes: false }),
             socket => socket,

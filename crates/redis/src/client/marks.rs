@@ -1,7 +1,8 @@
-//! Marks that a restart or a failover erases.
+//! Marks: values that a restart or a failover of Redis erases. A worker that finds its mark again knows that Redis still has
+//! all its writes.
 //!
-//! A mark is the `run_id` of `INFO`, which each process of Redis draws anew. A user without `INFO` takes a cached script
-//! instead. That proves something only since Redis 7, which no longer saves or replicates scripts.
+//! A mark is the `run_id` of `INFO`, which each process of Redis draws anew. A restricted user may lack `INFO`, and takes a
+//! cached script instead. That proves something only since Redis 7, which neither saves nor replicates scripts.
 
 use std::sync::atomic::Ordering;
 
@@ -22,7 +23,7 @@ impl RedisClient {
     pub(crate) async fn mark(&self) -> Result<String, Error> {
         let Some(run) = self.run_id().await? else { return self.mark_without_info().await };
         let mark = format!("{PREFIX}{run}");
-        // For judges that cannot read the id. Without the script they only pass no verdict.
+        // The script lets users without `INFO` check this mark. If it fails, they only find no proof.
         let _ = self.evaluate_text(&script(&mark)).await;
         Ok(mark)
     }

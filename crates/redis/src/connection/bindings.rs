@@ -1,9 +1,10 @@
+//! Lists all bindings, from kombu's set for each exchange. Fan-out exchanges have none there.
+
 use celeriac_broker::{Binding, Error};
 use redis::Cmd;
 
 use crate::client::RedisClient;
 
-/// All bindings, from kombu's table of each exchange. Fan-out exchanges have none there.
 pub(super) async fn bindings(client: &RedisClient) -> Result<Vec<Binding>, Error> {
     let odd = |_| Error::NotAccepted("unexpected reply to SCAN".to_owned());
     let prefix = client.keys.prefixed("_kombu.binding.");
@@ -16,8 +17,7 @@ pub(super) async fn bindings(client: &RedisClient) -> Result<Vec<Binding>, Error
         let (next, found): (String, Vec<String>) = redis::from_redis_value(answer).map_err(odd)?;
         for key in found {
             let Some(exchange) = client.keys.exchange_of(&key) else { continue };
-            let mut members = Cmd::new();
-            let members = client.query(members.arg("SMEMBERS").arg(&key)).await?;
+            let members = client.query(Cmd::new().arg("SMEMBERS").arg(&key)).await?;
             let members: Vec<String> = redis::from_redis_value(members).map_err(odd)?;
             for member in members {
                 let parts: Vec<_> = member.split(&client.keys.options.sep).collect();

@@ -15,11 +15,12 @@ pub(super) async fn browse(client: &RedisClient, queue: &str, limit: usize) -> R
     for list in client.keys.lists(queue).collect::<Vec<_>>() {
         let mut offset = 0;
         while read < limit && size < MAX_BYTES {
-            // The first message shows how many are likely to fit.
+            // One message is read first. After that, the mean size shows how many are likely to fit.
             let count = size
                 .checked_div(read)
                 .map_or(1, |mean| (MAX_BYTES - size) / (mean + 1))
                 .clamp(1, limit - read);
+            // A list is served from its right end.
             let mut command = redis::cmd("LRANGE");
             command.arg(&list).arg(-((offset + count) as i64)).arg(-(offset as i64) - 1);
             let payloads = array(client.query(&command).await?);

@@ -1,3 +1,8 @@
+//! Takes, renews and changes a ledger: a table of rows that one process at a time holds, such as a scheduler's last runs.
+//!
+//! A *candidate* is a process that wants to hold it. `celeriac_broker::ledger::polled` has the rules, and `ledger.lua` and
+//! `commit.lua` apply them.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -16,14 +21,13 @@ use crate::reply::{number, text};
 const NOT_HELD: i64 = -2;
 /// The end of the key that has the token of a ledger's holder.
 pub(super) const HOLDER: &str = "holder";
-/// The place in line of a candidate that takes turns, and asks many times a second. One that exits while it waits holds
-/// the others back for this long.
+/// For how long a candidate stays the next holder without asking again, unless it is an election. Such a candidate asks many
+/// times a second, and one that exits while it waits holds the others back for this long.
 const SHORT_PLACE: Duration = Duration::from_millis(600);
 
-/// A candidate for a ledger.
 pub(super) struct RedisCandidate {
     publisher: Arc<Publisher>,
-    /// Of the holder, the next candidate, the rows and their keys.
+    /// The Redis keys of the holder's token, of the next candidate's, of the hash of rows, and of the set of the rows' keys.
     keys: [String; 4],
     purpose: Purpose,
     token: String,
@@ -54,8 +58,7 @@ impl RedisCandidate {
 
     /// Runs an action of `ledger.lua`.
     async fn call(&self, action: &str) -> Result<Value, Error> {
-        self.publisher.state.check()?;
-        let client = &self.publisher.state.client;
+        let client = self.publisher.state.open_client()?;
         let (place, unused) = match self.purpose {
             Purpose::Election => (PLACE, UNUSED),
             _ => (SHORT_PLACE, Duration::ZERO),
@@ -97,11 +100,11 @@ impl Candidate for RedisCandidate {
     }
 
     async fn commit(&self, change: Change) -> Result<(), Error> {
-        self.publisher.state.check()?;
-        let client = &self.publisher.state.client;
+        let client = self.publisher.state.open_client()?;
         let Change { key, value, message, .. } = change;
         let [holder, _, rows, row_keys] = &self.keys;
-        // The winner of an election goes on from what it knows, which is more than any successor does.
+        // With "set", the script fails if Redis has evicted the rows. The winner of an election skips that check, because it
+        // remembers more than any successor would find.
         let is_checked =
             self.has_rows.fetch_and(value.is_some(), Relaxed) && self.purpose == Purpose::Storage;
         let action = match (value.is_some(), is_checked) {

@@ -13,7 +13,7 @@ use crate::fanout::FanoutSubscriptions;
 use crate::keys::Keys;
 use crate::owner;
 
-/// How the names of the recovery logs begin. Redis may evict a list that has a lifetime, and a judge would then miss the
+/// How the names of the recovery logs begin. Redis may evict a list that has a lifetime, and its reader would then miss the
 /// end of a task whose record it has. So the sweep deletes a log that nobody uses (`expire_queues.lua`).
 const RECOVERY_LOG: &str = "celeriac.recovery.";
 
@@ -72,7 +72,7 @@ pub(super) async fn declare(
         "missing" => return Err(Error::NotFound(subject())),
         _ => {
             let reason = format!("queue {} is in exclusive use by another connection", subject());
-            return Err(Error::AccessRefused { broker: client.display_url().to_owned(), reason });
+            return Err(Error::AccessRefused { broker: client.display_url.clone(), reason });
         }
     }
     lock(declarations).add(topology);
@@ -122,10 +122,11 @@ fn entries(keys: &Keys, declared: &Declarations, topology: &Topology) -> Result<
         if declared.queues.get(&queue.name).is_some_and(|known| *known != arguments) {
             return Err(Error::Precondition(format!("queue {}", queue.name)));
         }
-        // The arguments keep it in any case, or they would conflict with those of a worker that lets the queue expire.
+        // `arguments` has `expires` even where it does not apply, or it would conflict with a worker that lets the queue expire.
         let is_own = queue.name.starts_with("celeriac.");
         let is_temporary = is_own || queue.exclusive || queue.auto_delete && !queue.durable;
-        let may_expire = (keys.has_queue_expiry || is_temporary) && !queue.name.starts_with(RECOVERY_LOG);
+        let may_expire =
+            (keys.options.has_queue_expiry || is_temporary) && !queue.name.starts_with(RECOVERY_LOG);
         let expires = queue.expires.filter(|_| may_expire);
         let expires = expires.map(|expires| expires.as_millis().max(1).to_string());
         let flags = [(queue.exclusive, 'e'), (queue.auto_delete, 'a')];

@@ -1,3 +1,5 @@
+//! Opens a connection, and starts to dispatch what Redis sends over it.
+
 use std::sync::Arc;
 
 use celeriac_broker::Error;
@@ -9,7 +11,6 @@ use crate::endpoint::Endpoint;
 use crate::fanout::FanoutSubscriptions;
 use crate::io::IO;
 
-/// Opens a connection, and starts to dispatch what Redis sends over it.
 pub(crate) async fn open(
     endpoint: &Endpoint,
 ) -> Result<(Arc<ConnectionState>, Arc<FanoutSubscriptions>), Error> {
@@ -18,9 +19,10 @@ pub(crate) async fn open(
         let runtime = IO.handle()?;
         let (client, pushes) = RedisClient::open(&endpoint).await?;
         let closed = client.socket().closed();
-        let mark = if endpoint.terms.is_some() { client.mark().await.ok() } else { None };
-        let mut state = ConnectionState::new(&endpoint, client, mark, runtime);
+        let mut state = ConnectionState::new(&endpoint, client, runtime);
+        // After a reconnect, these show a worker whether Redis has restarted or lost its data.
         if endpoint.terms.is_some() {
+            state.mark = state.client.mark().await.ok();
             state.epoch = crate::owner::vanished::epoch(&state.client).await;
         }
         let state = Arc::new(state);

@@ -1,3 +1,7 @@
+//! Publishes messages. A script routes each one by kombu's bindings and pushes it to its lists (`publishing.lua`).
+//!
+//! A script must be told its keys, which follow from the bindings. So the first message of a *route* may take several calls.
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
@@ -21,10 +25,9 @@ const LARGE: usize = 4 << 20;
 /// The answer of a script when there is no such exchange.
 const NO_EXCHANGE: i64 = -1;
 
-/// An exchange, a routing key and a priority step, and the keys that the caller adds.
+/// An exchange, a routing key, a priority step, and the `more_keys` of [`Publisher::run`].
 type Route = (String, String, u8, Vec<String>);
 
-/// The publishing side of a connection.
 pub(super) struct Publisher {
     pub state: Arc<ConnectionState>,
     pub declarations: Mutex<Declarations>,
@@ -85,6 +88,7 @@ impl Publisher {
         let payload = encode(exchange, routing_key, message)?;
         let channel = channels.name(exchange, routing_key);
         let route = (exchange.clone(), routing_key.clone(), step, more_keys.to_vec());
+        // A new route begins with the keys that are certain. `call_with` replaces them if the script needs others.
         let known = lock(&self.routes).get(&route).cloned().unwrap_or_else(|| {
             let list = exchange.is_empty().then(|| client.keys.list(routing_key, step));
             more_keys.iter().cloned().chain(list).collect()

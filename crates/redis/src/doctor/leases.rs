@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use celeriac_broker::Error;
+use redis::cmd;
 
 use super::queries::{PAGE, Queries, texts};
 use super::report::{Holder, Life, MAX_ENTRIES, Repair, Report};
@@ -70,12 +71,9 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
 type Held = BTreeMap<Option<String>, (u64, Duration)>;
 
 async fn count_leases(queries: &Queries, report: &mut Report, now: f64) -> Result<Held, Error> {
-    let keys = queries.keys();
-    let (index, mut cursor) = (keys.unacked_index(), "0".to_owned());
+    let mut scan = queries.scan(cmd("ZSCAN").arg(queries.keys().unacked_index()), PAGE);
     let mut held = Held::new();
-    loop {
-        let page =
-            queries.page(&["ZSCAN", &index, "CURSOR", "COUNT", &PAGE.to_string()], &mut cursor).await?;
+    while let Some(page) = scan.next_page().await? {
         for [tag, score] in page.as_chunks().0 {
             let owner = owner_of(tag).map(str::to_owned);
             if held.len() >= MAX_ENTRIES && !held.contains_key(&owner) {
@@ -87,27 +85,20 @@ async fn count_leases(queries: &Queries, report: &mut Report, now: f64) -> Resul
             let age = now - score.parse::<f64>().unwrap_or(now);
             *oldest = (*oldest).max(Duration::try_from_secs_f64(age).unwrap_or_default());
         }
-        if cursor == "0" {
-            return Ok(held);
-        }
     }
+    Ok(held)
 }
 
 /// Finds leases that are missing in the index: neither kombu nor celeriac ever requeues them.
 async fn examine_unindexed(queries: &Queries, report: &mut Report) -> Result<(), Error> {
-    let keys = queries.keys();
-    let (unacked, mut cursor) = (keys.unacked(), "0".to_owned());
+    // The answer includes the messages, so a page is small.
+    let mut scan = queries.scan(cmd("HSCAN").arg(queries.keys().unacked()), 20);
     let mut found = Vec::new();
-    loop {
-        // The answer includes the messages, so a page is small.
-        let page = queries.page(&["HSCAN", &unacked, "CURSOR", "COUNT", "20"], &mut cursor).await?;
+    while let Some(page) = scan.next_page().await? {
         let tags: Vec<_> = page.into_iter().step_by(2).collect();
         found.extend(texts(queries.ask("timeless", false, &tags).await?));
         report.is_partial |= found.len() > MAX_ENTRIES;
         found.truncate(MAX_ENTRIES);
-        if cursor == "0" {
-            break;
-        }
     }
     if !found.is_empty() {
         let text = format!(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use celeriac_broker::Error;
 use futures_util::future::join_all;
-use redis::{Cmd, Value};
+use redis::{Cmd, Value, cmd};
 
 use crate::connection_state::ConnectionState;
 use crate::keys::Keys;
@@ -44,37 +44,21 @@ impl Queries {
 
     /// Runs a command.
     pub(super) async fn query(&self, words: &[&str]) -> Result<Value, Error> {
-        let mut command = Cmd::new();
-        words.iter().for_each(|word| {
-            command.arg(word);
-        });
-        self.connection.client.query(&command).await
+        self.connection.client.query(Cmd::new().arg(words)).await
     }
 
-    /// Runs one step of SCAN, HSCAN, SSCAN or ZSCAN: replaces the word `CURSOR`, returns what was found, and moves
-    /// the cursor on. It is `0` after the last page.
-    pub(super) async fn page(&self, scan: &[&str], cursor: &mut String) -> Result<Vec<String>, Error> {
-        let at = scan.iter().position(|word| *word == "CURSOR").unwrap_or(1);
-        let mut words = scan.to_vec();
-        if let Some(word) = words.get_mut(at) {
-            *word = cursor.as_str();
-        }
-        let Value::Array(answer) = self.query(&words).await? else { return Ok(Vec::new()) };
-        let mut answer = answer.into_iter();
-        let next = answer.next().map(text).unwrap_or_default();
-        *cursor = if next.is_empty() { "0".to_owned() } else { next };
-        Ok(answer.next().map(texts).unwrap_or_default())
+    /// Begins a SCAN of the keys that match a glob.
+    pub(super) fn scan_keys(&self, glob: &str) -> Scan<'_> {
+        Scan { glob: Some(glob.to_owned()), ..self.scan(&cmd("SCAN"), PAGE) }
     }
 
-    /// A page of the keys of a type that this user may read. SCAN itself filters by type only since Redis 6.
-    pub(super) async fn page_of_type(
-        &self,
-        kind: &str,
-        glob: &str,
-        cursor: &mut String,
-    ) -> Result<Vec<String>, Error> {
-        let scan = ["SCAN", "CURSOR", "MATCH", glob, "COUNT", &PAGE.to_string()];
-        let keys = self.page(&scan, cursor).await?;
+    /// Begins an HSCAN, SSCAN or ZSCAN. `command` has its key.
+    pub(super) fn scan(&self, command: &Cmd, page_size: usize) -> Scan<'_> {
+        Scan { queries: self, command: command.clone(), glob: None, page_size, cursor: Some("0".to_owned()) }
+    }
+
+    /// Those of these keys that have a type, and that this user may read. SCAN itself filters by type only since Redis 6.
+    pub(super) async fn of_type(&self, kind: &str, keys: Vec<String>) -> Result<Vec<String>, Error> {
         let kinds = join_all(keys.iter().map(async |key| self.query(&["TYPE", key]).await)).await;
         let mut found = Vec::new();
         for (key, answer) in keys.into_iter().zip(kinds) {
@@ -84,6 +68,26 @@ impl Queries {
             }
         }
         Ok(found)
+    }
+}
+
+pub(super) struct Scan<'a> {
+    queries: &'a Queries,
+    command: Cmd,
+    glob: Option<String>,
+    page_size: usize,
+    /// `None` after the last page.
+    cursor: Option<String>,
+}
+
+impl Scan<'_> {
+    pub(super) async fn next_page(&mut self) -> Result<Option<Vec<String>>, Error> {
+        let Some(cursor) = self.cursor.take() else { return Ok(None) };
+        let (mut command, filter) = (self.command.clone(), self.glob.as_ref().map(|glob| ("MATCH", glob)));
+        command.arg(cursor).arg(filter).arg("COUNT").arg(self.page_size);
+        let mut answer = reply::array(self.queries.connection.client.query(&command).await?).into_iter();
+        self.cursor = answer.next().map(text).filter(|next| !next.is_empty() && next != "0");
+        Ok(Some(answer.next().map(texts).unwrap_or_default()))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use celeriac_broker::Error;
+use redis::cmd;
 
 use super::queries::{PAGE, Queries, number, numbers};
 use super::report::{MAX_ENTRIES, QueueState, Repair, Report};
@@ -41,14 +42,11 @@ impl QueueNames {
 
 /// Adds the queues that celeriac has declared, and returns them.
 async fn add_declared(queries: &Queries, names: &mut QueueNames) -> Result<BTreeSet<String>, Error> {
-    let (key, mut cursor) = (queries.keys().own("queues"), "0".to_owned());
-    loop {
-        let page = queries.page(&["HSCAN", &key, "CURSOR", "COUNT", &PAGE.to_string()], &mut cursor).await?;
+    let mut scan = queries.scan(cmd("HSCAN").arg(queries.keys().own("queues")), PAGE);
+    while let Some(page) = scan.next_page().await? {
         page.iter().step_by(2).for_each(|name| names.add(name));
-        if cursor == "0" {
-            return Ok(names.found.clone());
-        }
     }
+    Ok(names.found.clone())
 }
 
 /// Adds the queues that have messages, and reports handover lists.
@@ -57,10 +55,10 @@ async fn add_with_messages(
     report: &mut Report,
     names: &mut QueueNames,
 ) -> Result<(), Error> {
-    let (keys, mut cursor) = (queries.keys(), "0".to_owned());
-    let of_prefix = format!("{}*", keys.glob(""));
-    loop {
-        for key in queries.page_of_type("list", &of_prefix, &mut cursor).await? {
+    let keys = queries.keys();
+    let mut scan = queries.scan_keys(&format!("{}*", keys.glob("")));
+    while let Some(page) = scan.next_page().await? {
+        for key in queries.of_type("list", page).await? {
             if let Some(queue) = key.strip_prefix(&keys.handover("")) {
                 let text = format!("{queue} has messages that were on their way to a worker when it died");
                 report.add(text, Some(Repair::EmptyHandover(queue.to_owned())));
@@ -70,10 +68,8 @@ async fn add_with_messages(
             let queue = name.rsplit_once(&keys.options.sep).map_or(name, |(queue, _)| queue);
             names.add(queue);
         }
-        if cursor == "0" {
-            return Ok(());
-        }
     }
+    Ok(())
 }
 
 /// Examines celeriac's own keys of owners and bindings, and adds the queues that have consumers.
@@ -82,12 +78,11 @@ async fn examine_own_keys(
     report: &mut Report,
     names: &mut QueueNames,
 ) -> Result<(), Error> {
-    let (keys, mut cursor) = (queries.keys(), "0".to_owned());
-    let glob = format!("{}*", keys.glob(keys.namespace.key_prefix));
+    let keys = queries.keys();
+    let mut scan = queries.scan_keys(&format!("{}*", keys.glob(keys.namespace.key_prefix)));
     let [owner, consumers, bound] = ["owner.", "consumers.", "bound."].map(|name| keys.own(name));
-    loop {
-        let words = ["SCAN", "CURSOR", "MATCH", &glob, "COUNT", &PAGE.to_string()];
-        for key in queries.page(&words, &mut cursor).await? {
+    while let Some(page) = scan.next_page().await? {
+        for key in page {
             if let Some(queue) = key.strip_prefix(&consumers) {
                 names.add(queue);
             } else if let Some(owner) = key.strip_prefix(&owner)
@@ -104,10 +99,8 @@ async fn examine_own_keys(
                 report.add(text, repair);
             }
         }
-        if cursor == "0" {
-            return Ok(());
-        }
     }
+    Ok(())
 }
 
 async fn examine_queue(queries: &Queries, report: &mut Report, name: String) -> Result<(), Error> {
@@ -136,18 +129,16 @@ async fn examine_bindings(
     report: &mut Report,
     declared: &BTreeSet<String>,
 ) -> Result<(), Error> {
-    let (keys, mut cursor) = (queries.keys(), "0".to_owned());
-    let glob = format!("{}*", keys.glob("_kombu.binding."));
-    loop {
-        for key in queries.page_of_type("set", &glob, &mut cursor).await? {
+    let keys = queries.keys();
+    let mut scan = queries.scan_keys(&format!("{}*", keys.glob("_kombu.binding.")));
+    while let Some(page) = scan.next_page().await? {
+        for key in queries.of_type("set", page).await? {
             if let Some(exchange) = keys.exchange_of(&key) {
                 examine_table(queries, report, declared, &key, exchange.to_owned()).await?;
             }
         }
-        if cursor == "0" {
-            return Ok(());
-        }
     }
+    Ok(())
 }
 
 /// Nothing says whether the owners of Python's transient queues are alive, so their bindings are only reported while
@@ -159,10 +150,10 @@ async fn examine_table(
     key: &str,
     exchange: String,
 ) -> Result<(), Error> {
-    let (mut count, mut transient, mut cursor) = (0, Vec::new(), "0".to_owned());
-    loop {
-        let words = ["SSCAN", key, "CURSOR", "COUNT", &PAGE.to_string()];
-        for member in queries.page(&words, &mut cursor).await? {
+    let (mut count, mut transient) = (0, Vec::new());
+    let mut scan = queries.scan(cmd("SSCAN").arg(key), PAGE);
+    while let Some(page) = scan.next_page().await? {
+        for member in page {
             count += 1;
             let queue = member.rsplit(&queries.keys().options.sep).next().unwrap_or_default();
             if is_transient(queue) && !declared.contains(queue) {
@@ -171,9 +162,6 @@ async fn examine_table(
         }
         report.is_partial |= transient.len() > MAX_ENTRIES;
         transient.truncate(MAX_ENTRIES);
-        if cursor == "0" {
-            break;
-        }
     }
     report.bindings.push((exchange.clone(), count, transient.len() as u64));
     if report.alone && !transient.is_empty() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use celeriac_broker::Error;
 
 use super::queries::{PAGE, Queries, number, numbers, texts};
-use super::report::{Remedy, Repair, Report};
+use super::report::{Repair, Report};
 use crate::leases::{leases_of, requeue};
 use crate::owner::reaper::reap_owner;
 use crate::owner::shared_queues::empty_handover;
@@ -16,12 +16,12 @@ const HEARTBEAT: Duration = Duration::from_millis(3500);
 /// Returns one line for each repair.
 pub(super) async fn repair_all(queries: &Queries, report: &Report) -> Result<Vec<String>, Error> {
     let repairs = || report.findings.iter().filter_map(|finding| finding.remedy.as_ref());
-    if repairs().any(|remedy| matches!(remedy.0, Repair::ReapOwner { .. })) {
+    if repairs().any(|remedy| matches!(remedy, Repair::ReapOwner { .. })) {
         // Redis or this machine may have paused, so every owner gets another chance to send a heartbeat.
         tokio::time::sleep(HEARTBEAT).await;
     }
     let mut done = Vec::new();
-    for Remedy(repair) in repairs() {
+    for repair in repairs() {
         done.extend(carry_out(queries, repair).await?);
     }
     Ok(done)

@@ -1,32 +1,28 @@
+//! What the doctor has found, and the repairs that it proposes.
+
 use std::time::Duration;
 
 /// How many findings, owners or queues are kept of a kind.
 pub(super) const MAX_ENTRIES: usize = 10_000;
 
-/// What an examination has found.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
-    /// The server itself.
     pub server: Server,
     /// Whether nobody else is connected to this database.
     pub alone: bool,
     /// All queues that are declared or have messages, by name.
     pub queues: Vec<QueueState>,
-    /// Who holds messages.
     pub holders: Vec<Holder>,
     /// For each exchange the number of its bindings, and how many of them belong to transient queues of Python
     /// workers and clients.
     pub bindings: Vec<(String, u64, u64)>,
-    /// What is wrong.
     pub findings: Vec<Finding>,
     /// Whether there was more than a report keeps.
     pub is_partial: bool,
 }
 
-/// A server.
 #[derive(Debug, Clone, Default)]
 pub struct Server {
-    /// Its version.
     pub version: String,
     /// The memory that it uses, in bytes.
     pub used_memory: u64,
@@ -36,10 +32,8 @@ pub struct Server {
     pub has_aof: bool,
 }
 
-/// A queue.
 #[derive(Debug, Clone)]
 pub struct QueueState {
-    /// Its name.
     pub name: String,
     /// Its length in each priority step, in the order in which they are served; `None` where a key is not a list.
     pub lengths: Vec<(u8, Option<u64>)>,
@@ -52,7 +46,6 @@ pub struct QueueState {
 pub struct Holder {
     /// The name of a celeriac connection; `None` for all Python workers together.
     pub owner: Option<String>,
-    /// Whether it is alive.
     pub life: Life,
     /// How many messages it holds.
     pub held: u64,
@@ -77,15 +70,12 @@ pub struct Finding {
     /// A description in one line.
     pub text: String,
     /// The repair, if there is a certain one.
-    pub remedy: Option<Remedy>,
+    pub remedy: Option<Repair>,
 }
 
 /// A repair that certainly harms nobody.
 #[derive(Debug, Clone)]
-pub struct Remedy(pub(super) Repair);
-
-#[derive(Debug, Clone)]
-pub(super) enum Repair {
+pub enum Repair {
     /// Reap a dead owner, unless it has sent a heartbeat since.
     ReapOwner { owner: String, last_seen: String },
     /// Requeue the leases of an owner that is not known.
@@ -105,11 +95,11 @@ pub(super) enum Repair {
 }
 
 impl Report {
-    pub(super) fn add(&mut self, text: impl Into<String>, repair: Option<Repair>) {
+    pub(super) fn add(&mut self, text: impl Into<String>, remedy: Option<Repair>) {
         if self.findings.len() >= MAX_ENTRIES {
             self.is_partial = true;
             return;
         }
-        self.findings.push(Finding { text: text.into(), remedy: repair.map(Remedy) });
+        self.findings.push(Finding { text: text.into(), remedy });
     }
 }

@@ -58,7 +58,7 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
         );
         report.add(text, None);
     }
-    report.alone = is_alone(queries, report).await;
+    report.alone = is_alone(queries).await;
     Ok(())
 }
 
@@ -69,7 +69,7 @@ fn pubsub_limit(limits: &str) -> Option<u64> {
 }
 
 /// Whether nobody else is connected to this database; `false` for a user who may not ask.
-async fn is_alone(queries: &Queries, report: &mut Report) -> bool {
+async fn is_alone(queries: &Queries) -> bool {
     let (Ok(id), Ok(list)) =
         (queries.query(&["CLIENT", "ID"]).await, queries.query(&["CLIENT", "LIST"]).await)
     else {
@@ -78,12 +78,8 @@ async fn is_alone(queries: &Queries, report: &mut Report) -> bool {
     let (id, list) = (format!("id={}", number(&id)), texts(list));
     let has = |line: &str, wanted: &str| line.split(' ').any(|word| word == wanted);
     let Some(own) = list.iter().find(|line| has(line, &id)) else { return false };
-    let Some(database) = own.split(' ').find(|word| word.starts_with("db=")).map(str::to_owned) else {
-        return false;
-    };
-    let others = list.iter().filter(|line| has(line, &database) && !has(line, &id)).count();
-    report.is_partial |= list.is_empty();
-    others == 0
+    let Some(database) = own.split(' ').find(|word| word.starts_with("db=")) else { return false };
+    !list.iter().any(|line| has(line, database) && !has(line, &id))
 }
 
 #[cfg(test)]

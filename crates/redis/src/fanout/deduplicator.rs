@@ -1,4 +1,5 @@
-//! Recognizes messages that arrive over an old and a current channel.
+//! Drops the second copy of a fan-out message. With `sentinel_fanout_compat`, each one arrives over two channels: the current
+//! one, and that of kombu before 5.4.
 
 use std::collections::{HashSet, VecDeque};
 

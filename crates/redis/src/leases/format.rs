@@ -77,6 +77,7 @@ fn priority(payload: &[u8], properties: Option<usize>) -> Option<u8> {
     }
 }
 
+/// Inserts the mark as the first member of `headers` and of `delivery_info`, unless they have one of its name.
 fn marked(payload: &[u8], properties: Option<usize>, mark: Mark) -> Vec<u8> {
     let at = |start, name| member(payload, start, name);
     let headers = at(0, "headers");
@@ -197,7 +198,7 @@ fn rfind(text: &[u8], word: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Options;
+    use crate::options::Options;
 
     const PAYLOAD: &str = r#"{"body": "W10=", "content-encoding": "utf-8", "content-type": "application/json", "headers": {"n": 12345678901234567890, "e": [{"__type__": "own", "__value__": 1}], "delivery_info": {"x": "}\"{"}}, "properties": {"priority": 4, "odd": 1e400, "delivery_info": {"exchange": "x", "routing_key": "k"}, "body_encoding": "base64", "delivery_tag": "t"}}"#;
 

@@ -31,9 +31,7 @@ fn timeout(socket_timeout: Duration, size: i64, failures: u32) -> Duration {
 
 /// The content of a lease; `None` when it does not exist.
 pub(crate) async fn fetch(client: &RedisClient, tag: &str) -> Result<Option<Vec<u8>>, Error> {
-    let mut get = Cmd::new();
-    get.arg("HGET").arg(client.keys.unacked()).arg(tag);
-    Ok(bytes(client.query(&get).await?))
+    Ok(bytes(client.query(Cmd::new().arg("HGET").arg(client.keys.unacked()).arg(tag)).await?))
 }
 
 #[cfg(test)]

@@ -3,9 +3,8 @@
 local BINDING, PERMANENT = PREFIX .. '_kombu.binding.', PREFIX .. '_kombu.binding_permanent.'
 local DEADLINES = PREFIX .. '_kombu.binding_deadlines'
 -- OWNERS: a sorted set of all owners with the time of their last heartbeat in ms, 0 when they are being reaped. The time
--- of an owner that dozes is that of its next heartbeat. CONSUMERS .. queue: the sessions that consume the queue.
+-- of an owner that dozes (`pulse.rs`) is that of its next heartbeat. CONSUMERS .. queue: the sessions that consume the queue.
 -- OWNED .. owner: the queues that the owner consumes or that go with it, and 'CONSUMER QUEUE' for each of its subscriptions.
--- Earlier releases record no subscriptions there, and take these entries for queues that do not exist.
 -- BOUND .. queue: its bindings.
 local OWNERS, OWNED, CONSUMERS, BOUND = OWN .. 'owners', OWN .. 'owner.', OWN .. 'consumers.', OWN .. 'bound.'
 -- Declarations: 'expires|flags|owner|arguments' for each queue, 'kind|owner|arguments' for each exchange.

@@ -9,6 +9,7 @@ local kinds, known, binding_kinds, deletions = {}, {}, {}, {}
 local lasting = {}
 -- Ten years in milliseconds, for a user who lacks PERSIST.
 local FOREVER = '315360000000'
+-- Each is { letter, name, three fields }.
 local entries = {}
 for at = 2, #ARGV, 5 do
     entries[#entries + 1] = { unpack(ARGV, at, at + 4) }
@@ -26,7 +27,8 @@ local function kind_of(exchange)
     end
 end
 
--- An owner that dozes may have died long ago, and its successor needs the mailbox of the same name.
+-- Whether the owner of a declaration still has a say in it. One that dozes (`pulse.rs`) may have died long ago, so it does not
+-- keep its mailbox from a successor of the same name.
 local function keeps(row)
     return is_alive(row.owner) and not (row.exclusive and row.fanout and select(2, is_registered(row.owner)) > millis())
 end

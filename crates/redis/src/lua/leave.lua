@@ -8,6 +8,7 @@ local function owns(other, queue)
         and redis.call('SADD', OWNED .. other, queue)
 end
 
+-- Whether another living owner has declared the queue.
 local function has_heir(queue, row)
     if not row.sole then
         others = others or redis.call('ZRANGE', OWNERS, 0, -1)
@@ -20,7 +21,7 @@ local function has_heir(queue, row)
     return false
 end
 
--- Returns whether others consume the queue. Without `own`, the owner may be of a release that records no subscriptions.
+-- Returns whether others consume the queue. `own` has the owner's recorded consumers; without it, all are read.
 local function remove_consumers(queue, own)
     for _, consumer in ipairs(own or redis.call('SMEMBERS', CONSUMERS .. queue)) do
         if consumer:sub(1, #owner + 1) == owner .. '.' then

@@ -1,6 +1,8 @@
 -- The lease of a ledger, by the rules of `Lease` in `celeriac_broker::ledger::polled`. The last of KEYS: the holder, the
 -- next candidate, the rows, their keys. ARGV: the action, the candidate's token, and in ms: the lease, the place in
 -- line, how long unused rows stay (0: for good).
+-- 'peek' returns the rows. 'take' returns them too, or 1 if this candidate is next, or 0 if another is. 'renew' returns whether
+-- another waits, or -1 if this one is not the holder. 'leave' gives up the lease or the place.
 local holder, next_one, rows, row_keys = unpack(KEYS, #KEYS - 3)
 local action, token, lease, place, unused = unpack(ARGV)
 local is_election = unused ~= '0'

@@ -12,6 +12,7 @@ if is_incomplete then
     return needed
 end
 
+-- The seconds since 1970 of a time in UTC.
 local function seconds(year, month, day, hour, minute)
     if month < 3 then
         year, month = year - 1, month + 12
@@ -21,7 +22,8 @@ local function seconds(year, month, day, hour, minute)
     return ((days * 24 + hour) * 60 + minute) * 60
 end
 
--- In any doubt it is not. Nor is a retry: a worker that recovers its task looks for it in the queue and with the workers.
+-- Whether a message has a distant ETA; false in any doubt. A retry never counts, because the recovery of its task looks for it
+-- only in the queue and with the workers.
 local function is_distant(payload)
     local _, at = payload:find('"eta":', 1, true)
     if not at or #payload > MAX_SIZE or payload:find('"eta":', at, true) then

@@ -10,8 +10,9 @@ local function kept_unused(queue, declared)
     return queue:find('^celeriac%.recovery%.') and tonumber(declared:match('"expires": ?(%d+)') or '') or nil
 end
 
+-- The declaration of a queue, or nil.
 -- The flags are 'e' for exclusive, 'a' for auto-delete, 'f' for a queue of a fan-out exchange, which has no lists, and 's' for an
--- auto-delete queue that no other registered owner has declared. A declaration of an earlier release removes the 's'.
+-- auto-delete queue that no other registered owner has declared.
 local function queue_row(queue)
     local row = redis.call('HGET', QUEUES, queue)
     if not row then

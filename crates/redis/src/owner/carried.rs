@@ -1,6 +1,13 @@
-//! Carries the leases of a worker's lost sessions over to its next connection.
+//! Carries the leases of a worker's lost sessions over to its next connection, the *carrier*.
 //!
-//! Requeued with the rest, a task that has ended would run again, and one that still runs would start beside itself.
+//! If they were simply requeued, a task that has ended would run again, and one that still runs would start beside itself.
+//!
+//! | the task of a lease | the carrier |
+//! |---|---|
+//! | is acknowledged | deletes the lease |
+//! | is acknowledged provisionally | deletes it if Redis has not restarted, which may have lost the task's writes |
+//! | still runs | renames it to a tag of its own, and renews it |
+//! | any other | lets it return to its queue |
 
 use std::time::Duration;
 
@@ -22,18 +29,13 @@ pub(crate) fn carries(connection: &ConnectionState) -> bool {
     lock(&connection.lost_sessions).iter().any(|session| session.carrier.as_ref() == Some(&connection.owner))
 }
 
-/// Takes over the lost sessions that no connection carries, and settles what they have settled since.
-///
-/// # Errors
-/// When Redis fails. Another call continues the work.
+/// Takes over the lost sessions that no connection carries, and settles what they have settled since. After an error, another
+/// call continues the work.
 pub(super) async fn settle(connection: &ConnectionState) -> Result<(), Error> {
     settle_all(connection, false).await
 }
 
 /// The same for a connection that closes. It requeues what they still hold.
-///
-/// # Errors
-/// When Redis fails.
 pub(crate) async fn give_up(connection: &ConnectionState) -> Result<(), Error> {
     settle(connection).await?;
     settle_all(connection, true).await
@@ -50,7 +52,9 @@ async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<()
             held.clear();
         }
         let pause = RENEWAL.min(connection.client.keys.options.visibility_timeout / 4);
-        if session.carried.as_ref().is_some_and(|(tags, at)| *tags == held && at.elapsed() < pause) {
+        let is_up_to_date =
+            session.carried.as_ref().is_some_and(|(tags, at)| *tags == held && at.elapsed() < pause);
+        if is_up_to_date {
             continue;
         }
         if let Some(mark) = session.mark.as_ref().filter(|_| !provisional.is_empty())
@@ -72,7 +76,7 @@ async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<()
     Ok(())
 }
 
-/// Returns all sessions that this connection carries.
+/// Becomes the carrier of the sessions that have none, and returns all that this connection carries.
 fn adopt(connection: &ConnectionState) -> Vec<LostSession> {
     let (mut sessions, owner) = (lock(&connection.lost_sessions), &connection.owner);
     for session in
@@ -84,6 +88,7 @@ fn adopt(connection: &ConnectionState) -> Vec<LostSession> {
     sessions.iter().filter(|session| session.carrier.as_ref() == Some(owner)).cloned().collect()
 }
 
+/// Deletes the acknowledged leases, renames and renews the held ones, and requeues those that are held no more.
 async fn update(
     connection: &ConnectionState,
     LostSession { prefixes, carried, .. }: &LostSession,

@@ -1,6 +1,6 @@
 //! Requeues the messages of dead owners of other namespaces, whose heartbeats this user may not be able to read.
 //!
-//! An owner of any version renews some of its leases at least every 10 s. One whose newest lease is still the same
+//! An owner renews some of its leases at least every 10 s. One whose newest lease is still the same
 //! two sweeps later counts as dead, once it is older than its name allows. Its queues stay until an owner of its own namespace reaps it.
 
 use std::collections::HashMap;
@@ -59,14 +59,8 @@ impl LeaseSnapshot {
         };
         for (owner, time) in newest.iter().filter(|(owner, time)| is_dead(owner, time)) {
             let leases = leases_of(&connection.client, owner).await?;
-            match requeue_abandoned(
-                connection,
-                leases,
-                Some(&time.to_string()),
-                Some((time + RENEWAL) as u64),
-            )
-            .await
-            {
+            let (limit, last_seen) = (time.to_string(), (time + RENEWAL) as u64);
+            match requeue_abandoned(connection, leases, Some(&limit), Some(last_seen)).await {
                 Ok(0) => {}
                 Ok(count) => tracing::warn!(
                     "{owner} stopped renewing its leases: {count} messages that it held are back in their \

@@ -1,6 +1,12 @@
 //! Sends the heartbeats of an owner, and detects owners whose heartbeats have stopped. This task does nothing else,
 //! so that nothing delays a heartbeat.
 //!
+//! | term | meaning |
+//! |---|---|
+//! | late owner | one whose last heartbeat is so old that it may be dead at the next one; `verdict.rs` decides |
+//! | look | a search for late owners, which a heartbeat does on the side |
+//! | doze | a long pause of an idle worker, whose heartbeat is dated ahead (`pulse.rs`) |
+//!
 //! A Redis that answers nothing gets no further heartbeat, and one that answers slowly is not asked for late owners.
 
 use std::pin::pin;
@@ -113,8 +119,11 @@ pub(super) async fn run(connection: Weak<ConnectionState>, reports: mpsc::Sender
 /// What an owner remembers of its last heartbeat.
 struct Heart {
     asked: Instant,
+    /// Its answer has taken an interval or more.
     is_slow: bool,
+    /// Another owner is dead or about to be, so heartbeats come more often and look further.
     is_urgent: bool,
+    /// The doze that it has begun.
     doze: Option<Duration>,
     offset: u64,
     watch: Watch,
@@ -163,7 +172,8 @@ impl Heart {
         }
         self.asked = Instant::now();
         let answer =
-            send_patiently(connection, Request { is_first: false, look, offset: self.offset, doze }).await;
+            send_until_answered(connection, Request { is_first: false, look, offset: self.offset, doze })
+                .await;
         let was_slow = std::mem::replace(&mut self.is_slow, self.asked.elapsed() >= INTERVAL);
         let Answer { is_on_time, dozes, offset, has_more, late } = answer?;
         if was_slow {
@@ -173,6 +183,7 @@ impl Heart {
         if let Some(doze) = self.doze {
             connection.confirm_claim(self.asked + doze);
         }
+        // Whatever has delayed this heartbeat may have delayed those of others, so only a timely one judges them.
         let verdict = if !is_on_time {
             self.watch = Watch::default();
             Verdict::default()
@@ -188,7 +199,7 @@ impl Heart {
 }
 
 /// An answer may be stuck behind a large message. Redis gets further heartbeats for as long as that keeps arriving.
-async fn send_patiently(connection: &ConnectionState, request: Request) -> Result<Answer, Error> {
+async fn send_until_answered(connection: &ConnectionState, request: Request) -> Result<Answer, Error> {
     let (mut first, mut sent) = (pin!(send(connection, request)), Instant::now());
     let (mut further, mut is_alone) = (FuturesUnordered::new(), true);
     loop {

@@ -103,9 +103,9 @@ async fn reap_lost_connections(connection: &ConnectionState, pauses: &mut Backof
 
 async fn reap_lost(connection: &ConnectionState, owner: &LostOwner) -> Result<(), Error> {
     let LostOwner { name, taken, mark } = owner;
-    let (client, mut score) = (&connection.client, Cmd::new());
-    score.arg("ZSCORE").arg(client.keys.own("owners")).arg(name);
-    let last_seen: Option<String> = redis::from_redis_value(client.query(&score).await?).unwrap_or_default();
+    let client = &connection.client;
+    let score = client.query(Cmd::new().arg("ZSCORE").arg(client.keys.own("owners")).arg(name)).await?;
+    let last_seen: Option<String> = redis::from_redis_value(score).unwrap_or_default();
     if let Some(last_seen) = last_seen
         && mark_dead(connection, name, &last_seen).await?
     {
@@ -132,6 +132,7 @@ async fn reap_all(
     }
     let Some(lock) = acquire_reap_lock(connection).await? else { return Ok(()) };
     let (mut dead, mut marked) = (report.verdict.dead.clone(), HashMap::new());
+    // The verdict rests on a sample, so the holder of the lock asks for all late owners.
     if report.has_more {
         let (mut watch, asked) = (report.watch, Instant::now());
         let late = heartbeat::send(connection, Request { look: Look::All, ..Request::default() }).await?.late;
@@ -147,13 +148,14 @@ async fn reap_all(
     let mut is_done = true;
     let leases = leases_of_all(&connection.client, &Vec::from_iter(marked.keys().cloned())).await;
     for (owner, last_seen) in marked {
-        let leases = leases.as_ref().map(|leases| leases.get(&owner).cloned().unwrap_or_default());
-        match async {
-            remove(connection, &owner, leases.map_err(Error::clone)?, is_worker(&owner).then_some(last_seen))
-                .await
-        }
-        .await
-        {
+        let outcome = match &leases {
+            Ok(leases) => {
+                let own = leases.get(&owner).cloned().unwrap_or_default();
+                remove(connection, &owner, own, is_worker(&owner).then_some(last_seen)).await
+            }
+            Err(error) => Err(error.clone()),
+        };
+        match outcome {
             Err(error @ Error::AccessRefused { .. }) => {
                 tracing::warn!(
                     "Cannot requeue the messages of {owner}; leaving them to other workers: {error}"
@@ -216,7 +218,8 @@ async fn remove(
 ) -> Result<i64, Error> {
     let client = &connection.client;
     shared_queues::empty_handovers(connection, owner).await?;
-    // Another worker may have lost its leases to the visibility timeout already.
+    // The note tells a worker that its messages are requeued. Another worker needs it even without leases, which it may have
+    // lost to the visibility timeout.
     let is_own = connection.lost_owners.borrow().iter().any(|lost| lost.name == owner);
     if is_worker(owner) && !(is_own && leases.is_empty()) {
         vanished::note_reaping(client, owner).await;

@@ -1,3 +1,5 @@
+//! A lock as redis-py makes it: a key with a random token, which expires. Dropping a [`RedisLock`] does not release it.
+
 use std::time::Duration;
 
 use celeriac_broker::Error;
@@ -6,7 +8,6 @@ use uuid::Uuid;
 
 use crate::client::RedisClient;
 
-/// A lock as redis-py makes it: a key with a random token, which expires.
 pub(super) struct RedisLock<'a> {
     client: &'a RedisClient,
     /// Its key, as the scripts take it.

@@ -32,8 +32,10 @@ pub(crate) const CELERY_INTERVAL: Duration = Duration::from_secs(100);
 
 pub(super) struct Sweeper {
     foreign: Option<LeaseSnapshot>,
+    /// When the deadlines of this owner's bindings were last postponed.
     refreshed: Instant,
     due: Instant,
+    /// The next look of a worker that renews no leases, after [`CELERY_INTERVAL`].
     due_as_celery: Instant,
 }
 
@@ -50,12 +52,14 @@ impl Sweeper {
     ) -> Result<(), Error> {
         // What has delayed this owner may have kept foreign ones from renewing their leases.
         self.foreign.take_if(|_| !report.watch.has_begun());
+        // Celery's worker does not look while its pool blocks its loop.
         let is_blocked = connection.blocks_at.is_some_and(|most| connection.taken.count() >= most);
-        if !connection.renews && !is_blocked && !report.dozes && Instant::now() >= self.due_as_celery {
+        let looks_as_celery = !connection.renews && !is_blocked && !report.dozes;
+        if looks_as_celery && Instant::now() >= self.due_as_celery {
             self.due_as_celery = Instant::now() + CELERY_INTERVAL;
             requeue_overdue(connection, true).await?;
         }
-        // No lease exists while an owner dozes.
+        // No lease exists while an owner dozes (`pulse.rs`), so it only has to refresh its bindings.
         if Instant::now() < self.due || report.dozes && self.refreshed.elapsed() < REFRESH_INTERVAL {
             return Ok(());
         }
@@ -116,6 +120,7 @@ impl Sweeper {
     }
 }
 
+/// Requeues the leases that are older than the visibility timeout. Those of living owners count only with `of_living`.
 async fn requeue_overdue(connection: &ConnectionState, of_living: bool) -> Result<(), Error> {
     let (client, options) = (&connection.client, &connection.client.keys.options);
     // kombu's own lock, which keeps Python workers from doing the same.

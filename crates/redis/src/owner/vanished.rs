@@ -1,9 +1,13 @@
-//! Tells a worker which of its leases Redis has lost, so that it runs those tasks from memory.
+//! Tells a worker that connects again which of its leases Redis has lost with its data, so that it runs those tasks from memory.
 //!
-//! A lease is also gone when somebody has requeued its message, or when Redis is back at a time before the fetch. So the
-//! *epoch*, a random value that the first worker leaves, must be gone too. It has no lifetime, so the policies
-//! `volatile-*` never evict it. The others can, so the owner's registration must be gone as well, and whoever reaps an owner
-//! leaves a note. Another address may be another server, so it proves nothing.
+//! A lease is also gone when somebody has requeued its message, or when Redis is back at a time before the fetch. So a missing
+//! lease counts as lost only if all of this holds:
+//!
+//! - The address is the same. Another one may be another server.
+//! - The *epoch* has changed: a random value that the first worker leaves. It has no lifetime, so the policies `volatile-*`
+//!   never evict it.
+//! - The owner's registration is gone, since other policies can evict the epoch alone.
+//! - There is no *note*, which whoever reaps an owner leaves.
 
 use celeriac_broker::Error;
 use celeriac_broker::lock::lock;
@@ -33,10 +37,7 @@ pub(super) async fn note_reaping(client: &RedisClient, owner: &str) {
     let _ = client.query(cmd("SET").arg(note(client, owner)).arg("").arg("EX").arg(NOTE_KEPT)).await;
 }
 
-/// Answers the question of a session. Call it before its leases are requeued.
-///
-/// # Errors
-/// When Redis fails. Another call begins anew.
+/// Answers the question of a session. Call it before its leases are requeued. After an error, another call begins anew.
 pub(super) async fn report(connection: &ConnectionState, session: &LostSession) -> Result<(), Error> {
     let tags = lock(&session.question).as_ref().map(|question| question.tags.clone());
     let (Some(tags), Some(prefix)) = (tags, session.prefixes.first()) else { return Ok(()) };

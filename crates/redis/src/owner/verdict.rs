@@ -1,7 +1,9 @@
-//! Decides which late owners are dead. Without any I/O to Redis.
+//! Decides which late owners are dead, from the *looks* that heartbeats take (`heartbeat.rs`). It has no I/O to Redis.
 //!
-//! Silence proves something only while Redis answers. So an owner judges others only for the time in which its own
-//! heartbeats were on time, and any lag delays its verdicts.
+//! Silence proves something only while Redis answers. So a late owner is dead only if both hold:
+//!
+//! - It has been silent for the time that its name allows (`owner_name.rs`), and for at least [`DEAD`].
+//! - This owner has watched with timely heartbeats for a quarter of the allowed time, or for [`COMEBACK`] if that is less.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,3 +1,5 @@
+//! What the handle of a session asks its task to do. Each command is a method of the traits `Session` and `Polling`.
+
 use std::sync::Arc;
 
 use celeriac_broker::{Error, Prefetch, Settlement, Subscription};
@@ -6,7 +8,6 @@ use tokio::sync::oneshot;
 /// Returns the outcome of a command to its caller.
 pub(super) type Reply = oneshot::Sender<Result<(), Error>>;
 
-/// What the handle of a session asks its task to do.
 pub(super) enum Command {
     Subscribe(Subscription, Reply),
     Unsubscribe(String, Reply),

@@ -96,6 +96,7 @@ impl Consumer {
         self.polling.is_due && !self.polling.is_refused && self.queues.with_lists().any(has_room)
     }
 
+    /// A fetch is due unless the new limit certainly adds no room.
     pub(super) fn set_prefetch(&mut self, prefetch: Prefetch) {
         let before = std::mem::replace(&mut self.held.prefetch, prefetch);
         self.polling.is_due |= match (before, prefetch) {
@@ -154,8 +155,10 @@ impl Consumer {
 
     /// Reads which lists have changed.
     pub(super) fn read_notifications(&mut self) {
-        let lists = self.signals.take_changed_lists().unwrap_or_default();
-        self.polling.is_due |= self.line.lists_changed(&lists) && !self.polling.look_first(&lists);
+        let lists = self.signals.take_changed_lists();
+        if self.line.lists_changed(&lists) {
+            self.polling.notify(&lists);
+        }
     }
 
     /// Looks at the lengths of the lists that have room, in case a notification was lost or ignored.
@@ -165,7 +168,9 @@ impl Consumer {
         self.polling.has_skipped |= queues.len() < self.queues.with_lists().count();
         self.polling.is_due |= self.line.is_muted() && self.polling.is_last_fetch_old();
         self.polling.poll(&self.connection.client, &queues).await?;
-        queues.iter().filter(|_| !self.polling.is_due).for_each(|queue| self.line.emptied(queue));
+        if !self.polling.is_due {
+            queues.iter().for_each(|queue| self.line.emptied(queue));
+        }
         Ok(())
     }
 

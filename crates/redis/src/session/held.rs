@@ -12,6 +12,7 @@ pub(super) const MAX_FETCH: usize = 256;
 
 pub(super) struct HeldDeliveries {
     pub prefetch: Prefetch,
+    /// The session takes no messages, so that others get those that it returns.
     pub stands_back: bool,
     queues: BTreeMap<Arc<str>, HeldOfQueue>,
     /// Deliveries without a lease, by tag.

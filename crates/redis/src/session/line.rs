@@ -1,17 +1,22 @@
-//! Decides at which lists a session waits in line.
+//! Decides at which lists a session *waits in line*: it blocks on a list, as Celery's idle workers do.
 //!
-//! Redis gives a new message to the client that has been blocked on its list for longest, before it notifies anybody.
-//! Celery's idle workers are always blocked, so a session that relies on notifications gets nothing beside them. One that
-//! is always blocked would get too much, since Celery's workers go to the end of the line every second.
+//! Redis gives a new message to the client that has been blocked on its list for longest, before it notifies anybody. So a
+//! session that relies on notifications gets nothing beside Celery's workers. One that is always blocked would get too much,
+//! since Celery's workers go to the end of the line every second.
 //!
-//! So a session gets in line for one message when it has missed as many in a row as the queue has celeriac consumers.
-//! Without notifications it is always in line. Each wait takes a socket, because only one list can be popped safely.
+//! | term | meaning |
+//! |---|---|
+//! | wait | one `BRPOPLPUSH` (`claim.rs`). Each takes a socket, because only one list can be popped safely. |
+//! | miss | a notification after which the fetch finds nothing |
+//! | turn | the session's right to wait at a list |
+//! | crowd | so many consumers of a queue that a fetch by each, for every message, is too costly |
 //!
-//! A notification makes every idle session fetch, and only one gets the message. So in a *crowd* a session gets in line
-//! after a few misses, stays there, and ignores the notifications of that list. A message then wakes one session.
-//!
-//! Redis tracks the names of keys, whatever their database, so a notification may concern another app's list. A session
-//! that keeps missing messages while it is in line therefore ignores the notifications too. Its wait gets any real message.
+//! | at a list, the session | then it |
+//! |---|---|
+//! | has missed as many messages in a row as the queue has celeriac consumers | waits for one message |
+//! | is in a crowd, and has missed a few | stays in line and ignores the notifications, so a message wakes one session |
+//! | keeps missing while it waits | ignores them too. Redis tracks names, so they may concern another database. |
+//! | has no notifications | always waits |
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -120,16 +125,12 @@ impl Line {
     pub(super) fn add(&mut self, queue: &ConsumedQueue, consumers: usize) {
         for (step, list) in queue.lists.iter().enumerate() {
             self.last_number += 1;
+            let claim =
+                Claim::new(&self.connection, self.session, self.last_number, &queue.name, list.clone());
             self.places.push(Place {
                 queue: queue.clone(),
                 step,
-                claim: Arc::new(Claim::new(
-                    &self.connection,
-                    self.session,
-                    self.last_number,
-                    &queue.name,
-                    list.clone(),
-                )),
+                claim: Arc::new(claim),
                 is_changed: false,
                 is_muted: false,
                 misses: 0,
@@ -153,9 +154,10 @@ impl Line {
         }
     }
 
-    /// Records notifications of Redis. Returns whether the session has to fetch.
+    /// Records notifications of Redis. Returns whether the session has to fetch: it has not ignored one of them, or it has left
+    /// the line at a list whose notifications it has ignored.
     pub(super) fn lists_changed(&mut self, lists: &HashSet<Vec<u8>>) -> bool {
-        let (mut ignored, mut is_deaf) = (0, false);
+        let (mut ignored, mut has_left_muted) = (0, false);
         for place in &mut self.places {
             let is_changed = lists.contains(place.claim.list.as_bytes());
             if is_changed && place.is_noisy() && place.wait.is_some() {
@@ -165,9 +167,9 @@ impl Line {
                 place.is_changed |= is_changed;
             }
             let stays_in_line = place.wait.is_some() || place.turn.is_some() && !self.is_denied;
-            is_deaf |= !stays_in_line && std::mem::take(&mut place.is_muted);
+            has_left_muted |= !stays_in_line && std::mem::take(&mut place.is_muted);
         }
-        is_deaf || ignored < lists.len()
+        has_left_muted || ignored < lists.len()
     }
 
     /// Whether it has ignored a notification since the last fetch. A wait whose socket is dead may have claimed that message.
@@ -321,7 +323,7 @@ impl Line {
         if !std::mem::replace(&mut self.is_denied, true) {
             tracing::warn!(
                 "{} refuses BRPOPLPUSH, so idle workers of Celery get tasks before this one ({reason})",
-                self.connection.client.display_url()
+                self.connection.client.display_url
             );
         }
     }

@@ -1,10 +1,11 @@
+//! Decodes a message that was taken from a list, or came from a fan-out exchange.
+
 use bytes::Bytes;
 use celeriac_broker::Envelope;
 
 /// How many bytes of a message without an envelope are logged.
 const LOGGED_BYTES: usize = 200;
 
-/// A message that was taken from a list, or came from a fan-out exchange.
 pub(super) struct OpenedMessage {
     pub envelope: Envelope,
     /// The message had no envelope of its own.

@@ -1,8 +1,8 @@
 //! Lets a worker reach the tasks behind a backlog of countdowns without reading these first.
 //!
-//! A list gives up only its front. So a script *passes* the distant countdowns there: it leases them, and they do not leave
-//! Redis. The session soon returns them to the front, one run at a time, and any worker takes them as usual. Runs may change
-//! their order by that, and other messages keep theirs. If the process dies meanwhile, the leases are requeued like all others.
+//! A list gives up only its front. So a script *passes* the distant countdowns there: it leases a *run* of them, and they do not
+//! leave Redis. The session soon returns them to the front, one run at a time, and any worker takes them as usual. Runs may
+//! change their order by that, and other messages keep theirs. If the process dies, the leases are requeued like all others.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -106,6 +106,7 @@ impl PassedCountdowns {
             self.next_return = Instant::now() + PAUSE;
             self.put_back(run).await.map(|()| drop(self.runs.pop_front())).or_else(unless_temporary)?;
         }
+        // A pass goes on, or begins where the worker has received a whole run of countdowns.
         let name = self.passing.take().or_else(|| {
             self.received.extract_if(|_, count| *count as u64 >= RUN).next().map(|(name, _)| name)
         });

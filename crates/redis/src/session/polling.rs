@@ -1,4 +1,13 @@
 //! Decides when a session reads the lists of its queues.
+//!
+//! A *fetch* is the script that takes messages, and usually follows a notification of Redis. A *poll* is one `EXISTS` that
+//! shows whether a fetch is needed.
+//!
+//! | the session | polls |
+//! |---|---|
+//! | has notifications, or waits in line at all its lists (`line.rs`) | 1 s after a fetch, and then at doubling intervals up to 10 s |
+//! | has neither | ten times as often |
+//! | is idle, and may doze (`pulse.rs`) | once in each doze, or every 5 minutes if it waits in line at all its lists |
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -54,13 +63,13 @@ impl Polling {
         }
     }
 
-    /// Answers a notification with a poll, if a fetch would end a doze. That costs many commands, and the message is often
-    /// another worker's or in another database. Returns false if the session has to fetch.
-    pub(super) fn look_first(&mut self, lists: &HashSet<Vec<u8>>) -> bool {
-        // The empty name does not come from a list.
+    /// Makes a fetch due after a notification. A worker that dozes polls first: a fetch would end the doze, which costs many
+    /// commands, and the message is often another worker's or in another database.
+    pub(super) fn notify(&mut self, lists: &HashSet<Vec<u8>>) {
+        // The empty name stands for changes that Redis has not reported, such as the connection's own.
         self.is_notified =
             self.pulse.doze.is_some() && !self.pulse.is_stirred() && !lists.contains(&Vec::new());
-        self.is_notified
+        self.is_due |= !self.is_notified;
     }
 
     /// Waits until the next poll. `is_in_line` says whether the session waits in line at all its lists.
@@ -73,7 +82,7 @@ impl Polling {
         if factor > 1 || interval < MAX_INTERVAL {
             return sleep_until(self.polled + interval / factor).await;
         }
-        // An idle session has no timer of its own.
+        // An idle session has no timer of its own: it polls with the heartbeat that is nearest to its time.
         let interval =
             self.pulse.doze.map_or(interval, |doze| if is_in_line { IN_LINE_INTERVAL } else { doze });
         while self.polled.elapsed() < interval + INTERVAL {

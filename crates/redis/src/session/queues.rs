@@ -72,12 +72,13 @@ impl ConsumedQueues {
         if has_line {
             empty_handover(&self.connection, name).await?;
         }
+        // `queue.lua` explains the negative answers.
         let consumers = match self.call("subscribe", name, subscription.exclusive).await? {
             count @ 0.. => usize::try_from(count).unwrap_or(1),
             -1 => return Err(Error::NotFound(format!("queue {name}"))),
             -3 => return Err(self.connection.reaped()),
             _ => {
-                let broker = client.display_url().to_owned();
+                let broker = client.display_url.clone();
                 let reason = format!("exclusive use of the queue {name} conflicts with another consumer");
                 return Err(Error::AccessRefused { broker, reason });
             }

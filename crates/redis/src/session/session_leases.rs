@@ -149,7 +149,7 @@ impl SessionLeases {
 }
 
 impl Batch {
-    /// Those of the numbers that a fetch from these queues could have used for which it has written no lease.
+    /// Which of the `numbers` that were reserved for a fetch have no lease: the unused ones, and those of `no_ack` messages.
     fn unleased(&self, queues: &[(ConsumedQueue, usize)], mut numbers: Range<u64>) -> Vec<Range<u64>> {
         let mut unleased = Vec::new();
         for (queue, messages) in &self.groups {

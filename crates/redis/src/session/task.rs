@@ -81,39 +81,33 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
 
 /// Carries out a command; `None` when the handle of the session was dropped.
 async fn execute(consumer: &mut Consumer, command: Option<Command>) -> Result<(), End> {
-    let (outcome, reply) = match command {
-        Some(Command::Subscribe(subscription, reply)) => (consumer.subscribe(&subscription).await, reply),
-        Some(Command::Unsubscribe(queue, reply)) => (consumer.unsubscribe(&queue).await, reply),
-        Some(Command::SetPrefetch(prefetch, reply)) => {
+    match command.ok_or(End::Closed(None, None))? {
+        Command::Subscribe(subscription, reply) => answer(reply, consumer.subscribe(&subscription).await)?,
+        Command::Unsubscribe(queue, reply) => answer(reply, consumer.unsubscribe(&queue).await)?,
+        Command::SetPrefetch(prefetch, reply) => {
             consumer.set_prefetch(prefetch);
-            (Ok(()), reply)
+            answer(reply, Ok(()))?;
         }
-        Some(Command::Exempt(changes, reply)) => {
+        Command::Exempt(changes, reply) => {
             consumer.exempt(changes);
-            (Ok(()), reply)
+            answer(reply, Ok(()))?;
         }
-        Some(Command::PassCountdowns) => {
-            consumer.passed.is_enabled = true;
-            return Ok(());
-        }
-        Some(Command::StandBack(is_on)) => {
-            consumer.stand_back(is_on);
-            return Ok(());
-        }
-        Some(Command::Settle(settlements, reply)) => {
-            consumer.settle(&settlements, reply);
-            return Ok(());
-        }
-        Some(Command::KeepFresh(tag, header)) => {
-            consumer.keep_fresh(tag, header);
-            return Ok(());
-        }
-        Some(Command::Close(reply)) => return Err(End::Closed(Some(reply), None)),
-        None => return Err(End::Closed(None, None)),
-    };
-    let lost = outcome.clone().err().filter(|error| matches!(error, Error::Lost(_)));
-    let _ = reply.send(outcome);
-    lost.map_or(Ok(()), |error| Err(End::Lost(error)))
+        Command::PassCountdowns => consumer.passed.is_enabled = true,
+        Command::StandBack(is_on) => consumer.stand_back(is_on),
+        Command::Settle(settlements, reply) => consumer.settle(&settlements, reply),
+        Command::KeepFresh(tag, header) => consumer.keep_fresh(tag, header),
+        Command::Close(reply) => return Err(End::Closed(Some(reply), None)),
+    }
+    Ok(())
+}
+
+/// Answers the caller of a command. A lost connection also ends the session.
+fn answer(reply: Reply, outcome: Result<(), Error>) -> Result<(), End> {
+    let _ = reply.send(outcome.clone());
+    match outcome {
+        Err(error @ Error::Lost(_)) => Err(End::Lost(error)),
+        _ => Ok(()),
+    }
 }
 
 /// Settles what callers have settled before the session ended; otherwise these messages would be delivered again.
