@@ -1,4 +1,7 @@
-//! libpq's `sslmode` and the files that go with it.
+//! Translates libpq's `sslmode` and the files that go with it to the options of [`Tls`].
+//!
+//! As in libpq, the server is verified if a root certificate is found, and its name only with `verify-full`. What libpq would
+//! ignore, or what has no effect here, is added to `ignored`.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -38,7 +38,7 @@ pub(crate) struct Hosts {
     pub(crate) endpoints: Vec<Endpoint>,
     /// The host and port of each. With `hostaddr`, that host is not dialled.
     names: Vec<(String, u16)>,
-    /// One for each pass over the endpoints.
+    /// What a server must meet, for each pass over the endpoints. `None` accepts any.
     conditions: &'static [Option<&'static str>],
     is_shuffled: bool,
 }

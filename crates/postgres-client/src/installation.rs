@@ -15,9 +15,8 @@ use crate::session::Session;
 
 /// The installation in one schema.
 pub struct Installation {
-    /// Where it is.
     pub schema: Schema,
-    /// If it is gone from then on, a restore may be about to create it.
+    /// Whether this process has found it installed. If it is missing after that, a restore may be about to create it.
     was_seen: AtomicBool,
     is_installing: AtomicBool,
 }
@@ -40,7 +39,6 @@ pub struct Found {
 }
 
 impl Installation {
-    /// It has not looked yet.
     pub fn new(schema: Schema) -> Self {
         Installation { schema, was_seen: AtomicBool::new(false), is_installing: AtomicBool::new(false) }
     }

@@ -1,5 +1,5 @@
 //! Connects to PostgreSQL as libpq does, because Python's drivers use that. It serves celeriac's transport, result store
-//! and limit store, and is not part of the public API.
+//! and limit store.
 //!
 //! | file | job |
 //! |---|---|

@@ -12,7 +12,7 @@ const FACTS: &str = "SELECT current_setting('transaction_read_only') = 'on', cur
 const NO_LIMITS: &str = "SELECT set_config(name, '0', false) FROM unnest('{statement_timeout, transaction_timeout}'::text[]) AS name \
                          WHERE current_setting(name, true) <> '0'";
 
-/// Who serves a connection.
+/// The server process behind a connection.
 #[derive(Clone)]
 pub struct Backend {
     /// `None` behind a pooler.
@@ -22,9 +22,6 @@ pub struct Backend {
 }
 
 /// Connects to the first server that allows writing, and switches its time limits off.
-///
-/// # Errors
-/// As [`Session::connect`].
 pub async fn connect_to_primary(address: &Address) -> Result<(Session, Backend), Fault> {
     Box::pin(Session::connect(address, examine)).await
 }

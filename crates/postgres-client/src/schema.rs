@@ -13,9 +13,6 @@ pub struct Schema {
 
 impl Schema {
     /// Without a name, it is the default one.
-    ///
-    /// # Errors
-    /// Why the name is invalid.
     pub fn new(name: Option<&str>) -> Result<Self, String> {
         let name = name.unwrap_or(DEFAULT);
         let is_plain = |letter: u8| letter.is_ascii_alphanumeric() || b"_-".contains(&letter);

@@ -1,4 +1,4 @@
-//! One connection to the server.
+//! One connection to the server: finds a host that suits, negotiates TLS, logs in, and drives the socket in a task of its own.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -35,7 +35,6 @@ const NOTIFICATIONS: usize = 128;
 
 /// Dropping it cancels its statement and closes the connection, which rolls back its transaction.
 pub struct Session {
-    /// The driver.
     pub client: Client,
     /// When the server has last been at work.
     pub progress: Progress,
@@ -45,6 +44,7 @@ pub struct Session {
     pub end: watch::Receiver<Option<String>>,
     /// The id of the server's process. It is `None` behind a pooler.
     pub process: Option<i32>,
+    /// Behind a pooler, each call waits for the answer to the last one (`turns.rs`).
     takes_turns: Arc<AtomicBool>,
     _in_use: oneshot::Sender<()>,
 }
@@ -242,18 +242,12 @@ async fn log_in(
 /// A statement that waits for a lock outlasts its connection, and enough of them leave none for the app. As in libpq
 /// before 17, the request is not encrypted.
 async fn cancel(endpoint: &Endpoint, token: CancelToken) -> Result<(), Fault> {
-    match endpoint {
-        Endpoint::Socket(path) => {
-            token.cancel_query_raw(UnixStream::connect(path).await?, Binding::default()).await?
-        }
+    let (dialer, binding) = (Dialer::new(CANCEL_TIMEOUT, TcpOptions::default()), Binding::default());
+    let sent = match endpoint {
+        Endpoint::Socket(path) => token.cancel_query_raw(UnixStream::connect(path).await?, binding).await,
         Endpoint::Tcp(host, port) => {
-            token
-                .cancel_query_raw(
-                    Dialer::new(CANCEL_TIMEOUT, TcpOptions::default()).connect(host, *port).await?,
-                    Binding::default(),
-                )
-                .await?;
+            token.cancel_query_raw(dialer.connect(host, *port).await?, binding).await
         }
-    }
-    Ok(())
+    };
+    Ok(sent?)
 }

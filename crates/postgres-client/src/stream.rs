@@ -1,5 +1,8 @@
-//! A stream whose encryption is settled. The driver takes it for the result of its own handshake, which is the only way
+//! Wraps a socket whose TLS is already negotiated. The driver takes it for the result of its own handshake, which is the only way
 //! to give it a channel binding.
+//!
+//! The wrapper also sees all bytes. So it records the server's [`Progress`], checks the method of login (`methods.rs`), and holds
+//! calls back behind a pooler (`turns.rs`).
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -31,7 +34,7 @@ impl Progress {
     }
 }
 
-/// What goes with a stream.
+/// The driver's TLS connector, which only wraps the socket together with this state.
 #[derive(Default)]
 pub(crate) struct Binding {
     /// The hash of the server's certificate, if there is one.
@@ -44,6 +47,7 @@ pub(crate) struct Binding {
 pub(crate) struct Stream<S> {
     inner: S,
     binding: Binding,
+    /// The last write had to wait.
     was_full: bool,
 }
 

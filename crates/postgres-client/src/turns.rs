@@ -1,5 +1,5 @@
-//! Lets a call leave only when the one before it is answered. Supavisor gives its server to another client at the first complete
-//! answer, and drops the rest.
+//! Switches pipelining off behind a pooler: a call leaves only when the one before it is answered. Supavisor gives its server
+//! to another client at the first complete answer, and drops the rest.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ const ANSWER_ENDS: &[u8] = b"Z";
 
 #[derive(Default)]
 pub(crate) struct Turns {
-    /// It is set between two calls.
+    /// The session sets this between two calls, once it has found a pooler.
     pub(crate) is_on: Arc<AtomicBool>,
     sent: Messages,
     received: Messages,

@@ -8,9 +8,6 @@ pub const BROKER_OPTIONS: [&str; 4] =
     ["schema", "visibility_timeout", "priority_order", "queue_order_strategy"];
 
 /// Several hosts become the parameter `host`.
-///
-/// # Errors
-/// When it is invalid.
 pub fn parse_url(url: &str) -> Result<BrokerUrl, UrlError> {
     let Some((scheme, rest)) = url.split_once("://") else { return BrokerUrl::parse(url) };
     let (login, rest) = rest.split_at(end_of_login(rest));
@@ -25,7 +22,7 @@ pub fn parse_url(url: &str) -> Result<BrokerUrl, UrlError> {
     Ok(url)
 }
 
-/// Without passwords.
+/// The URL without passwords, and with its hosts.
 pub fn display_url(url: &BrokerUrl) -> String {
     match url.parameter("host") {
         Some(hosts) => format!("{url}?host={hosts}"),
@@ -58,7 +55,8 @@ fn escaped(login: &str) -> String {
     login.char_indices().map(escape).collect()
 }
 
-/// The URL's own parameters `host` and `port` come first.
+/// Adds a list of hosts as the parameter `host`. The URL's own parameters `host` and `port` take precedence: with its own `host`,
+/// only the list's ports are added.
 fn add_hosts(url: &mut BrokerUrl, hosts: &str) -> Result<(), UrlError> {
     let parse = |host| {
         BrokerUrl::parse(&format!("postgresql://{host}"))

@@ -35,10 +35,6 @@ pub fn script(transport: &PostgresTransport, role: Option<&str>) -> Result<Strin
 }
 
 impl Admin {
-    /// Connects.
-    ///
-    /// # Errors
-    /// When no primary accepts the login.
     pub async fn open(transport: &PostgresTransport) -> Result<Self, Error> {
         let target = transport.server.target.clone();
         let (session, backend) = target.connect_to_primary().await?;
@@ -55,9 +51,6 @@ impl Admin {
 
     /// The numbers of a queue's due messages and of its countdowns, each up to [`MOST_COUNTED`]. The first is `None` for a
     /// queue that does not exist.
-    ///
-    /// # Errors
-    /// When the schema cannot be read.
     pub async fn lengths(&self, queue: &str) -> Result<(Option<i64>, i64), Error> {
         let sql =
             "SELECT (SELECT messages FROM @schema@.queue_load($1, $2)), @schema@.count_countdowns($1, $2)";

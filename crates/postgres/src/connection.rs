@@ -1,9 +1,14 @@
+//! The trait [`Connection`] on PostgreSQL. Most calls are one routine of the schema, on the link for requests.
+//!
+//! A connection registers as an *owner* (`consume.rs`) when it first consumes or declares an exclusive queue; that of a worker
+//! does so at once.
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows, polled};
+use celeriac_broker::ledger::{Ledger, Purpose, Rows, polled};
 use celeriac_broker::parts::{Labels, Marks, Notes, TaskRows, label_exchange};
 use celeriac_broker::revocation::Stamp;
 use celeriac_broker::{
@@ -36,7 +41,7 @@ struct Shared {
     server: Arc<Server>,
     lost: Arc<LostOwners>,
     life: Arc<Life>,
-    /// Those of a worker.
+    /// Only a worker's connection has terms.
     terms: Option<LeaseTerms>,
     /// A connection that only sends has none.
     owner: OnceCell<Arc<Owner>>,
@@ -131,11 +136,8 @@ impl Connection for PostgresConnection {
     async fn queue_load(&self, queue: &str) -> Result<QueueLoad, Error> {
         let most = if self.0.terms.is_some() { MOST_COUNTED_BY_WORKER } else { MOST_COUNTED };
         let sql = "SELECT messages, consumers FROM @schema@.queue_load($1, $2)";
-        let row = self
-            .call(sql, &[(&queue, Type::TEXT), (&most, Type::INT4)])
-            .await?
-            .pop()
-            .ok_or_else(|| no_queue(queue))?;
+        let mut rows = self.call(sql, &[(&queue, Type::TEXT), (&most, Type::INT4)]).await?;
+        let row = rows.pop().ok_or_else(|| no_queue(queue))?;
         let count = |index| column(&row, index).map(i64::unsigned_abs);
         Ok(QueueLoad { messages: count(0)?, consumers: count(1)? as usize })
     }
@@ -143,7 +145,7 @@ impl Connection for PostgresConnection {
     async fn browse(&self, queue: &str, limit: usize) -> Result<Vec<Message>, Error> {
         let messages = self.messages(queue, false, limit).await?;
         if messages.is_empty() {
-            self.queue_load(queue).await?;
+            self.queue_load(queue).await?; // fails if the queue does not exist
         }
         Ok(messages)
     }
@@ -194,7 +196,7 @@ impl Connection for PostgresConnection {
     }
 
     fn ledger_notes(&self) -> Option<&dyn Notes> {
-        Some(self)
+        Some(&*self.0.life)
     }
 
     fn labels(&self) -> Option<&dyn Labels> {
@@ -236,21 +238,6 @@ impl Connection for PostgresConnection {
             Ok(())
         };
         let _ = IO.run(closing).await; // the runtime has ended, and the connection with it
-    }
-}
-
-#[async_trait]
-impl Notes for PostgresConnection {
-    async fn leave_note(&self, name: &str, note: &Note, when: Leave) -> Result<(), Error> {
-        ledger::leave_note(&*self.0.life.link()?, name, note, when).await
-    }
-
-    async fn notes(&self, name: &str) -> Result<Vec<Note>, Error> {
-        ledger::notes(&*self.0.life.link()?, name).await
-    }
-
-    async fn remove_notes(&self, name: &str, notes: &[Note]) -> Result<(), Error> {
-        ledger::remove_notes(&*self.0.life.link()?, name, notes).await
     }
 }
 
@@ -298,11 +285,8 @@ impl TaskRows for PostgresConnection {
     }
 
     async fn has_countdown(&self, task_id: &str) -> Result<bool, Error> {
-        self.0
-            .life
-            .link()?
-            .value("SELECT @schema@.has_countdown($1)", &[(&row::text(task_id), Type::TEXT)])
-            .await
+        let id = row::text(task_id);
+        self.0.life.link()?.value("SELECT @schema@.has_countdown($1)", &[(&id, Type::TEXT)]).await
     }
 
     async fn revoke(&self, ids: &[String], stamps: &[Stamp], lifetime: Duration) -> Result<(), Error> {

@@ -1,4 +1,5 @@
-//! Ledgers and their notes.
+//! Ledgers: tables of rows that one process at a time holds, such as a scheduler's last runs. A *candidate* wants to hold one,
+//! by the rules of `celeriac_broker::ledger::polled`. Any process may leave *notes* for the holder.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,7 @@ use async_trait::async_trait;
 use celeriac_broker::Error;
 use celeriac_broker::ledger::polled::{Attempt, Candidate, LEASE, PLACE, taken_over};
 use celeriac_broker::ledger::{Change, Leave, Note, Purpose, Rows};
+use celeriac_broker::parts::Notes;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
@@ -19,7 +21,6 @@ use crate::topology::outcome;
 /// The pause between two attempts of an election. Each worker may have a scheduler that stands by.
 const STANDBY: Duration = Duration::from_secs(1);
 
-/// A candidate for a ledger.
 pub(crate) struct PostgresCandidate {
     life: Arc<Life>,
     name: String,
@@ -46,14 +47,12 @@ impl Candidate for PostgresCandidate {
         let (link, [lease, place]) = (self.life.link()?, [LEASE, PLACE].map(|time| time.as_secs_f64()));
         let parameters =
             self.with(&[(&self.expires, Type::BOOL), (&lease, Type::FLOAT8), (&place, Type::FLOAT8)]);
-        Ok(
-            match &*link.value::<String>("CALL @schema@.take_ledger($1, $2, $3, $4, $5)", &parameters).await?
-            {
-                "taken" => Attempt::Taken(rows(&link, &self.name).await?),
-                "next" => Attempt::Next,
-                _ => Attempt::Queued,
-            },
-        )
+        let answer: String = link.value("CALL @schema@.take_ledger($1, $2, $3, $4, $5)", &parameters).await?;
+        Ok(match &*answer {
+            "taken" => Attempt::Taken(rows(&link, &self.name).await?),
+            "next" => Attempt::Next,
+            _ => Attempt::Queued,
+        })
     }
 
     async fn renew(&self) -> Result<bool, Error> {
@@ -78,14 +77,8 @@ impl Candidate for PostgresCandidate {
             (&bytes, Type::BYTEA),
         ]);
         let exchange = message.as_ref().map_or("", |message| &message.exchange);
-        outcome(
-            &*self.life.link()?,
-            "CALL @schema@.change_ledger($1, $2, $3, $4, $5, $6)",
-            &parameters,
-            "",
-            exchange,
-        )
-        .await
+        let sql = "CALL @schema@.change_ledger($1, $2, $3, $4, $5, $6)";
+        outcome(&*self.life.link()?, sql, &parameters, "", exchange).await
     }
 
     async fn stand_by(&self) {
@@ -102,28 +95,33 @@ pub(crate) async fn rows(link: &Link, ledger: &str) -> Result<Rows, Error> {
     rows.iter().map(|row| Ok((text(row, 0)?, text(row, 1)?))).collect()
 }
 
-pub(crate) async fn leave_note(link: &Link, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
-    let parameters: [Parameter<'_>; 4] = [
-        (&ledger, Type::TEXT),
-        (&note.text.as_bytes(), Type::BYTEA),
-        (&note.time, Type::INT8),
-        (&(when == Leave::Always), Type::BOOL),
-    ];
-    link.rows("CALL @schema@.leave_note($1, $2, $3, $4)", &parameters).await.map(drop)
-}
+#[async_trait]
+impl Notes for Life {
+    async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
+        let parameters: [Parameter<'_>; 4] = [
+            (&ledger, Type::TEXT),
+            (&note.text.as_bytes(), Type::BYTEA),
+            (&note.time, Type::INT8),
+            (&(when == Leave::Always), Type::BOOL),
+        ];
+        self.link()?.rows("CALL @schema@.leave_note($1, $2, $3, $4)", &parameters).await.map(drop)
+    }
 
-pub(crate) async fn notes(link: &Link, ledger: &str) -> Result<Vec<Note>, Error> {
-    // The empty note shows senders that somebody reads the others. With its time, it never makes room.
-    leave_note(link, ledger, &Note { time: i64::MAX, text: String::new() }, Leave::Always).await?;
-    let rows = link.rows("SELECT millis, text FROM @schema@.notes($1)", &[(&ledger, Type::TEXT)]).await?;
-    rows.iter().map(|row| Ok(Note { time: column(row, 0)?, text: text(row, 1)? })).collect()
-}
+    async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error> {
+        // The empty note shows senders that somebody reads the others. With the latest time, it is never dropped as the oldest.
+        self.leave_note(ledger, &Note { time: i64::MAX, text: String::new() }, Leave::Always).await?;
+        let sql = "SELECT millis, text FROM @schema@.notes($1)";
+        let rows = self.link()?.rows(sql, &[(&ledger, Type::TEXT)]).await?;
+        rows.iter().map(|row| Ok(Note { time: column(row, 0)?, text: text(row, 1)? })).collect()
+    }
 
-pub(crate) async fn remove_notes(link: &Link, ledger: &str, notes: &[Note]) -> Result<(), Error> {
-    let (texts, times): (Vec<_>, Vec<_>) = notes.iter().map(|note| (note.text.as_bytes(), note.time)).unzip();
-    let parameters: [Parameter<'_>; 3] =
-        [(&ledger, Type::TEXT), (&texts, Type::BYTEA_ARRAY), (&times, Type::INT8_ARRAY)];
-    link.rows("CALL @schema@.remove_notes($1, $2, $3)", &parameters).await.map(drop)
+    async fn remove_notes(&self, ledger: &str, notes: &[Note]) -> Result<(), Error> {
+        let (texts, times): (Vec<_>, Vec<_>) =
+            notes.iter().map(|note| (note.text.as_bytes(), note.time)).unzip();
+        let parameters: [Parameter<'_>; 3] =
+            [(&ledger, Type::TEXT), (&texts, Type::BYTEA_ARRAY), (&times, Type::INT8_ARRAY)];
+        self.link()?.rows("CALL @schema@.remove_notes($1, $2, $3)", &parameters).await.map(drop)
+    }
 }
 
 /// These columns are bytes, because a text could not hold every character.

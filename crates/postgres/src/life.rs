@@ -1,4 +1,5 @@
-//! Whether a connection is open. It shares its links with others, so it can end while they go on.
+//! Whether a [`Connection`](celeriac_broker::Connection) is open, or else why it has ended. It shares its *link*, the socket to the
+//! server, with the transport's other connections, so it can end while they go on.
 
 use std::sync::Arc;
 

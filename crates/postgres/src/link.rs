@@ -1,4 +1,5 @@
-//! One connection to the server. Without a pooler, calls follow each other without waiting for answers.
+//! A *link*: one socket to the server, which several connections share. Without a pooler, calls follow each other without
+//! waiting for answers.
 //!
 //! A pooler may give each call another server process. So no statement has a name, and nothing outlasts a call.
 
@@ -53,7 +54,7 @@ impl Link {
         tokio::spawn(async move {
             let reason = tokio::select! {
                 ended = end.wait_for(Option::is_some) => ended.ok().and_then(|reason| reason.clone()),
-                reason = Link::until_replaced(&weak) => reason,
+                reason = Link::until_dead(&weak) => reason,
             };
             if let Some(link) = weak.upgrade() {
                 link.end(Error::Lost(reason.unwrap_or_default()));
@@ -134,13 +135,15 @@ impl Link {
             biased;
             answer = call => {
                 waiting.answered();
-                answer.map_err(|error| self.judge(error))
+                answer.map_err(|error| self.convert(error))
             }
             reason = self.ended() => Err(reason),
         }
     }
 
-    fn judge(&self, error: tokio_postgres::Error) -> Error {
+    /// Converts an error. A fatal one, one of [`ENDS`] or one of the connection (class 08) also ends the link. Class 53 is a lack
+    /// of resources.
+    fn convert(&self, error: tokio_postgres::Error) -> Error {
         let answer = error
             .as_db_error()
             .filter(|answer| answer.parsed_severity().is_none_or(|one| one == Severity::Error));

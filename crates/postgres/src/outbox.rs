@@ -1,5 +1,6 @@
 //! Sends all messages that wait in one transaction, so that they share its wait for the disk.
 
+use std::slice;
 use std::sync::Arc;
 
 use celeriac_broker::Error;
@@ -52,23 +53,21 @@ impl Outbox {
 
 async fn deliver(server: &Server, link: &Link, batch: Vec<Parcel>) {
     let together = publish(server, link, &batch).await;
-    // The server has refused one of them, such as a name that its encoding lacks, and has stored none.
+    // If the server refuses one of them, such as a name that its encoding lacks, it stores none. Each is then sent alone.
     let goes_alone = batch.len() > 1 && matches!(together, Err(Error::NotAccepted(_)));
     for (index, parcel) in batch.into_iter().enumerate() {
         let copies = match goes_alone {
-            true => publish(server, link, std::slice::from_ref(&parcel))
-                .await
-                .map(|copies| copies.first().copied()),
-            false => together.as_ref().map(|copies| copies.get(index).copied()).map_err(Error::clone),
+            true => publish(server, link, slice::from_ref(&parcel)).await.map(|all| all.first().copied()),
+            false => together.as_ref().map(|all| all.get(index).copied()).map_err(Error::clone),
         };
         let (message, reply) = parcel;
         let missing = || Error::NotFound(format!("exchange {}", message.exchange));
-        let _ = reply.send(
-            copies.and_then(|copies| copies.and_then(|count| count.try_into().ok()).ok_or_else(missing)),
-        );
+        let copies = copies.map(|count| count.and_then(|count| u32::try_from(count).ok()));
+        let _ = reply.send(copies.and_then(|count| count.ok_or_else(missing)));
     }
 }
 
+/// Returns the number of copies of each message, which is negative if its exchange does not exist.
 async fn publish(server: &Server, link: &Link, batch: &[Parcel]) -> Result<Vec<i32>, Error> {
     let Batch { facts, bytes } = Batch::of(batch.iter().map(|(message, _)| message))?;
     let answer =

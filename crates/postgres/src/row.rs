@@ -14,7 +14,7 @@ use uuid::Uuid;
 /// The server takes a gigabyte at most for all parameters of a call, and for its answer.
 const MAX_SIZE: usize = 512 << 20;
 
-/// `sql/broker/sending.sql` describes its facts.
+/// A message to send. Its *facts* are these fields as JSON, with lengths in place of the bytes (`sql/broker/sending.sql`).
 #[derive(Default, Serialize)]
 pub(crate) struct Outgoing {
     pub exchange: String,
@@ -83,7 +83,8 @@ impl Outgoing {
         Outgoing { routing_key: queue.to_owned(), envelope, body, ..Outgoing::default() }
     }
 
-    /// Adds what its sender declares of its exchange. A queue that ends with its consumers has no worker yet.
+    /// Adds its sender's declaration of its exchange and bindings, for a caller's transaction, which declares nothing itself.
+    /// Auto-delete queues are left out, since they exist only with a worker.
     pub(crate) fn carrying(mut self, declared: &Topology) -> Self {
         let is_lasting =
             |name: &str| declared.queues.iter().any(|queue| queue.name == name && !queue.auto_delete);
@@ -108,12 +109,12 @@ impl Batch {
     }
 }
 
-/// No text of PostgreSQL has a null character.
+/// Replaces null characters, which no text of PostgreSQL can hold.
 pub(crate) fn text(text: &str) -> String {
     text.replace('\0', "\x1a")
 }
 
-/// Each stamp that a row can hold with its header, also those in lists.
+/// Flattens stamps to pairs of a header and one value. Values that a row cannot hold are left out.
 pub(crate) fn pairs<'a>(
     stamps: impl Iterator<Item = (&'a str, &'a Value)>,
 ) -> Vec<(String, serde_json::Value)> {

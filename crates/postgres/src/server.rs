@@ -1,4 +1,5 @@
-//! The two links that all connections of a transport share. Large deliveries on one delay no send or renewal on the other.
+//! The two links (sockets) that all connections of a transport share: one for polls, and one for all other requests. So large
+//! deliveries delay no send and no renewal.
 
 use std::sync::{Arc, Weak};
 
@@ -32,13 +33,8 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new(target: Target, strategy: Strategy) -> Self {
         let sent = broadcast::Sender::new(128);
-        Server {
-            target: Arc::new(target),
-            strategy,
-            sent,
-            requests: Mutex::default(),
-            polls: Mutex::default(),
-        }
+        let (requests, polls) = Default::default();
+        Server { target: Arc::new(target), strategy, sent, requests, polls }
     }
 
     /// The link for all but polls. It is opened if necessary, and closes with its last user.

@@ -1,3 +1,5 @@
+//! The transport: reads a URL, and opens connections to its server.
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -39,7 +41,6 @@ pub struct PostgresTransport {
 }
 
 impl PostgresTransport {
-    /// Its schema.
     pub fn schema(&self) -> &Schema {
         self.server.target.schema()
     }
@@ -76,10 +77,12 @@ impl FromStr for PostgresTransport {
         let schema = Schema::new(address.text("schema")).map_err(fail)?;
         let visibility_timeout = match address.text("visibility_timeout") {
             None => VISIBILITY_TIMEOUT,
-            Some(text) => (text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()))
-                .ok_or_else(|| {
-                fail(format!("visibility_timeout must be a number of seconds, not {text:?}"))
-            })?,
+            Some(text) => {
+                let invalid =
+                    || fail(format!("visibility_timeout must be a number of seconds, not {text:?}"));
+                let time = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+                time.ok_or_else(invalid)?
+            }
         };
         let order = address.text(OPTION).unwrap_or_default();
         let order = (["", LOWEST_FIRST, HIGHEST_FIRST].into_iter().find(|known| *known == order))
@@ -133,7 +136,7 @@ impl Transport for PostgresTransport {
     }
 
     async fn connect_for_tasks(&self, mut terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
-        // Both stand for a worker whose silence proves nothing.
+        // Without an early return or a usable `lost_after`, a silent worker keeps its messages for as long as Celery's does.
         if !terms.returns_early || [Duration::ZERO, Duration::MAX].contains(&terms.lost_after) {
             terms.lost_after = self.visibility_timeout;
         }

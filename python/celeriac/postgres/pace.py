@@ -1,4 +1,8 @@
-"""When a queue is polled next. `crates/postgres/src/consume/pace.rs` has the reasons. Both pass its `pace.txt`."""
+"""When a queue is polled next.
+
+`crates/postgres/src/consume/pace.rs` states the rules. Both files pass the cases in `crates/postgres/tests/pace.txt`.
+Only Python also polls for replies: `owner.py` passes `REPLY_PAUSE` as `wait` while a client awaits them.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +26,10 @@ class Found(Enum):
 class Pace:
     def __init__(self) -> None:
         self.due = -math.inf
-        #: The end of the time in which senders have notified nobody.
+        #: The end of the quiet time of the last notification, if that is still ahead.
         self.unnotified_until = math.inf
         self.pause = FIRST_PAUSE / 2
+        #: Whether a wakeup has come since the last poll.
         self.is_woken = False
 
     def goes_along(self, now: float) -> bool:
@@ -38,7 +43,7 @@ class Pace:
             self.unnotified_until = now + min(quiet, LONGEST_PAUSE)
 
     def polled(self, asked: float, found: Found, wait: float | None, listens: bool) -> None:
-        """A poll that began at `asked` has ended. After `wait`, the server has more."""
+        """Plans the next poll after one that began at `asked`. It comes after `wait` seconds at the latest."""
         if self.unnotified_until <= asked:
             self.unnotified_until = math.inf
         was_woken, self.is_woken = self.is_woken, False

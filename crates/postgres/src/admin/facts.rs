@@ -73,7 +73,6 @@ pub struct Facts {
 pub struct ConnectionLimit {
     /// Such as `max_connections`.
     pub name: String,
-    /// Its value.
     pub most: i64,
     /// Without this connection.
     pub used: i64,
@@ -94,9 +93,6 @@ pub struct Holder {
 
 impl Admin {
     /// The server's version and settings.
-    ///
-    /// # Errors
-    /// When the server does not tell.
     pub async fn facts(&self) -> Result<Facts, Error> {
         let (row, address) = (self.row(SETTINGS, &[]).await?, &self.target.address);
         let trusts_system = address.text("sslrootcert") == Some("system");
@@ -104,6 +100,7 @@ impl Admin {
         // A Unix socket has no TLS in any mode.
         let hosts = address.text("hostaddr").or(address.text("host")).unwrap_or_default();
         let is_tcp = hosts.split(',').all(|host| !host.is_empty() && !host.starts_with('/'));
+        // Behind a pooler the server sees only the pooler's connection, so the mode has to tell.
         let has_tls = match sslmode {
             _ if !self.is_pooled => column(&row, 2)?,
             "disable" => Some(false),
@@ -123,9 +120,6 @@ impl Admin {
     }
 
     /// The tightest of the limits of the server, the database and the role.
-    ///
-    /// # Errors
-    /// When the server does not tell.
     pub async fn connection_limit(&self) -> Result<ConnectionLimit, Error> {
         let row = self.row(CONNECTION_LIMIT, &[]).await?;
         let number = |index| column(&row, index);
@@ -138,9 +132,6 @@ impl Admin {
     }
 
     /// What keeps the oldest dead rows, if anything does.
-    ///
-    /// # Errors
-    /// When the server does not tell.
     pub async fn oldest_holder(&self) -> Result<Option<Holder>, Error> {
         let Some(row) = self.rows(OLDEST_HOLDER, &[]).await?.pop() else { return Ok(None) };
         let age =
@@ -148,10 +139,7 @@ impl Admin {
         Ok(Some(Holder { name: column(&row, 0)?, transactions: column(&row, 1)?, age }))
     }
 
-    /// Looks at the schema.
-    ///
-    /// # Errors
-    /// When a start could not use it.
+    /// Looks at the schema, and fails if a worker could not start on it.
     pub async fn schema(&self) -> Result<SchemaState, Error> {
         self.target.installation.state(&self.session).await.map_err(|fault| self.target.error(fault))
     }

@@ -23,12 +23,14 @@ pub(super) struct Ended {
     pub tag: u64,
     pub queue: Arc<str>,
     pub place: Place,
+    /// Whether its message goes back to its queue.
     pub returns: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Held {
     pub prefetch: Prefetch,
+    /// The session takes no messages, so that others get those that it returns.
     pub stands_back: bool,
     deliveries: BTreeMap<u64, (Arc<str>, Place)>,
     /// By queue, the deliveries that take a slot. Exemptions may end after their deliveries, so it can be negative.
@@ -38,13 +40,8 @@ pub(super) struct Held {
 
 impl Held {
     pub(super) fn new(prefetch: Prefetch) -> Self {
-        Held {
-            prefetch,
-            stands_back: false,
-            deliveries: BTreeMap::new(),
-            counted: HashMap::new(),
-            last_tag: 0,
-        }
+        let (deliveries, counted) = Default::default();
+        Held { prefetch, stands_back: false, deliveries, counted, last_tag: 0 }
     }
 
     /// The number of free slots for a queue.

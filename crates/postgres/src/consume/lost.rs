@@ -1,7 +1,8 @@
-//! What a later connection does for the owners that have lost theirs. Other workers would wait for the end of their leases.
+//! Releases the owners whose connections are lost, from a later connection of the same process. Other workers would have to wait
+//! for the end of their leases.
 //!
-//! A worker's next connection *carries* the rows of its lost sessions. Requeued with the rest, a task that has ended would run
-//! again, and one that still runs would start beside itself.
+//! A worker's next owner is the *heir* of the lost one, and *carries* the rows of its sessions until their tasks end. If they were
+//! simply requeued, a task that has ended would run again, and one that still runs would start beside itself.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Mutex;
@@ -27,7 +28,7 @@ pub(super) struct Carried {
     /// The ids of its rows, by tag.
     pub rows: BTreeMap<u64, i64>,
     pub unsettled: AskUnsettled,
-    /// The server's in the time of the session.
+    /// The server's marks in the time of the session.
     pub marks: Marks,
     /// Whether its owner has only been silent for too long.
     pub has_lapsed: bool,
@@ -42,12 +43,16 @@ pub(super) struct Inheritance {
     pub kept: Vec<i64>,
 }
 
-/// What the schema's functions of these names answer, and which database has them.
+/// What shows a worker whether it has the same server after a reconnect.
 #[derive(Clone, Default)]
 pub(super) struct Marks {
+    /// Changes with a restart or a failover.
     mark: String,
+    /// Changes with a failover.
     timeline: String,
+    /// Whether commits wait for a standby, so that a failover loses none.
     pub is_replicated: bool,
+    /// Tells a limit store whether it is in the same database.
     pub database: Option<String>,
 }
 

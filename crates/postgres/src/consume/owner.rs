@@ -1,4 +1,12 @@
-//! An owner from its registration to its end.
+//! An *owner*, a connection that consumes, from its registration to its end. It has one lease for all the rows that it holds.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | lapsed | silent for [`LAPSES_AFTER`]: the owner can neither take nor acknowledge messages any more |
+//! | claim | the time up to which it has certainly not lapsed, so that its worker may start tasks |
+//! | carried | rows of a lost connection of the same worker, whose tasks still run (`lost.rs`) |
+//!
+//! Sessions change its [`State`], and one background task (`polling.rs`) turns that into polls.
 
 mod carrying;
 mod polling;
@@ -46,13 +54,14 @@ pub(crate) struct Owner {
     pub(super) subscribing: tokio::sync::Mutex<()>,
     schema: Schema,
     terms: Option<LeaseTerms>,
-    /// The server's, for a worker.
+    /// Only a worker reads the server's marks.
     marks: Mutex<Marks>,
     state: Mutex<State>,
     /// The state has changed, so a poll may be due.
     changed: Notify,
     /// Whether a poll is under way.
     is_polling: watch::Sender<bool>,
+    /// The link for polls.
     polls: Weak<Link>,
     lost: Arc<LostOwners>,
     carried: Mutex<Vec<Carried>>,

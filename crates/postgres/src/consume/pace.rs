@@ -1,4 +1,14 @@
-//! When a queue is polled next. Polling alone is right, and a notification only ends a pause early.
+//! When a queue is polled next. Polling alone finds every message, and a notification only ends a pause early.
+//!
+//! | the last poll has found | the pause after it |
+//! |---|---|
+//! | as many messages as there was room for | none |
+//! | fewer tasks | [`SHORT_PAUSE`], or [`FIRST_PAUSE`] for an owner that gets no notifications |
+//! | transient messages, such as heartbeats | [`SHORT_PAUSE`]; a longer pause stays if a wakeup has announced them |
+//! | nothing | twice the last one if that was below [`SHORT_PAUSE`], and else the longest |
+//!
+//! The poll comes sooner after a wakeup, at the end of a notification's *quiet time*, in which senders notify nobody, and when
+//! the server expects more. `python/celeriac/postgres/pace.py` has these rules too, and both pass `tests/pace.txt`.
 
 use std::time::{Duration, Instant};
 
@@ -23,10 +33,10 @@ pub(super) enum Found {
 #[derive(Debug)]
 pub(super) struct Pace {
     due: Instant,
-    /// The end of the time in which senders have notified nobody.
+    /// The end of the quiet time of the last notification, if that is still ahead.
     unnotified_until: Option<Instant>,
     pause: Duration,
-    /// Whether the next poll has a known cause, so that its messages show nothing about unannounced ones.
+    /// Whether a wakeup has come since the last poll.
     is_woken: bool,
 }
 
@@ -53,7 +63,7 @@ impl Pace {
         }
     }
 
-    /// A poll that began at `asked` has ended. After `wait`, the server has more.
+    /// Plans the next poll after one that began at `asked`. It comes after `wait` at the latest.
     pub(super) fn polled(&mut self, asked: Instant, found: Found, wait: Option<Duration>, listens: bool) {
         self.unnotified_until.take_if(|until| *until <= asked);
         let was_woken = std::mem::take(&mut self.is_woken);

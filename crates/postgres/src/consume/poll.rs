@@ -1,4 +1,4 @@
-//! One call of the procedure `poll`.
+//! One call of the procedure `poll`, which settles rows, claims messages and renews the lease (`sql/broker/polling.sql`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(super) struct Answer {
     pub queues: Vec<(Vec<Claimed>, Option<Duration>)>,
     /// After a renewal, the queues that the owner still consumes.
     pub consumed: Option<Vec<String>>,
-    /// The silent owners of this place, with their processes.
+    /// The silent owners of this machine, with their processes, which may be gone.
     pub suspects: Vec<(i64, String)>,
     /// After a renewal, whether commits wait for a standby.
     pub is_replicated: Option<bool>,
@@ -82,6 +82,7 @@ impl Poll {
     }
 }
 
+/// The answer has one array for each field of the messages, in the order of their queues, and the count for each queue.
 fn read(row: &Row) -> Result<Answer, Error> {
     fn list<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<impl Iterator<Item = T>, Error> {
         Ok(column::<Option<Vec<T>>>(row, index)?.into_iter().flatten())

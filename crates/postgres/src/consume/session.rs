@@ -1,3 +1,6 @@
+//! The trait [`Session`] on PostgreSQL. A session is a part of its owner's state: a settlement changes that state, and waits until
+//! the next poll has carried it out.
+
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -19,7 +22,7 @@ use crate::{row, topology};
 /// A handle to a session, which closes when the handle is dropped.
 pub(crate) struct PostgresSession(Handle);
 
-/// What goes on with a call whose caller has given up.
+/// A clone carries out a call on the transport's runtime, so the call ends even if its caller gives up.
 #[derive(Clone)]
 struct Handle {
     owner: Arc<Owner>,
@@ -62,14 +65,8 @@ impl Handle {
             (queue, Type::TEXT),
             (&subscription.exclusive, Type::BOOL),
         ];
-        topology::outcome(
-            &*owner.life.link()?,
-            "CALL @schema@.subscribe($1, $2, $3, $4)",
-            &parameters,
-            queue,
-            "",
-        )
-        .await?;
+        let sql = "CALL @schema@.subscribe($1, $2, $3, $4)";
+        topology::outcome(&*owner.life.link()?, sql, &parameters, queue, "").await?;
         owner.change(|state| state.subscribe(*id, &subscription, Instant::now()))
     }
 
@@ -153,11 +150,9 @@ impl Session for PostgresSession {
 
 impl Polling for PostgresSession {
     fn stand_back(&self, is_on: bool) {
+        let Handle { owner, id } = &self.0;
         // A closed session fails the next call.
-        let _ = self
-            .0
-            .owner
-            .change(|state| state.session(self.0.id).map(|session| session.held.stands_back = is_on));
+        let _ = owner.change(|state| state.session(*id).map(|session| session.held.stands_back = is_on));
     }
 
     fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {

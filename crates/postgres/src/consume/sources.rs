@@ -1,4 +1,4 @@
-//! The queues of a session, and which of them a poll looks into.
+//! The subscriptions of a session, here called *sources*, and which of them a poll looks into.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -56,13 +56,8 @@ impl Sources {
     }
 
     pub(super) fn add(&mut self, id: u64, Subscription { queue, no_ack, .. }: &Subscription, now: Instant) {
-        self.all.push(Source {
-            id,
-            queue: queue.as_str().into(),
-            no_ack: *no_ack,
-            pace: Pace::new(now),
-            busy_until: now,
-        });
+        let (queue, pace) = (queue.as_str().into(), Pace::new(now));
+        self.all.push(Source { id, queue, no_ack: *no_ack, pace, busy_until: now });
         if self.strategy == Strategy::Sorted {
             self.all.sort_by(|one, other| one.queue.cmp(&other.queue));
         }
@@ -100,7 +95,8 @@ impl Sources {
         self.all.iter().fold(latest, earlier)
     }
 
-    /// Those that a poll looks into now. The ones that share the session's prefetch count come last.
+    /// Those that a poll looks into now: they have room, and are nearly due, or busy while the session `has_settled` a task.
+    /// The ones that share the session's prefetch count come last, and each gets the room that the one before it leaves.
     pub(super) fn wanted(&self, held: &Held, has_settled: bool, now: Instant) -> Vec<(&Source, Room)> {
         let is_wanted =
             |source: &&Source| source.pace.goes_along(now) || has_settled && now < source.busy_until;
@@ -109,13 +105,8 @@ impl Sources {
         let (shared, own): (Vec<_>, Vec<_>) =
             with_room.filter(|(_, room)| *room > 0).partition(|(source, _)| is_shared(source));
         let own = own.into_iter().map(|(source, room)| (source, Room::Own(room)));
-        let shared = shared.into_iter().enumerate();
-        own.chain(
-            shared.map(|(place, (source, room))| {
-                (source, if place == 0 { Room::Own(room) } else { Room::Rest })
-            }),
-        )
-        .collect()
+        let share = |(place, (source, room))| (source, if place == 0 { Room::Own(room) } else { Room::Rest });
+        own.chain(shared.into_iter().enumerate().map(share)).collect()
     }
 
     /// The source with this id, unless its subscription has ended.

@@ -1,4 +1,10 @@
-//! The sessions of an owner. It decides what the next poll is and when it is due, and delivers the answers.
+//! The sessions of an owner, without any I/O. [`State::next`] plans a poll, and [`State::apply`] delivers its answer.
+//!
+//! | a poll is due | when |
+//! |---|---|
+//! | at once | a settlement waits for the server |
+//! | by the pace of a queue (`pace.rs`) | its session has room, and the owner does not rest after a [`SLOW`] poll |
+//! | after [`RENEWAL`] | nothing else has caused one, so that the lease is renewed |
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -31,6 +37,7 @@ pub(super) struct State {
     unconfirmed: Vec<Settled>,
     /// How many settlements it has confirmed.
     confirmed: u64,
+    /// Sessions and sources get their ids from this one counter.
     last_id: u64,
     polled_at: Instant,
     rests_until: Instant,
@@ -52,7 +59,7 @@ struct Settled {
 /// A poll, and whom it is for.
 pub(super) struct Round {
     pub poll: Poll,
-    /// The session and the source of each queue.
+    /// The ids of the session and of the source, for each queue of the poll.
     takers: Vec<(u64, u64)>,
     asked: Instant,
     /// Later sources may be missing in the answer's list of consumed queues.
@@ -77,14 +84,8 @@ impl State {
 
     pub(super) fn open(&mut self, prefetch: Prefetch, inbox: mpsc::UnboundedSender<Event>) -> u64 {
         self.last_id += 1;
-        self.sessions.insert(
-            self.last_id,
-            SessionState {
-                held: Held::new(prefetch),
-                sources: Sources::new(self.strategy),
-                inbox: Some(inbox),
-            },
-        );
+        let (held, sources) = (Held::new(prefetch), Sources::new(self.strategy));
+        self.sessions.insert(self.last_id, SessionState { held, sources, inbox: Some(inbox) });
         self.last_id
     }
 
@@ -136,9 +137,9 @@ impl State {
     }
 
     pub(super) fn close_all(&mut self) {
-        Vec::from_iter(self.sessions.keys().copied())
-            .into_iter()
-            .for_each(|session| drop(self.close(session)));
+        while let Some(&session) = self.sessions.keys().next() {
+            self.close(session);
+        }
     }
 
     /// Tells all sessions that they are lost. They keep their rows for [`rows_of`](Self::rows_of).
@@ -175,13 +176,8 @@ impl State {
         if self.unconfirmed.is_empty() && due > now {
             return Err(due);
         }
-        let ends = self
-            .unconfirmed
-            .iter()
-            .take(MAX_SETTLED)
-            .map(|settled| (settled.id, settled.end.clone()))
-            .collect();
-        let poll = Poll { ends, queues: Vec::new() };
+        let ends = self.unconfirmed.iter().take(MAX_SETTLED).map(|settled| (settled.id, settled.end.clone()));
+        let poll = Poll { ends: ends.collect(), queues: Vec::new() };
         let mut round = Round { poll, takers: Vec::new(), asked: now, last_id: self.last_id };
         for (id, session) in &self.sessions {
             let has_settled =
@@ -200,34 +196,29 @@ impl State {
         let Round { poll, takers, asked, last_id } = round;
         self.confirmed += self.unconfirmed.drain(..poll.ends.len()).count() as u64;
         let took = now.saturating_duration_since(asked);
-        if took >= SLOW
-            && poll.ends.is_empty()
-            && answer.queues.iter().all(|(messages, _)| messages.is_empty())
-        {
+        let was_empty = poll.ends.is_empty() && answer.queues.iter().all(|(messages, _)| messages.is_empty());
+        if was_empty && took >= SLOW {
             self.rests_until = asked + RENEWAL.min(4 * took);
         }
         let found = findings(&poll, &answer);
-        for ((((queue, _), taker), (messages, wait)), found) in
-            poll.queues.iter().zip(takers).zip(answer.queues).zip(found)
-        {
-            let sources = self.sessions.get_mut(&taker.0).map(|session| &mut session.sources);
-            let Some(source) = sources.and_then(|sources| sources.find(taker.1)) else {
-                // The subscription has ended meanwhile.
-                messages
-                    .iter()
-                    .filter_map(|message| message.id)
-                    .for_each(|id| self.end_row(id, End::Fresh("{}".to_owned())));
+        let (requests, answers) = (poll.queues.iter().zip(takers), answer.queues.into_iter().zip(found));
+        for (((queue, _), (session, source)), ((messages, wait), found)) in requests.zip(answers) {
+            let taker = self.sessions.get_mut(&session).and_then(|session| session.sources.find(source));
+            let Some(taker) = taker else {
+                // The subscription has ended during the poll, so its rows return without counting as redelivered.
+                for id in messages.iter().filter_map(|message| message.id) {
+                    self.end_row(id, End::Fresh("{}".to_owned()));
+                }
                 continue;
             };
-            source.pace.polled(asked, found, wait, self.listens);
-            let no_ack = source.no_ack;
-            if let Some(session) =
-                self.sessions.get_mut(&taker.0).filter(|_| messages.iter().any(|one| one.id.is_some()))
-            {
-                session.sources.note_tasks(taker.1, now);
+            taker.pace.polled(asked, found, wait, self.listens);
+            let (no_ack, has_tasks) = (taker.no_ack, messages.iter().any(|message| message.id.is_some()));
+            if has_tasks && let Some(session) = self.sessions.get_mut(&session) {
+                session.sources.note_tasks(source, now);
             }
-            messages.into_iter().for_each(|message| self.deliver(taker.0, queue, no_ack, message));
+            messages.into_iter().for_each(|message| self.deliver(session, queue, no_ack, message));
         }
+        // A queue that the server does not list as consumed has been deleted.
         if let Some(consumed) = answer.consumed.map(HashSet::from_iter) {
             for session in self.sessions.values_mut() {
                 let deleted = session.sources.keep_only(&consumed, last_id);
@@ -256,7 +247,9 @@ impl State {
             queue: queue.clone(),
             message: envelope.message,
         }));
-        id.filter(|_| no_ack).into_iter().for_each(|id| self.end_row(id, End::Acknowledged));
+        if no_ack && let Some(id) = id {
+            self.end_row(id, End::Acknowledged);
+        }
     }
 }
 
@@ -268,11 +261,15 @@ impl SessionState {
     }
 }
 
-/// What a poll has found in each of its queues. One that the queues before it have left no room may have more.
+/// What a poll has found in each of its queues. A queue after which no room is left may have more, even if it has given nothing.
 fn findings(poll: &Poll, answer: &Answer) -> Vec<Found> {
     let mut left = 0;
     let finding = |((_, room), (messages, _)): (&(_, Room), &(Vec<Claimed>, _))| {
-        left = (if let Room::Own(own) = room { *own } else { left }).saturating_sub(messages.len());
+        let available = match *room {
+            Room::Own(own) => own,
+            Room::Rest => left,
+        };
+        left = available.saturating_sub(messages.len());
         match messages.last() {
             _ if left == 0 => Found::Enough,
             Some(Claimed { id: Some(_), .. }) => Found::Rows,

@@ -1,4 +1,4 @@
-//! The signs that a queue has new messages.
+//! Wakeups: the signs that a queue has new messages. They come from the server's notifications, and from this process's own sends.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 /// The queue, or an empty name for all, and for how long no further notification comes for it.
 pub(super) type Wakeup = (String, Duration);
 
-/// What was missed may have been for any queue.
+/// Stands for wakeups that a slow reader has missed, and for an unreadable one. They may have been for any queue.
 const MISSED: Wakeup = (String::new(), Duration::from_millis(100));
 
 pub(super) struct Wakeups {
@@ -47,7 +47,7 @@ impl Wakeups {
     }
 }
 
-/// Any session of the database can notify.
+/// Reads `QUIET_MILLISECONDS QUEUE`. The payload may be anything, since any session of the database can notify.
 fn read(payload: &str) -> Wakeup {
     let parts = payload.split_once(' ').and_then(|(quiet, queue)| Some((queue, quiet.parse().ok()?)));
     parts.map_or(MISSED, |(queue, quiet)| (queue.to_owned(), Duration::from_millis(quiet)))

@@ -12,29 +12,29 @@ use tokio::time::sleep;
 use super::Link;
 
 /// The silence after which another connection is tried. The pauses between further ones grow to `LONGEST_PAUSE`.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SILENCE_LIMIT: Duration = Duration::from_secs(10);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// How long a server that has just resumed may take to answer the link too.
 const HEAD_START: Duration = Duration::from_secs(2);
 
 impl Link {
     /// Returns the reason when the link is dead, or `None` when it is gone.
-    pub(super) async fn until_replaced(link: &Weak<Self>) -> Option<String> {
+    pub(super) async fn until_dead(link: &Weak<Self>) -> Option<String> {
         let silence = || Some(link.upgrade()?.silence());
-        let mut pause = PATIENCE / 2;
+        let mut pause = SILENCE_LIMIT / 2;
         loop {
-            if silence()? < PATIENCE {
-                pause = PATIENCE / 2;
-                sleep(PATIENCE.saturating_sub(silence()?)).await;
+            if silence()? < SILENCE_LIMIT {
+                pause = SILENCE_LIMIT / 2;
+                sleep(SILENCE_LIMIT.saturating_sub(silence()?)).await;
                 continue;
             }
             let (target, backend) = link.upgrade().map(|link| (link.target.clone(), link.backend.clone()))?;
             if target.has_forgotten(&backend).await {
                 sleep(HEAD_START).await;
-                if silence()? >= PATIENCE {
+                let silence = silence()?;
+                if silence >= SILENCE_LIMIT {
                     return Some(format!(
-                        "the server answers others, but not this connection for {:.0?}",
-                        silence()?
+                        "the server answers others, but not this connection for {silence:.0?}"
                     ));
                 }
             }

@@ -20,7 +20,7 @@ pub(crate) struct Target {
     /// The option `priority_order`, or nothing.
     pub order: &'static str,
     pub display_url: String,
-    /// From then on a refused login may be a password that is being changed.
+    /// After one login has succeeded, a refusal counts as temporary: the password may just be changing.
     has_logged_in: AtomicBool,
 }
 

@@ -1,4 +1,4 @@
-//! For how long a link has been waiting for its server.
+//! Measures the silence of a link: for how long the server has owed an answer without showing any progress.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -24,6 +24,7 @@ impl Unanswered {
         Waiting(calls)
     }
 
+    /// `progress` is the server's last sign of work. If no caller waits, such a sign is the answer to a call that was given up.
     pub(super) fn silence(&mut self, progress: Option<Instant>) -> Duration {
         if self.count == 0 && progress > self.since {
             self.since = None;

@@ -1,7 +1,8 @@
 //! Wakes workers once a caller's transaction has committed.
 //!
 //! A notification within the transaction would keep commits from sharing a flush, and drivers have no hook after theirs. So
-//! the server is asked. Workers poll in any case, so whatever fails or does not fit here is forgotten.
+//! the server is asked, after pauses of half the time since the last send. Workers poll in any case, so whatever fails or does not
+//! fit here is forgotten.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::server::Server;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 /// For how long after its last send a transaction is watched.
-const PATIENCE: Duration = Duration::from_secs(30);
+const MAX_WATCH: Duration = Duration::from_secs(30);
 const MAX_TRANSACTIONS: usize = 4096;
 /// As in the function `wakeup_names`, the empty name stands for more queues than these.
 const MAX_QUEUES: usize = 8;
@@ -77,7 +78,7 @@ impl Watcher {
                         tracing::debug!("cannot wake workers after a commit: {error}");
                         self.open.clear();
                     }
-                    self.open.retain(|_, (_, sent_at)| sent_at.elapsed() < PATIENCE);
+                    self.open.retain(|_, (_, sent_at)| sent_at.elapsed() < MAX_WATCH);
                     let newest = self.open.values().map(|(_, sent_at)| sent_at.elapsed()).min();
                     due = newest.map(|age| Instant::now() + (age / 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
                 }

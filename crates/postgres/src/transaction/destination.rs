@@ -1,4 +1,4 @@
-//! Where a caller's connection leads, and what it may do there.
+//! Checks a caller's connection before a send: it must lead to the broker's database, and have an open transaction that may write.
 
 use celeriac_broker::Error;
 use celeriac_broker::transaction::{CallerTransaction, JoinError};
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::statement::{ask, no_transaction};
 use crate::link::{Link, Target, column};
 
-/// Clones share their system identifier, but not this time. No setting changes its text.
+/// The server's start, which tells it from its clones; the system identifier would not. No setting changes this text.
 const STARTED: &str = "to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')";
 
 /// One database of one running server.
@@ -56,7 +56,7 @@ impl Destination {
         ask(transaction, &facts, "", &[]).await
     }
 
-    /// Until the broker has said where it is, a database with its name and its schema passes for it.
+    /// `broker` is `None` until the broker's own connection has answered. Any database with its name and schema then counts.
     pub(super) fn ensure_can_send(
         &self,
         broker: Option<&Database>,
@@ -65,34 +65,30 @@ impl Destination {
         let (Database { name, server_started }, role, schema) =
             (&self.database, &self.role, target.schema().name());
         let wanted = broker.map(|broker| &*broker.name).or(target.address.text("dbname")).unwrap_or(name);
-        let reason = if self.transaction_id.is_some() && name != wanted {
+        let is_primary = self.transaction_id.is_some();
+        let reason = if is_primary && name != wanted {
             format!("it is in the database {name}, and the broker is in {wanted}")
-        } else if self.transaction_id.is_some()
-            && broker.is_some_and(|broker| broker.server_started != *server_started)
-        {
+        } else if is_primary && broker.is_some_and(|broker| broker.server_started != *server_started) {
             format!("it is in the database {name} of another server than the broker's")
-        } else if self.ensure_writable().map(|()| self.may_send)? {
-            return Ok(());
-        } else if broker.is_none() {
-            format!("the broker has not answered, and it cannot use the schema {schema}")
         } else {
-            format!(
-                "its role {role} may not use the broker's schema {schema}; \
-                 `celeriac postgres migrate --sql --role {role}` prints what an administrator has to run"
-            )
+            self.ensure_writable()?;
+            match broker {
+                _ if self.may_send => return Ok(()),
+                None => format!("the broker has not answered, and it cannot use the schema {schema}"),
+                Some(_) => format!(
+                    "its role {role} may not use the broker's schema {schema}; \
+                     `celeriac postgres migrate --sql --role {role}` prints what an administrator has to run"
+                ),
+            }
         };
         Err(JoinError::Unsuitable(reason))
     }
 
     fn ensure_writable(&self) -> Result<(), JoinError> {
-        match self {
-            Destination { transaction_id: None, .. } => {
-                Err(JoinError::Unsuitable("it is on a replica".to_owned()))
-            }
-            Destination { is_read_only: true, .. } => {
-                Err(JoinError::Unsuitable("it is read-only".to_owned()))
-            }
-            _ => Ok(()),
+        match self.transaction_id {
+            None => Err(JoinError::Unsuitable("it is on a replica".to_owned())),
+            Some(_) if self.is_read_only => Err(JoinError::Unsuitable("it is read-only".to_owned())),
+            Some(_) => Ok(()),
         }
     }
 }

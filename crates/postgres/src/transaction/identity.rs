@@ -1,4 +1,7 @@
-//! Where the broker's own connection leads. Callers may hold all connections of a pooler, so they wait for that only briefly.
+//! Asks the broker's own connection which database it leads to, so that a caller's transaction can be compared with it.
+//!
+//! Callers may hold all connections of a pooler, and the question would then wait for them. So they wait only for
+//! [`TIMEOUT`], or for as long as the schema is being installed.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::destination::Database;
 use crate::server::{IO, Server};
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Identity {
     server: Arc<Server>,
@@ -42,7 +45,7 @@ impl Identity {
         loop {
             match timeout_at(deadline, answer.wait_for(Option::is_some)).await {
                 Ok(answer) => return answer.ok().and_then(|answer| answer.clone()).transpose(),
-                Err(_) if self.server.target.installation.is_installing() => deadline += PATIENCE,
+                Err(_) if self.server.target.installation.is_installing() => deadline += TIMEOUT,
                 Err(_) => return Ok(None),
             }
         }
@@ -57,6 +60,6 @@ impl Identity {
         IO.handle()?.spawn(async move {
             reply.send_replace(Some(async { Database::of(&*server.requests().await?).await }.await));
         });
-        Ok(last.insert(Question { deadline: Instant::now() + PATIENCE, answer }).clone())
+        Ok(last.insert(Question { deadline: Instant::now() + TIMEOUT, answer }).clone())
     }
 }

@@ -1,4 +1,4 @@
-//! Carries the rows of a worker's lost sessions until their tasks end.
+//! Carries the rows of a worker's lost sessions: this owner holds them until their tasks end, and then settles them (`lost.rs`).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -54,6 +54,7 @@ impl Owner {
         Ok(())
     }
 
+    /// Each row with its end, or with `None` while its task runs.
     fn carried_rows(&self) -> Vec<(i64, Option<End>)> {
         // Celery requeues the messages of its running tasks when it reconnects.
         let keeps_running = self.terms.is_some_and(|terms| terms.renews);

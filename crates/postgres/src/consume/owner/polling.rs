@@ -1,4 +1,4 @@
-//! Polls for an owner, and keeps its lease.
+//! The background work of an owner: it runs each poll that its state asks for, keeps its lease, and deals with dead workers.
 
 use std::time::{Duration, Instant};
 
@@ -70,7 +70,7 @@ impl Owner {
         }
     }
 
-    /// Looks for silent workers after each pause, if this is a worker. After an error, a later look can still be in time.
+    /// If this is a worker, calls [`mark_abandoned`] after each pause. After a failure, the next call can still be in time.
     pub(super) async fn keep_marking(&self, pause: Duration) -> ! {
         loop {
             sleep(pause).await;
@@ -80,7 +80,7 @@ impl Owner {
         }
     }
 
-    /// A new connection would find no more room on a full server. Acknowledgements need none, so they go on without a claim.
+    /// Runs a poll. A server that has no room gets it again with only its settlements, which need none. Reconnecting would not help.
     async fn poll(
         &self,
         link: &Link,
@@ -125,6 +125,7 @@ async fn release_dead(link: &Link, suspects: Vec<(i64, String)>) -> Result<(), E
     Ok(())
 }
 
+/// Adds the header [`ABANDONED_AT`] to the tasks of the owners that are about to count as lost, and of the one that is `gone`.
 async fn mark_abandoned(link: &Link, gone: Option<i64>) -> Result<(), Error> {
     let sql = "CALL @schema@.mark_abandoned($1, $2)";
     let marked = link.rows(sql, &[(&ABANDONED_AT, Type::TEXT), (&gone, Type::INT8)]).await;
