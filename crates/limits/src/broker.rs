@@ -1,11 +1,13 @@
-//! Tells which entries came from a client's own broker.
+//! Tells which entries came from a client's own broker, since several brokers may share one store.
 //!
-//! A broker's name is a hash of its address. A worker leaves that name on the broker as a *label*, so a client with another
-//! address for the same broker finds it there. Where no label can be left, the name omits the host, which may change.
+//! | term | meaning |
+//! |---|---|
+//! | name | A hash of a broker's address, which marks its entries. Without a label it omits the host, which may change. |
+//! | label | A name that a worker leaves on the broker, so that a client with another address for the same broker finds it. |
+//! | adoption | A new machine takes a name that the store already has for its broker at `localhost`. |
 //!
-//! Each machine has its own `localhost`, so the name of such a broker includes that of the machine. Behind a sidecar,
-//! every new pod would thus leave another label, so it takes a name that the store already has for its broker. The store
-//! remembers that *adoption*, because after a loss of the broker's data no label ties the machine to the name.
+//! Each machine has its own `localhost`, so the name of such a broker includes that of the machine. Without adoption, every new pod
+//! behind a sidecar would leave another label. The store remembers it, because the broker loses its labels with its data.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -26,7 +28,7 @@ const FOREIGN: Duration = Duration::from_secs(300);
 pub struct Broker {
     with_host: String,
     without_host: String,
-    /// For a broker at `localhost`, the name without the machine. Releases up to 0.4.1 have stored tasks under it.
+    /// For a broker at `localhost`, the name without the machine. Stored entries of releases up to 0.4.1 have it.
     without_machine: Option<String>,
     found: Mutex<Found>,
 }
@@ -42,6 +44,7 @@ struct Found {
     has_recalled: bool,
     /// The other names whose labels the broker has, the oldest first.
     own: Vec<String>,
+    /// The names whose labels it lacks, with the time of the question.
     foreign: HashMap<String, Instant>,
 }
 
@@ -96,9 +99,6 @@ impl Broker {
     }
 
     /// Asks the store, once, which name this machine has adopted. That is its own even without a label.
-    ///
-    /// # Errors
-    /// When the store is unavailable.
     pub async fn recall(&self, store: &Store) -> Result<(), store::Error> {
         if self.without_machine.is_some() && !self.found().has_recalled {
             let adopted = store.adopted(&self.with_host).await?;
@@ -153,10 +153,7 @@ impl Broker {
         (first.clone(), others.cloned().collect())
     }
 
-    /// Asks the broker which of these names are its own.
-    ///
-    /// # Errors
-    /// When it fails for now.
+    /// Asks the broker which of these names are its own. Only a recoverable error is returned.
     pub async fn examine(&self, publisher: &PublisherConnection, names: &[String]) -> Result<(), Error> {
         self.found().foreign.retain(|_, at| at.elapsed() <= FOREIGN);
         self.found().is_stored |= names.contains(&self.with_host);

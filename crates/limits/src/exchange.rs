@@ -1,4 +1,5 @@
-//! The one step in which a client changes the store. Times are seconds.
+//! The [`Exchange`]: the one atomic request by which a client changes the store, and its [`Reply`]. Times are seconds.
+//! `lib.rs` defines entry, lane, source, permit and lease.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ pub const MAX_STEP: f64 = 2.5;
 /// How long a unique task keeps its lock while its retry is in the broker, where it may get lost.
 pub const RETRY_GAP: f64 = 600.0;
 
-/// What all stores go by.
+/// The numbers that all stores share. Lua reads them as `C`, and `sql/constants.sql` repeats them.
 #[derive(Clone, Copy, Serialize)]
 pub(crate) struct Constants {
     /// The version of the stored format.
@@ -64,7 +65,7 @@ pub(crate) const CONSTANTS: Constants = Constants {
 pub struct Exchange {
     /// The names of its [broker](crate::Broker). The first marks what it stores.
     pub brokers: Vec<String>,
-    /// It counts up when the worker has given up the retries that it has seen.
+    /// Rises whenever the worker gives up the retries that it has reported, which then count as held by nobody.
     pub term: u64,
     /// The sources that it runs in its next free slot. Entries of others may be passed.
     pub serves: Vec<Source>,
@@ -94,9 +95,7 @@ pub struct Exchange {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", from = "String")]
 pub struct Source {
-    /// The queue.
     pub queue: String,
-    /// The name of the task.
     pub task: String,
     /// The name of its broker, if that of another had the same queue and task first.
     pub tag: Option<String>,
@@ -131,7 +130,6 @@ pub struct Rule {
 /// A source that a worker runs.
 #[derive(Debug, Clone, Serialize)]
 pub struct Want {
-    /// The source.
     pub source: Source,
     /// Its limits on this worker.
     pub rule: Rule,
@@ -148,11 +146,8 @@ pub struct Offer {
     pub id: String,
     /// Whether another delivery may have been stored.
     pub is_redelivered: bool,
-    /// The id of the task.
     pub task_id: String,
-    /// Its source.
     pub source: Source,
-    /// Its keys.
     #[serde(flatten)]
     pub keys: Keys,
     /// Entries with a lower one come first.
@@ -195,7 +190,6 @@ pub struct Hold {
     pub entry: String,
     /// The entry's lane.
     pub lane: String,
-    /// What has become of it.
     #[serde(default)]
     pub state: HoldState,
 }
@@ -273,9 +267,7 @@ pub enum Verdict {
 /// An entry with its new permit.
 #[derive(Debug, Deserialize)]
 pub struct Taken {
-    /// The permit.
     pub hold: Hold,
-    /// Its source.
     pub source: Source,
     /// Whether its task may have started before.
     pub is_redelivered: bool,
@@ -289,7 +281,6 @@ pub struct Taken {
 /// The entries of a source.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Backlog {
-    /// The source.
     pub source: Source,
     /// The name of its broker. Without one, it is that of any.
     #[serde(default)]
@@ -297,7 +288,6 @@ pub struct Backlog {
     /// Whether no worker has run such tasks for a lease's time.
     #[serde(default)]
     pub is_unserved: bool,
-    /// Its limits.
     pub rule: Rule,
     /// How many wait.
     pub waiting: u64,

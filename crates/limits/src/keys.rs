@@ -28,7 +28,6 @@ pub const SCOPE: char = '#';
 pub struct Options {
     /// `concurrency_limit` and the others, by name.
     pub values: Map,
-    /// The parameters of its function.
     pub parameters: Parameters,
 }
 
@@ -157,7 +156,7 @@ impl Limits {
         Some(self.unique.as_ref().filter(|unique| unique.scope.group.is_none())?.key.as_ref()?.shape())
     }
 
-    /// An option that one permit cannot meet for several calls in a row.
+    /// The first option that needs a permit for each call, so that several calls cannot share one.
     pub fn option_of_single_calls(&self) -> Option<&'static str> {
         match self {
             Limits { unique: Some(_), .. } => Some("option unique"),

@@ -1,5 +1,4 @@
-//! Limits for a whole cluster: concurrency, rates and unique tasks. This crate is internal to celeriac, and has no stable
-//! interface. `docs/guides/limits.md` is the guide.
+//! Limits for a whole cluster: concurrency, rates and unique tasks. `docs/guides/limits.md` is the guide.
 //!
 //! A worker moves each limited task from its queue to the store. Workers with a free slot take from there what may start.
 //!

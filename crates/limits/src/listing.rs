@@ -9,7 +9,7 @@ use crate::exchange::{Backlog, Source};
 pub struct Query {
     /// So many lanes, the longest first.
     pub lanes: u32,
-    /// So many lanes in which entries wait, those that have been still for longest first.
+    /// So many lanes in which entries wait, those without a start for longest first.
     pub still: u32,
     /// So many unique keys, the newest first.
     pub locks: u32,
@@ -36,11 +36,10 @@ pub struct Listing {
     pub backlogs: Vec<Backlog>,
     /// The number of all lanes.
     pub lane_count: u64,
-    /// The lanes of the query.
     pub lanes: Vec<Lane>,
-    /// Its unique keys.
+    /// The unique keys that the query asks for.
     pub locks: Vec<Lock>,
-    /// The entry of its task.
+    /// The entry of the query's task.
     pub found: Option<Entry>,
     /// The names of all brokers, the oldest first. The unique keys of the others end with `@` and their name.
     pub brokers: Vec<String>,
@@ -93,18 +92,12 @@ pub struct Lane {
 /// A task in the store.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Entry {
-    /// The id of the entry.
     pub id: String,
-    /// The id of the task.
     pub task_id: String,
-    /// Its source.
     pub source: Source,
-    /// Its lane.
     pub lane: String,
-    /// Its unique key.
     #[serde(default)]
     pub unique: Option<String>,
-    /// Its rate key.
     pub rate: String,
     /// The worker that has its permit.
     #[serde(default)]

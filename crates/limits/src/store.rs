@@ -57,9 +57,6 @@ impl Store {
     }
 
     /// The store in the server or the file of a broker; `None` if that cannot be one.
-    ///
-    /// # Errors
-    /// When the URL is invalid.
     pub fn of_broker(url: &str) -> Result<Option<Self>, Error> {
         let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();
         match &*scheme {
@@ -106,9 +103,6 @@ impl Store {
     }
 
     /// Reads its state.
-    ///
-    /// # Errors
-    /// When it is unavailable.
     pub async fn list(&self, query: Query) -> Result<Listing, Error> {
         self.0.list(query).await
     }
@@ -122,9 +116,6 @@ impl Store {
     }
 
     /// The ways in which the server may lose waiting tasks, each with its remedy.
-    ///
-    /// # Errors
-    /// When the server does not tell.
     pub async fn risks(&self) -> Result<Vec<(String, &'static str)>, Error> {
         self.0.risks().await
     }

@@ -24,7 +24,6 @@ pub struct Parameters {
 /// A parameter with a name.
 #[derive(Debug, Clone)]
 pub struct Parameter {
-    /// The name.
     pub name: String,
     /// Its default, if it has one that is a plain value.
     pub default: Option<Value>,

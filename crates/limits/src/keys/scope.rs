@@ -1,7 +1,7 @@
-//! Among which calls a call is unique: those of its app and task, with the same headers.
+//! The scope of a unique key: a call is a duplicate only of calls of the same app and task, with the same headers.
 //!
-//! A tenant often travels in a header. So a header counts unless it is known to vary between equal calls: an unknown one that
-//! varies lets a duplicate run, whereas a tenant that is overlooked loses its call.
+//! A tenant often travels in a header. So a header counts unless it is known to vary between equal calls. That is the safer
+//! mistake: an unknown header that varies lets a duplicate run, whereas a tenant that is overlooked loses its call.
 
 use std::collections::BTreeMap;
 

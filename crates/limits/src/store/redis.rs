@@ -1,4 +1,7 @@
 //! The store in Redis. Each request is one call of a script; `redis/keys.lua` lists the keys.
+//!
+//! A change counts only once the replicas have it (`replicas.rs`). Behind sentinels, a client that knows no replica cannot notice a
+//! failover by that, so it asks the sentinels for the master again and again.
 
 mod replicas;
 
@@ -45,10 +48,10 @@ static LIST: LazyLock<Script> =
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Large messages may take longer, so each timeout of a request for messages doubles its time, up to this.
 const MAX_TIMEOUT: Duration = Duration::from_secs(96);
-/// The time between two looks at the master and its replicas, and how long a request waits for the sentinels. The next
-/// look takes a later answer.
-const LOOK: Duration = Duration::from_secs(2);
-const SENTINELS: Duration = Duration::from_millis(500);
+/// The time between two counts of the replicas, and between two questions to the sentinels.
+const RECOUNT: Duration = Duration::from_secs(2);
+/// How long a request waits for the sentinels. The next question takes a later answer.
+const SENTINEL_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct Redis {
     target: Target,
@@ -59,6 +62,7 @@ pub(super) struct Redis {
 struct Link {
     connection: Option<Connection>,
     attempt: Attempt,
+    /// For the next request with messages.
     timeout: Duration,
     replicas: Replicas,
     /// When the replicas were counted on this connection, and when they first were on any.
@@ -96,10 +100,11 @@ impl Redis {
     ) -> Result<T, Error> {
         let link = &mut *self.link.lock().await;
         let mut connection = self.connection(link).await.map_err(|error| self.error(error))?;
-        if access != Access::Read && link.first_counted.is_none() && self.target.is_sentinel() {
+        let is_first_change = access != Access::Read && link.first_counted.is_none();
+        if is_first_change && self.target.is_sentinel() {
             let _ = timeout(TIMEOUT, link.replicas.count(&mut connection)).await;
-            if !link.replicas.confirm_changes() {
-                // Its replica may just have taken over, which the sentinels learn in this time.
+            if !link.replicas.are_expected() {
+                // A master without replicas may just have been replaced by its replica, which the sentinels learn in this time.
                 tokio::time::sleep(TIMEOUT).await;
                 connection = self.connect(link).await.map_err(|error| self.error(error))?;
             }
@@ -107,7 +112,7 @@ impl Redis {
         let time =
             if access == Access::Messages { std::mem::replace(&mut link.timeout, TIMEOUT) } else { TIMEOUT };
         let asking = async {
-            if access != Access::Read && link.counted.is_none_or(|at| at.elapsed() >= LOOK) {
+            if access != Access::Read && link.counted.is_none_or(|at| at.elapsed() >= RECOUNT) {
                 link.replicas.count(&mut connection).await?;
                 link.first_counted.get_or_insert(*link.counted.insert(Instant::now()));
             }
@@ -128,18 +133,19 @@ impl Redis {
         Ok(answer)
     }
 
-    /// A client asks the sentinels again and again if it would miss no replica: it has none, or has come during a failover.
+    /// The open connection, or a new one. The sentinels are asked again while no missing replica would show a failover: the master
+    /// has none, or this client may have started during one.
     async fn connection(&self, link: &mut Link) -> RedisResult<Connection> {
         let Some(connection) = link.connection.take() else {
             link.counted = None;
             return self.connect(link).await;
         };
         let is_unsure =
-            !link.replicas.confirm_changes() || link.first_counted.is_some_and(|at| at.elapsed() < FAILOVER);
+            !link.replicas.are_expected() || link.first_counted.is_some_and(|at| at.elapsed() < FAILOVER);
         if self.target.is_sentinel()
             && is_unsure
-            && link.counted.take_if(|at| at.elapsed() >= LOOK).is_some()
-            && let Ok(Ok(current)) = timeout(SENTINELS, self.connect(link)).await
+            && link.counted.take_if(|at| at.elapsed() >= RECOUNT).is_some()
+            && let Ok(Ok(current)) = timeout(SENTINEL_TIMEOUT, self.connect(link)).await
         {
             return Ok(current);
         }

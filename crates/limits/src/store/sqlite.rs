@@ -124,16 +124,10 @@ impl Backend for Sqlite {
     async fn list(&self, query: Query) -> Result<Listing, Error> {
         // An operator must not create a file that the workers' user cannot write, nor tables in that of a broker.
         if !self.exists().await {
-            return match self
-                .path
-                .parent()
-                .filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir())
-            {
-                Some(folder) => {
-                    Err(Error::new(&self.url, format!("the folder {} does not exist", folder.display())))
-                }
-                None => Ok(Listing::default()),
-            };
+            let missing =
+                self.path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
+            let Some(folder) = missing else { return Ok(Listing::default()) };
+            return Err(Error::new(&self.url, format!("the folder {} does not exist", folder.display())));
         }
         self.with(move |connection| list::run(connection, wall(), &query)).await
     }

@@ -19,7 +19,6 @@ pub(super) const MIGRATE: &str =
 
 /// What the URL of a store in PostgreSQL says.
 pub struct Target {
-    /// Its servers.
     pub address: Address,
     /// Its tables and routines.
     pub installation: Installation,
@@ -29,9 +28,6 @@ pub struct Target {
 
 impl Target {
     /// Reads a URL of libpq.
-    ///
-    /// # Errors
-    /// When it is invalid.
     pub fn new(url: &str) -> Result<Self, Error> {
         let url = parse_url(url).map_err(|UrlError { url, reason }| Error::new(&url, reason))?;
         let display_url = display_url(&url);

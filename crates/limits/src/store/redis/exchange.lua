@@ -59,12 +59,14 @@ local function release(client, permit, state)
   place(lane)
 end
 
+-- Removes a client, and requeues what it has held.
 local function dismiss(client)
   for _, permit in ipairs(call('HKEYS', P .. 'permits:' .. client)) do release(client, permit, 'requeued') end
   call('DEL', P .. 'client:' .. client)
   call('ZREM', P .. 'leases', client)
 end
 
+-- Applies the state that the sender reports for a permit. One that the store lacks is restored first.
 local function report(hold)
   local source, permit = unpack(call('HMGET', P .. 'entry:' .. hold.entry, 'source', 'permit'))
   if source and not permit or call('HEXISTS', P .. 'permits:' .. sender.id, hold.permit) == 0 then
@@ -78,6 +80,7 @@ local function report(hold)
   end
 end
 
+-- Sets the rule of a source, unless another living client has set it.
 local function declare(want)
   local source = sources[want.source]
   if source and source.rule.concurrency == want.rule.concurrency and source.rule.interval == want.rule.interval then return end
@@ -95,6 +98,7 @@ local function is_known(id)
   return call('ZSCORE', P .. 'stored', id) or call('EXISTS', P .. 'entry:' .. id) == 1
 end
 
+-- Returns the verdict on an offer. A twin, a new delivery with a known id, is stored under the id of its delivery.
 local function store(offer, message)
   local is_twin = is_known(offer.id)
   if is_twin and offer.is_redelivered or is_known(offer.delivery) then return 'stored' end
@@ -136,7 +140,7 @@ local function take_next()
   -- So the loop ends, whatever Redis has evicted.
   call('ZREM', best.group, best.lane)
   local entry = read_entry(call('ZRANGE', P .. 'lane:' .. best.lane, 0, 0)[1] or '')
-  -- Data that a worker of 0.3 has written may have it in another lane.
+  -- Stored data of 0.3 may have it in another lane.
   if entry and entry.lane ~= best.lane then move(entry, best.lane) end
   if not entry or is_unique(best.lane) or entry.source ~= best.want.source then
     place(best.lane)
@@ -156,7 +160,7 @@ local function take_next()
   return true
 end
 
--- Without a lease, the clock has to be past its end. The reply has rounded it.
+-- The store has lost data if it is behind the lease that it last gave the sender. The reply has rounded that.
 if sender.lease and tonumber(call('ZSCORE', P .. 'leases', sender.id) or lease) < sender.lease - 1e-4 then note_loss() end
 call('HSET', P .. 'client:' .. sender.id, 'hostname', sender.hostname, 'number', sender.number, 'term', request.term)
 for _, want in ipairs(request.wants) do

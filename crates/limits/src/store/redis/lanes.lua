@@ -1,4 +1,7 @@
--- Which lane may start a task next.
+-- Decides which lane may start a task next. `keys.lua` lists the keys.
+--
+-- To *place* a lane is to file it under the *group* of its front entry: that entry's source and rate key. There it has a *turn*,
+-- its position among the lanes that wait for nothing but that rate key. A lane without a free permit is in no group.
 
 local function is_unique(lane) return string.sub(lane, 1, 7) == 'unique:' end
 

@@ -1,6 +1,7 @@
--- Lets an entry that can start pass those that cannot. It then has a position just before the first one's.
+-- Lets an entry that can start pass those that cannot. `sqlite/passing.rs` has the rules and the terms.
 --
--- A search sorts the entries that it skips by their groups, so it reads each only once. A lane with one group has none of this.
+-- A search sorts the entries that it skips into one *strand* for each group, so it reads each only once. A lane with one group has
+-- none of these keys.
 --
 --   passing:LANE          hash  front: the entry that passes; head: the one that is passed, since when, and its turn;
 --                               cursor: the position up to which entries are sorted
@@ -22,6 +23,7 @@ local function group_due(group)
   return (not sources[source] or sources[source].is_passed) and NEVER or rate_due(source, rate)
 end
 
+-- Lists a group as awake, at the position of its first entry.
 local function wake(lane, group)
   local source = split(group)
   local awake, _, position = key_of('awake:', lane, source), lowest(key_of('strand:', lane, group))

@@ -24,6 +24,7 @@ local function note_start(starts, interval, time)
   keep_for(starts, lifetime(math.max(unpack(call('HKEYS', starts)))))
 end
 
+-- Records the start of an entry. The entry keeps the start before it, for `refund`.
 local function charge(entry, due)
   local key, starts, interval = P .. 'entry:' .. entry.id, P .. 'starts:' .. entry.rate, interval_of(entry.source)
   if interval == 0 then return end

@@ -30,11 +30,13 @@ pub(super) struct Replicas {
     probed: Option<Instant>,
     /// The end of the stream of changes at the last count.
     offset: u64,
+    /// The server or the user lacks `WAIT`.
     is_refused: bool,
 }
 
 impl Replicas {
-    pub(super) fn confirm_changes(&self) -> bool {
+    /// Whether changes wait for any replica.
+    pub(super) fn are_expected(&self) -> bool {
         self.expected > 0 && !self.is_refused
     }
 
@@ -77,7 +79,7 @@ impl Replicas {
 
     /// Fails unless they have all that this connection has written.
     pub(super) async fn wait(&mut self, connection: &mut Connection, has_sentinels: bool) -> RedisResult<()> {
-        if !self.confirm_changes() {
+        if !self.are_expected() {
             return Ok(());
         }
         let count: usize =

@@ -68,6 +68,7 @@ local function claim(source)
   source.broker = request.brokers[1]
 end
 
+-- Records that a worker runs a source: `served` in any case, and `wanted` unless the worker holds it back for a while.
 local function serve(name, rests)
   for _, field in ipairs(rests and { 'served' } or { 'served', 'wanted' }) do
     if sources[name] and (sources[name][field] or -1) + 1 <= lease then source_of(name)[field] = lease end
@@ -90,6 +91,7 @@ local function review_all(key)
   for _, lane in ipairs(call('ZRANGE', P .. key, 0, -1)) do review_at(0, lane) end
 end
 
+-- A source is unserved if no worker has run it for a lease's time. Its entries are passed then, and while all workers hold it back.
 local function note_service()
   local has_changed = false
   -- The lanes in data of 0.3 are placed anew, because they may have several groups.

@@ -1,4 +1,4 @@
--- Whether another task does the work of a call. `sqlite/unique.rs` has the same rules.
+-- Decides whether another task does the work of a call. `sqlite/unique.rs` has the table of the rules.
 
 -- No call is the duplicate of another broker's.
 local function own_unique(unique)

@@ -1,10 +1,11 @@
-//! Answers an [`Exchange`]. `redis/exchange.lua` has the same steps.
+//! Answers an [`Exchange`] in one transaction: [`Step::answer`] goes through its fields in their order. `redis/exchange.lua` has the
+//! same steps, and the crate's `lib.rs` the terms.
 
 use std::collections::HashSet;
 
 use rusqlite::{Connection, Result, TransactionBehavior, params};
 
-use super::lanes::{Lanes, Ready};
+use super::lanes::{Lanes, Next, Ready};
 use super::list::backlogs;
 use super::schema::{Clock, Statements};
 use super::sources;
@@ -68,12 +69,12 @@ struct Entry {
 }
 
 impl Step<'_> {
+    /// Renews the sender's lease, and removes the clients whose leases have ended.
     fn renew(&mut self, &Clock { lease, wall, .. }: &Clock) -> Result<()> {
         let Sender { id, hostname, .. } = self.sender;
-        // Without a lease, the clock has to be past its end.
-        if self.db.value("SELECT lease FROM celeriac_limit_client WHERE id = ?1", [id])?.or(Some(lease))
-            < self.sender.lease
-        {
+        // The store has lost data if it is behind the lease that it last gave the sender.
+        let stored = self.db.value("SELECT lease FROM celeriac_limit_client WHERE id = ?1", [id])?;
+        if stored.or(Some(lease)) < self.sender.lease {
             let sql = "UPDATE celeriac_limit_state SET lost = ?1 WHERE coalesce(abs(lost - ?1) > ?2, 1)";
             self.db.change(sql, [wall, CONSTANTS.one_loss])?;
         }
@@ -110,10 +111,9 @@ impl Step<'_> {
         }
         while self.reply.taken.len() < request.room && self.take_next(&mut request.wants)? {}
         for id in &request.seizes {
-            self.entry(id)?
-                .iter()
-                .filter(|entry| entry.permit.is_none())
-                .try_for_each(|entry| self.take(entry))?;
+            if let Some(entry) = self.entry(id)?.filter(|entry| entry.permit.is_none()) {
+                self.take(&entry)?;
+            }
         }
         for unique in &request.frees {
             self.locks.free(unique)?;
@@ -175,17 +175,13 @@ impl Step<'_> {
     }
 
     fn remember(&self, id: &str) -> Result<()> {
-        self.db
-            .change(
-                "INSERT OR REPLACE INTO celeriac_limit_stored (id, at) VALUES (?1, ?2)",
-                params![id, self.now],
-            )
-            .map(drop)
+        let sql = "INSERT OR REPLACE INTO celeriac_limit_stored (id, at) VALUES (?1, ?2)";
+        self.db.change(sql, params![id, self.now]).map(drop)
     }
 
     fn is_known(&self, id: &str) -> Result<bool> {
         let sql = "SELECT 1 FROM celeriac_limit_stored WHERE id = ?1 UNION ALL SELECT 1 FROM celeriac_limit_entry WHERE id = ?1";
-        Ok(self.db.value::<i64>(sql, [id])?.is_some())
+        self.db.exists(sql, [id])
     }
 
     fn take(&mut self, entry: &Entry) -> Result<()> {
@@ -255,12 +251,11 @@ impl Step<'_> {
         self.db.change("DELETE FROM celeriac_limit_client WHERE id = ?1", [client]).map(drop)
     }
 
+    /// Applies the state that the sender reports for a permit. One that the store lacks is restored first.
     fn report(&mut self, hold: &Hold) -> Result<()> {
         let entry = self.entry(&hold.entry)?;
-        let has_permit = self
-            .db
-            .value::<i64>("SELECT 1 FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?
-            .is_some();
+        let has_permit =
+            self.db.exists("SELECT 1 FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?;
         if !has_permit || entry.as_ref().is_some_and(|entry| entry.permit.is_none()) {
             self.grant(hold, entry.as_ref())?;
         }
@@ -280,6 +275,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Sets the rule of a source, unless another living client has set it.
     fn declare(&self, want: &Want) -> Result<()> {
         let sql = "INSERT INTO celeriac_limit_source (name, concurrency, interval, owner) VALUES (?1, ?2, ?3, ?4)
                    ON CONFLICT (name) DO UPDATE SET concurrency = ?2, interval = ?3, owner = ?4
@@ -298,6 +294,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// A twin, a new delivery with a known id, is stored under the id of its delivery.
     fn store(&self, offer: &Offer, brokers: &[String]) -> Result<Verdict> {
         let (Offer { task_id, keys, .. }, is_twin) = (offer, self.is_known(&offer.id)?);
         if is_twin && offer.is_redelivered || self.is_known(&offer.delivery)? {
@@ -331,9 +328,9 @@ impl Step<'_> {
     fn take_next(&mut self, wants: &mut [Want]) -> Result<bool> {
         let mut ready = Vec::new();
         for want in wants.iter_mut().filter(|want| want.count > 0) {
-            ready.extend(
-                self.lanes.first(&String::from(want.source.clone()))?.ok().map(|first| (first, want)),
-            );
+            if let Next::Now(first) = self.lanes.first(&String::from(want.source.clone()))? {
+                ready.push((first, want));
+            }
         }
         let Some((Ready { lane, due, .. }, want)) = ready.into_iter().min_by_key(|(first, _)| first.turn)
         else {

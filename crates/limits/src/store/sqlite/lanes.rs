@@ -1,4 +1,7 @@
-//! Which lane may start a task next.
+//! Decides which lane may start a task next.
+//!
+//! To *place* a lane is to note the source and the rate key of its front entry, and to give it a *turn*: its position among the
+//! lanes that wait for nothing but that rate key. A lane without a free permit has no turn.
 
 use std::cell::Cell;
 
@@ -13,6 +16,14 @@ pub(super) struct Lanes<'a> {
     pub db: &'a Connection,
     pub now: f64,
     pub serial: Cell<i64>,
+}
+
+/// When a source allows the next start.
+pub(super) enum Next {
+    Now(Ready),
+    NotBefore(f64),
+    /// None of its lanes has a turn.
+    Unknown,
 }
 
 /// A lane whose first entry may start.
@@ -114,14 +125,14 @@ impl Lanes<'_> {
         .map(drop)
     }
 
-    /// The lane of a source whose turn it is, or else the time at which there may be one.
-    pub(super) fn first(&self, source: &str) -> Result<std::result::Result<Ready, Option<f64>>> {
+    /// Finds the lane of a source whose turn it is. On the way it drops rate keys without lanes, and postpones those not yet due.
+    pub(super) fn first(&self, source: &str) -> Result<Next> {
         let (db, interval) = (self.db, self.interval(source)?);
         loop {
             let sql =
                 "SELECT rate, due FROM celeriac_limit_ready WHERE source = ?1 ORDER BY due, rate LIMIT 1";
             let Some((rate, due)) = db.one(sql, [source], |row| <(String, f64)>::try_from(row))? else {
-                return Ok(Err(None));
+                return Ok(Next::Unknown);
             };
             let sql = "SELECT name, turn FROM celeriac_limit_lane WHERE source = ?1 AND rate = ?2 AND turn IS NOT NULL ORDER BY turn LIMIT 1";
             let Some((lane, turn)) = db.one(sql, [source, &rate], |row| row.try_into())? else {
@@ -132,10 +143,10 @@ impl Lanes<'_> {
                 continue;
             };
             if due > self.now {
-                return Ok(Err(Some(due)));
+                return Ok(Next::NotBefore(due));
             }
             match self.rate_due(&rate, interval)? {
-                due if due <= self.now => return Ok(Ok(Ready { lane, turn, due })),
+                due if due <= self.now => return Ok(Next::Now(Ready { lane, turn, due })),
                 due => self.look_again(source, &rate, due)?,
             }
         }
@@ -143,7 +154,11 @@ impl Lanes<'_> {
 
     /// The time until a source allows the next start.
     pub(super) fn due_in(&self, source: &str) -> Result<Option<f64>> {
-        Ok(self.first(source)?.map_or_else(|due| due.map(|due| due - self.now), |_| Some(0.0)))
+        Ok(match self.first(source)? {
+            Next::Now(_) => Some(0.0),
+            Next::NotBefore(due) => Some(due - self.now),
+            Next::Unknown => None,
+        })
     }
 
     pub(super) fn look_again(&self, source: &str, rate: &str, at: f64) -> Result<()> {

@@ -1,4 +1,14 @@
-//! Lets an entry that can start pass those that cannot. It then has a position just before the first one's.
+//! Lets an entry that can start pass those of its lane that cannot.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | group | the entries of a lane with the same source and rate key; a lane with one group needs no passing |
+//! | head | the first entry of a lane |
+//! | front | the entry that passes the head, and for that has a position just before it |
+//! | review | the time at which the lane is placed again, since the head or the front may be due by then |
+//!
+//! A head that waits for its rate, or has no worker, is passed by the entry that can start soonest. It keeps its turn. After a
+//! long time behind others, it is not passed for a moment if its rate is due by then (`CONSTANTS.passing`).
 
 use rusqlite::{Result, Row, params};
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rusqlite::{Connection, OpenFlags, OptionalExtension, Params, Result, Row};
+use rusqlite::{CachedStatement, Connection, OpenFlags, OptionalExtension, Params, Result, Row};
 
 use crate::exchange::CONSTANTS;
 
@@ -134,52 +134,28 @@ pub(super) fn wall() -> f64 {
 pub(super) struct Clock {
     pub wall: f64,
     pub now: f64,
-    /// The time by which leases end.
+    /// The time by which leases end. It advances by at most `max_step` between two exchanges.
     pub lease: f64,
     pub serial: i64,
 }
 
 impl Clock {
     pub(super) fn read(db: &Connection, wall: f64) -> Result<Self> {
-        db.prepare_cached("SELECT wall, time, lease, serial FROM celeriac_limit_clock")?.query_row(
-            [],
-            |row| {
-                let step = row.get::<_, Option<f64>>(0)?.map_or(0.0, |last| (wall - last).max(0.0));
-                let (now, lease) =
-                    (row.get::<_, f64>(1)? + step, row.get::<_, f64>(2)? + step.min(CONSTANTS.max_step));
-                Ok(Clock { wall, now, lease, serial: row.get(3)? })
-            },
-        )
+        let mut statement =
+            db.prepare_cached("SELECT wall, time, lease, serial FROM celeriac_limit_clock")?;
+        let (last, time, lease, serial): (Option<f64>, f64, f64, i64) =
+            statement.query_row([], |row| row.try_into())?;
+        let step = last.map_or(0.0, |last| (wall - last).max(0.0));
+        Ok(Clock { wall, now: time + step, lease: lease + step.min(CONSTANTS.max_step), serial })
     }
 }
 
 /// Short forms for statements that are used again.
 pub(super) trait Statements {
-    fn change(&self, sql: &str, params: impl Params) -> Result<usize>;
+    fn statement(&self, sql: &str) -> Result<CachedStatement<'_>>;
 
-    fn all<T>(
-        &self,
-        sql: &str,
-        params: impl Params,
-        read: impl FnMut(&Row<'_>) -> Result<T>,
-    ) -> Result<Vec<T>>;
-
-    fn one<T>(
-        &self,
-        sql: &str,
-        params: impl Params,
-        read: impl FnOnce(&Row<'_>) -> Result<T>,
-    ) -> Result<Option<T>>;
-
-    /// The first column of the first row, unless that is missing or null.
-    fn value<T: rusqlite::types::FromSql>(&self, sql: &str, params: impl Params) -> Result<Option<T>> {
-        Ok(self.one(sql, params, |row| row.get(0))?.flatten())
-    }
-}
-
-impl Statements for Connection {
     fn change(&self, sql: &str, params: impl Params) -> Result<usize> {
-        self.prepare_cached(sql)?.execute(params)
+        self.statement(sql)?.execute(params)
     }
 
     fn all<T>(
@@ -188,7 +164,7 @@ impl Statements for Connection {
         params: impl Params,
         read: impl FnMut(&Row<'_>) -> Result<T>,
     ) -> Result<Vec<T>> {
-        self.prepare_cached(sql)?.query_map(params, read)?.collect()
+        self.statement(sql)?.query_map(params, read)?.collect()
     }
 
     fn one<T>(
@@ -197,6 +173,21 @@ impl Statements for Connection {
         params: impl Params,
         read: impl FnOnce(&Row<'_>) -> Result<T>,
     ) -> Result<Option<T>> {
-        self.prepare_cached(sql)?.query_row(params, read).optional()
+        self.statement(sql)?.query_row(params, read).optional()
+    }
+
+    /// The first column of the first row, unless that is missing or null.
+    fn value<T: rusqlite::types::FromSql>(&self, sql: &str, params: impl Params) -> Result<Option<T>> {
+        Ok(self.one(sql, params, |row| row.get(0))?.flatten())
+    }
+
+    fn exists(&self, sql: &str, params: impl Params) -> Result<bool> {
+        Ok(self.one(sql, params, |_| Ok(()))?.is_some())
+    }
+}
+
+impl Statements for Connection {
+    fn statement(&self, sql: &str) -> Result<CachedStatement<'_>> {
+        self.prepare_cached(sql)
     }
 }

@@ -1,4 +1,4 @@
-//! The brokers of sources, and whether they have workers.
+//! Keeps the sources of different brokers apart, and records which sources have workers.
 
 use rusqlite::{Connection, Result, params};
 
@@ -16,7 +16,7 @@ pub(super) fn brokers(db: &Connection, own: Option<&String>) -> Result<Vec<Strin
     db.all("SELECT name FROM celeriac_limit_broker ORDER BY seq", [], |row| row.get(0))
 }
 
-/// Gives the sources and unique keys of a request the names that they have for its broker.
+/// Adds the name of the request's broker to each source that another broker has, and to all unique keys unless it is the oldest.
 pub(super) fn make_own(db: &Connection, request: &mut Exchange) -> Result<()> {
     let Exchange { brokers: own, serves, rests, wants, offers, .. } = request;
     let offered = offers.iter_mut().map(|offer| &mut offer.source);
@@ -51,7 +51,8 @@ pub(super) fn claim(db: &Connection, source: &str, own: &[String]) -> Result<()>
     Ok(())
 }
 
-/// Notes which sources the client serves, and finds those without workers.
+/// Records which sources the client runs (`served`), and which of these it does not hold back (`wanted`). A source is unserved if
+/// no worker has run it for a lease's time. Its entries are passed then, and while all workers hold it back.
 pub(super) fn note_service(db: &Connection, clock: &Clock, request: &Exchange) -> Result<()> {
     let lapsed = clock.lease - CONSTANTS.lease;
     db.change(

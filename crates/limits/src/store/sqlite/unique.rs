@@ -1,4 +1,13 @@
-//! Whether another task does the work of a call. `redis/unique.lua` has the same rules.
+//! Decides whether another task does the work of a call. `redis/unique.lua` has the same rules.
+//!
+//! | the *holder* of the call's unique key | the verdict |
+//! |---|---|
+//! | is none, or is the call's own task or parent | stored |
+//! | has succeeded, and its period lasts or the call `follows` it | duplicate |
+//! | is one that the call `overrides` | stored; doubtful at first, if its period lasts |
+//! | waits | duplicate; stored if no worker runs such tasks |
+//! | runs, or may expire first | running; if the call `follows` it, duplicate once its worker shows life, else doubtful |
+//! | waits for its retry | duplicate if a living worker has the retry; else doubtful for a while, and then stored |
 
 use rusqlite::{Connection, Result, params};
 
@@ -66,14 +75,13 @@ impl Locks<'_> {
             "SELECT permit, worker IS '', is_unserved, coalesce(expires < ?2, 0) FROM celeriac_limit_entry
                    JOIN celeriac_limit_source ON name = source WHERE id = ?1";
         let soon = self.clock.now + offer.expires_in.unwrap_or(f64::MAX).min(CONSTANTS.retry_gap - offer.age);
-        match self
-            .db
-            .one(sql, params![entry, soon], |row| <(Option<String>, bool, bool, bool)>::try_from(row))?
-        {
+        // Its permit, whether an operator has that, whether its source is unserved, and whether it may expire.
+        let state: Option<(Option<String>, bool, bool, bool)> =
+            self.db.one(sql, params![entry, soon], |row| row.try_into())?;
+        match state {
             None => self.judge_retry(offer, task_id),
-            Some((None, _, is_unserved, may_expire)) if is_unserved || !may_expire => {
-                Ok((!is_unserved).then_some(Verdict::Duplicate))
-            }
+            Some((None, _, true, _)) => Ok(None),
+            Some((None, _, _, false)) => Ok(Some(Verdict::Duplicate)),
             // An operator is removing it.
             Some((_, true, ..)) => Ok(Some(Verdict::Doubtful)),
             Some((permit, ..)) if offer.follows.as_ref() == Some(task_id) => self
