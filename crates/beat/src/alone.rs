@@ -1,4 +1,5 @@
-//! The ledger of an instance that the broker no longer admits to the election. It publishes, and stores nothing.
+//! Stands in for the ledger while the broker refuses to elect a leader. It publishes the message of each change, stores
+//! no row, and is never lost.
 
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ use crate::error::ScheduleError;
 use crate::time::Time;
 
 /// No change of the clocks is larger.
-const DAY: SignedDuration = SignedDuration::from_secs(86_400);
+const DAY: SignedDuration = SignedDuration::from_hours(24);
 /// February 29 may take 40 years to fall on the same weekday again.
 const MAX_YEARS: i16 = 41;
 
@@ -83,9 +83,11 @@ impl Cron {
     pub fn next_after(&self, after: Time) -> Option<Time> {
         let (zone, after) = (&self.zone.0, Timestamp::from_microsecond(after).ok()?);
         let around = [after.checked_sub(DAY).ok()?, after, after.checked_add(DAY).ok()?];
+        // The search starts at the earliest time that the clocks may show for `after`.
         let mut local = around.map(|time| zone.to_offset(time)).into_iter().min()?.to_datetime(after);
         let mut earliest: Option<(Timestamp, DateTime)> = None;
-        // Near a change of the clocks, a later local time may be an earlier instant.
+        // Near a change of the clocks, a later local time may be an earlier instant. So the search goes on until a match
+        // is unambiguous, or a day after the best one.
         while let Some(next) = self.next_local(local) {
             local = next;
             if earliest.is_some_and(|(_, found)| local.duration_since(found) > DAY) {

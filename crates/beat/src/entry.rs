@@ -1,4 +1,6 @@
-//! Entries, and the ids that instances derive from them. Instances of all versions of celeriac must derive the same.
+//! Entries, and the ids that instances derive from them. All releases of celeriac must derive the same ids.
+//!
+//! During a deploy, instances may define an entry differently. Each such definition is a form of that entry.
 
 use uuid::Uuid;
 
@@ -7,7 +9,6 @@ use crate::time::Time;
 
 /// A periodic task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Entry {
     /// Its name, which is unique in its schedule.
     pub name: String,
@@ -34,12 +35,12 @@ impl Entry {
         Entry { name, task, schedule, details, destination: None, queue: None, start: None, imported: None }
     }
 
-    /// The same in all forms of this entry; empty if it runs beside them.
+    /// A hash of the name and the destination, which all forms of this entry share. It is empty without a destination.
     pub(crate) fn identity(&self) -> String {
         self.destination.as_ref().map(|destination| digest([&*self.name, destination])).unwrap_or_default()
     }
 
-    /// The same in all instances of an app that have this form of the entry.
+    /// A hash of this form of the entry. Its row in the ledger has this id.
     pub(crate) fn id(&self, app: &str) -> String {
         digest([app, &self.name, &self.task, &self.schedule.to_string(), &self.details])
     }

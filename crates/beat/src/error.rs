@@ -1,3 +1,5 @@
+//! The error of parsing a schedule.
+
 /// Why a schedule is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {reason}")]

@@ -1,4 +1,12 @@
 //! One instance of a scheduler: it connects, stands by until it is the leader, and starts over after any failure.
+//!
+//! The leader is the instance that holds the seat, a ledger that the broker gives to one process at a time.
+//!
+//! | the broker refuses the seat | the instance |
+//! |---|---|
+//! | from the start | fails, and its caller runs standalone |
+//! | later, for under 5 s | connects again |
+//! | later, for longer | sends without an election for a minute, and then connects again |
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,9 +33,10 @@ const SETTLED: Duration = Duration::from_secs(30);
 const REPEAT: Duration = Duration::from_secs(30);
 /// How long a leader may take to end its term.
 const HANDOVER: Duration = Duration::from_secs(2);
-/// How long the broker must refuse an instance that it had admitted before that sends alone, and how long it then does.
-const REFUSED: Duration = Duration::from_secs(5);
-const ALONE: Duration = Duration::from_secs(60);
+/// How long the broker may refuse the seat before the instance sends alone.
+const REFUSAL_GRACE: Duration = Duration::from_secs(5);
+/// How long it then sends alone.
+const ALONE: Duration = Duration::from_mins(1);
 /// The first and the longest pause before a leader looks at the list of apps again.
 const RELISTING: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(120));
 /// The pause between two heartbeats.
@@ -47,7 +56,7 @@ impl Stop {
     }
 }
 
-/// What a leader does.
+/// What a leader does: it runs celeriac's [`Scheduler`](crate::Scheduler), or holds a [`Lease`] for a class of Python.
 #[async_trait]
 pub(crate) trait Duty: Send {
     /// Returns when it has stopped as requested, or has failed.
@@ -88,8 +97,8 @@ impl Instance {
         current: &watch::Sender<Option<Arc<Term>>>,
         stop: impl Future<Output = ()>,
     ) -> Result<(), Error> {
-        let ended =
-            self.run(&format!("{class} {version}"), class, &mut Lease(current, Rows::new()), stop).await;
+        let mut lease = Lease { current, backup: Rows::new() };
+        let ended = self.run(&format!("{class} {version}"), class, &mut lease, stop).await;
         current.send_replace(None);
         ended
     }
@@ -119,7 +128,7 @@ impl Instance {
 
     async fn reconnect(&self, seat: &str, class: &str, duty: &mut dyn Duty, stop: Stop) -> Result<(), Error> {
         let mut logged: Option<(Error, Instant)> = None;
-        let (mut refused, mut pause) = (None::<Instant>, Duration::ZERO);
+        let (mut refused_since, mut pause) = (None::<Instant>, Duration::ZERO);
         while !stop.is_requested() {
             let began = Instant::now();
             let connected = tokio::select! {
@@ -131,26 +140,16 @@ impl Instance {
                     let ended = self.compete(&connection, seat, class, duty, &stop).await;
                     self.status.set_role(Role::Connecting);
                     connection.close().await;
-                    match ended {
-                        Ok(()) => break,
-                        Err(error) if !is_refusal(&error) => {
-                            refused = None;
-                            error
-                        }
-                        Err(error) if !self.was_admitted.load(Ordering::Relaxed) => return Err(error),
-                        Err(error) => {
-                            let since =
-                                refused.filter(|_| began.elapsed() < ALONE).unwrap_or_else(Instant::now);
-                            refused = Some(since);
-                            if since.elapsed() > REFUSED {
-                                tracing::warn!(
-                                    "beat: Running standalone for now, so other instances may send the same tasks: {error}"
-                                );
-                                self.send_alone(duty, &stop).await?;
-                            }
-                            error
-                        }
+                    let Err(error) = ended else { break };
+                    if is_refusal(&error) {
+                        // An attempt that has lasted long starts a new series of refusals.
+                        refused_since.take_if(|_| began.elapsed() >= ALONE);
+                        let since = *refused_since.get_or_insert_with(Instant::now);
+                        self.handle_refusal(&error, since, duty, &stop).await?;
+                    } else {
+                        refused_since = None;
                     }
+                    error
                 }
                 Err(error) => error,
             };
@@ -171,8 +170,23 @@ impl Instance {
         Ok(())
     }
 
-    /// Performs the duty without an election, until it is time to try that again.
-    async fn send_alone(&self, duty: &mut dyn Duty, stop: &Stop) -> Result<(), Error> {
+    /// Follows the table above. Without an election, it performs the duty until it is time to try one again.
+    async fn handle_refusal(
+        &self,
+        error: &Error,
+        since: Instant,
+        duty: &mut dyn Duty,
+        stop: &Stop,
+    ) -> Result<(), Error> {
+        if !self.was_admitted.load(Ordering::Relaxed) {
+            return Err(error.clone());
+        }
+        if since.elapsed() <= REFUSAL_GRACE {
+            return Ok(());
+        }
+        tracing::warn!(
+            "beat: Running standalone for now, so other instances may send the same tasks: {error}"
+        );
         let Ok(connection) = self.transport.connect_for_ledgers().await else { return Ok(()) };
         // Where Celery needs fewer rights, its scheduler may succeed after a refusal.
         let term = Arc::new(Term::alone(connection.clone(), self.transport.quirks().needs_more_rights));
@@ -197,6 +211,7 @@ impl Instance {
         self.status.set_role(role);
     }
 
+    /// Stands by until this instance gets the seat, and then performs the duty.
     async fn compete(
         &self,
         connection: &Arc<dyn Connection>,
@@ -267,26 +282,29 @@ fn is_refusal(error: &Error) -> bool {
         && !error.is_recoverable()
 }
 
-/// Leaves the work to whoever watches the term, and has a backup of its rows.
-struct Lease<'a>(&'a watch::Sender<Option<Arc<Term>>>, Rows);
+/// Leaves the work to whoever watches the `current` term.
+struct Lease<'a> {
+    current: &'a watch::Sender<Option<Arc<Term>>>,
+    backup: Rows,
+}
 
 #[async_trait]
 impl Duty for Lease<'_> {
     async fn perform(&mut self, term: &Arc<Term>, stop: &Stop) -> Result<(), Error> {
-        self.0.send_replace(Some(term.clone()));
+        self.current.send_replace(Some(term.clone()));
         let ended = tokio::select! {
             error = term.ended() => Err(error),
             () = stop.requested() => Ok(()),
         };
-        self.0.send_replace(None);
+        self.current.send_replace(None);
         ended
     }
 
     async fn stand_by(&mut self, connection: &dyn Connection, seat: &str) {
-        standby::copy(&mut self.1, connection, seat).await;
+        standby::copy(&mut self.backup, connection, seat).await;
     }
 
     fn backup(&self) -> Rows {
-        self.1.clone()
+        self.backup.clone()
     }
 }

@@ -6,6 +6,14 @@
 //!
 //! Most programs need only `celeriac::Beat`.
 //!
+//! | term | meaning |
+//! |---|---|
+//! | instance | one process that runs a scheduler |
+//! | entry, run | a periodic task, and one time at which it is due |
+//! | version | the instances that have identical entries; during a deploy, an app has two |
+//! | form | one version's definition of an entry |
+//! | ledger | a small table in the broker that one process holds at a time |
+//!
 //! | file | purpose | I/O |
 //! |---|---|---|
 //! | `cron`, `schedule`, `entry` | when an entry is due, and what identifies it | no |

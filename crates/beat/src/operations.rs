@@ -1,4 +1,6 @@
 //! What an operator does with a schedule. All of it works on the broker alone, whether an instance runs or not.
+//!
+//! A version is the set of instances with identical entries, and a form is one version's definition of an entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +24,6 @@ const DISAGREEMENT: i64 = 600 * SECOND;
 
 /// An entry of a schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Listed {
     /// Its app.
     pub app: String,
@@ -92,6 +93,12 @@ pub fn disagreement<'a>(records: impl IntoIterator<Item = &'a Record>) -> Option
              If each should send its own, add the name to celeriac_beat_separate."
         )
     })
+}
+
+/// An entry that runs beside its other forms has no identity, so its name and its task identify it.
+fn is_same_entry(one: &Record, other: &Record) -> bool {
+    let is_alike = one.name == other.name && one.task == other.task;
+    one.is_form_of(other) || is_alike && !has_other_destination(one, other)
 }
 
 fn has_other_destination(one: &Record, other: &Record) -> bool {
@@ -178,7 +185,7 @@ pub async fn apply(
     }
     let mut changes: Vec<_> = entries.iter().map(|entry| entry.record.change(&entry.id)).collect();
     if operation != Operation::Run {
-        changes.extend(pause_stopped_namesakes(&rows, &entries));
+        changes.extend(pause_in_stopped_versions(&rows, &entries));
     }
     let stored = store(&*ledger, changes).await;
     ledger.release().await;
@@ -186,22 +193,18 @@ pub async fn apply(
 }
 
 /// Carries a pause over to the versions that do not run, so that a rollback does not undo it.
-fn pause_stopped_namesakes(rows: &Rows, changed: &[Listed]) -> Vec<Change> {
+fn pause_in_stopped_versions(rows: &Rows, changed: &[Listed]) -> Vec<Change> {
     let (running, stopped): (Vec<_>, Vec<_>) =
         Version::all(rows, now()).into_iter().partition(|version| version.alive_until > now());
     let running =
         running.into_iter().flat_map(Version::entries).chain(changed.iter().map(|entry| entry.id.as_str()));
     let stopped: BTreeSet<_> = stopped.into_iter().flat_map(Version::entries).collect();
-    let namesake = |id: &&str| {
+    let switch = |id: &&str| {
         let record = Record::read(rows, id)?;
-        let entry = changed.iter().find(|Listed { record: own, .. }| {
-            own.is_form_of(&record)
-                || (&own.name, &own.task) == (&record.name, &record.task)
-                    && !has_other_destination(own, &record)
-        })?;
+        let entry = changed.iter().find(|entry| is_same_entry(&entry.record, &record))?;
         Some(Record { paused: entry.record.paused, switched: entry.record.switched, ..record }.change(id))
     };
-    stopped.difference(&running.collect()).filter_map(namesake).collect()
+    stopped.difference(&running.collect()).filter_map(switch).collect()
 }
 
 async fn read(connection: &dyn Connection, name: &str) -> Result<Rows, Error> {

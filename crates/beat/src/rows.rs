@@ -1,4 +1,5 @@
-//! The rows of an app's ledger. Later versions may add fields and kinds of rows.
+//! The rows of an app's ledger, the table in the broker that has its last runs. Later releases may add fields and kinds of
+//! rows. A version is the set of instances with identical entries, and a form is one version's definition of an entry.
 //!
 //! | key | value |
 //! |---|---|
@@ -29,7 +30,6 @@ const MAX_STOPPED: usize = 100;
 /// What the broker knows of an entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Record {
     /// The name of the entry.
     pub name: String,
@@ -121,6 +121,7 @@ impl<'a> Version<'a> {
         let version = |(id, entries)| {
             let time =
                 |kind| rows.get(&format!("{kind}.{id}")).and_then(|time| time.parse().ok()).unwrap_or(0);
+            // A time that no leader can have written comes from a wrong clock, and the version counts as stopped.
             let alive_until = if time("alive") > now + 3 * ALIVE + SKEW { now } else { time("alive") };
             Version { id, alive_until, started: time("started"), entries }
         };

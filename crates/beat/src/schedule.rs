@@ -1,4 +1,4 @@
-//! When an entry is due.
+//! The kinds of schedules, and the times at which each is due.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,10 +14,8 @@ const MAX_COUNTED: usize = 1000;
 
 /// When an entry is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Schedule {
     /// This many microseconds after the last run was due, however late that was sent.
-    #[non_exhaustive]
     Every(i64),
     /// At the times of a crontab.
     Cron(Cron),

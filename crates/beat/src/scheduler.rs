@@ -1,4 +1,7 @@
 //! The leader of a schedule: it takes turns at the app's ledger, and carries out the steps of its timetable.
+//!
+//! The ledger is the table of last runs in the broker, which one process holds at a time. A turn is the time for which this
+//! leader holds it. Operators need it too, and so do the leaders of other versions of the schedule during a deploy.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,7 +38,6 @@ const SIGN_OFF: Duration = Duration::from_millis(400);
 
 /// A run to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Run {
     /// The index of its entry.
     pub entry: usize,
@@ -124,7 +126,8 @@ impl Scheduler {
         }
     }
 
-    /// Holds the ledger until others need it. Returns the shortest pause before the next turn.
+    /// Holds the ledger until others need it. Returns the shortest pause before the next turn: zero, unless the broker has
+    /// lost the ledger, and other instances need time to restore it. `has_paused` says that such a pause has just ended.
     async fn take_turn(
         &mut self,
         term: &Term,
@@ -145,9 +148,9 @@ impl Scheduler {
         while !stop.is_requested() {
             let pause = until(self.timetable.next_wake(), now());
             let is_wanted = ledger.wanted().now_or_never().is_some();
-            if pause > LINGER && (is_wanted || self.timetable.versions() > 1)
-                || is_wanted && since.elapsed() > TURN
-            {
+            let is_shared = is_wanted || self.timetable.versions() > 1;
+            let has_overstayed = is_wanted && since.elapsed() > TURN;
+            if is_shared && pause > LINGER || has_overstayed {
                 break;
             }
             tokio::select! {
@@ -177,6 +180,7 @@ impl Scheduler {
         Ok(Duration::ZERO)
     }
 
+    /// Updates the metrics, and logs which entries other versions have taken over.
     fn show(&mut self) {
         for record in self.timetable.records() {
             if self.status.show(record) {
@@ -201,10 +205,8 @@ impl Scheduler {
         }
         let steps = self.prepare(steps).await;
         let change = |step: &Step| {
-            (
-                self.timetable.change(step),
-                self.ready.get(&step.entry).and_then(|ready| ready.outgoing.clone()),
-            )
+            let outgoing = self.ready.get(&step.entry).and_then(|ready| ready.outgoing.clone());
+            (self.timetable.change(step), outgoing)
         };
         let changes = steps.iter().map(change).collect();
         let mut ended = Ok(());
@@ -246,11 +248,8 @@ impl Scheduler {
         let mut runs = Vec::new();
         for step in &steps {
             let task_id = if let Action::Send { task_id, .. } = &step.action { Some(task_id) } else { None };
-            if !self
-                .ready
-                .get(&step.entry)
-                .is_some_and(|ready| Some(&ready.task_id) == task_id && ready.lasts())
-            {
+            let is_reusable = |ready: &Ready| Some(&ready.task_id) == task_id && ready.lasts();
+            if !self.ready.get(&step.entry).is_some_and(is_reusable) {
                 self.ready.remove(&step.entry);
                 runs.extend(task_id.map(|task_id| Run { entry: step.entry, task_id: task_id.clone() }));
             }
@@ -263,15 +262,11 @@ impl Scheduler {
             if self.ready.contains_key(&step.entry) {
                 return Some(step);
             }
-            match outcomes
-                .next()
-                .unwrap_or_else(|| Prepared::Postponed("the app has not answered".to_owned()))
-            {
+            let unanswered = || Prepared::Postponed("the app has not answered".to_owned());
+            match outcomes.next().unwrap_or_else(unanswered) {
                 Prepared::Ready(outgoing, afterwards) => {
-                    self.ready.insert(
-                        step.entry,
-                        Ready { task_id, outgoing: outgoing.map(|boxed| *boxed), afterwards },
-                    );
+                    let outgoing = outgoing.map(|boxed| *boxed);
+                    self.ready.insert(step.entry, Ready { task_id, outgoing, afterwards });
                     Some(step)
                 }
                 Prepared::Failed(reason) => Some(self.fail(step, &reason)),
@@ -314,7 +309,7 @@ impl Scheduler {
 #[async_trait]
 impl Duty for Scheduler {
     async fn perform(&mut self, term: &Arc<Term>, stop: &Stop) -> Result<(), Error> {
-        let mut least = Duration::ZERO;
+        let mut min_pause = Duration::ZERO;
         loop {
             let too_late = async {
                 stop.requested().await;
@@ -325,20 +320,20 @@ impl Duty for Scheduler {
                 error = term.ended() => return Err(error),
                 () = too_late => return Ok(()),
             };
-            let ended = self.take_turn(term, &*ledger, rows, !least.is_zero(), stop).await;
+            let ended = self.take_turn(term, &*ledger, rows, !min_pause.is_zero(), stop).await;
             let has_stopped = stop.is_requested();
             if has_stopped && ended.is_ok() {
                 let _ = store(&*ledger, vec![self.timetable.sign_off(now())]).await; // otherwise it times out
             }
             ledger.release().await;
-            least = ended?;
+            min_pause = ended?;
             if has_stopped {
                 return Ok(());
             }
             // Only the ledger tells of a run that an operator has requested.
             let look = TICK * u32::try_from(self.timetable.versions() - 1).unwrap_or(u32::MAX);
             let next = self.timetable.next_wake().min(self.timetable.next_look());
-            let _ = timeout(until(next, now()).min(look).max(least), stop.requested()).await;
+            let _ = timeout(until(next, now()).min(look).max(min_pause), stop.requested()).await;
         }
     }
 

@@ -1,4 +1,5 @@
-//! Keeps the backup of an instance current, and restores the app's ledger from it.
+//! While another instance leads, this one keeps a backup of the app's ledger, the table of last runs in the broker. If the
+//! broker loses rows, any instance restores them from its backup.
 
 use std::time::Duration;
 
@@ -17,19 +18,21 @@ const PER_ROW: Duration = Duration::from_millis(10);
 /// Reads the ledger soon after each run. Returns if the broker shows it only to its holder.
 pub(crate) async fn follow(timetable: &mut Timetable, connection: &dyn Connection, name: &str) {
     loop {
-        match read(timetable, connection, name).await {
-            Ok(true) => {}
-            Ok(false) => return,
-            Err(error) => tracing::debug!("beat: Cannot read the last runs: {error}"),
+        let updated = match connection.peek(name).await {
+            Ok(Some(rows)) => update(timetable, connection, name, rows).await,
+            Ok(None) => return,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = updated {
+            tracing::debug!("beat: Cannot read the last runs: {error}");
         }
-        let next = timetable
-            .next_in_backup()
-            .map_or(Duration::ZERO, |next| until(next.saturating_add(SECOND), now()));
+        let next = timetable.next_in_backup();
+        let next = next.map_or(Duration::ZERO, |next| until(next.saturating_add(SECOND), now()));
         sleep(next.clamp(PAUSE.0, PAUSE.1) + pause_for(&timetable.backup.rows)).await;
     }
 }
 
-/// Keeps the last rows that a ledger had. Nothing tells when a scheduler class runs next.
+/// The same for a scheduler class of Python, whose next run is not known. It copies the rows at a fixed interval.
 pub(crate) async fn copy(backup: &mut Rows, connection: &dyn Connection, name: &str) {
     while let Some(rows) = connection.peek(name).await.transpose() {
         if let Some(rows) = rows.ok().filter(|rows| !rows.is_empty()) {
@@ -43,16 +46,21 @@ fn pause_for(rows: &Rows) -> Duration {
     PER_ROW * u32::try_from(rows.len()).unwrap_or(u32::MAX)
 }
 
-async fn read(timetable: &mut Timetable, connection: &dyn Connection, name: &str) -> Result<bool, Error> {
-    let Some(rows) = connection.peek(name).await? else { return Ok(false) };
+/// Adopts the rows that were read. It holds the ledger only if that lacks something.
+async fn update(
+    timetable: &mut Timetable,
+    connection: &dyn Connection,
+    name: &str,
+    rows: Rows,
+) -> Result<(), Error> {
     if timetable.backup.restore(&rows, now()).is_empty() {
         timetable.backup.replace(rows, &[], now());
-        return Ok(true);
+        return Ok(());
     }
     let (ledger, rows) = connection.hold(name, Purpose::Storage).await?;
     let restored = restore(timetable, &*ledger, rows).await;
     ledger.release().await;
-    restored.map(|()| true)
+    restored
 }
 
 /// Makes the ledger and the backup equal.

@@ -1,7 +1,7 @@
 //! What an instance shows in health checks and metrics.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 
 use celeriac_broker::lock::lock;
 
@@ -13,7 +13,6 @@ const MAX_ENTRIES: usize = 20_000;
 
 /// What an instance does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Role {
     /// It has no connection to the broker.
     #[default]
@@ -28,7 +27,6 @@ pub enum Role {
 
 /// The metrics of an entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EntryStatus {
     /// When it is due next.
     pub next: Option<Time>,
@@ -64,22 +62,22 @@ pub struct Status(Mutex<(Role, BTreeMap<String, EntryStatus>)>);
 impl Status {
     /// What the instance does now.
     pub fn role(&self) -> Role {
-        self.lock().0
+        lock(&self.0).0
     }
 
     /// Sets the role, and forgets the entries: only a leader knows them.
     pub fn set_role(&self, role: Role) {
-        *self.lock() = (role, BTreeMap::new());
+        *lock(&self.0) = (role, BTreeMap::new());
     }
 
     /// The entries, in the order of their names.
     pub fn entries(&self) -> Vec<(String, EntryStatus)> {
-        self.lock().1.iter().map(|(name, entry)| (name.clone(), *entry)).collect()
+        lock(&self.0).1.iter().map(|(name, entry)| (name.clone(), *entry)).collect()
     }
 
     /// Changes an entry, which is added if necessary.
     pub fn update(&self, name: &str, change: impl FnOnce(&mut EntryStatus)) {
-        let entries = &mut self.lock().1;
+        let entries = &mut lock(&self.0).1;
         if entries.len() < MAX_ENTRIES || entries.contains_key(name) {
             change(entries.entry(name.to_owned()).or_default());
         }
@@ -96,9 +94,5 @@ impl Status {
                 EntryStatus { after, next, last, late, runs, missed, is_paused, is_failing, is_superseded }
         });
         is_news
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (Role, BTreeMap<String, EntryStatus>)> {
-        lock(&self.0)
     }
 }

@@ -1,4 +1,5 @@
-//! The time for which an instance is the leader.
+//! A term is the time for which an instance is the leader. It publishes messages together with changes of rows, and ends
+//! when the instance loses its connection or its seat, the ledger that only the leader holds.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,7 +16,6 @@ const ROWS: usize = 500;
 
 /// A message with what must be declared for it.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct Outgoing {
     /// Its queue, or its exchange.
     pub needs: Topology,
@@ -41,7 +41,7 @@ pub struct Term {
     /// Whether the term ends if the broker refuses a message. The run stays due.
     ends_on_refusal: bool,
     rows: Rows,
-    /// The names in each topology that the connection has declared.
+    /// The names of the queues and exchanges in each topology that the connection has declared.
     declared: Mutex<HashSet<Vec<String>>>,
     failure: watch::Sender<Option<Error>>,
 }

@@ -1,5 +1,8 @@
 //! The decisions of a leader, without I/O and without a clock.
 //!
+//! Each entry has a record in the broker's ledger. When the entry is due, it gets a [`Step`]: what to do, and the new record.
+//! A version is the set of instances with identical entries, and a form is one version's definition of an entry.
+//!
 //! ```text
 //!  load ─▶ waiting ── take_due ─▶ Ask ── answer ─┬─▶ Send ── fail ─▶ Store
 //!            ▲            └──────────────────────┴─▶ Store     │
@@ -44,12 +47,14 @@ pub(crate) struct Timetable {
     waiting: BTreeSet<(Time, usize)>,
     /// The number of versions that run, with this one.
     versions: usize,
+    /// When this version must say again that it runs.
     next_alive: Time,
     next_look: Time,
-    /// The latest time since the last `load`.
+    /// The latest time since the last `load`. It reveals a clock that is set back.
     clock: Time,
 }
 
+/// An entry with its state.
 struct Slot {
     entry: Entry,
     id: String,

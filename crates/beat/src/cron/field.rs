@@ -86,6 +86,7 @@ impl Field {
             true => (first..=last).collect(),
             false => (first..=self.max).chain(self.min..=last).collect(),
         };
+        // Sunday as 7 becomes 0.
         let wrapped = |value| if value > self.max { self.min } else { value };
         Ok(values.into_iter().step_by(step).map(wrapped).collect())
     }
@@ -97,11 +98,7 @@ impl Field {
         let max = if self.words == WEEKDAYS { 7 } else { self.max };
         let number = || text.parse().ok().filter(|number| (self.min..=max).contains(number));
         named.map(|(value, _)| value).or_else(number).ok_or_else(|| {
-            let or_name = self
-                .words
-                .first()
-                .and_then(|word| word.get(..3))
-                .map(|word| format!(" or a name such as {word}"));
+            let or_name = self.words.first().map(|word| format!(" or a name such as {word:.3}"));
             format!("expected {} to {}{}, not {text:?}", self.min, self.max, or_name.unwrap_or_default())
         })
     }

@@ -1,4 +1,9 @@
-//! An instance's copy of the app's ledger, from which it restores what the broker loses.
+//! An instance's copy of the app's ledger, the table of last runs in the broker. It restores what the broker loses.
+//!
+//! | the broker has lost | the instance sees that by | it restores |
+//! |---|---|---|
+//! | the whole ledger | no rows, or another `epoch` | all rows, and merges those that others have written since |
+//! | its latest writes | an entry whose last run is earlier than in the copy | the record of that entry |
 
 use celeriac_broker::ledger::{Change, Rows};
 
@@ -18,27 +23,26 @@ pub(crate) struct Backup {
 impl Backup {
     /// Whether the broker has lost the whole ledger. Other instances may have filled it since.
     fn is_lost(&self, stored: &Rows) -> bool {
-        stored.is_empty() && !self.rows.is_empty()
-            || self.rows.get(EPOCH).is_some_and(|epoch| Some(epoch) != stored.get(EPOCH))
+        let is_emptied = stored.is_empty() && !self.rows.is_empty();
+        is_emptied || self.rows.get(EPOCH).is_some_and(|epoch| Some(epoch) != stored.get(EPOCH))
     }
 
-    /// The changes that bring back what the broker has lost: all of the ledger, or its latest runs.
+    /// The changes that bring back what the broker has lost.
     pub(crate) fn restore(&self, stored: &Rows, now: Time) -> Vec<Change> {
         let is_lost = self.is_lost(stored);
-        let restore = |(key, own): (&String, &String)| {
-            let other = stored.get(key);
-            // A row that is missing without a loss was pruned.
-            if key == EPOCH || other == Some(own) || other.is_none() && !is_lost {
-                return None;
+        let restore = |(key, own): (&String, &String)| match (stored.get(key), key.strip_prefix("entry.")) {
+            (Some(value), _) if value == own => None,
+            // The row was pruned.
+            (None, _) if !is_lost => None,
+            (_, Some(id)) => {
+                let record = Record::read(stored, id);
+                let merged = merge(Record::read(&self.rows, id)?, record.clone(), is_lost, now);
+                (Some(&merged) != record.as_ref()).then(|| merged.change(id))
             }
-            let Some(id) = key.strip_prefix("entry.") else {
-                return other.is_none().then(|| Change::new(key, Some(own.clone())));
-            };
-            let other = Record::read(stored, id);
-            let merged = merge(Record::read(&self.rows, id)?, other.clone(), is_lost, now);
-            (Some(&merged) != other.as_ref()).then(|| merged.change(id))
+            // A row about a version is only restored if it is missing.
+            (value, None) => value.is_none().then(|| Change::new(key, Some(own.clone()))),
         };
-        self.rows.iter().filter_map(restore).collect()
+        self.rows.iter().filter(|(key, _)| *key != EPOCH).filter_map(restore).collect()
     }
 
     /// Adopts the rows of the broker, which has made the changes of [`restore`](Self::restore) since.
@@ -67,12 +71,13 @@ fn merge(own: Record, stored: Option<Record>, is_lost: bool, now: Time) -> Recor
     let is_ahead = match (own.last, stored.last) {
         // Neither has run. After a loss the broker's record starts anew, which would put the first run off.
         (None, None) => is_lost && own.after < stored.after,
+        // A run in the future comes from a wrong clock.
         (own, stored) => own > stored && own <= Some(now + SKEW),
     };
     if !is_lost && !is_ahead {
         return stored;
     }
-    // Without a loss, the broker knows best what an operator has done.
+    // After a loss, the later pause or resume of an operator wins. Without one, the broker has the latest.
     let has_later_switch = is_lost && (own.switched, own.paused) > (stored.switched, stored.paused);
     let last_switched = if has_later_switch { &own } else { &stored };
     Record {

@@ -1,4 +1,12 @@
 //! What becomes of one entry when it is due: it is sent, sent once for several runs, or skipped.
+//!
+//! | the run | what happens |
+//! |---|---|
+//! | was requested by an operator | it is sent, even during a pause |
+//! | falls into a pause | it is skipped, and does not count as missed |
+//! | is timely, see [`GRACE`] | it is sent |
+//! | is later, and the scheduler catches up | one task is sent for all missed runs |
+//! | is later otherwise | it is skipped, and counts as missed |
 
 use crate::entry::task_id;
 use crate::rows::Record;
@@ -60,6 +68,7 @@ pub(crate) struct Step {
     pub ask_at: Option<Time>,
 }
 
+/// All that decides the next step of an entry.
 pub(super) struct Decision<'a> {
     pub entry: usize,
     pub id: &'a str,
@@ -84,6 +93,7 @@ impl Decision<'_> {
         let deadline = self.policy.cron_deadline.filter(|_| matches!(self.schedule, Schedule::Cron(_)));
         let oldest = deadline.map_or(Time::MIN, |deadline| now.saturating_sub(deadline.max(SECOND)));
         let timely = self.first_timely().max(oldest);
+        let has_run_within_deadline = || due >= oldest || self.schedule.pass(oldest - 1, now).0 > 0;
         let task_id = task_id(self.id, "due", due);
         if due > now {
             self.unchanged()
@@ -92,7 +102,7 @@ impl Decision<'_> {
             self.advance(after).unchanged()
         } else if due >= timely {
             self.advance(due).send(task_id, due, 0)
-        } else if self.policy.catches_up && (due >= oldest || self.schedule.pass(oldest - 1, now).0 > 0) {
+        } else if self.policy.catches_up && has_run_within_deadline() {
             // As in Celery, an interval starts anew.
             let (count, _) = self.schedule.pass(after, now);
             self.advance(now).send(task_id, due, count.saturating_sub(1))

@@ -1,4 +1,13 @@
 //! How a leader takes over the rows of the ledger: where each entry goes on from, and whether it runs.
+//!
+//! A version is the set of instances with identical entries, and a form is one version's definition of an entry. For each
+//! of its own forms, the leader does this:
+//!
+//! 1. It starts with the stored record, or with a new one.
+//! 2. It adopts the runs of the form that has got furthest, so that a deploy repeats no run.
+//! 3. It skips the runs of the time for which a deploy had removed the entry.
+//! 4. It marks the form as superseded while a newer version runs its own.
+//! 5. It calculates the next run.
 
 use celeriac_broker::ledger::Change;
 
@@ -26,34 +35,42 @@ impl Timetable {
         let ids: Vec<_> = self.slots.iter().map(|slot| slot.id.clone()).collect();
         let ids: Vec<_> = ids.iter().map(String::as_str).collect();
         let namesakes = Namesakes::new(rows, &versions, &self.version, &ids.iter().copied().collect(), now);
+        // A new entry is first due after this time.
         let first_after = if now - started < STARTUP { started } else { now };
-        let blanks: Vec<_> = self.slots.iter().map(|slot| slot.describe(Record::default())).collect();
-        let is_first = self.slots.iter().any(|slot| slot.record.is_none());
-        let releases =
-            if is_first { namesakes.releases(ids.iter().copied().zip(&blanks)) } else { Vec::new() };
+        let descriptions: Vec<_> = self.slots.iter().map(|slot| slot.describe(Record::default())).collect();
+        let is_first_load = self.slots.iter().any(|slot| slot.record.is_none());
+        let releases = if is_first_load {
+            namesakes.releases(ids.iter().copied().zip(&descriptions))
+        } else {
+            Vec::new()
+        };
         let mut changes = Vec::new();
-        for (slot, blank) in self.slots.iter_mut().zip(&blanks) {
+        for (slot, description) in self.slots.iter_mut().zip(&descriptions) {
             let stored = Record::read(rows, &slot.id);
             let known = stored.clone().or(slot.record.take());
-            // One that ran beside its namesakes has only been down. Otherwise this is a deploy or a rollback.
-            let has_returned = known.as_ref().is_some_and(|own| is_first && has_stopped && !own.has_rival);
-            let furthest = namesakes.furthest(blank, known.is_none(), has_returned);
+            // A stopped version that starts again is a rollback, unless its form ran beside the others and was only down.
+            let has_returned =
+                known.as_ref().is_some_and(|own| is_first_load && has_stopped && !own.has_rival);
+            let furthest = namesakes.furthest(description, known.is_none(), has_returned);
             // A standby of a form that runs owes the runs that came due while it waited.
             let begins =
                 if known.as_ref().is_some_and(|own| own.superseded.is_none()) { started } else { now };
             let is_inherited = known.is_some() || furthest.is_some();
             let mut record = slot.describe(known.unwrap_or_else(|| slot.first_record(furthest, first_after)));
-            let until = namesakes.superseded_until(&slot.id, blank, (started, &self.version));
-            let takes_over = until.is_none() && (is_first || record.superseded.is_some());
+            let until = namesakes.superseded_until(&slot.id, description, (started, &self.version));
+            let takes_over = until.is_none() && (is_first_load || record.superseded.is_some());
             if let Some(furthest) = furthest {
                 slot.go_on_from(&mut record, furthest, takes_over.then_some(begins));
             }
-            if is_first && is_inherited && namesakes.was_removed(&slot.id, blank, &releases, started) {
+            if is_first_load
+                && is_inherited
+                && namesakes.was_removed(&slot.id, description, &releases, started)
+            {
                 record.after = record.after.max(first_after);
             }
             record.superseded = until.map(|_| record.superseded.unwrap_or(now));
             slot.complete(&mut record, now);
-            slot.has_rival = namesakes.runs(blank);
+            slot.has_rival = namesakes.runs(description);
             if is_set_back {
                 (slot.ask_at, slot.retry) = (now, None);
             }
@@ -81,6 +98,7 @@ impl Timetable {
 }
 
 impl Slot {
+    /// Puts the definition of the entry into a record.
     fn describe(&self, record: Record) -> Record {
         let Entry { name, task, schedule, .. } = &self.entry;
         let (name, task, schedule) = (name.clone(), task.clone(), schedule.to_string());
@@ -126,6 +144,7 @@ impl Slot {
             (record.after, record.runs) = (time, runs.max(record.runs));
             record.last = record.last.max((runs > 0).then_some(time));
         }
+        // A last run far in the future would silence the entry. A crontab that it costs one run at most keeps it.
         let is_silenced = record.after > now + SKEW
             && (record.after > now + CORRECTION
                 || !matches!(schedule, Schedule::Cron(_))

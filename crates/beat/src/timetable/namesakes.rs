@@ -1,4 +1,5 @@
-//! The forms of an entry in other versions: the same name, with other arguments or another schedule.
+//! The forms of an entry in other versions: the same name, with other arguments or another schedule. A version is the set of
+//! instances with identical entries, and a destination is a queue or an exchange with a routing key.
 //!
 //! Of the forms with one destination, only that of the newest version runs, and all of them share their progress. The
 //! others run side by side, but a new one goes on from the form that it replaces.
@@ -48,11 +49,8 @@ impl<'a> Namesakes<'a> {
                 forms.entry(record.name.clone()).or_default().push((id, record));
             }
         }
-        let mut others: Vec<_> = versions
-            .iter()
-            .copied()
-            .filter(|version| version.id != own && version.alive_until > now)
-            .collect();
+        let mut others = versions.to_vec();
+        others.retain(|version| version.id != own && version.alive_until > now);
         others.sort_by_key(|version| rank(*version));
         Namesakes { now, versions, forms, running: by_entry(others), last: OnceCell::new() }
     }
@@ -67,15 +65,17 @@ impl<'a> Namesakes<'a> {
     pub(super) fn furthest(&self, own: &Record, is_new: bool, has_returned: bool) -> Option<&Record> {
         let has_own_forms = self.of(own).any(|(_, form)| form.is_form_of(own));
         let counts = |(id, form): &&(&str, Record)| {
+            // A form with another destination may belong to another stage of the app, such as staging.
             let is_other_stage =
                 !form.identity.is_empty() && (has_own_forms || !is_new && self.running.contains_key(id));
-            form.is_form_of(own) || (is_new || has_returned) && form.task == own.task && !is_other_stage
+            let is_replaced = (is_new || has_returned) && form.task == own.task && !is_other_stage;
+            form.is_form_of(own) || is_replaced
         };
         let forms = self.of(own).filter(counts).map(|(_, form)| form);
         forms.max_by_key(|form| (form.after, form.last, form.superseded.is_none()))
     }
 
-    /// Until when a newer form runs in the place of this one, unless that reports again.
+    /// Until when a newer form runs in the place of this one: until its run is overdue, or its version counts as stopped.
     pub(super) fn superseded_until(&self, id: &str, own: &Record, own_rank: Rank<'_>) -> Option<Time> {
         let own_rank = self.running.get(id).map_or(own_rank, |version| rank(*version).max(own_rank));
         let until = |(id, form): &(&str, Record)| {
@@ -101,7 +101,8 @@ impl<'a> Namesakes<'a> {
         self.versions.iter().copied().filter(|version| version.entries().any(|id| ids.contains(id))).collect()
     }
 
-    /// Whether one of the `releases` had removed an entry before this process has `started`.
+    /// Whether one of the `releases` had removed an entry before this process has `started`: the last version with the entry
+    /// had stopped by then, and that release has replaced it.
     pub(super) fn was_removed(
         &self,
         id: &str,
@@ -121,6 +122,7 @@ impl<'a> Namesakes<'a> {
         })
     }
 
+    /// The other forms with this name.
     fn of(&self, own: &Record) -> impl Iterator<Item = &(&'a str, Record)> + use<'_, 'a> {
         self.forms.get(&own.name).into_iter().flatten()
     }
