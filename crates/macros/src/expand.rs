@@ -107,7 +107,7 @@ fn calls(function: &Function) -> TokenStream {
             Some((others, quote!(#workflow::Input<#ty>)))
         }
         Some((_, others)) => Some((others, quote!(#workflow::AnyInput))),
-        None => function.rest.as_ref().map(|_| (&[][..], quote!(#workflow::AnyInput))),
+        None => function.args.as_ref().map(|_| (&[][..], quote!(#workflow::AnyInput))),
     };
     let partial = partial.iter().map(|(others, input)| call(function, &quote!(s), others, input));
     quote! {
@@ -127,20 +127,20 @@ fn call(
     input: &TokenStream,
 ) -> TokenStream {
     let (vis, value) = (&function.item.vis, value_type(&function.output));
-    let inputs = parameters.iter().chain(&function.rest).chain(&function.more).map(|parameter| {
+    let inputs = parameters.iter().chain(&function.args).chain(&function.kwargs).map(|parameter| {
         let Parameter { ident, ty, .. } = parameter;
         quote!(#ident: #ty)
     });
     let arguments =
         parameters.iter().map(|Parameter { ident, ty, .. }| quote_spanned!(ty.span()=> .arg(&#ident)));
-    let rest = function.rest.iter().map(|Parameter { ident, .. }| quote!(.args(#ident)));
-    let more = function.more.iter().map(|Parameter { ident, .. }| quote!(.kwargs(#ident)));
-    let is_complete = parameters.len() == function.parameters.len() && function.rest.is_none();
+    let args = function.args.iter().map(|Parameter { ident, .. }| quote!(.args(#ident)));
+    let kwargs = function.kwargs.iter().map(|Parameter { ident, .. }| quote!(.kwargs(#ident)));
+    let is_complete = parameters.len() == function.parameters.len() && function.args.is_none();
     let complete = is_complete.then(|| quote!(.complete()));
     quote! {
         #[allow(dead_code, clippy::new_ret_no_self, clippy::too_many_arguments)]
         #vis fn #name(#(#inputs),*) -> ::celeriac::TaskCall<#value, #input> {
-            ::celeriac::TaskCall::of(&Self {}) #complete .with_input() #(#arguments)* #(#rest)* #(#more)*
+            ::celeriac::TaskCall::of(&Self {}) #complete .with_input() #(#arguments)* #(#args)* #(#kwargs)*
         }
     }
 }
@@ -232,7 +232,7 @@ fn signature(function: &Function) -> TokenStream {
         let (name, required) = (ident.unraw().to_string(), matches!(absent, Absent::Error));
         quote!(::celeriac::__private::Parameter { name: #name, required: #required })
     });
-    let (args, kwargs) = (function.rest.is_some(), function.more.is_some());
+    let (args, kwargs) = (function.args.is_some(), function.kwargs.is_some());
     quote! {
         const __SIGNATURE: &::celeriac::__private::Signature<#count> = &::celeriac::__private::Signature {
             name: #name,
@@ -256,18 +256,18 @@ fn bindings(function: &Function) -> TokenStream {
             _ => quote!(let #ident: #ty = #read;),
         }
     });
-    let rest = function
-        .rest
+    let args = function
+        .args
         .iter()
         .map(|Parameter { ident, ty, .. }| quote_spanned!(ty.span()=> let #ident: #ty = __bound.args;));
-    let more = function
-        .more
+    let kwargs = function
+        .kwargs
         .iter()
         .map(|Parameter { ident, ty, .. }| quote_spanned!(ty.span()=> let #ident: #ty = __bound.kwargs;));
     quote! {
         let [#(#idents),*] = __bound.slots;
         #(#arguments)*
-        #(#rest)*
-        #(#more)*
+        #(#args)*
+        #(#kwargs)*
     }
 }

@@ -1,8 +1,10 @@
 //! Parses the function of a task: its parameters and its result.
+//!
+//! A parameter is an argument, which the caller sends, or an extractor, which the worker provides.
 
 use quote::ToTokens;
 use syn::ext::IdentExt;
-use syn::{Attribute, Error, Expr, FnArg, Ident, ItemFn, Pat, PatType, ReturnType, Type};
+use syn::{Attribute, Error, Expr, FnArg, Ident, ItemFn, Pat, PatType, Path, ReturnType, Type};
 
 /// A function that can be a task.
 pub(crate) struct Function {
@@ -14,10 +16,10 @@ pub(crate) struct Function {
     pub(crate) unresolved: Vec<Type>,
     /// The named parameters that take arguments.
     pub(crate) parameters: Vec<Parameter>,
-    /// `#[args]`.
-    pub(crate) rest: Option<Parameter>,
-    /// `#[kwargs]`.
-    pub(crate) more: Option<Parameter>,
+    /// The parameter with `#[args]`, which takes all further positional arguments.
+    pub(crate) args: Option<Parameter>,
+    /// The parameter with `#[kwargs]`, which takes all further keyword arguments.
+    pub(crate) kwargs: Option<Parameter>,
     pub(crate) output: Output,
 }
 
@@ -45,7 +47,7 @@ pub(crate) enum Absent {
 pub(crate) enum Output {
     Unit,
     Plain(Type),
-    /// Its name ends with `Result`. Only the compiler knows whether it is one.
+    /// It may be a `Result`, also by an alias. Only the compiler knows.
     Fallible(Type),
 }
 
@@ -64,7 +66,7 @@ impl Function {
             check_bound(item.sig.inputs.first_mut(), bind)?;
         }
         let (mut inputs, mut unresolved) = (Vec::new(), Vec::new());
-        let (mut parameters, mut rest, mut more): (Vec<Parameter>, Option<Parameter>, Option<Parameter>) =
+        let (mut parameters, mut args, mut kwargs): (Vec<Parameter>, Option<Parameter>, Option<Parameter>) =
             (Vec::new(), None, None);
         for input in &mut item.sig.inputs {
             let input = typed(input)?;
@@ -85,36 +87,29 @@ impl Function {
             }
             let ident = ident(input)?;
             inputs.push(Input::Argument(ident.clone()));
-            let is_late = rest.is_some() || more.is_some();
+            let is_late = args.is_some() || kwargs.is_some();
             let absent = match &mark {
                 Some(Mark::Default(value)) => Absent::Default(value.clone()),
                 _ if is_named(&input.ty, "Option") => Absent::None,
                 _ => Absent::Error,
             };
             let parameter = Parameter { ident, ty: (*input.ty).clone(), absent };
+            let fail = |message| Err(Error::new_spanned(&*input, message));
             match mark {
                 Some(Mark::Args) if is_late => {
-                    return Err(Error::new_spanned(
-                        &*input,
-                        "`#[args]` may appear only once, and before `#[kwargs]`",
-                    ));
+                    return fail("`#[args]` may appear only once, and before `#[kwargs]`");
                 }
-                Some(Mark::Kwargs) if more.is_some() => {
-                    return Err(Error::new_spanned(&*input, "`#[kwargs]` may appear only once"));
-                }
-                Some(Mark::Args) => rest = Some(parameter),
-                Some(Mark::Kwargs) => more = Some(parameter),
+                Some(Mark::Kwargs) if kwargs.is_some() => return fail("`#[kwargs]` may appear only once"),
+                Some(Mark::Args) => args = Some(parameter),
+                Some(Mark::Kwargs) => kwargs = Some(parameter),
                 _ if is_late => {
-                    return Err(Error::new_spanned(
-                        &*input,
-                        "`#[args]` and `#[kwargs]` must come after all other parameters",
-                    ));
+                    return fail("`#[args]` and `#[kwargs]` must come after all other parameters");
                 }
                 _ => parameters.push(parameter),
             }
         }
         let output = output(&item.sig.output)?;
-        Ok(Function { inputs, unresolved, parameters, rest, more, output, item })
+        Ok(Function { inputs, unresolved, parameters, args, kwargs, output, item })
     }
 
     /// The name of the function in error messages.
@@ -200,27 +195,18 @@ fn ident(input: &PatType) -> syn::Result<Ident> {
 
 /// Removes the attribute `args`, `kwargs` or `default` from a parameter, and returns it.
 fn take_mark(attributes: &mut Vec<Attribute>) -> syn::Result<Option<Mark>> {
-    let mut marks = Vec::new();
-    for attribute in attributes.iter() {
-        let mark = if attribute.path().is_ident("args") {
-            attribute.meta.require_path_only().map(|_| Mark::Args)
-        } else if attribute.path().is_ident("kwargs") {
-            attribute.meta.require_path_only().map(|_| Mark::Kwargs)
-        } else if attribute.path().is_ident("default") {
-            attribute.parse_args().map(Mark::Default)
-        } else {
-            continue;
-        };
-        if !marks.is_empty() {
-            let message = "use only one of `#[args]`, `#[kwargs]` and `#[default(...)]`";
-            return Err(Error::new_spanned(attribute, message));
-        }
-        marks.push(mark?);
-    }
-    attributes.retain(|attribute| {
-        !["args", "kwargs", "default"].iter().any(|name| attribute.path().is_ident(name))
-    });
-    Ok(marks.pop())
+    let is_mark = |path: &Path| ["args", "kwargs", "default"].iter().any(|name| path.is_ident(name));
+    let marks: Vec<_> = attributes.extract_if(.., |attribute| is_mark(attribute.path())).collect();
+    let Some(first) = marks.first() else { return Ok(None) };
+    let mark = if first.path().is_ident("default") {
+        Mark::Default(first.parse_args()?)
+    } else if first.meta.require_path_only()?.is_ident("args") {
+        Mark::Args
+    } else {
+        Mark::Kwargs
+    };
+    let message = "use only one of `#[args]`, `#[kwargs]` and `#[default(...)]`";
+    marks.get(1).map_or(Ok(Some(mark)), |second| Err(Error::new_spanned(second, message)))
 }
 
 fn check_type(ty: &Type) -> syn::Result<()> {
@@ -252,19 +238,15 @@ fn output(output: &ReturnType) -> syn::Result<Output> {
         let name = path.rsplit("::").next().unwrap_or_default();
         name.starts_with(char::is_uppercase) && !["String", "Vec", "Option"].contains(&name)
     };
+    let fail = |message| Err(Error::new_spanned(ty, message));
     match &**ty {
-        Type::ImplTrait(_) => {
-            Err(Error::new_spanned(ty, "a task cannot return `impl Trait`; name the type of its result"))
-        }
+        Type::ImplTrait(_) => fail("a task cannot return `impl Trait`; name the type of its result"),
         Type::Reference(reference)
             if reference.lifetime.as_ref().is_none_or(|life| life.ident != "static") =>
         {
-            Err(Error::new_spanned(
-                ty,
-                "a task cannot return a reference; return an owned type such as `String`",
-            ))
+            fail("a task cannot return a reference; return an owned type such as `String`")
         }
-        Type::Never(_) => Err(Error::new_spanned(ty, "a task cannot return `!`; return `()` instead")),
+        Type::Never(_) => fail("a task cannot return `!`; return `()` instead"),
         ty if may_be_result(ty) => Ok(Output::Fallible(ty.clone())),
         ty => Ok(Output::Plain(ty.clone())),
     }

@@ -76,7 +76,8 @@ impl Parse for Options {
         let settings = Punctuated::<Setting, Token![,]>::parse_terminated(input)?;
         let mut options = Options::default();
         let mut seen: Vec<Ident> = Vec::new();
-        let (mut limits, mut acks_early) = ((None, None), None);
+        // The literals that may contradict each other, some with their places.
+        let (mut time_limit, mut soft_time_limit, mut acks_early) = (None, None, None);
         let (mut every, mut cron, mut timezone) = (None, None, None);
         for setting in settings {
             if seen.contains(&setting.name) {
@@ -104,9 +105,9 @@ impl Parse for Options {
                         "acks_late" if setting.flag().is_ok_and(|is_late| !is_late) => {
                             acks_early = Some(setting.name.span())
                         }
-                        "time_limit" => limits.0 = setting.seconds().ok(),
+                        "time_limit" => time_limit = setting.seconds().ok(),
                         "soft_time_limit" => {
-                            limits.1 = setting.seconds().ok().map(|soft| (soft, setting.name.span()))
+                            soft_time_limit = setting.seconds().ok().map(|soft| (soft, setting.name.span()))
                         }
                         _ => {}
                     }
@@ -114,8 +115,9 @@ impl Parse for Options {
                 }
             }
         }
+        let given = |option: &str| seen.iter().find(|name| *name == option);
         let choice = seen.iter().find(|name| *name == "retry_if" || *name == "autoretry_for");
-        if let Some((choice, all)) = choice.zip(seen.iter().find(|name| *name == "autoretry")) {
+        if let Some((choice, all)) = choice.zip(given("autoretry")) {
             let message =
                 format!("`autoretry` retries all errors, and `{choice}` only some: remove one of them");
             return Err(Error::new(all.span(), message));
@@ -124,15 +126,13 @@ impl Parse for Options {
             return Err(Error::new(span, "`resumable` contradicts `acks_late = false`"));
         }
         for [limit, key] in LIMITS {
-            if let Some(key) =
-                seen.iter().find(|name| *name == key).filter(|_| seen.iter().all(|name| name != limit))
-            {
+            if let (None, Some(key)) = (given(limit), given(key)) {
                 return Err(Error::new(key.span(), format!("`{key}` needs `{limit}`")));
             }
         }
         options.named = seen.iter().map(Ident::to_string).collect();
         options.period = period(every, cron, timezone)?;
-        match limits {
+        match (time_limit, soft_time_limit) {
             (Some(hard), Some((soft, span))) if soft > hard => {
                 Err(Error::new(span, "`soft_time_limit` must be less than or equal to `time_limit`"))
             }

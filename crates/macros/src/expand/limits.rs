@@ -29,7 +29,7 @@ pub(super) fn value(function: &Function, options: &Options) -> TokenStream {
         quote!(#limits::Parameter { name: ::std::borrow::ToOwned::to_owned(#name), default: #default })
     });
     let (positional, has_args, has_kwargs) =
-        (function.parameters.len(), function.rest.is_some(), function.more.is_some());
+        (function.parameters.len(), function.args.is_some(), function.kwargs.is_some());
     quote! {
         #limits::Options {
             values: ::core::iter::FromIterator::from_iter([#(#values),*]),

@@ -1,7 +1,8 @@
 //! Generates the type of a task with a parameter such as `pool: State<Pool>` or `item: model::Task`.
 //!
-//! That is an extractor, unless the program has its own type of this name: then it is an argument, also of `new`. So there
-//! is an implementation for each reading, and the compiler chooses.
+//! That is an extractor, which the worker provides, unless the program has its own type of this name: then it is an argument,
+//! also of `new`. A macro cannot resolve names. So it generates a type with a `const bool` for each such name, and an
+//! implementation for each combination, called a reading. An alias lets the compiler fill in the constants.
 
 use std::collections::BTreeMap;
 
