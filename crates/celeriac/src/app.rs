@@ -1,3 +1,5 @@
+//! The `App`: a program's tasks, settings and connections. It sends calls, and creates the clients of workers.
+
 pub(crate) mod builder;
 mod queues;
 pub(crate) mod unused;
@@ -16,6 +18,7 @@ use celeriac_worker::{Call, Producer, Registry, SendError, Settings, Worker};
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
+use crate::client_parts::ClientParts;
 use crate::cluster::Cluster;
 use crate::control::Control;
 use crate::events::Receiver;
@@ -52,21 +55,26 @@ use crate::{AsyncResult, Config, ResultError, TaskCall};
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct App(Arc<Inner>, Option<Arc<TaskHeaders>>);
+pub struct App(
+    Arc<Inner>,
+    /// The task that has got this handle as `State<App>`. What the handle sends is a child of that task.
+    Option<Arc<TaskHeaders>>,
+);
 
 struct Inner {
     name: String,
     shared: Arc<AppSettings>,
+    /// The settings of a Python app, from the file of `celeriac export-config`.
     exported: Option<Arc<Exported>>,
     /// Why workers do not get some tasks of an exported app, unless their queues are named.
     missed_tasks: Vec<String>,
     registry: Registry,
+    /// The periodic tasks as the builder got them, and all of them after their checks.
     schedule: Declared,
     periodic: Vec<Periodic>,
-    settings: Settings,
+    client: Arc<ClientParts>,
     transport: Arc<dyn Transport>,
     store: Arc<dyn ResultStore>,
-    producer: Arc<Producer>,
     limits: Option<celeriac_limits::Store>,
     fitting: Fitting,
     /// Set once the result store has counted a chord.
@@ -105,33 +113,33 @@ impl App {
 
     /// The producer, which sends all calls of the app.
     pub fn producer(&self) -> &Arc<Producer> {
-        &self.0.producer
+        &self.0.client.producer
     }
 
     /// The settings of workers, which result from [`config`](Self::config).
     pub fn settings(&self) -> &Settings {
-        &self.0.settings
+        &self.0.client.settings
     }
 
     /// The logical clock of the messages that the app sends.
     pub fn clock(&self) -> &Arc<LamportClock> {
-        self.0.producer.clock()
+        self.producer().clock()
     }
 
     /// Controls and inspects workers: `app.control().revoke(["some-id"]).await?`.
     pub fn control(&self) -> Control {
-        Control::new(self.clone())
+        self.0.client.control()
     }
 
     /// Lists the members of the cluster: `app.cluster().members().await?`.
     pub fn cluster(&self) -> Cluster {
-        Cluster::new(self.clone())
+        Cluster::new(self.0.client.clone())
     }
 
     /// Receives the events of workers and clients: `app.events().next().await`. The first
     /// [`next`](Receiver::next) connects.
     pub fn events(&self) -> Receiver {
-        Receiver::new(self.clone())
+        Receiver::new(self.0.client.clone())
     }
 
     /// Sends a call, and returns when the broker has confirmed it.
@@ -156,7 +164,7 @@ impl App {
         call: TaskCall<T>,
     ) -> Result<AsyncResult<T>, SendError> {
         let (id, call, result) = self.prepare_call(call).await?;
-        self.0.producer.send(id, call).await?;
+        self.producer().send(id, call).await?;
         Ok(result)
     }
 
@@ -232,7 +240,8 @@ impl App {
         self.1 = Some(task);
     }
 
-    /// Whether a task without that option here ignores its result: by its twin in Python, or else by the setting.
+    /// Whether a task without that option here ignores its result: by the exported Python task of the same name, or
+    /// else by the setting.
     pub(crate) fn ignores_result(&self, task: &str) -> bool {
         let of_twin =
             self.0.exported.as_ref().and_then(|exported| exported.twins.get(task)?.ignores_result());
@@ -250,7 +259,7 @@ impl App {
         self.1.as_deref().map(|task| (task.root_id.as_deref().unwrap_or(&task.id), &*task.id))
     }
 
-    /// Checks that the result store can count chords, by one that has no parts. A chord later in a chain would only fail
+    /// Checks that the result store can count chords, by counting an empty one. A chord later in a chain would only fail
     /// after the steps before it have run.
     pub(crate) async fn ensure_chords(&self) -> Result<(), celeriac_results::Error> {
         let Inner { store, counts_chords, .. } = &*self.0;
@@ -272,7 +281,7 @@ impl App {
 
     /// Closes the connections. Calls that still wait for results return an error.
     pub async fn close(&self) {
-        self.0.producer.close().await;
+        self.producer().close().await;
         self.0.store.close().await;
     }
 }

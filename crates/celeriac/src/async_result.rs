@@ -1,3 +1,5 @@
+//! The handle by which a client reads the state and the result of one call.
+
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;

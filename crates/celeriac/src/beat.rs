@@ -1,4 +1,7 @@
-//! Periodic tasks.
+//! Runs the scheduler of `celeriac_beat` for the periodic tasks of a Rust program.
+//!
+//! The last runs are in a ledger, a small table in the broker. If the broker of the tasks has none, the second broker
+//! (`celeriac_control_url`) keeps it. Without either, the scheduler runs standalone on a ledger in memory.
 
 use std::sync::Arc;
 
@@ -53,19 +56,23 @@ impl Beat {
             return stop.await;
         }
         if !self.app.config().celeriac_beat_standalone {
-            let shared = match self.app.ledger_broker() {
-                Ok((broker, is_second)) => {
-                    self.run_on(broker, is_second, stop.as_mut()).await.map_err(|error| error.to_string())
-                }
-                Err(reason) => Err(reason),
-            };
-            let (Err(reason), false) = (shared, stop.is_terminated()) else { return };
+            let Err(reason) = self.run_shared(stop.as_mut()).await else { return };
+            if stop.is_terminated() {
+                return;
+            }
             tracing::warn!("beat: Running standalone, so start only one instance: {reason}");
         }
         // A broker in memory refuses nothing.
         let _ = self.run_on(Arc::new(MemoryTransport::new()), true, stop).await;
     }
 
+    /// Fails if no broker keeps a ledger for this app.
+    async fn run_shared(&self, stop: impl Future<Output = ()>) -> Result<(), String> {
+        let (broker, is_second) = self.app.ledger_broker()?;
+        self.run_on(broker, is_second, stop).await.map_err(|error| error.to_string())
+    }
+
+    /// `is_second` says that the tasks go to another broker than this one.
     async fn run_on(
         &self,
         broker: Arc<dyn Transport>,
@@ -144,13 +151,12 @@ impl AppSender {
 #[async_trait]
 impl Sender for AppSender {
     async fn prepare(&self, runs: Vec<Run>) -> Vec<Prepared> {
-        let prepare = async |Run { entry, task_id, .. }| match self
-            .prepare_one(task_id, self.app.periodic()[entry].call.clone())
-            .await
-        {
-            Ok(prepared) => prepared,
-            Err(SendError::Broker(error)) if error.is_recoverable() => Prepared::Postponed(error.to_string()),
-            Err(error) => Prepared::Failed(error.to_string()),
+        let prepare = async |run: Run| {
+            let call = self.app.periodic()[run.entry].call.clone();
+            self.prepare_one(run.task_id, call).await.unwrap_or_else(|error| match error {
+                SendError::Broker(error) if error.is_recoverable() => Prepared::Postponed(error.to_string()),
+                error => Prepared::Failed(error.to_string()),
+            })
         };
         join_all(runs.into_iter().map(prepare)).await
     }

@@ -59,8 +59,7 @@ impl<const N: usize> Signature<N> {
         if given > N && !self.args {
             return Err(self.too_many(given));
         }
-        let missing = |(slot, parameter): &(&Option<Value>, &Parameter)| slot.is_none() && parameter.required;
-        if slots.iter().zip(&self.parameters).any(|place| missing(&place)) {
+        if slots.iter().zip(&self.parameters).any(|(slot, parameter)| slot.is_none() && parameter.required) {
             return Err(self.missing(&slots));
         }
         Ok(Bound { slots, args: args.collect(), kwargs })
@@ -100,8 +99,11 @@ impl<const N: usize> Signature<N> {
     ///
     /// # Errors
     /// When it has another type.
-    pub fn argument<T: Argument>(&self, parameter: &str, value: Option<Value>) -> Result<T, ArgumentError> {
-        let mut value = value;
+    pub fn argument<T: Argument>(
+        &self,
+        parameter: &str,
+        mut value: Option<Value>,
+    ) -> Result<T, ArgumentError> {
         // A `Value` needs no conversion.
         if let Some(value) = (&mut value as &mut dyn Any).downcast_mut::<Option<T>>().and_then(Option::take) {
             return Ok(value);

@@ -51,14 +51,10 @@ pub(crate) fn opener(url: &str) -> Option<Arc<Opener>> {
 
 /// The URLs of the registered brokers, for error messages.
 pub(crate) fn urls() -> Vec<String> {
-    OPENERS
-        .read()
-        .unwrap_or_else(PoisonError::into_inner)
-        .keys()
-        .map(|scheme| format!("{scheme}://"))
-        .collect()
+    let openers = OPENERS.read().unwrap_or_else(PoisonError::into_inner);
+    openers.keys().map(|scheme| format!("{scheme}://")).collect()
 }
 
-fn scheme_of(url: &str) -> String {
+pub(crate) fn scheme_of(url: &str) -> String {
     url.split(':').next().unwrap_or_default().to_ascii_lowercase()
 }

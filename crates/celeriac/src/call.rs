@@ -1,3 +1,5 @@
+//! A typed call of a task: its arguments, its options and its callbacks.
+
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -312,20 +314,15 @@ fn options(options: CallOptions, callbacks: Vec<Signature>, errbacks: Vec<Signat
         (!signatures.is_empty())
             .then(|| signatures.into_iter().map(Signature::into_value).collect::<Vec<_>>())
     };
+    let expires = options.expires.map(|expires| match expires {
+        Expires::After(time) => Value::Float(time.as_secs_f64()),
+        Expires::At(time) => moment(time),
+    });
     let entries = [
         ("task_id", options.task_id.into()),
         ("countdown", seconds(options.countdown).into()),
         ("eta", options.eta.map(moment).into()),
-        (
-            "expires",
-            options
-                .expires
-                .map(|expires| match expires {
-                    Expires::After(time) => Value::Float(time.as_secs_f64()),
-                    Expires::At(time) => moment(time),
-                })
-                .into(),
-        ),
+        ("expires", expires.into()),
         ("queue", options.queue.into()),
         ("exchange", options.exchange.into()),
         ("routing_key", options.routing_key.into()),

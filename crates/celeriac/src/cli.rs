@@ -80,6 +80,7 @@ mod schedule;
 mod screen;
 mod settings;
 mod signals;
+mod table;
 mod unsupported;
 mod values;
 mod worker;
@@ -88,7 +89,7 @@ mod worker;
 #[doc(hidden)]
 pub mod parts {
     pub use super::args::command;
-    pub use super::console::{Console, colours_allowed, plural};
+    pub use super::console::{Console, escape_controls, plural};
     pub use super::error::Error;
     pub use super::format::Format;
     pub use super::health::{BeatHealth, Health, Options as HealthOptions};
@@ -96,20 +97,20 @@ pub mod parts {
     pub use super::log::{Lines, Log, data, text};
     pub use super::node::file_name;
     pub use super::output::Output;
-    pub use super::overrides::configured;
-    pub use super::overrides::{autoscale_keepalive, control_url, heartbeat, revokes, variable};
+    pub use super::overrides::{autoscale_keepalive, configured, heartbeat, revokes};
     pub use super::pidfile::Pidfile;
-    pub use super::process::{log_failure, open_log, react, report, say};
+    pub use super::process::{interrupted, log_failure, open_log, react, report, say};
+    pub use super::purge::purge_at_start;
     pub use super::runtime::on_one_thread;
     pub use super::schedule::Options as ScheduleOptions;
     pub use super::signals::{Effect, ShutdownProgress, Signal};
+    pub use super::table::{Align, align_columns};
     pub use super::values::umask;
     pub use crate::beat::ledger_broker;
     pub use crate::control::purge;
 }
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use celeriac_protocol::control::commands::Kind;
@@ -140,7 +141,7 @@ where
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    // These have a thread of their own, and the calling one may have to reap processes.
+    // A worker and a scheduler start a thread of their own, and need the calling one to reap processes.
     let is_service = matches!(parsed.command, Command::Worker(_) | Command::Beat(_));
     let done = if is_service { execute(app, parsed) } else { runtime::outside(|| execute(app, parsed)) };
     done.unwrap_or_else(|error| {
@@ -152,9 +153,7 @@ where
 
 fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
     let Parsed { global, options, command } = parsed;
-    if let Some(folder) = global.value::<PathBuf>("workdir") {
-        std::env::set_current_dir(&folder).map_err(|error| Error::file(&folder, error))?;
-    }
+    overrides::change_directory(&global)?;
     let console = Console::new(global.flag("no-color"), global.flag("quiet"));
     if let Command::Probe(probe) = command {
         runtime::client()?.block_on(probe.run())?;

@@ -35,7 +35,7 @@ pub use celeriac_cluster::NodeId;
 pub use celeriac_cluster::membership::Member;
 
 use crate::ControlError;
-use crate::client_context::ClientContext;
+use crate::client_parts::ClientParts;
 use crate::mailbox::Mailbox;
 
 /// The longest timeout.
@@ -48,7 +48,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone)]
 #[must_use = "nothing is sent before `members()` is called"]
 pub struct Cluster {
-    app: Arc<dyn ClientContext>,
+    app: Arc<ClientParts>,
     timeout: Duration,
 }
 
@@ -79,8 +79,8 @@ impl Roster {
 }
 
 impl Cluster {
-    pub(crate) fn new(app: impl Into<Arc<dyn ClientContext>>) -> Self {
-        Cluster { app: app.into(), timeout: DEFAULT_TIMEOUT }
+    pub(crate) fn new(app: Arc<ClientParts>) -> Self {
+        Cluster { app, timeout: DEFAULT_TIMEOUT }
     }
 
     /// Sets how long to wait for the answer: three seconds by default, one hour at most.
@@ -94,20 +94,21 @@ impl Cluster {
     /// # Errors
     /// [`ControlError::Silent`] if the leader does not answer in time; [`ControlError::Broker`].
     pub async fn members(&self) -> Result<Option<Roster>, ControlError> {
+        let publisher = self.app.control_publisher()?;
         // Workers on such a broker have no leader.
-        if !self.app.control_publisher()?.transport().supports(StandardFeature::Returns) {
+        if !publisher.transport().supports(StandardFeature::Returns) {
             return Ok(None);
         }
         let (high, low) = Uuid::new_v4().as_u64_pair();
         let node = NodeId(high ^ low);
-        let settings = self.app.settings();
+        let settings = &self.app.settings;
         let exchange = ClusterExchange::new(&settings.events, &settings.control, None, None);
         // If many programs ask at once, the leader sends one answer to all of them.
         let topology = exchange.mailbox(&node.to_string(), &[Key::Node(node), Key::Change]);
-        let mut mailbox = Mailbox::open(self.app.control_publisher()?, &topology).await?;
+        let mut mailbox = Mailbox::open(publisher, &topology).await?;
         let asked = self.ask(&exchange, &mut mailbox, node).await;
         mailbox.close().await;
-        self.app.control_publisher()?.notice(&mailbox.connection, &asked).await;
+        publisher.notice(&mailbox.connection, &asked).await;
         match asked? {
             Answer::Roster(roster) => Ok(Some(roster)),
             Answer::NoLeader => Ok(None),
@@ -137,7 +138,7 @@ impl Cluster {
                 Err(error) => tracing::debug!("ignored on the cluster's exchange: {error}"),
             }
         }
-        // Only a broker that returns this has shown that a leader has received the question.
+        // No queue has this key. A broker that accepts it anyway would also accept the question without a leader.
         Ok(match mailbox.connection.publish(&address(Key::Node(node.nobody())), question).await? {
             Published::Returned => Answer::Timeout,
             Published::Accepted => Answer::NoLeader,

@@ -19,8 +19,7 @@ pub(crate) mod failover;
 
 use std::sync::Arc;
 
-use celeriac_broker::description::Description;
-use celeriac_broker::description::priority_order;
+use celeriac_broker::description::{Description, priority_order};
 use celeriac_broker::url::{UrlError, split};
 use celeriac_broker::{BrokerUrl, MemoryTransport, PublisherConnection, StandardFeature, Transport, memory};
 use celeriac_protocol::codec::Foreign;
@@ -90,20 +89,21 @@ pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     Ok(broker)
 }
 
+/// The transport for a URL or a list of them, without the check of its priority order.
 fn unchecked(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some(open) = broker::opener(url) {
         return open(url);
     }
     // Sentinels and the nodes of a cluster are one address together.
-    let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();
+    let scheme = broker::scheme_of(url);
     let is_one = scheme.contains("sentinel") || scheme.contains("cluster");
     match split(url).as_slice() {
-        [first, others @ ..] if !others.is_empty() && !is_one => list(first, others),
-        _ => address(url),
+        [first, others @ ..] if !others.is_empty() && !is_one => open_list(first, others),
+        _ => open_address(url),
     }
 }
 
-fn list(first: &str, others: &[String]) -> Result<Arc<dyn Transport>, ConfigError> {
+fn open_list(first: &str, others: &[String]) -> Result<Arc<dyn Transport>, ConfigError> {
     #[cfg(feature = "redis")]
     let redis = celeriac_redis::AddressList::default();
     let open = |url: &str| -> Result<Arc<dyn Transport>, ConfigError> {
@@ -111,12 +111,12 @@ fn list(first: &str, others: &[String]) -> Result<Arc<dyn Transport>, ConfigErro
         if celeriac_redis::RedisTransport::serves(url) {
             return Ok(Arc::new(redis.add(url.parse()?)));
         }
-        address(url)
+        open_address(url)
     };
     Ok(failover(open(first)?, others.iter().map(|url| open(url)).collect::<Result<_, _>>()?))
 }
 
-fn address(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
+fn open_address(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some((_, open)) = BROKERS.iter().find(|(description, _)| description.serves(url)) {
         return open(url);
     }

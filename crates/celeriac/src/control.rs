@@ -49,7 +49,7 @@ pub use self::reply::Reply;
 #[cfg(feature = "cli-core")]
 pub(crate) use self::reply::by_node;
 use crate::ControlError;
-use crate::client_context::ClientContext;
+use crate::client_parts::ClientParts;
 
 /// Sends remote control commands. Created by [`App::control`](crate::App::control).
 ///
@@ -64,15 +64,18 @@ use crate::client_context::ClientContext;
 #[derive(Debug, Clone)]
 #[must_use = "nothing is sent before a command is called"]
 pub struct Control {
-    app: Arc<dyn ClientContext>,
+    app: Arc<ClientParts>,
     options: BroadcastOptions,
 }
 
-impl Control {
-    pub(crate) fn new(app: impl Into<Arc<dyn ClientContext>>) -> Self {
-        Control { app: app.into(), options: BroadcastOptions::default() }
+impl ClientParts {
+    /// Controls and inspects workers.
+    pub fn control(self: &Arc<Self>) -> Control {
+        Control { app: self.clone(), options: BroadcastOptions::default() }
     }
+}
 
+impl Control {
     /// Sets all options at once.
     pub fn options(self, options: BroadcastOptions) -> Self {
         Control { options, ..self }
@@ -139,23 +142,24 @@ impl Control {
         arguments: Map,
         heard: impl FnMut(&Reply) + Send,
     ) -> Result<Vec<Reply>, ControlError> {
-        // A pause is also for the workers that start later.
+        // A command that only celeriac has goes to its workers by name. A kept one, such as a pause, goes to all, because
+        // it is also for the workers that start later.
         if find(method).is_some_and(|command| command.own) && !is_kept(method) {
             let destination = self.celeriac_workers().await?;
             if destination.is_empty() {
                 return Ok(Vec::new());
             }
             let options = BroadcastOptions { destination, ..self.options.clone() };
-            return broadcast::broadcast(&*self.app, method, arguments, &options, heard).await;
+            return broadcast::broadcast(&self.app, method, arguments, &options, heard).await;
         }
-        broadcast::broadcast(&*self.app, method, arguments, &self.options, heard).await
+        broadcast::broadcast(&self.app, method, arguments, &self.options, heard).await
     }
 
     /// The selected workers that are celeriac's, which their stats show. Commands that only celeriac has go
     /// to them alone, because Celery's workers log a traceback for every unknown command.
     async fn celeriac_workers(&self) -> Result<Vec<String>, ControlError> {
         let options = BroadcastOptions { reply: true, limit: None, ..self.options.clone() };
-        let replies = broadcast::broadcast(&*self.app, "stats", Map::new(), &options, |_| {}).await?;
+        let replies = broadcast::broadcast(&self.app, "stats", Map::new(), &options, |_| {}).await?;
         let is_celeriac =
             |reply: &Reply| reply.value.as_map().is_some_and(|stats| stats.get("celeriac").is_some());
         Ok(replies.into_iter().filter(is_celeriac).map(|reply| reply.node).collect())

@@ -80,8 +80,8 @@ pub(crate) fn apply_urls(config: &mut Config) {
     }
 }
 
-/// The value of a variable, unless it is empty. celeriac's own are [`bare`], and Celery's stay as Celery reads them.
-pub(crate) fn variable(name: &str) -> Option<String> {
+/// The value of a variable, unless it is empty. celeriac's own lose the blanks and quotes around them.
+pub fn variable(name: &str) -> Option<String> {
     let value = verbatim(name)?;
     let value = if name.starts_with("CELERIAC_") { bare(&value) } else { &value };
     (!value.is_empty()).then(|| value.to_owned())

@@ -1,3 +1,5 @@
+//! The errors of reading results and of remote control.
+
 use celeriac_protocol::ValueError;
 use celeriac_protocol::result::Exception;
 

@@ -1,4 +1,6 @@
 //! The file that `celeriac export-config` writes: what a Rust program needs of a Python app's settings.
+//!
+//! "The app" is that Python app, and "the program" is the Rust program that loads the file.
 
 mod app;
 mod queue;
@@ -39,6 +41,7 @@ pub struct Exported {
     /// The app's tasks, with the queues to which the app sends them.
     pub tasks: BTreeMap<String, String>,
     queues: Vec<ExportedQueue>,
+    /// `task_options` after parsing. A task of the program inherits the options of its twin, the app's task of that name.
     #[serde(skip)]
     pub(crate) twins: BTreeMap<String, Twin>,
 }
@@ -126,15 +129,15 @@ impl Exported {
             let from_app = self.tasks.get(task).map(String::as_str).or_else(|| of_app.queue(task));
             let queues: BTreeSet<_> = from_app.into_iter().chain(router.queue(task)).collect();
             for queue in queues.iter().copied().chain(queues.is_empty().then_some(default)) {
-                let stranger =
+                let python_task =
                     self.tasks.iter().find(|(name, its)| *its == queue && registry.task(name).is_none());
-                let shared = match stranger {
-                    _ if queue == default => "the app's default queue".to_owned(),
-                    Some((name, _)) => format!("the queue {queue}, as does the Python task {name}"),
-                    None => {
-                        chosen.insert(queue.to_owned());
-                        continue;
-                    }
+                let shared = if queue == default {
+                    "the app's default queue".to_owned()
+                } else if let Some((name, _)) = python_task {
+                    format!("the queue {queue}, as does the Python task {name}")
+                } else {
+                    chosen.insert(queue.to_owned());
+                    continue;
                 };
                 missed.push(format!(
                     "{task} goes to {shared}; give it a queue of its own, and export the settings again"
@@ -142,6 +145,7 @@ impl Exported {
             }
         }
         settings.consume_from = chosen.into_iter().collect();
+        // An empty list would mean all queues.
         if settings.consume_from.is_empty() {
             settings.exclude_queues = settings.consumed();
         }

@@ -1,3 +1,5 @@
+//! The results of several calls: all together, or each as it finishes.
+
 mod save;
 
 use std::fmt;

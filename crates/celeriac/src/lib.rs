@@ -85,7 +85,7 @@ pub mod broker;
 mod call;
 #[cfg(feature = "cli-core")]
 pub mod cli;
-mod client_context;
+mod client_parts;
 pub mod cluster;
 pub mod connect;
 mod constant;
@@ -261,9 +261,10 @@ pub mod __private {
     pub use celeriac_worker::{Declaration, Period, StateType};
 
     pub use crate::binding::{Parameter, Signature, task_name};
-    pub use crate::client_context::of_parts::ClientParts;
+    pub use crate::client_parts::ClientParts;
     pub use crate::connect::failover::failover;
     pub use crate::constant::{is_rate, time};
+    pub use crate::environment::variable;
     pub use crate::outcome::{
         Fallible, IsConvertible, IsDynamic, IsText, NoResult, holds, is_caused_by, retry, value,
     };

@@ -15,9 +15,9 @@ use tokio::sync::OnceCell;
 use tokio::time::sleep;
 
 /// How long a client waits for a chord before it reads the results of its header. Most chords never need that.
-const HEADER_PATIENCE: Duration = Duration::from_secs(5);
+const HEADER_DELAY: Duration = Duration::from_secs(5);
 /// How long a worker may take to fail a body after the last part has ended.
-const BODY_PATIENCE: Duration = Duration::from_secs(2);
+const BODY_GRACE: Duration = Duration::from_secs(2);
 
 /// Steps that run one after the other. The last one has the result.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ impl Lineage {
     }
 }
 
-/// Waits until the steps have ended.
+/// Waits for the steps in their order, and returns the first that does not succeed.
 fn first_failure<'a>(
     steps: &'a [StepIds],
     store: &'a dyn ResultStore,
@@ -93,14 +93,14 @@ impl StepIds {
         if self.header.is_empty() {
             return pending().await;
         }
-        sleep(HEADER_PATIENCE).await;
+        sleep(HEADER_DELAY).await;
         let mut first = None;
         for member in &self.header {
             let failure = first_failure(&member.steps, store).await;
             first = first.or(failure);
         }
         let Some(part) = first else { return pending().await };
-        sleep(BODY_PATIENCE).await;
+        sleep(BODY_GRACE).await;
         let raised = part.exception().map(|exception| exception.repr()).unwrap_or_default();
         let text = format!("Dependency {} raised {raised}", part.id);
         TaskMeta::failure(&self.id, Exception::new("ChordError", "celery.exceptions", text), None)

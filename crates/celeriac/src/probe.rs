@@ -1,6 +1,9 @@
+//! Lets generated code ask what kind a type is. A constant such as `IS_RESULT` is true in an inherent impl for that kind,
+//! and false in a trait for all types. The compiler prefers the inherent one.
+
 use std::marker::PhantomData;
 
-/// Stands for a type in generated code, which asks the compiler what kind of type that is.
+/// Stands for a type in generated code.
 #[derive(Debug)]
 pub struct Probe<T>(PhantomData<T>);
 

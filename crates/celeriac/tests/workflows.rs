@@ -64,17 +64,17 @@ async fn app() -> TestApp {
 }
 
 /// With the paused clock, a workflow that hangs times out at once.
-const PATIENCE: Duration = Duration::from_secs(3600);
+const TIMEOUT: Duration = Duration::from_secs(3600);
 
 macro_rules! get {
     ($app:expr, $workflow:expr) => {
-        $app.start($workflow).await.unwrap().get_timeout(PATIENCE).await
+        $app.start($workflow).await.unwrap().get_timeout(TIMEOUT).await
     };
 }
 
 macro_rules! join {
     ($app:expr, $workflow:expr) => {
-        $app.start($workflow).await.unwrap().join_timeout(PATIENCE).await
+        $app.start($workflow).await.unwrap().join_timeout(TIMEOUT).await
     };
 }
 
@@ -137,7 +137,7 @@ async fn a_failure_reaches_the_end_and_calls_the_error_callback_once() {
             app.start(workflow.on_error(report::s(1)).on_error(echo::new(Value::Null))).await.unwrap();
         app.run_until_idle().await;
         for result in [app.result(result.id()), result] {
-            let error = result.get_timeout(PATIENCE).await.unwrap_err();
+            let error = result.get_timeout(TIMEOUT).await.unwrap_err();
             assert!(
                 matches!(&error, ResultError::Task { exception, .. } if exception.kind == kind),
                 "{error}"
@@ -180,7 +180,7 @@ async fn a_replacement_takes_the_place_of_its_task() {
     assert_eq!(get!(app, triangle::new(50)), Ok(1275));
     assert_eq!(get!(app, spread::new(0)), Ok(vec![]));
     let result = app.send(spread::new(3).link(echo::s())).await.unwrap();
-    assert_eq!(result.get_timeout(PATIENCE).await, Ok(vec![0, 2, 4]));
+    assert_eq!(result.get_timeout(TIMEOUT).await, Ok(vec![0, 2, 4]));
     app.assert_sent(echo::new(celeriac::to_value(&[0, 2, 4]).unwrap()));
     let last = app.sent().into_iter().rfind(|sent| sent.id == result.id()).unwrap();
     assert_eq!((&*last.task, last.queue.as_deref()), ("celery.accumulate", Some("other")));

@@ -98,8 +98,8 @@ pub fn run(args: &[OsString], words: &[String]) -> Option<ExitCode> {
     Some(run(words, at).unwrap_or_else(Stop::report))
 }
 
-/// Only the app's own Celery knows its signing, key prefix, routes and serializers. `None` if there is no app, or if
-/// Celery cannot run the command on SQLite.
+/// Chooses who runs a client's command. The app's own Celery is preferred, because only that knows its signing, key prefix,
+/// routes and serializers. `None` leaves it to `celeriac::cli`: there is no app, or Celery cannot run it on SQLite.
 fn client(globals: &Globals, name: &str) -> Option<Run> {
     let is_own_url = |url: &Option<String>| url.as_ref().is_some_and(|url| url.starts_with("sqlite:"));
     if !(globals.has_app || globals.has_config)
@@ -134,9 +134,8 @@ fn with_app_if_possible(words: &[String], at: usize) -> Result<ExitCode, Stop> {
 }
 
 fn fall_back(words: &[String]) -> ExitCode {
-    without_app(
-        &std::iter::once("celeriac".into()).chain(words.iter().map(OsString::from)).collect::<Vec<_>>(),
-    )
+    let args: Vec<_> = std::iter::once("celeriac".into()).chain(words.iter().map(OsString::from)).collect();
+    without_app(&args)
 }
 
 fn without_app(args: &[OsString]) -> ExitCode {

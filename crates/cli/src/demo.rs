@@ -27,12 +27,11 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use celeriac::cli::parts;
 use celeriac::{App, ResultError};
 use celeriac_monitor::{Options, Server};
-
 use futures_util::{StreamExt, stream};
 use serde_bytes::ByteBuf;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use app::{MAX_IN_FLIGHT, app};
@@ -53,13 +52,11 @@ pub fn run(folder: &Path, monitor: Option<u16>) -> Result<ExitCode> {
     let dir = tempfile::Builder::new().prefix("celeriac-demo-").tempdir()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let is_done = runtime.block_on(async {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
+        let interrupted = parts::interrupted()?;
         let mut cluster = Cluster::new(dir.path(), monitor.is_some());
         let is_done = tokio::select! {
             done = play(&folder, dir.path(), &mut cluster, monitor) => done.map(|()| true),
-            _ = interrupt.recv() => Ok(false),
-            _ = terminate.recv() => Ok(false),
+            () = interrupted => Ok(false),
         };
         cluster.end().await;
         is_done

@@ -40,7 +40,7 @@ pub struct Options {
 #[derive(Deserialize)]
 struct Facts {
     settings: Map,
-    /// The connection to any address, which has only what the settings give it.
+    /// The connection and the result URL for a placeholder host. They show which options the settings add to any URL.
     any_connection: Value,
     any_result_url: String,
     routes: Vec<Value>,
@@ -69,52 +69,43 @@ pub fn run_messenger(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     link::run(words.get(at + 1), "export-config", serve)
 }
 
-async fn serve(link: Arc<AppLink>, start: Value) -> Result<(), Stop> {
+async fn serve(link: Arc<AppLink>, start: Value) {
     let code = export(&start).map_or_else(|error| Stop::from(error).print(), |()| 0);
     link.finish("exit", i64::from(code).into()).await;
-    Ok(())
 }
 
 fn export(start: &Value) -> Result<()> {
     let app = MonitorStart::read(start)?;
     let mut start = start.as_map().cloned().unwrap_or_default();
-    let Facts {
-        settings: mut conf,
-        any_connection,
-        any_result_url,
-        routes,
-        tasks,
-        twins,
-        result_backend,
-        not_exported,
-    } = from_value(start.remove("export").unwrap_or(Value::Null))?;
+    let facts: Facts = from_value(start.remove("export").unwrap_or(Value::Null))?;
+    let mut conf = facts.settings;
     let Options { output, check } = Options::try_parse_from(&app.words)?;
-    start.insert("connection", any_connection);
+    start.insert("connection", facts.any_connection);
     let any_broker_url = MonitorStart::read(&start.into())?.broker.url;
 
     // A broadcast queue has a random name, and belongs to one worker.
     let queues = app.producer.queues.known.into_iter().filter(|queue| !queue.name().starts_with("bcast."));
     let (mut exported, mut secrets) = (Exported::new(queues), Secrets::default());
-    exported.tasks = tasks;
-    exported.not_exported = [not_exported, app.broker.unsupported.clone()].concat();
+    exported.tasks = facts.tasks;
+    exported.not_exported = [facts.not_exported, app.broker.unsupported.clone()].concat();
     let urls = app.broker.urls().collect::<Vec<_>>().join(";");
     conf.insert("broker_url", urls);
     exported.settings = settings::changed(&conf, &mut secrets, &mut exported.not_exported);
-    exported.url_options = settings::url_options([&any_broker_url, &any_result_url], &mut secrets);
-    exported.task_options = twins;
+    exported.url_options = settings::url_options([&any_broker_url, &facts.any_result_url], &mut secrets);
+    exported.task_options = facts.twins;
     // A worker must be able to read the recovery log that it may come to keep.
     let is_json = |setting| conf.get(setting).and_then(Value::as_str) == Some("json");
     if is_json("event_serializer")
         && app.settings.control.accept.allows("application/json")
         && !app.replaces_json
     {
-        exported.set_app(&app.app_id, result_backend.as_str().unwrap_or_default());
+        exported.set_app(&app.app_id, facts.result_backend.as_str().unwrap_or_default());
     } else {
         let reason =
             "the app's workers do not talk JSON, so only Rust workers end the tasks of a dead Rust worker";
         exported.not_exported.push(format!("celeriac_recovery: {reason}"));
     }
-    for route in routes {
+    for route in facts.routes {
         match checked(route) {
             Ok(route) => exported.routes.push(route),
             Err(reason) => exported.not_exported.push(reason),

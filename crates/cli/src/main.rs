@@ -14,9 +14,9 @@ mod monitor;
 #[cfg(test)]
 mod page;
 mod postgres;
+mod print;
 mod python;
 mod redis;
-mod table;
 mod version;
 
 use std::ffi::OsString;
@@ -97,7 +97,11 @@ fn main() -> ExitCode {
         return code;
     }
     // An app without a command gets the help, as with Celery.
-    if let Some(is_version) = python::without_command(&words) {
+    if python::command(&words).is_none()
+        && let Ok(given) = python::parse::parse(&words)
+        && given.app.get("app").is_some()
+    {
+        let is_version = given.flag("version");
         let mut command = help::add_celery_commands(Cli::command());
         print!("{}", if is_version { command.render_version() } else { command.render_help().to_string() });
         return ExitCode::SUCCESS;
@@ -119,11 +123,11 @@ fn main() -> ExitCode {
 /// others.
 fn with_broker_of_app(words: &[String]) -> Option<Result<Vec<String>, ExitCode>> {
     let has_broker = |word: &String| word.starts_with("-b") || word.starts_with("--broker");
-    let command = python::from_command(words);
-    if command.first().is_none_or(|word| word != "redis") || words.iter().any(has_broker) {
+    let (at, name) = python::command(words)?;
+    if name != "redis" || words.iter().any(has_broker) {
         return None;
     }
-    let with = |url| [&["celeriac".to_owned(), "-b".to_owned(), url], command].concat();
+    let with = |url| [&["celeriac".to_owned(), "-b".to_owned(), url], &words[at..]].concat();
     Some(python::broker(words)?.map(with).map_err(|stop| stop.report()))
 }
 

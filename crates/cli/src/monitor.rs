@@ -6,12 +6,12 @@ mod python_app;
 
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::Context;
+use celeriac::__private::variable;
 use celeriac::App;
 use celeriac::cli::parts;
 use celeriac_broker::{BrokerUrl, Transport};
 use celeriac_monitor::Client;
-use tokio::signal::unix::{SignalKind, signal};
 
 use self::command::Command;
 #[cfg(test)]
@@ -30,16 +30,14 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     if globals.has_app {
         return python::beat::run(words, at);
     }
-    let app = parts::configured(
-        App::builder("celeriac").without_environment().build().map_err(parts::Error::from)?,
-        &words[..at],
-    )?;
+    let app = App::builder("celeriac").without_environment().build().map_err(parts::Error::from)?;
+    let app = parts::configured(app, &words[..at])?;
     warn_of_missing_file(&**app.transport());
-    let url = parts::variable("CELERIAC_LIMITS_URL");
+    let url = variable("CELERIAC_LIMITS_URL");
     let limits = celeriac::connect::limit_store(url.as_deref(), Some(&app.config().broker_url))
         .map_err(parts::Error::from)?;
     let code = parts::on_one_thread(async || {
-        let interrupted = interrupted().context("cannot install signal handlers")?;
+        let interrupted = parts::interrupted().context("cannot install signal handlers")?;
         let client = Client::from(app).with_limits(limits).perhaps_without_limits(url.is_none());
         Ok::<_, Stop>(command.run(client, interrupted).await)
     })??;
@@ -55,15 +53,4 @@ fn warn_of_missing_file(broker: &dyn Transport) {
     {
         eprintln!("celeriac: {} does not exist, so the broker is new and empty", path.display());
     }
-}
-
-/// Waits for SIGTERM or SIGINT.
-fn interrupted() -> Result<impl Future<Output = ()>> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    })
 }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use celeriac::__private::variable;
 use celeriac::cli::parts;
 use celeriac_broker::Transport;
 use celeriac_broker::url::split;
@@ -13,8 +14,8 @@ use celeriac_postgres::admin::{self, Admin, Found, Installation};
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 
+use crate::print::say;
 use crate::python::{self, Globals, Stop};
-use crate::table::say;
 
 /// Manage the schema of a PostgreSQL database that is used as a broker or a limit store.
 #[derive(Debug, Parser)]
@@ -76,7 +77,7 @@ fn broker_url(words: &[String], globals: Globals, given: Option<String>) -> Resu
 }
 
 fn limit_store(words: &[String], globals: &Globals, broker: Option<String>) -> Result<PostgresTarget, Stop> {
-    let given = parts::variable("CELERIAC_LIMITS_URL").or(broker).or(globals.broker.clone());
+    let given = variable("CELERIAC_LIMITS_URL").or(broker).or(globals.broker.clone());
     let url = match given.filter(|_| !globals.has_app) {
         Some(url) => url,
         None => python::limits_url(words).ok_or_else(|| {

@@ -34,8 +34,9 @@ pub mod surroundings;
 pub mod system;
 pub mod worker;
 
-use std::env;
 use std::path::Path;
+
+use celeriac::__private::variable;
 
 pub use error::Stop;
 #[cfg(test)]
@@ -54,14 +55,8 @@ pub struct Globals {
 impl Globals {
     pub fn read(globals: &[String]) -> Self {
         let given = parse::parse(globals).unwrap_or_default();
-        let text = |option, name| {
-            given
-                .app
-                .get(option)
-                .and_then(|value| value.as_str())
-                .map(str::to_owned)
-                .or_else(|| variable(name))
-        };
+        let option = |key| given.app.get(key)?.as_str().map(str::to_owned);
+        let text = |key, name| option(key).or_else(|| variable(name));
         // A file that happens to be here must not overrule `-b`, as its `broker_write_url` would.
         let has_file = given.app.get("broker").is_none()
             && Path::new(given.text("workdir").unwrap_or(".")).join("celeryconfig.py").exists();
@@ -95,20 +90,7 @@ fn urls(words: &[String]) -> Option<Result<broker::Urls, Stop>> {
     Globals::read(&words[..at]).may_have_app().then(|| broker::of(&words[..at]))
 }
 
-/// Whether words with an app and without a command ask for the version. `None` for all other words.
-pub fn without_command(words: &[String]) -> Option<bool> {
-    if parse::command(words).is_some() {
-        return None;
-    }
-    let given = parse::parse(words).ok()?;
-    given.app.get("app").map(|_| given.flag("version"))
-}
-
-/// The words from the command on.
-pub fn from_command(words: &[String]) -> &[String] {
-    parse::command(words).map_or(&[], |(at, _)| &words[at..])
-}
-
-fn variable(name: &str) -> Option<String> {
-    env::var(name).ok().filter(|value| !value.is_empty())
+/// The URL of the second broker, for events and remote control. The environment takes precedence over the app.
+pub fn control_url(of_app: Option<String>) -> Option<String> {
+    variable("CELERIAC_CONTROL_URL").or(of_app)
 }

@@ -3,13 +3,15 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
+use celeriac::__private::variable;
+use celeriac::cli::parts::{Align, align_columns};
 use celeriac_protocol::codec::{self, Serializer};
 use celeriac_protocol::{Map, Value};
 use celeriac_redis::RedisTransport;
 use celeriac_redis::doctor::{Doctor, Life, Report};
 use clap::Subcommand;
 
-use crate::table::{clean, say, table};
+use crate::print::{clean, say};
 
 const DEFAULT: &str = "redis://127.0.0.1:6379/0";
 
@@ -36,9 +38,8 @@ pub enum Command {
 /// Runs a command. `broker` is the URL before the command; the option after it takes precedence.
 pub fn run(command: &Command, broker: Option<String>) -> Result<ExitCode> {
     let Command::Doctor { fix, json, broker: own, .. } = command;
-    let from_environment = || std::env::var("CELERY_BROKER_URL").ok().filter(|url| !url.is_empty());
-    let url = own.clone().or(broker).or_else(from_environment).unwrap_or_else(|| DEFAULT.to_owned());
-    let transport: RedisTransport = url.parse()?;
+    let url = own.clone().or(broker).or_else(|| variable("CELERY_BROKER_URL"));
+    let transport: RedisTransport = url.as_deref().unwrap_or(DEFAULT).parse()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the async runtime")?.block_on(async {
         celeriac_redis::serve_here();
@@ -62,31 +63,28 @@ fn show(report: &Report, fix: bool, done: &[String]) {
         true => say("Redis; this user is not allowed to run INFO"),
         false => say(&format!("Redis {}, {mebibytes} MiB used, {}", server.version, server.policy)),
     }
-    let steps: Vec<String> = report
-        .queues
-        .first()
-        .map(|queue| queue.lengths.iter().map(|(step, _)| format!("Priority {step}")).collect())
-        .unwrap_or_default();
+    let steps = report.queues.first().into_iter().flat_map(|queue| &queue.lengths);
+    let steps = steps.map(|(step, _)| format!("Priority {step}")).collect();
     let head = [vec!["Queue".to_owned()], steps, vec!["Consumers".to_owned()]].concat();
     let rows = report.queues.iter().map(|queue| {
         let length = |length: &Option<u64>| length.map_or("no list".to_owned(), |length| length.to_string());
         let lengths = queue.lengths.iter().map(|(_, found)| length(found)).collect();
         [vec![queue.name.clone()], lengths, vec![queue.consumers.to_string()]].concat()
     });
-    table(&head, rows.collect());
+    table(&head, rows);
     let head = ["Held by", "State", "Messages", "Oldest"].map(str::to_owned);
     let rows = report.holders.iter().map(|holder| {
         let owner = holder.owner.clone().unwrap_or_else(|| "Python's workers".to_owned());
         let oldest = format!("{} s", holder.oldest.as_secs());
         vec![owner, life(holder.life).to_owned(), holder.held.to_string(), oldest]
     });
-    table(&head, rows.collect());
+    table(&head, rows);
     let head = ["Exchange", "Bindings", "Python's transient"].map(str::to_owned);
     let rows = report
         .bindings
         .iter()
         .map(|(exchange, count, transient)| vec![exchange.clone(), count.to_string(), transient.to_string()]);
-    table(&head, rows.collect());
+    table(&head, rows);
     if report.is_partial {
         say("\nThis report is incomplete: there are too many entries, or this user may not read them all.");
     }
@@ -104,6 +102,15 @@ fn show(report: &Report, fix: bool, done: &[String]) {
     }
 }
 
+/// Prints a table, or nothing without rows.
+fn table(head: &[String], rows: impl Iterator<Item = Vec<String>>) {
+    let mut table = vec![head.to_vec()];
+    table.extend(rows.map(|row| row.iter().map(|cell| clean(cell)).collect()));
+    if table.len() > 1 {
+        say(&format!("\n{}", align_columns(&table, Align::Right, usize::MAX).join("\n")));
+    }
+}
+
 fn life(life: Life) -> &'static str {
     match life {
         Life::Alive => "alive",
@@ -113,49 +120,36 @@ fn life(life: Life) -> &'static str {
 }
 
 fn as_json(report: &Report, done: &[String]) -> Result<String> {
-    let map = |pairs: Vec<(&str, Value)>| {
-        Value::Map(pairs.into_iter().map(|(name, value)| (name.to_owned(), value)).collect::<Map>())
-    };
-    let server = &report.server;
     let queues = report.queues.iter().map(|queue| {
-        let lengths = queue
-            .lengths
-            .iter()
-            .map(|(step, length)| (step.to_string(), length.map_or(Value::Null, Value::from)));
-        map(vec![
+        let lengths = queue.lengths.iter().map(|(step, length)| (step.to_string(), (*length).into()));
+        object([
             ("name", queue.name.clone().into()),
-            ("lengths", Value::Map(lengths.collect::<Map>())),
+            ("lengths", Value::Map(lengths.collect())),
             ("consumers", queue.consumers.into()),
         ])
     });
     let holders = report.holders.iter().map(|holder| {
-        map(vec![
-            ("owner", holder.owner.clone().map_or(Value::Null, Value::from)),
+        object([
+            ("owner", holder.owner.clone().into()),
             ("state", life(holder.life).into()),
             ("held", holder.held.into()),
             ("oldest", holder.oldest.as_secs().into()),
         ])
     });
-    let bindings = report.bindings.iter().map(|(exchange, count, transient)| {
-        map(vec![
-            ("exchange", exchange.clone().into()),
-            ("bindings", (*count).into()),
-            ("transient", (*transient).into()),
-        ])
+    let bindings = report.bindings.iter().cloned().map(|(exchange, count, transient)| {
+        object([("exchange", exchange.into()), ("bindings", count.into()), ("transient", transient.into())])
     });
     let findings = report.findings.iter().map(|finding| {
-        map(vec![("text", finding.text.clone().into()), ("mendable", finding.remedy.is_some().into())])
+        object([("text", finding.text.clone().into()), ("mendable", finding.remedy.is_some().into())])
     });
-    let all = map(vec![
-        (
-            "server",
-            map(vec![
-                ("version", server.version.clone().into()),
-                ("used_memory", server.used_memory.into()),
-                ("maxmemory_policy", server.policy.clone().into()),
-                ("aof", server.has_aof.into()),
-            ]),
-        ),
+    let server = object([
+        ("version", report.server.version.clone().into()),
+        ("used_memory", report.server.used_memory.into()),
+        ("maxmemory_policy", report.server.policy.clone().into()),
+        ("aof", report.server.has_aof.into()),
+    ]);
+    let all = object([
+        ("server", server),
         ("alone", report.alone.into()),
         ("partial", report.is_partial.into()),
         ("queues", Value::List(queues.collect())),
@@ -166,4 +160,8 @@ fn as_json(report: &Report, done: &[String]) -> Result<String> {
     ]);
     let body = codec::encode(&all, Serializer::Json, None)?;
     Ok(String::from_utf8(body.data.to_vec())?)
+}
+
+fn object<const N: usize>(fields: [(&'static str, Value); N]) -> Value {
+    Map::from_iter(fields).into()
 }

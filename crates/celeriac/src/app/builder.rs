@@ -1,3 +1,5 @@
+//! Collects the tasks and settings of an app. `assemble.rs` checks them, and creates the app.
+
 mod assemble;
 
 use std::fmt;

@@ -14,8 +14,7 @@ use super::queues::tasks_by_queue;
 
 /// Logs what a worker with these settings lacks.
 pub(super) fn warn(app: &App, settings: &Settings) {
-    let mut lines = Vec::new();
-    lines.extend(unconsumed_queues(app, settings));
+    let mut lines = unconsumed_queues(app, settings);
     lines.extend(options::ineffective_options(app, settings));
     lines.iter().for_each(|line| tracing::warn!("{line}"));
 }

@@ -8,14 +8,14 @@ impl App {
     /// Creates a worker for the tasks of the app: `app.worker().run().await?`. It shares the publishing
     /// connection and the result store of the app, which stay open when the worker ends.
     pub fn worker(&self) -> Worker {
-        self.worker_with(self.0.settings.clone())
+        self.worker_with(self.settings().clone())
     }
 
     /// Creates a worker with settings of its own, for example its name or its queues. [`Worker`] has an
     /// example.
     pub fn worker_with(&self, settings: Settings) -> Worker {
-        let Inner { shared, transport, store, producer, registry, fitting, .. } = &*self.0;
-        if settings.consume_from == self.0.settings.consume_from {
+        let Inner { shared, transport, store, registry, fitting, .. } = &*self.0;
+        if settings.consume_from == self.settings().consume_from {
             self.missed_tasks().iter().for_each(|line| tracing::warn!("This worker misses a task: {line}"));
         }
         crate::environment::warnings().for_each(|line| tracing::warn!("{line}"));
@@ -27,6 +27,7 @@ impl App {
             let differences = registry.inherit(&exported.twins, &settings.queues.default);
             differences.iter().for_each(|line| tracing::warn!("{line}"));
         }
+        // The prefetch count may follow the duration of tasks only if the program has chosen no multiplier.
         let prefetches_by_time = self.config().worker_prefetch_multiplier.is_none()
             && settings.prefetch_multiplier == Settings::default().prefetch_multiplier;
         let worker = Worker::new(Parts {
@@ -34,7 +35,7 @@ impl App {
             app: shared.clone(),
             transport: transport.clone(),
             store: store.clone(),
-            producer: producer.clone(),
+            producer: self.producer().clone(),
             registry,
             limits: self.limit_store(),
             prefetches_by_time,

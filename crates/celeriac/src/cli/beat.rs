@@ -1,18 +1,17 @@
-//! `beat` (`celery/bin/beat.py`).
+//! The command `beat`: runs the app's scheduler until a signal ends it (`celery/bin/beat.py`).
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::Args;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::error::Error;
 use super::format::Format;
 use super::health::{BeatHealth, Health};
 use super::level::Level;
 use super::pidfile::Pidfile;
-use super::process::start_log;
+use super::process::{interrupted, start_log};
 use super::{runtime, settings};
 use crate::{App, AppBuilder};
 
@@ -48,7 +47,7 @@ pub(super) fn run(mut builder: AppBuilder, options: Options, no_color: bool) -> 
     settings::assign_all(&mut builder.config, &options.settings)?;
     let app = builder.build()?;
     let _pidfile = options.pidfile.as_deref().map(Pidfile::acquire).transpose()?;
-    start_log(options.loglevel, Format::default(), options.logfile.clone(), no_color.then_some(false))?;
+    start_log(options.loglevel, Format::default(), options.logfile.clone(), no_color)?;
     if options.schedule.is_some() || options.max_interval.is_some() {
         tracing::warn!("-s and --max-interval have no effect: the broker keeps the last runs");
     }
@@ -57,8 +56,8 @@ pub(super) fn run(mut builder: AppBuilder, options: Options, no_color: bool) -> 
 }
 
 async fn serve(app: &App, options: &Options) -> Result<(), Error> {
-    let listen = |kind| signal(kind).map_err(|error| Error::system("cannot install signal handlers", error));
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let interrupted =
+        interrupted().map_err(|error| Error::system("cannot install signal handlers", error))?;
     let given = |name: &str| match name {
         "http" => options.http.clone(),
         "liveness-file" => options.liveness_file.clone(),
@@ -67,10 +66,7 @@ async fn serve(app: &App, options: &Options) -> Result<(), Error> {
     let beat = app.beat();
     let _health = Health::of_beat(given, Arc::new(BeatHealth::new(beat.status.clone()))).await?;
     let signalled = async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
+        interrupted.await;
         tracing::info!("beat: Shutting down...");
     };
     beat.run_until(signalled).await;

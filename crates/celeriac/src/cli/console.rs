@@ -13,7 +13,7 @@ pub struct Console {
 }
 
 /// Whether the user allows colours.
-pub fn colours_allowed(no_color: bool) -> bool {
+pub(super) fn colours_allowed(no_color: bool) -> bool {
     !no_color && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
@@ -44,19 +44,24 @@ impl Console {
     }
 }
 
-/// Escapes control characters: text from elsewhere must not control the terminal.
+/// Escapes all control characters but line breaks and tabs.
 pub(super) fn clean(text: &str) -> Cow<'_, str> {
-    let steers = |char: char| char.is_control() && !matches!(char, '\n' | '\t');
-    if !text.contains(steers) {
+    escape_controls(text, &['\n', '\t'])
+}
+
+/// Escapes the control characters that are not `kept`: text from elsewhere must not control the terminal.
+pub fn escape_controls<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
+    let is_escaped = |char: char| char.is_control() && !kept.contains(&char);
+    if !text.contains(is_escaped) {
         return Cow::Borrowed(text);
     }
     let shown = text
         .chars()
-        .map(|char| if steers(char) { char.escape_default().to_string() } else { char.to_string() });
+        .map(|char| if is_escaped(char) { char.escape_default().to_string() } else { char.to_string() });
     Cow::Owned(shown.collect())
 }
 
-/// `1 queue`, `2 queues` (`celery/utils/text.py`, `pluralize`).
+/// The noun for a count: `queue` or `queues` (`celery/utils/text.py`, `pluralize`).
 pub fn plural(count: u64, noun: &str) -> String {
     if count > 1 { format!("{noun}s") } else { noun.to_owned() }
 }

@@ -1,4 +1,4 @@
-//! `events --dump` (`celery/events/dumper.py`).
+//! `events --dump`: prints a line for each event (`celery/events/dumper.py`).
 
 use std::collections::{HashMap, VecDeque};
 use std::io::ErrorKind;

@@ -1,3 +1,5 @@
+//! The errors of the command line, with their advice and their exit codes.
+
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -11,13 +11,18 @@ use super::level::Level;
 const DEFAULT: &str = "[%(asctime)s: %(levelname)s/%(processName)s] %(message)s";
 
 /// The format of log lines.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct Format(Vec<Piece>);
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 enum Piece {
     Text(String),
-    Field { name: String, left: bool, width: usize },
+    /// Padded to `width` characters, and aligned to the right unless `left` is set.
+    Field {
+        name: String,
+        left: bool,
+        width: usize,
+    },
 }
 
 /// The content of a log line.
@@ -38,18 +43,13 @@ impl Format {
     pub fn parse(mut text: &str) -> Self {
         let mut pieces = Vec::new();
         while let Some((before, after)) = text.split_once('%') {
-            push(&mut pieces, before);
-            let (piece, rest) = match field(after) {
-                Some(found) => found,
-                None => (Piece::Text("%".to_owned()), after.strip_prefix('%').unwrap_or(after)),
-            };
-            match piece {
-                Piece::Text(text) => push(&mut pieces, &text),
-                field => pieces.push(field),
-            }
+            // `%%` is a percent sign, and so is a `%` that starts no field.
+            let percent = || (Piece::Text("%".to_owned()), after.strip_prefix('%').unwrap_or(after));
+            let (piece, rest) = field(after).unwrap_or_else(percent);
+            pieces.extend([Piece::Text(before.to_owned()), piece]);
             text = rest;
         }
-        push(&mut pieces, text);
+        pieces.push(Piece::Text(text.to_owned()));
         Format(pieces)
     }
 
@@ -66,14 +66,6 @@ impl Format {
                 }
             }
         }
-    }
-}
-
-fn push(pieces: &mut Vec<Piece>, text: &str) {
-    match pieces.last_mut() {
-        Some(Piece::Text(last)) => last.push_str(text),
-        _ if text.is_empty() => {}
-        _ => pieces.push(Piece::Text(text.to_owned())),
     }
 }
 

@@ -1,89 +1,57 @@
 //! JSON exactly as Python's `json.dumps` prints it, so that scripts can compare.
 
 use celeriac_protocol::codec::ascii_json_text;
-use celeriac_protocol::{Map, Value, repr};
+use celeriac_protocol::{Value, repr};
 
 /// On one line, with the keys of dicts in their order.
 pub(super) fn line(value: &Value) -> String {
-    let mut out = String::new();
-    write(&mut out, value, None);
-    out
+    dump(value, None)
 }
 
 /// On many lines, indented by four spaces, with sorted keys.
 pub(super) fn pretty(value: &Value) -> String {
-    let mut out = String::new();
-    write(&mut out, value, Some(0));
-    out
+    dump(value, Some(0))
 }
 
-/// `level` is the nesting depth, or `None` for output on one line. The decoder has limited the depth.
-fn write(out: &mut String, value: &Value, level: Option<usize>) {
+/// `depth` is that of the nesting, or `None` for output on one line. The decoder has limited the depth.
+fn dump(value: &Value, depth: Option<usize>) -> String {
+    let inner = |value| dump(value, depth.map(|depth| depth + 1));
     match value {
-        Value::Null => out.push_str("null"),
-        Value::Bool(flag) => out.push_str(if *flag { "true" } else { "false" }),
-        Value::Int(number) => out.push_str(&number.to_string()),
-        Value::BigInt(digits) => out.push_str(digits),
-        Value::Float(number) if number.is_nan() => out.push_str("NaN"),
-        Value::Float(f64::INFINITY) => out.push_str("Infinity"),
-        Value::Float(f64::NEG_INFINITY) => out.push_str("-Infinity"),
-        Value::Float(_) => out.push_str(&repr::value(value)),
-        Value::String(text) | Value::DateTime(text) | Value::Date(text) | Value::Time(text) => {
-            out.push_str(&ascii_json_text(text));
-        }
-        Value::Decimal(text) | Value::Uuid(text) => out.push_str(&ascii_json_text(text)),
-        Value::Bytes(_) => out.push_str(&ascii_json_text(&repr::value(value))),
-        Value::List(items) => sequence(out, ['[', ']'], items, level, write),
+        Value::Null => "null".to_owned(),
+        Value::Bool(flag) => flag.to_string(),
+        Value::Int(number) => number.to_string(),
+        Value::BigInt(digits) => digits.clone(),
+        Value::Float(number) if number.is_nan() => "NaN".to_owned(),
+        Value::Float(f64::INFINITY) => "Infinity".to_owned(),
+        Value::Float(f64::NEG_INFINITY) => "-Infinity".to_owned(),
+        Value::Float(_) => repr::value(value),
+        Value::String(text) | Value::Decimal(text) | Value::Uuid(text) => ascii_json_text(text),
+        Value::DateTime(text) | Value::Date(text) | Value::Time(text) => ascii_json_text(text),
+        Value::Bytes(_) => ascii_json_text(&repr::value(value)),
+        Value::List(items) => format!("[{}]", join(items.iter().map(inner).collect(), depth)),
         Value::Map(map) => {
-            sequence(out, ['{', '}'], entries(map, level.is_some()), level, |out, (key, value), level| {
-                out.push_str(&ascii_json_text(key));
-                out.push_str(": ");
-                write(out, value, level);
-            });
+            let mut entries: Vec<_> = map.iter().collect();
+            if depth.is_some() {
+                entries.sort_by_key(|(key, _)| *key);
+            }
+            let entry = |(key, value)| format!("{}: {}", ascii_json_text(key), inner(value));
+            format!("{{{}}}", join(entries.into_iter().map(entry).collect(), depth))
         }
     }
 }
 
-fn entries(map: &Map, sorted: bool) -> Vec<(&str, &Value)> {
-    let mut entries: Vec<_> = map.iter().collect();
-    if sorted {
-        entries.sort_by_key(|(key, _)| *key);
-    }
-    entries
-}
-
-fn sequence<T>(
-    out: &mut String,
-    [start, end]: [char; 2],
-    items: impl IntoIterator<Item = T>,
-    level: Option<usize>,
-    write: impl Fn(&mut String, T, Option<usize>),
-) {
-    let inner = level.map(|level| level + 1);
-    let newline = |out: &mut String, level: Option<usize>| {
-        if let Some(level) = level {
-            out.push('\n');
-            out.extend(std::iter::repeat_n(' ', 4 * level));
-        }
-    };
-    out.push(start);
-    let mut is_empty = true;
-    for item in items {
-        if !is_empty {
-            out.push_str(if level.is_some() { "," } else { ", " });
-        }
-        is_empty = false;
-        newline(out, inner);
-        write(out, item, inner);
-    }
-    if !is_empty {
-        newline(out, level);
-    }
-    out.push(end);
+/// The text between the brackets of a list or a dict.
+fn join(items: Vec<String>, depth: Option<usize>) -> String {
+    let Some(depth) = depth.filter(|_| !items.is_empty()) else { return items.join(", ") };
+    let indent = "    ".repeat(depth);
+    let lines: Vec<_> = items.iter().map(|item| format!("{indent}    {item}")).collect();
+    format!("\n{}\n{indent}", lines.join(",\n"))
 }
 
 #[cfg(test)]
 mod tests {
+    use celeriac_protocol::Map;
+
     use super::*;
 
     fn sample() -> Value {

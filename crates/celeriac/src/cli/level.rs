@@ -1,3 +1,5 @@
+//! Python's log levels, and their counterparts in tracing.
+
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
 
@@ -7,16 +9,16 @@ pub const CRITICAL: &str = "celeriac::critical";
 /// The level of a log line, with Python's names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// 10.
-    Debug,
-    /// 20.
-    Info,
-    /// 30.
-    Warning,
-    /// 40.
-    Error,
-    /// 50.
-    Critical,
+    /// `logging.DEBUG`.
+    Debug = 10,
+    /// `logging.INFO`.
+    Info = 20,
+    /// `logging.WARNING`.
+    Warning = 30,
+    /// `logging.ERROR`.
+    Error = 40,
+    /// `logging.CRITICAL`.
+    Critical = 50,
 }
 
 impl Level {
@@ -33,13 +35,7 @@ impl Level {
 
     /// The level's number in Python.
     pub fn number(self) -> i64 {
-        match self {
-            Level::Debug => 10,
-            Level::Info => 20,
-            Level::Warning => 30,
-            Level::Error => 40,
-            Level::Critical => 50,
-        }
+        self as i64
     }
 
     /// The level of this name; upper and lower case are equal.

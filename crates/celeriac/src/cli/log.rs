@@ -30,7 +30,7 @@ impl<W: Fn(&Event<'_>) + Send + Sync + 'static> Lines<W> {
     }
 }
 
-/// Writes log lines through the spool.
+/// Writes log lines through the spool, a queue that keeps a stalled reader from blocking the worker.
 pub struct Log(Arc<Target>);
 
 struct Target {
@@ -63,6 +63,7 @@ impl Log {
     /// Writes one line, whatever its level.
     pub fn write(&self, level: Level, message: &str) {
         let line = self.0.line(level, &Local::now(), message);
+        // Each task may cause such lines, so a busy worker does not wait until they are written.
         if level <= Level::Info { OUTPUT.write_routine(&self.0, line) } else { OUTPUT.write(&self.0, line) }
     }
 }

@@ -28,20 +28,23 @@ fn expand(text: &str, host: &str, name: &str, node: Option<&str>) -> Result<Stri
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('%') {
         out.push_str(before);
-        let letter = after.chars().next();
-        let word = letter.is_some_and(|letter| letter.is_alphanumeric() || letter == '_');
-        match (letter, node) {
-            (Some('h'), _) => out.push_str(host),
-            (Some('n'), _) => out.push_str(name),
-            (Some('d'), _) => out.push_str(domain),
-            (Some('p'), Some(node)) => out.push_str(node),
+        let Some(letter) = after.chars().next().filter(|letter| letter.is_alphanumeric() || *letter == '_')
+        else {
+            out.push('%');
+            rest = after;
+            continue;
+        };
+        out.push_str(match (letter, node) {
+            ('h', _) => host,
+            ('n', _) => name,
+            ('d', _) => domain,
+            ('p', Some(node)) => node,
             // The index of a child process; this is the parent.
-            (Some('i'), _) => out.push('0'),
-            (Some('I'), _) => {}
-            (Some(letter), _) if word => return Err(format!("unknown placeholder %{letter} in {text:?}")),
-            _ => out.push('%'),
-        }
-        rest = letter.filter(|_| word).map_or(after, |letter| after.split_at(letter.len_utf8()).1);
+            ('i', _) => "0",
+            ('I', _) => "",
+            _ => return Err(format!("unknown placeholder %{letter} in {text:?}")),
+        });
+        rest = &after[letter.len_utf8()..];
     }
     Ok(out + rest)
 }

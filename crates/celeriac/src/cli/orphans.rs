@@ -9,13 +9,13 @@ use std::time::Duration;
 use rustix::process::{WaitId, WaitIdOptions, waitid};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// A task may have replaced the handler of SIGCHLD.
+/// The longest time between two rounds of reaping, because a task may have replaced the handler of SIGCHLD.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 /// `__WNOTHREAD` of wait(2), for which rustix has no name.
 const THIS_THREAD: WaitIdOptions = WaitIdOptions::from_bits_retain(0x2000_0000);
 const ENDED: WaitIdOptions = WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG).union(THIS_THREAD);
 
-/// Whether this thread has to reap.
+/// Whether this thread has to reap: it is in process 1, and has no children yet.
 pub(super) fn are_ours() -> bool {
     // A program that has started processes before its worker may still want their exit codes.
     std::process::id() == 1 && waitid(WaitId::All, ENDED | WaitIdOptions::NOWAIT).is_err()

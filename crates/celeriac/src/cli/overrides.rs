@@ -1,7 +1,7 @@
 //! What the command line and the environment change in the settings.
 
 use std::env;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::{node, settings, values};
 use crate::{App, AppBuilder, Config, GossipMode, Settings, environment};
 
 /// The longest interval of heartbeats with which a worker counts as alive.
-const SLOWEST: Duration = Duration::from_secs(86_400);
+const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Applies the file of `--config`, the environment, and then the other options before the command.
 ///
@@ -54,20 +54,14 @@ pub fn configured(app: App, words: &[String]) -> Result<App, Error> {
         Error::Usage(error.to_string().trim_start_matches("error: ").trim_end().to_owned())
     };
     let given = Given(command.try_get_matches_from(words).map_err(usage)?);
-    if let Some(folder) = given.value::<std::path::PathBuf>("workdir") {
-        env::set_current_dir(&folder).map_err(|error| Error::file(&folder, error))?;
-    }
+    change_directory(&given)?;
     Ok(global(AppBuilder::from(&app), &given)?.build()?)
 }
 
-/// `celeriac_control_url` from the environment.
-pub fn control_url() -> Option<String> {
-    environment::variable("CELERIAC_CONTROL_URL")
-}
-
-/// The value of a variable, unless it is empty. celeriac's own lose the blanks and quotes around them.
-pub fn variable(name: &str) -> Option<String> {
-    environment::variable(name)
+/// Applies `--workdir`.
+pub(super) fn change_directory(options: &Given) -> Result<(), Error> {
+    let Some(folder) = options.value::<PathBuf>("workdir") else { return Ok(()) };
+    env::set_current_dir(&folder).map_err(|error| Error::file(&folder, error))
 }
 
 /// Applies a worker's arguments, `setting=value`, then its options.
@@ -93,13 +87,13 @@ pub(super) fn worker(config: &mut Config, options: &Given, arguments: &[String])
     Ok(())
 }
 
-/// Checks that the heartbeats are frequent enough for the workers that listen for all.
+/// Checks that the heartbeats are frequent enough for the leader of the cluster, which watches all workers.
 ///
 /// # Errors
 /// [`Error::Usage`] when the interval of the heartbeats is too long.
 pub fn heartbeat(settings: &Settings) -> Result<(), Error> {
     let is_watched = settings.heartbeat && settings.gossip && settings.gossip_mode != GossipMode::Classic;
-    if settings.heartbeat_interval > SLOWEST && is_watched {
+    if settings.heartbeat_interval > MAX_HEARTBEAT_INTERVAL && is_watched {
         let text =
             "--heartbeat-interval must be at most one day; use --without-heartbeat to turn heartbeats off";
         return Err(Error::Usage(text.to_owned()));
@@ -161,22 +155,17 @@ pub fn autoscale_keepalive() -> Result<Duration, Error> {
 
 /// A time from a variable of the environment.
 fn seconds(name: &str) -> Result<Option<Duration>, Error> {
-    let seconds: Option<f64> = number(name)?;
-    let time = seconds.map(|seconds| {
-        let wrong =
-            |_| Error::Usage(format!("{name}: expected a number of seconds, 0 or more, not {seconds}"));
-        Duration::try_from_secs_f64(seconds).map_err(wrong)
-    });
-    time.transpose()
+    let Some(seconds) = number::<f64>(name)? else { return Ok(None) };
+    let wrong = |_| Error::Usage(format!("{name}: expected a number of seconds, 0 or more, not {seconds}"));
+    Duration::try_from_secs_f64(seconds).map(Some).map_err(wrong)
 }
 
 /// A number from a variable of the environment (`celery/worker/state.py`).
 fn number<T: FromStr>(name: &str) -> Result<Option<T>, Error> {
-    let text = env::var(name).ok().filter(|text| !text.is_empty());
-    let read = |text: String| {
-        values::number(&text).map_err(|_| Error::Usage(format!("{name}: {text:?} is not a valid number")))
-    };
-    text.map(read).transpose()
+    let Some(text) = environment::verbatim(name) else { return Ok(None) };
+    values::number(&text)
+        .map(Some)
+        .map_err(|_| Error::Usage(format!("{name}: {text:?} is not a valid number")))
 }
 
 #[cfg(test)]

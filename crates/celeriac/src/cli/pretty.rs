@@ -1,19 +1,26 @@
 //! Replies in the format of Celery's command (`celery/bin/base.py`, `CLIContext.pretty`).
 
-use celeriac_protocol::{Map, Value, repr};
+use celeriac_protocol::{Value, repr};
 
 use super::console::{Console, clean};
 use super::json;
 use crate::control::Reply;
 
+/// What is printed of a worker's reply.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Shown {
+    Name,
+    Reply,
+}
+
 /// Prints which worker replied, and the reply if it is wanted.
-pub(super) fn say(console: Console, reply: &Reply, show: bool) {
+pub(super) fn say(console: Console, reply: &Reply, shown: Shown) {
     let (is_ok, text) = pretty(console, &reply.value);
     let node = console.paint(&format!("{}: ", clean(&reply.node)), "1;36");
     let word = if is_ok { console.paint("OK", "1;32") } else { console.paint("ERROR", "1;31") };
     let arrow = if console.quiet { String::new() } else { format!("{} ", console.paint("->", "1;37")) };
     console.say(&format!("{arrow} {node}{word}"));
-    if show && !text.is_empty() {
+    if shown == Shown::Reply && !text.is_empty() {
         console.say(&indent(&text));
     }
 }
@@ -37,8 +44,7 @@ fn pretty(console: Console, value: &Value) -> (bool, String) {
 }
 
 fn indent(text: &str) -> String {
-    let lines: Vec<_> = text.split('\n').map(|line| format!("    {line}")).collect();
-    lines.join("\n")
+    format!("    {}", text.replace('\n', "\n    "))
 }
 
 /// Python's `str` of a value.
@@ -52,16 +58,12 @@ pub(super) fn text(value: &Value) -> String {
 
 /// Python's `repr` of a value. The decoder has limited its depth.
 fn python(value: &Value) -> String {
-    let joined = |parts: Vec<String>| parts.join(", ");
+    let entry = |(key, value): (&str, &Value)| format!("{}: {}", repr::value(&key.into()), python(value));
     match value {
-        Value::List(items) => format!("[{}]", joined(items.iter().map(python).collect())),
-        Value::Map(map) => format!("{{{}}}", joined(entries(map))),
+        Value::List(items) => format!("[{}]", items.iter().map(python).collect::<Vec<_>>().join(", ")),
+        Value::Map(map) => format!("{{{}}}", map.iter().map(entry).collect::<Vec<_>>().join(", ")),
         scalar => repr::value(scalar),
     }
-}
-
-fn entries(map: &Map) -> Vec<String> {
-    map.iter().map(|(key, value)| format!("{}: {}", repr::value(&key.into()), python(value))).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The process around a worker: log, signals and restart.
 
 use std::fmt::Display;
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -37,7 +37,7 @@ impl Signals {
     pub(super) fn listen() -> Result<Self, Error> {
         let listen =
             |kind| signal(kind).map_err(|error| Error::system("cannot install signal handlers", error));
-        let hangup = (!std::io::stdout().is_terminal()).then(|| listen(SignalKind::hangup())).transpose()?;
+        let hangup = (!io::stdout().is_terminal()).then(|| listen(SignalKind::hangup())).transpose()?;
         Ok(Signals {
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,
@@ -77,7 +77,7 @@ impl Signals {
                 Some(()) = self.terminate.recv() => Signal::Terminate,
                 Some(()) = self.interrupt.recv() => Signal::Interrupt,
                 Some(()) = self.quit.recv() => Signal::Quit,
-                Some(()) = next(&mut self.hangup) => Signal::Hangup,
+                Some(()) = async { self.hangup.as_mut()?.recv().await } => Signal::Hangup,
                 Some(()) = self.report.recv() => {
                     report(counters);
                     continue;
@@ -89,6 +89,20 @@ impl Signals {
             }
         }
     }
+}
+
+/// Handles SIGTERM and SIGINT from now on, and returns a future that waits for the first of them.
+///
+/// # Errors
+/// When a signal handler cannot be installed.
+pub fn interrupted() -> io::Result<impl Future<Output = ()>> {
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }
 
 /// Prints Celery's lines for a signal, and passes it to the worker.
@@ -108,13 +122,6 @@ pub fn log_failure(error: &dyn Display) {
     tracing::error!(target: CRITICAL, "Unrecoverable error: {error}");
 }
 
-async fn next(stream: &mut Option<Stream>) -> Option<()> {
-    match stream {
-        Some(stream) => stream.recv().await,
-        None => None,
-    }
-}
-
 /// Prints text on a new line, as Celery does: the terminal may already show `^C`.
 pub fn say(line: &str) {
     Output::Stdout.print(&format!("\n{line}"));
@@ -126,8 +133,7 @@ pub fn report(counters: &Counters) {
     Output::Stderr.print(&format!("\nSince the start: {}", shown.join(", ")));
 }
 
-/// Has events written to the file, else to standard error. `colours` says whether there are any; by default on a
-/// terminal.
+/// Starts the log in the file, else on standard error. There it has colours on a terminal, unless `no_color` is set.
 ///
 /// # Errors
 /// When the file cannot be opened.
@@ -135,10 +141,10 @@ pub(super) fn start_log(
     level: Level,
     format: Format,
     path: Option<String>,
-    colours: Option<bool>,
+    no_color: bool,
 ) -> Result<(), Error> {
     // A program that has installed its own subscriber keeps it.
-    let _ = tracing::subscriber::set_global_default(open_log(level, format, path, colours)?.lines());
+    let _ = tracing::subscriber::set_global_default(open_log(level, format, path, no_color)?.lines());
     Ok(())
 }
 
@@ -146,19 +152,10 @@ pub(super) fn start_log(
 ///
 /// # Errors
 /// When the file cannot be opened.
-pub fn open_log(
-    level: Level,
-    format: Format,
-    path: Option<String>,
-    colours: Option<bool>,
-) -> Result<Log, Error> {
-    let open = |path: String| {
-        let path = Path::new(&path);
-        LogFile::open(path).map_err(|error| Error::file(path, error))
-    };
-    let file = path.map(open).transpose()?;
-    let shown = || file.is_none() && colours_allowed(false) && std::io::stderr().is_terminal();
-    let colours = colours.unwrap_or_else(shown);
+pub fn open_log(level: Level, format: Format, path: Option<String>, no_color: bool) -> Result<Log, Error> {
+    let open = |path: &Path| LogFile::open(path).map_err(|error| Error::file(path, error));
+    let file = path.map(|path| open(path.as_ref())).transpose()?;
+    let colours = file.is_none() && colours_allowed(no_color) && io::stderr().is_terminal();
     catch_up_before_panics();
     Ok(Log::new(level, format, colours, file))
 }

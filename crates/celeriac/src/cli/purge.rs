@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
+use celeriac_broker::{Error as BrokerError, Transport};
+
 use super::args::Purge;
 use super::console::{Console, plural};
 use super::error::Error;
@@ -19,15 +21,12 @@ pub(super) async fn run(app: &App, console: Console, options: &Purge) -> Result<
     if queues.is_empty() {
         return Ok(());
     }
+    let queues = Vec::from_iter(queues);
     let count = queues.len() as u64;
     if !options.force {
-        let names: Vec<_> = queues.iter().map(String::as_str).collect();
-        confirm(console, &names)?;
+        confirm(console, &queues)?;
     }
-    let connection = app.transport().connect().await?;
-    let erased = control::purge(&*connection, &queues).await;
-    connection.close().await;
-    let (erased, headline) = (erased?, plural(count, "queue"));
+    let (erased, headline) = (erase(&**app.transport(), &queues).await?, plural(count, "queue"));
     console.say(&match erased {
         0 => format!("No messages purged from {count} {headline}."),
         _ => format!("Purged {erased} {} from {count} known task {headline}.", plural(erased, "message")),
@@ -35,7 +34,27 @@ pub(super) async fn run(app: &App, console: Console, options: &Purge) -> Result<
     Ok(())
 }
 
-fn confirm(console: Console, queues: &[&str]) -> Result<(), Error> {
+/// `worker --purge`: erases the waiting messages without a question, and says so if there were any.
+///
+/// # Errors
+/// Those of the broker.
+pub async fn purge_at_start(broker: &dyn Transport, queues: &[String]) -> Result<(), BrokerError> {
+    let erased = erase(broker, queues).await?;
+    if erased > 0 {
+        let messages = plural(erased, "message");
+        Console::new(true, false).say(&format!("purge: Erased {erased} {messages} from the queue.\n"));
+    }
+    Ok(())
+}
+
+async fn erase(broker: &dyn Transport, queues: &[String]) -> Result<u64, BrokerError> {
+    let connection = broker.connect().await?;
+    let erased = control::purge(&*connection, queues).await;
+    connection.close().await;
+    erased
+}
+
+fn confirm(console: Console, queues: &[String]) -> Result<(), Error> {
     let question = format!(
         "{}:This will remove all tasks from {}: {}.\n         There is no undo for this operation!\n\n\
          (to skip this prompt use the -f option)\nAre you sure you want to delete all tasks? [y/N]: ",

@@ -9,24 +9,18 @@ use celeriac_worker::settings::text;
 use super::args::{Asked, Remote};
 use super::console::{Console, clean, plural};
 use super::error::Error;
-use super::{json, pretty};
+use super::json;
+use super::pretty::{self, Shown};
 use crate::App;
-use crate::control::{self, Control, Reply};
+use crate::control::{self, Reply};
 
 /// Prints which workers are online.
 ///
 /// # Errors
 /// [`Error::NoNodes`] when no worker replies.
 pub(super) async fn status(app: &App, console: Console, asked: Asked) -> Result<(), Error> {
-    let is_json = asked.json;
-    let replies = ask(asking(app, asked), "ping", Map::new(), |reply| {
-        if !is_json {
-            pretty::say(console, reply, false);
-        }
-    })
-    .await?;
-    let nodes = by_node(replies);
-    if is_json {
+    let nodes = by_node(ask(app, console, &asked, "ping", Map::new(), Shown::Name).await?);
+    if asked.json {
         console.say(&json::line(&Value::Map(nodes.clone())));
     }
     online(console, &nodes);
@@ -45,26 +39,20 @@ pub(super) async fn run(app: &App, console: Console, kind: Kind, options: Remote
     };
     let command = find(kind, &name)?;
     let arguments = compile(command, options.arguments)?;
-    let is_json = options.asked.json;
     let request = Request {
         method: name.clone(),
         arguments: arguments.clone(),
         destination: options.asked.destination.as_ref().map(|nodes| nodes.0.clone()),
         ..Request::default()
     };
-    let replies = ask(asking(app, options.asked), &name, arguments, |reply| {
-        if !is_json {
-            pretty::say(console, reply, true);
-        }
-    })
-    .await;
+    let replies = ask(app, console, &options.asked, &name, arguments, Shown::Reply).await;
     if matches!(replies, Err(Error::NoNodes))
         && RevokeRows::of(app.producer().publisher(), &request).is_some()
     {
         eprintln!("The broker keeps this revoke for workers that start later.");
     }
     let replies = replies?;
-    match (kind, is_json) {
+    match (kind, options.asked.json) {
         (Kind::Inspect, true) => console.say(&json::line(&Value::Map(by_node(replies)))),
         (Kind::Control, true) => {
             let each = |reply: Reply| Value::Map(Map::from_iter([(reply.node, reply.value)]));
@@ -76,18 +64,23 @@ pub(super) async fn run(app: &App, console: Console, kind: Kind, options: Remote
     Ok(())
 }
 
-fn asking(app: &App, asked: Asked) -> Control {
-    let nodes = asked.destination.map(|nodes| nodes.0).unwrap_or_default();
-    app.control().destination(nodes).timeout(asked.timeout).reply()
-}
-
+/// Sends a command, and prints each reply when it arrives, unless the caller prints JSON at the end.
 async fn ask(
-    control: Control,
+    app: &App,
+    console: Console,
+    asked: &Asked,
     method: &str,
     arguments: Map,
-    heard: impl FnMut(&Reply) + Send,
+    shown: Shown,
 ) -> Result<Vec<Reply>, Error> {
-    let replies = control.broadcast_with(method, arguments, heard).await?;
+    let nodes = asked.destination.iter().flat_map(|nodes| &nodes.0);
+    let control = app.control().destination(nodes).timeout(asked.timeout).reply();
+    let print = |reply: &Reply| {
+        if !asked.json {
+            pretty::say(console, reply, shown);
+        }
+    };
+    let replies = control.broadcast_with(method, arguments, print).await?;
     if replies.is_empty() { Err(Error::NoNodes) } else { Ok(replies) }
 }
 
@@ -105,7 +98,7 @@ fn find(kind: Kind, name: &str) -> Result<&'static Command, Error> {
     let known = |command: &&Command| command.name == name || command.alias == Some(name);
     commands(kind).find(known).ok_or_else(|| {
         let names: Vec<_> = commands(kind).map(|command| command.name).collect();
-        let (kind, names) = (word(kind), names.join(", "));
+        let (kind, names) = (title(kind).to_lowercase(), names.join(", "));
         Error::Usage(format!("Command {name} not recognized. Available {kind} commands: {names}"))
     })
 }
@@ -114,10 +107,10 @@ fn commands(kind: Kind) -> impl Iterator<Item = &'static Command> {
     COMMANDS.iter().filter(move |command| command.kind == kind && command.visible)
 }
 
-fn word(kind: Kind) -> &'static str {
+fn title(kind: Kind) -> &'static str {
     match kind {
-        Kind::Inspect => "inspect",
-        Kind::Control => "control",
+        Kind::Inspect => "Inspect",
+        Kind::Control => "Control",
     }
 }
 
@@ -150,11 +143,7 @@ fn value(kind: Type, text: String) -> Result<Value, String> {
 }
 
 fn list(console: Console, kind: Kind) {
-    let heading = match kind {
-        Kind::Inspect => "Inspect",
-        Kind::Control => "Control",
-    };
-    console.say(&format!("{heading} Commands:"));
+    console.say(&format!("{} Commands:", title(kind)));
     let rows: Vec<_> = commands(kind)
         .map(|command| (format!("{} {}", command.name, command.signature).trim().to_owned(), command.help))
         .collect();

@@ -16,15 +16,11 @@ pub(super) async fn run(app: &App, console: Console, options: &TaskResult) -> Re
         console.say(meta.traceback.as_deref().unwrap_or_default().trim_end());
         return Ok(());
     }
-    match result.get().await {
-        Ok(value) => console.say(&shown(&value)),
-        Err(error) => {
-            if let ResultError::Task { traceback: Some(traceback), .. } = &error {
-                eprintln!("{}", traceback.trim_end());
-            }
-            return Err(error.into());
-        }
+    let outcome = result.get().await;
+    if let Err(ResultError::Task { traceback: Some(traceback), .. }) = &outcome {
+        eprintln!("{}", traceback.trim_end());
     }
+    console.say(&shown(&outcome?));
     Ok(())
 }
 

@@ -1,6 +1,5 @@
-//! The async runtimes.
+//! Starts the tokio runtimes of the command line: one on a new thread for a worker, and a plain one for other commands.
 
-use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{panic, thread};
@@ -11,7 +10,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use super::{Error, orphans};
 
 /// After so long without a sign of life, the caller's runtime counts as blocked.
-const PATIENCE: Duration = Duration::from_secs(3);
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs a worker and its connections on one thread, so that messages are passed on without waking another. Its tasks run
 /// elsewhere. In process 1 of a container, the calling thread reaps orphaned processes meanwhile.
@@ -23,8 +22,9 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
     let outer = Handle::try_current().ok();
     let run = || {
         let _done = Done(&is_done, &main);
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(started)?;
+        let runtime = client()?;
         let done = runtime.block_on(async {
+            // The brokers drive their connections on this runtime, instead of on threads of their own.
             #[cfg(feature = "amqp")]
             celeriac_amqp::serve_here();
             #[cfg(feature = "redis")]
@@ -46,7 +46,7 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
         let named = thread::Builder::new().name("celeriac".to_owned());
         #[cfg(feature = "amqp")]
         let named = named.stack_size(celeriac_amqp::STACK);
-        let running = named.spawn_scoped(scope, run).map_err(started)?;
+        let running = named.spawn_scoped(scope, run).map_err(cannot_start)?;
         if reaps {
             orphans::reap_until(|| is_done.load(Ordering::Acquire));
         }
@@ -58,7 +58,7 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
 
 /// Nothing else can drive a runtime whose only thread has called the command line.
 async fn warn_if_blocked(outer: Handle) {
-    if tokio::time::timeout(PATIENCE, outer.spawn(async {})).await.is_err() {
+    if tokio::time::timeout(BLOCKED_TIMEOUT, outer.spawn(async {})).await.is_err() {
         tracing::warn!(
             "celeriac::cli::main blocks the program's tokio runtime, so tasks hang if they use a connection that was \
              opened there. Call it as tokio::task::spawn_blocking(|| celeriac::cli::main(app)).await."
@@ -72,9 +72,9 @@ pub(super) fn outside<T: Send>(command: impl FnOnce() -> Result<T, Error> + Send
         return command();
     }
     thread::scope(|scope| {
-        // That of a main thread.
+        // The stack has the size of a main thread's.
         let running =
-            thread::Builder::new().stack_size(8 << 20).spawn_scoped(scope, command).map_err(started)?;
+            thread::Builder::new().stack_size(8 << 20).spawn_scoped(scope, command).map_err(cannot_start)?;
         running.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked))
     })
 }
@@ -89,14 +89,14 @@ impl Drop for Done<'_> {
     }
 }
 
-/// A runtime for a single command.
+/// A runtime on the calling thread.
 ///
 /// # Errors
 /// When the runtime cannot be started.
 pub(super) fn client() -> Result<Runtime, Error> {
-    Builder::new_current_thread().enable_all().build().map_err(started)
+    Builder::new_current_thread().enable_all().build().map_err(cannot_start)
 }
 
-fn started(error: std::io::Error) -> Error {
+fn cannot_start(error: std::io::Error) -> Error {
     Error::system("cannot start the async runtime", error)
 }

@@ -1,4 +1,7 @@
 //! `schedule`: shows and changes periodic tasks, through the broker.
+//!
+//! An entry is one periodic task. Stages of an app, such as staging and production, may share a broker and the names of
+//! their entries, and differ in their queues.
 
 mod output;
 
@@ -52,6 +55,7 @@ struct Format {
 
 impl Options {
     /// Carries out the command for one app, or for all on the broker. With `queues`, it changes only their entries.
+    /// `broker` is the one that keeps the schedule, or the reason why none can.
     ///
     /// # Errors
     /// When the broker fails, or the entry is not found.

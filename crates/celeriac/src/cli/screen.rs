@@ -125,8 +125,7 @@ fn keyboard() -> mpsc::Receiver<std::io::Result<Event>> {
         while !sender.is_closed() {
             let event = match event::poll(FRAME) {
                 Ok(false) => continue,
-                Ok(true) => event::read(),
-                Err(error) => Err(error),
+                polled => polled.and_then(|_| event::read()),
             };
             let failed = event.is_err();
             if sender.blocking_send(event).is_err() || failed {

@@ -35,7 +35,7 @@ pub enum Effect {
         /// The exit code that Celery reports there.
         code: u8,
     },
-    /// The app does not hear of it.
+    /// The worker restarts, and the app gets no `worker_shutting_down`.
     Restarts,
     /// The process ends at once.
     ExitNow,

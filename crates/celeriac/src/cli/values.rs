@@ -2,9 +2,8 @@
 
 use celeriac_protocol::codec::{self, Accept, Foreign, Serializer};
 use celeriac_protocol::{EncodedBody, Map, Value};
-use celeriac_worker::settings::host;
-use celeriac_worker::settings::text;
 pub(super) use celeriac_worker::settings::text::{number, seconds};
+use celeriac_worker::settings::{host, text};
 use chrono::{DateTime, Utc};
 
 use super::node;
@@ -84,11 +83,11 @@ pub(super) fn autoscale(text: &str) -> Result<Autoscale, String> {
 /// When the text is no file mode.
 pub fn umask(text: &str) -> Result<u32, String> {
     let base = if text.starts_with('0') { 8 } else { 10 };
-    let digits = text
-        .strip_prefix("0o")
-        .or(text.strip_prefix("0O"))
-        .filter(|rest| !rest.is_empty())
-        .map_or(text.to_owned(), |rest| format!("0{rest}"));
+    // Python allows the prefix `0o`.
+    let digits = match text.strip_prefix("0o").or(text.strip_prefix("0O")) {
+        Some(rest) if !rest.is_empty() => format!("0{rest}"),
+        _ => text.to_owned(),
+    };
     number::<String>(&digits)
         .ok()
         .and_then(|digits| u32::from_str_radix(&digits, base).ok())

@@ -1,4 +1,4 @@
-//! `worker` (`celery/bin/worker.py`, `celery/apps/worker.py`).
+//! The command `worker`: applies its options, and runs the app's worker until a signal ends it (`celery/bin/worker.py`, `celery/apps/worker.py`).
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::OptionFuture;
 
 use super::banner::Banner;
-use super::console::{Console, plural};
+use super::console::Console;
 use super::error::Error;
 use super::format::Format;
 use super::health::{BeatHealth, Health};
@@ -15,9 +15,10 @@ use super::level::Level;
 use super::options::Given;
 use super::pidfile::Pidfile;
 use super::process::{Signals, restart, say, start_log};
+use super::purge::purge_at_start;
 use super::signals::ShutdownProgress;
 use super::{node, overrides, runtime, unsupported};
-use crate::{App, AppBuilder, Settings, Shutdown, control};
+use crate::{App, AppBuilder, Settings, Shutdown};
 
 /// Runs a worker until a signal ends it. `arguments` are settings, `name=value`.
 pub(super) fn run(
@@ -43,7 +44,7 @@ pub(super) fn run(
     };
     let pidfile = file("pidfile")?.map(|path| Pidfile::acquire(Path::new(&path))).transpose()?;
     let (no_color, quiet) = (global.flag("no-color"), global.flag("quiet"));
-    start_log(level(options), Format::default(), file("logfile")?, no_color.then_some(false))?;
+    start_log(level(options), Format::default(), file("logfile")?, no_color)?;
 
     let console = Console::new(no_color, quiet);
     let progress = runtime::on_one_thread(|| serve(&app, settings, options, console))??;
@@ -66,14 +67,7 @@ async fn serve(
     let mut health = Health::listen(|name| options.value(name)).await?;
     health.announce(&settings.hostname)?;
     if options.flag("purge") {
-        let connection = app.transport().connect().await?;
-        let erased = control::purge(&*connection, settings.consumed()).await;
-        connection.close().await;
-        match erased? {
-            0 => {}
-            erased => console
-                .say(&format!("purge: Erased {erased} {} from the queue.\n", plural(erased, "message"))),
-        }
+        purge_at_start(&**app.transport(), &settings.consumed()).await?;
     }
     if !console.quiet {
         show_banner(app, &settings, level(options), console);

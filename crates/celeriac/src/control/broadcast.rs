@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::options::BroadcastOptions;
 use super::reply::Reply;
-use crate::client_context::ClientContext;
+use crate::client_parts::ClientParts;
 use crate::mailbox::Mailbox;
 use crate::{ControlError, environment};
 
@@ -26,13 +26,13 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 86_400);
 
 /// Sends a command. With the option `reply`, it waits for the replies, and calls `heard` with each.
 pub(super) async fn broadcast(
-    app: &dyn ClientContext,
+    app: &ClientParts,
     method: &str,
     arguments: Map,
     options: &BroadcastOptions,
     heard: impl FnMut(&Reply) + Send,
 ) -> Result<Vec<Reply>, ControlError> {
-    let settings = &app.settings().control;
+    let settings = &app.settings.control;
     let (pattern, matcher) = options.pattern.clone().unzip();
     let mut request = Request {
         method: method.to_owned(),
@@ -47,9 +47,9 @@ pub(super) async fn broadcast(
         let (message, stored) = prepare(app, request, options.timeout).await?;
         let address = Address::exchange(control::exchange(&settings.namespace), "");
         // The connection may turn out to be lost if it was idle: like kombu, this tries once more.
-        let line = app.control_publisher()?;
-        match line.publish_to(&settings.requests(), &address, message.clone()).await {
-            Err(Error::Lost(_)) => line.publish_to(&settings.requests(), &address, message).await?,
+        let publisher = app.control_publisher()?;
+        match publisher.publish_to(&settings.requests(), &address, message.clone()).await {
+            Err(Error::Lost(_)) => publisher.publish_to(&settings.requests(), &address, message).await?,
             published => published?,
         };
         stored?;
@@ -64,51 +64,52 @@ pub(super) async fn broadcast(
     let (message, stored) = prepare(app, request, options.timeout).await?;
     let mut topology = settings.reply_box(&oid);
     topology.exchanges.extend(settings.requests().exchanges);
-    let address = settings.address(&**app.control_publisher()?.transport(), method);
-    let mut mailbox = Mailbox::open(app.control_publisher()?, &topology).await?;
+    let publisher = app.control_publisher()?;
+    let address = settings.address(&**publisher.transport(), method);
+    let mut mailbox = Mailbox::open(publisher, &topology).await?;
     let replies = ask(&mut mailbox, app, &ticket, (&address, message), options, heard).await;
     mailbox.close().await;
-    app.control_publisher()?.notice(&mailbox.connection, &replies).await;
+    publisher.notice(&mailbox.connection, &replies).await;
     Ok(stored.and(replies)?)
 }
 
-/// Encodes a request. A revoke is stored too, if the broker or the workers keep those. If the broker fails to, running
-/// workers still get the request before the caller gets that error.
+/// Encodes a request, and stores it if it is a revoke that the broker or the workers keep. Returns the message and the
+/// outcome of storing. The caller reports a failure to store only after it has sent the message to the running workers.
 async fn prepare(
-    app: &dyn ClientContext,
+    app: &ClientParts,
     request: Request,
     timeout: Duration,
 ) -> Result<(Message, Result<(), Error>), ControlError> {
-    let rows = RevokeRows::of(app.producer().publisher(), &request);
-    let (method, settings) = (request.method.clone(), &app.settings().control);
+    let rows = RevokeRows::of(app.producer.publisher(), &request);
+    let (method, settings) = (request.method.clone(), &app.settings.control);
     let encoded = async {
         let message = settings.request(request, timeout).map_err(|error| error.to_string())?;
-        by_codec::encode(app.codec(), message, &settings.accept, false).await
+        by_codec::encode(app.codec.as_deref(), message, &settings.accept, false).await
     };
     let message = encoded.await.map_err(|reason| ControlError::Encode { method: method.clone(), reason })?;
-    by_codec::keep_revoke(app.producer(), settings, &method, &message).await;
+    by_codec::keep_revoke(&app.producer, settings, &method, &message).await;
     let Some(rows) = rows else { return Ok((message, Ok(()))) };
     Ok((message, rows.store(revoke_lifetime(app)).await))
 }
 
-/// Only the settings of a worker have this variable.
-fn revoke_lifetime(app: &dyn ClientContext) -> Duration {
+/// How long a stored revoke lasts. A client reads the variable here, because only a worker has it in its settings.
+fn revoke_lifetime(app: &ClientParts) -> Duration {
     let Some(text) = environment::variable("CELERY_WORKER_REVOKE_EXPIRES") else {
-        return app.settings().revoke_expires;
+        return app.settings.revoke_expires;
     };
     let seconds = text.trim().replace('_', "").parse().ok();
     seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).unwrap_or_else(|| {
         tracing::warn!(
             "Skipped the variable CELERY_WORKER_REVOKE_EXPIRES: {text:?} is not a number of seconds"
         );
-        app.settings().revoke_expires
+        app.settings.revoke_expires
     })
 }
 
 /// Publishes a request whose replies go to the mailbox, and collects them.
 async fn ask(
     mailbox: &mut Mailbox,
-    app: &dyn ClientContext,
+    app: &ClientParts,
     ticket: &str,
     (address, message): (&Address, Message),
     options: &BroadcastOptions,
@@ -137,8 +138,8 @@ async fn ask(
 }
 
 /// The reply in a message. `None` if it has expired, belongs to another request, or is no reply.
-async fn read(app: &dyn ClientContext, ticket: &str, message: Message) -> Option<Reply> {
-    app.settings().control.hear(&message);
+async fn read(app: &ClientParts, ticket: &str, message: Message) -> Option<Reply> {
+    app.settings.control.hear(&message);
     let headers = &message.headers;
     let expires = headers.get("expires").and_then(Value::as_f64).unwrap_or_default();
     let is_late = expires > 0.0 && now() > expires;
@@ -146,8 +147,8 @@ async fn read(app: &dyn ClientContext, ticket: &str, message: Message) -> Option
     if is_late || !is_ours {
         return None;
     }
-    let accept = app.settings().control.accept.with_foreign(Foreign::Approximate);
-    match by_codec::decode(app.codec(), &message, &accept).await {
+    let accept = app.settings.control.accept.with_foreign(Foreign::Approximate);
+    match by_codec::decode(app.codec.as_deref(), &message, &accept).await {
         Ok((Value::Map(reply), _)) => {
             let (node, value) = reply.into_iter().next()?;
             Some(Reply { node: node.into_owned(), value })

@@ -156,7 +156,7 @@ impl Control {
     /// the task that the action describes. [`Worker::on_elected`](crate::Worker::on_elected) adds topics.
     /// There are no replies.
     pub async fn election(&self, id: &str, topic: &str, action: Option<Value>) -> Result<(), ControlError> {
-        let all_workers = Control::new(self.app.clone()).timeout(self.options.timeout);
+        let all_workers = self.app.control().timeout(self.options.timeout);
         let arguments = [("id", id.into()), ("topic", topic.into()), ("action", action.into())];
         all_workers.call("election", arguments).await.map(drop)
     }
@@ -174,9 +174,9 @@ impl Control {
     /// Deletes the waiting messages of the queues that the app consumes, and returns their number. Only the
     /// broker does this; workers are not involved.
     pub async fn purge(&self) -> Result<u64, ControlError> {
-        let connection = self.app.producer().publisher().connection().await?;
-        let purged = purge(&*connection, self.app.settings().consumed()).await;
-        self.app.producer().publisher().notice(&connection, &purged).await;
+        let connection = self.app.producer.publisher().connection().await?;
+        let purged = purge(&*connection, self.app.settings.consumed()).await;
+        self.app.producer.publisher().notice(&connection, &purged).await;
         Ok(purged?)
     }
 
@@ -187,7 +187,7 @@ impl Control {
         signal: &str,
     ) -> Replies {
         let ids: Vec<String> = ids.into_iter().map(Into::into).collect();
-        self.app.producer().revoked_in_test(&ids);
+        self.app.producer.revoked_in_test(&ids);
         let arguments =
             [("task_id", texts(ids).into()), ("terminate", terminate.into()), ("signal", signal.into())];
         self.call("revoke", arguments).await

@@ -1,3 +1,5 @@
+//! The commands that only read the state of workers, with Celery's names.
+
 use celeriac_protocol::{Map, Value};
 
 use super::commands::texts;

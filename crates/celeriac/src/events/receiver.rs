@@ -1,3 +1,5 @@
+//! Receives events: a background task consumes a queue of its own, and passes them to the `Receiver` by a channel.
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -12,8 +14,7 @@ use celeriac_worker::wall::{exact_utcoffset, now, utcoffset};
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use crate::client_context::ClientContext;
-use crate::control::Control;
+use crate::client_parts::ClientParts;
 
 /// The most messages that wait here unread. Each has one or more events.
 const PREFETCH: u16 = 100;
@@ -28,7 +29,7 @@ const WAITING: usize = 1_000;
 #[derive(Debug)]
 #[must_use = "nothing is received before `next()` is called"]
 pub struct Receiver {
-    app: Arc<dyn ClientContext>,
+    app: Arc<ClientParts>,
     routing_key: String,
     wakeup: bool,
     skipped: Arc<AtomicU64>,
@@ -53,14 +54,8 @@ pub enum Received {
 }
 
 impl Receiver {
-    pub(crate) fn new(app: impl Into<Arc<dyn ClientContext>>) -> Self {
-        Receiver {
-            app: app.into(),
-            routing_key: "#".to_owned(),
-            wakeup: true,
-            skipped: Arc::default(),
-            inbox: None,
-        }
+    pub(crate) fn new(app: Arc<ClientParts>) -> Self {
+        Receiver { app, routing_key: "#".to_owned(), wakeup: true, skipped: Arc::default(), inbox: None }
     }
 
     /// Receives only events that match a pattern, for example `worker.heartbeat` or `task.#`. Workers may
@@ -86,7 +81,7 @@ impl Receiver {
             let id = Uuid::new_v4().to_string();
             let listener = Listener {
                 app: self.app.clone(),
-                topology: self.app.settings().events.listener(&id, &self.routing_key),
+                topology: self.app.settings.events.listener(&id, &self.routing_key),
                 wakeup: self.wakeup,
                 skipped: self.skipped.clone(),
                 out,
@@ -112,7 +107,7 @@ impl Receiver {
 
 /// The background task of a receiver. It ends when the receiver is dropped.
 struct Listener {
-    app: Arc<dyn ClientContext>,
+    app: Arc<ClientParts>,
     topology: Topology,
     wakeup: bool,
     skipped: Arc<AtomicU64>,
@@ -121,10 +116,10 @@ struct Listener {
 
 impl Listener {
     async fn run(self) {
-        let mut reconnect = Reconnect::new(self.app.producer().control_publisher().transport().clone());
+        let mut reconnect = Reconnect::new(self.app.producer.control_publisher().transport().clone());
         loop {
             let lost = tokio::select! {
-                error = self.listen(&mut reconnect) => error,
+                Err(error) = self.listen(&mut reconnect) => error,
                 () = self.out.closed() => return,
             };
             tracing::debug!("events: {lost}");
@@ -139,69 +134,53 @@ impl Listener {
         }
     }
 
-    /// Receives events until the connection is lost, and returns the reason.
-    async fn listen(&self, reconnect: &mut Reconnect) -> Error {
-        let connecting = async { self.app.control_publisher()?.transport().connect().await };
-        let connection = match connecting.await {
-            Ok(connection) => connection,
-            Err(error) => return error,
-        };
-        let guard = CloseOnDrop(connection.clone());
-        let (session, inbox) = match self.subscribe(&*connection).await {
-            Ok(opened) => opened,
-            Err(error) => return error,
-        };
+    /// Receives events until the connection is lost.
+    async fn listen(&self, reconnect: &mut Reconnect) -> Result<!, Error> {
+        let connection = self.app.control_publisher()?.transport().connect().await?;
+        let _closed = CloseOnDrop(connection.clone());
+        connection.declare(&self.topology.clone().exclusive_where_needed(&*connection)).await?;
+        let (session, inbox) = connection.open_session(Prefetch::Session(PREFETCH)).await?;
+        session.subscribe(&Subscription::new(&self.topology.queues[0].name)).await?;
         reconnect.reset();
         // This fails if the receiver was dropped, which `run` notices.
         let _ = self.out.send(Received::Connected).await;
         if self.wakeup
-            && let Err(error) = Control::new(self.app.clone()).heartbeat().await
+            && let Err(error) = self.app.control().heartbeat().await
         {
             tracing::debug!("workers were not asked for a heartbeat: {error}");
         }
-        let lost = self.forward(&*session, inbox).await;
-        drop(guard);
-        lost
+        self.forward(&*session, inbox).await
     }
 
-    async fn subscribe(&self, connection: &dyn Connection) -> Result<(Arc<dyn Session>, Inbox), Error> {
-        connection.declare(&self.topology.clone().exclusive_where_needed(connection)).await?;
-        let (session, inbox) = connection.open_session(Prefetch::Session(PREFETCH)).await?;
-        session.subscribe(&Subscription::new(&self.topology.queues[0].name)).await?;
-        Ok((session, inbox))
-    }
-
-    async fn forward(&self, session: &dyn Session, mut inbox: Inbox) -> Error {
-        let mut unacknowledged = 0;
+    async fn forward(&self, session: &dyn Session, mut inbox: Inbox) -> Result<!, Error> {
+        // The tag of the last delivery, until it is acknowledged.
+        let mut unacknowledged = None;
         loop {
             // Deliveries are acknowledged together, as soon as none is left to read.
             let arrival = match inbox.try_recv() {
                 Ok(arrival) => Some(arrival),
-                Err(_) if unacknowledged > 0 => {
-                    if let Err(error) = session.settle(&[Settlement::AckThrough(unacknowledged)]).await {
-                        return error;
-                    }
-                    unacknowledged = 0;
+                Err(_) if let Some(tag) = unacknowledged.take() => {
+                    session.settle(&[Settlement::AckThrough(tag)]).await?;
                     continue;
                 }
                 Err(_) => inbox.recv().await,
             };
             match arrival {
                 Some(Arrival::Delivery(delivery)) => {
-                    unacknowledged = delivery.tag;
+                    unacknowledged = Some(delivery.tag);
                     self.receive(delivery.message).await;
                 }
-                Some(Arrival::Lost(error)) => return error,
+                Some(Arrival::Lost(error)) => return Err(error),
                 Some(Arrival::Cancelled { .. }) | None => {
-                    return Error::Lost("the event queue no longer exists".to_owned());
+                    return Err(Error::Lost("the event queue no longer exists".to_owned()));
                 }
             }
         }
     }
 
     async fn receive(&self, message: Message) {
-        let body = match message.decode(&self.app.settings().events.accept.with_foreign(Foreign::Approximate))
-        {
+        let accept = self.app.settings.events.accept.with_foreign(Foreign::Approximate);
+        let body = match message.decode(&accept) {
             Ok(body) => body,
             Err(error) => return self.skip(&error),
         };
@@ -219,7 +198,7 @@ impl Listener {
     }
 
     fn received(&self, mut event: Event) -> Received {
-        event.synchronize(self.app.producer().clock());
+        event.synchronize(self.app.producer.clock());
         if let Some(offset) = event.utcoffset {
             // A sender whose offset has a fraction did not round it, so ours is not rounded either.
             let ours = if offset.fract() == 0.0 { utcoffset().into() } else { exact_utcoffset() };

@@ -31,15 +31,16 @@ impl Exported {
         let (id, url) = (self.app_id.as_ref()?, &*config.result_backend);
         let of_file = self.settings.get("result_backend").and_then(Value::as_str).unwrap_or_default();
         let address = |url: &str| sanitize(url.split('?').next().unwrap_or_default(), "");
+        let is_store_of_file =
+            url.starts_with("django-db") || !url.is_empty() && address(url) == address(of_file);
         // Python's workers know their store by the text of their setting, without the options that the file adds.
         let store = match environment::variable("CELERY_RESULT_BACKEND") {
-            Some(of_stage) if !url.is_empty() => RecoverySettings::hash_store(&of_stage),
-            _ if url.starts_with("django-db") || !url.is_empty() && address(url) == address(of_file) => {
-                self.app_store.clone()?
+            Some(text) if !url.is_empty() => RecoverySettings::hash_store(&text),
+            _ if is_store_of_file => self.app_store.clone()?,
+            _ => {
+                let text = environment::variable("CELERIAC_RESULT_BACKEND");
+                RecoverySettings::hash_store(text.as_deref().unwrap_or(url))
             }
-            _ => RecoverySettings::hash_store(
-                environment::variable("CELERIAC_RESULT_BACKEND").as_deref().unwrap_or(url),
-            ),
         };
         Some(RecoverySettings::new(id, Some(url), config, policy).with_store(store))
     }

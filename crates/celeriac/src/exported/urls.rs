@@ -25,6 +25,7 @@ impl Secrets {
 
     fn hide_in_one(&mut self, url: &str, prefix: &str) -> String {
         let (parsed, marked) = (BrokerUrl::parse(url).ok(), sanitize(url, MARK));
+        // The pieces are the text between the secrets. The text before a secret says which parameter it is.
         let mut pieces = marked.split(MARK);
         let mut hidden = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
@@ -72,18 +73,15 @@ fn is_public(name: &str, value: &str) -> bool {
 /// Replaces each `${NAME}` by the value of that variable.
 pub(super) fn fill(url: &str) -> Result<String, String> {
     // A program builds its app before the command line prints its help.
-    let only_prints = || {
-        std::env::args_os()
-            .last()
-            .is_some_and(|word| ["--help", "-h", "--version"].iter().any(|flag| word == *flag))
-    };
-    fill_from(url, |name| environment::verbatim(name).or_else(|| only_prints().then(|| name.to_owned())))
+    let last_word = std::env::args_os().last().unwrap_or_default();
+    let only_prints = ["--help", "-h", "--version"].iter().any(|flag| last_word == *flag);
+    fill_from(url, |name| environment::verbatim(name).or_else(|| only_prints.then(|| name.to_owned())))
 }
 
 fn fill_from(url: &str, variable: impl Fn(&str) -> Option<String>) -> Result<String, String> {
     let (mut filled, mut rest) = (String::new(), url);
-    while let Some((before, (name, after))) =
-        rest.split_once("${").and_then(|(before, after)| Some((before, after.split_once('}')?)))
+    while let Some((before, placeholder)) = rest.split_once("${")
+        && let Some((name, after)) = placeholder.split_once('}')
     {
         let value = variable(name).ok_or_else(|| {
             format!("the variable {name} is not set; the exported settings contain no passwords")

@@ -1,3 +1,5 @@
+//! What a `TestApp` records of each message.
+
 use std::time::Duration;
 
 use celeriac_broker::Address;

@@ -1,3 +1,5 @@
+//! The `TestApp`: records what an app sends, and runs it with a worker in memory.
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Deref;
@@ -69,12 +71,12 @@ impl TestApp {
         let builder = app.into().broker("memory://").result_backend(format!("memory://{}", Uuid::new_v4()));
         let builder = builder.control_broker("").config(|config| {
             config.celeriac_keep_failed = false;
-            let names_store = |url: &&mut String| !url.is_empty() && !celeriac_limits::is_off(Some(url));
-            config
-                .celeriac_limits_url
-                .iter_mut()
-                .filter(names_store)
-                .for_each(|url| TEST_LIMITS.clone_into(url));
+            if let Some(url) = &mut config.celeriac_limits_url
+                && !url.is_empty()
+                && !celeriac_limits::is_off(Some(url))
+            {
+                TEST_LIMITS.clone_into(url);
+            }
             config.celeriac_wait_for_unknown.get_or_insert_default();
         });
         let builder = builder.middleware(move |_, next| {

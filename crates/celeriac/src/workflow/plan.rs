@@ -18,9 +18,10 @@ pub(super) struct Plan {
     steps: Vec<Step>,
     /// The members of a group after the steps. Each has a single result.
     group: Option<Vec<Plan>>,
-    /// Whether Celery would see one chord in it: a group, and all else as its body. It does not look into nested groups.
+    /// Whether Celery's form of it is one chord: a group, and all else as its body. As a member of a header, such a chord
+    /// needs a copy of each error callback. It is false inside a nested group, because Celery does not look there.
     is_chord: bool,
-    /// Whether it is a group that gives its members to another one, instead of being nested in it.
+    /// Whether it is a group that was passed as a list of members, as in `chord(group, body)`, and so is not nested.
     is_unrolled: bool,
 }
 
@@ -56,6 +57,8 @@ impl Plan {
         Plan { is_unrolled: true, ..self }
     }
 
+    /// Appends steps. A final group becomes the header of the next task, or gets `celery.accumulate` as its body if no
+    /// plain task follows.
     pub(super) fn then(mut self, mut next: Plan) -> Self {
         let is_chord = self.steps.is_empty();
         match next.steps.first_mut() {
@@ -120,7 +123,7 @@ impl Plan {
 pub(super) struct Caller<'a> {
     /// Its queue for `rpc://`.
     pub(super) reply_to: Option<&'a str>,
-    /// The default of that option, by the name of a task.
+    /// The default of `ignore_result`, by the name of a task.
     pub(super) ignores_result: Option<&'a dyn Fn(&str) -> bool>,
     /// The ids of the root and the parent, if a task starts the workflow.
     pub(super) ancestors: Option<(&'a str, &'a str)>,
@@ -144,24 +147,18 @@ impl Step {
             self.task.options.get("link_error").and_then(Value::as_list).unwrap_or_default().to_vec();
         errbacks.push(errback.clone().into_value());
         self.task.options.insert("link_error", errbacks);
-        for member in self.header.iter_mut().flatten().filter(|member| member.is_chord) {
-            member
-                .steps
-                .iter_mut()
-                .take(1)
-                .for_each(|chord| chord.on_error(&canvas::copy_for_celery(errback)));
+        let chords = self.header.iter_mut().flatten().filter(|member| member.is_chord);
+        for chord in chords.filter_map(|member| member.steps.first_mut()) {
+            chord.on_error(&canvas::copy_for_celery(errback));
         }
     }
 
     fn freeze(self, caller: Caller<'_>, lineage: &mut Lineage) -> Signature {
         let Step { header, mut task } = self;
         let id = task.options.get("task_id").and_then(Value::as_str).map_or_else(new_id, str::to_owned);
-        let is_ignored = task
-            .options
-            .get("ignore_result")
-            .and_then(Value::as_bool)
-            .or_else(|| Some(caller.ignores_result?(&task.task)))
-            == Some(true);
+        let option = task.options.get("ignore_result").and_then(Value::as_bool);
+        let is_ignored =
+            option.unwrap_or_else(|| caller.ignores_result.is_some_and(|ignores| ignores(&task.task)));
         task.options.insert("ignore_result", is_ignored);
         if let Some(queue) = caller.reply_to.filter(|_| task.options.get("reply_to").is_none()) {
             task.options.insert("reply_to", queue);

@@ -12,7 +12,7 @@ use celeriac_testkit::{Process, Signal, eventually, example_bin};
 #[allow(dead_code, reason = "its tests do not call `main`")]
 mod tutorial;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(example: &str) -> Process {
     Process::start(&Command::new(example_bin(example)))
@@ -20,7 +20,7 @@ fn start(example: &str) -> Process {
 
 /// Waits for a successful end, and returns the output.
 fn finish(process: &Process) -> String {
-    assert!(process.wait(PATIENCE).success(), "{}", process.log());
+    assert!(process.wait(TIMEOUT).success(), "{}", process.log());
     assert_eq!(process.stderr(), "");
     process.stdout()
 }
@@ -31,7 +31,7 @@ fn output(example: &str) -> String {
 
 fn request(address: &str, method_and_path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "{method_and_path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n").unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
@@ -82,15 +82,15 @@ fn testing() {
 #[test]
 fn embedding() {
     let service = start("embedding");
-    let line = service.wait_for_line("listening on", PATIENCE);
+    let line = service.wait_for_line("listening on", TIMEOUT);
     let address = line.split_once("http://").unwrap().1.trim();
-    eventually(PATIENCE, "the worker is ready", || {
+    eventually(TIMEOUT, "the worker is ready", || {
         request(address, "GET /health").starts_with("HTTP/1.1 200").then_some(())
     });
     assert!(request(address, "GET /metrics").contains("celeriac_worker_ready 1"));
     assert!(request(address, "POST /naps").starts_with("HTTP/1.1 202"));
 
-    service.wait_for_line("the nap begins", PATIENCE);
+    service.wait_for_line("the nap begins", TIMEOUT);
     service.signal(Signal::INT);
     let output = finish(&service);
     assert!(output.ends_with("the nap is over\nstopped\n"), "{output}");

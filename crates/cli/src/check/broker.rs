@@ -1,5 +1,7 @@
 //! Connects to each address of the brokers, once, and looks at the queues. No session is opened: it would consume, and
 //! register this process as a worker.
+//!
+//! An app has up to three brokers: one to read tasks from, one to write them to, and one for events and remote control.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,8 +9,7 @@ use std::sync::Arc;
 use celeriac::cli::parts;
 use celeriac_broker::description::Check;
 use celeriac_broker::{BrokerUrl, Connection, Error, StandardFeature, Transport};
-use celeriac_python::report::Broker;
-use celeriac_python::report::Identity;
+use celeriac_python::report::{Broker, Identity};
 use celeriac_worker::TaskQueue;
 use futures_util::future::join_all;
 use rustix::fs::{Access, access};
@@ -31,6 +32,23 @@ struct Role {
     addresses: Vec<(String, Arc<dyn Transport>)>,
     queues: Vec<TaskQueue>,
     uses: Vec<Use>,
+}
+
+impl Role {
+    /// `None` without an address. `app::examine` has accepted the URLs.
+    fn new<'a>(area: Area, urls: impl IntoIterator<Item = &'a str>, process: &AppProcess) -> Option<Self> {
+        let address = |url: &str| {
+            let alone = Broker { url: url.to_owned(), alternatives: Vec::new(), unsupported: Vec::new() };
+            Some((url.to_owned(), failover::transport(&alone, &process.credentials()).ok()?))
+        };
+        let addresses: Vec<_> = urls.into_iter().filter_map(address).collect();
+        (!addresses.is_empty()).then_some(Role { area, addresses, queues: Vec::new(), uses: Vec::new() })
+    }
+
+    /// The transport of the first address.
+    fn transport(&self) -> Arc<dyn Transport> {
+        self.addresses[0].1.clone()
+    }
 }
 
 /// An address that has answered, or that has no server.
@@ -62,7 +80,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
                     server.describe(&mut about);
                     if used == Some(index) {
                         let is_ready = server.examine(worker, &role.queues, process, &mut about).await;
-                        if role.uses.iter().any(|one| one.subject == uses::SENDING) {
+                        if role.uses.iter().any(|usage| usage.subject == uses::SENDING) {
                             postgres::examine_sending(process, &mut about).await;
                         }
                         findings.lacks_schema |= !is_ready;
@@ -83,68 +101,50 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
     }
 }
 
-/// Divides the uses among the brokers. `app::examine` has accepted their URLs.
+/// Divides the uses among the brokers, and warns of those that no broker supports.
 fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<Role> {
-    let role = |area, urls: Vec<&str>| {
-        let address = |url: &str| {
-            let alone = Broker { url: url.to_owned(), alternatives: Vec::new(), unsupported: Vec::new() };
-            Some((url.to_owned(), failover::transport(&alone, &process.credentials()).ok()?))
-        };
-        let addresses: Vec<_> = urls.into_iter().filter_map(address).collect();
-        let first = addresses.first()?.1.clone();
-        Some((Role { area, addresses, queues: Vec::new(), uses: Vec::new() }, first))
-    };
     let report = &worker.report;
-    let Some((mut read, transport)) = role(Area::Broker, report.read.urls().collect()) else {
-        return Vec::new();
-    };
+    let Some(mut read) = Role::new(Area::Broker, report.read.urls(), process) else { return Vec::new() };
     let is_apart = !report.read.urls().eq(report.write.urls());
-    let mut write =
-        role(Area::WriteBroker, report.write.urls().filter(|_| is_apart).collect()).map(|(role, _)| role);
-    let mut control = role(Area::ControlBroker, worker.control_url.as_deref().into_iter().collect());
+    let mut write = Role::new(Area::WriteBroker, report.write.urls().filter(|_| is_apart), process);
+    let mut control = Role::new(Area::ControlBroker, worker.control_url.as_deref(), process);
+    let transport = read.transport();
+    let mut about = findings.about(Area::Broker, Some(&transport.display_url()));
     (read.queues, read.uses) = (uses::queues(worker), uses::consuming(worker, &*transport));
     write.as_mut().unwrap_or(&mut read).uses.extend(uses::sending(worker));
-    let keeper = match &mut control {
-        Some((control, _)) if !transport.has_ledgers() => control,
-        _ => write.as_mut().unwrap_or(&mut read),
-    };
-    keeper.uses.extend(uses::keeping(worker));
-    let on_control =
-        control.as_mut().and_then(|(role, second)| Some((uses::recovering(worker, &**second)?, role)));
-    match (uses::recovering(worker, &*transport), on_control) {
-        (Some(recovering), _) => read.uses.push(recovering),
-        (None, Some((recovering, control))) => control.uses.push(recovering),
-        (None, None)
-            if transport.capabilities().durable && report.policy().is_ok_and(|policy| policy.recovers) =>
-        {
-            findings
-                .about(Area::Broker, Some(&transport.display_url()))
-                .warning(
-                    uses::DEAD_WORKERS,
-                    "on this broker, the tasks of a worker that dies stay unfinished",
-                )
-                .advise(
-                    "Set celeriac_control_url to a second broker, as the manual's page on brokers describes.",
-                )
-        }
-        (None, None) => {}
+
+    let keeper = control.as_mut().filter(|_| !transport.has_ledgers()).or(write.as_mut());
+    keeper.unwrap_or(&mut read).uses.extend(uses::keeping(worker));
+
+    if let Some(recovering) = uses::recovering(worker, &*transport) {
+        read.uses.push(recovering);
+    } else if let Some(control) = &mut control
+        && let Some(recovering) = uses::recovering(worker, &*control.transport())
+    {
+        control.uses.push(recovering);
+    } else if transport.capabilities().durable && report.policy().is_ok_and(|policy| policy.recovers) {
+        about
+            .warning(uses::DEAD_WORKERS, "on this broker, the tasks of a worker that dies stay unfinished")
+            .advise(
+                "Set celeriac_control_url to a second broker, as the manual's page on brokers describes.",
+            );
     }
-    let broadcasts = uses::broadcasts(worker, &**control.as_ref().map_or(&transport, |(_, second)| second));
+
+    let broadcasts = uses::broadcasts(worker, &*control.as_ref().unwrap_or(&read).transport());
     match (&mut control, &mut write) {
-        (Some((control, _)), _) => control.uses.extend(broadcasts),
+        (Some(control), _) => control.uses.extend(broadcasts),
         _ if broadcasts.is_empty() => {}
-        _ if !transport.supports(StandardFeature::Broadcast) => findings
-            .about(Area::Broker, Some(&transport.display_url()))
+        _ if !transport.supports(StandardFeature::Broadcast) => about
             .warning("broadcasts", "this broker has none: events, remote control, mingle and gossip are off")
             .advise("Set celeriac_control_url to a second broker to turn them on."),
         (None, Some(write)) => {
             let (listening, sending): (Vec<_>, Vec<_>) = broadcasts.into_iter().map(Use::split).unzip();
-            read.uses.extend(listening.into_iter().filter(|one| !one.consumes.is_empty()));
-            write.uses.extend(sending.into_iter().filter(|one| !one.sends.is_empty()));
+            read.uses.extend(listening.into_iter().filter(|usage| !usage.consumes.is_empty()));
+            write.uses.extend(sending.into_iter().filter(|usage| !usage.sends.is_empty()));
         }
         (None, None) => read.uses.extend(broadcasts),
     }
-    [Some(read), write, control.map(|(role, _)| role)].into_iter().flatten().collect()
+    [Some(read), write, control].into_iter().flatten().collect()
 }
 
 fn check_of(transport: &dyn Transport) -> Check {
@@ -164,11 +164,11 @@ async fn open(
         }
         _ => {}
     }
-    let connection = within(process, transport.connect()).await.map_err(reason)?;
+    let connection = within(process.timeout, transport.connect()).await.map_err(reason)?;
     // A replica of Redis accepts connections, but none of the transport's scripts.
     let queue = role.queues.first().map_or("celery", TaskQueue::name);
     if check_of(transport) == Check::RedisAcl
-        && let Err(error @ Error::Lost(_)) = within(process, connection.queue_len(queue)).await
+        && let Err(error @ Error::Lost(_)) = within(process.timeout, connection.queue_len(queue)).await
     {
         return Err(reason(error));
     }
@@ -193,7 +193,7 @@ async fn examine_use(
 ) {
     for queue in &role.queues {
         let subject = uses::subject(queue);
-        match within(process, connection.queue_len(queue.name())).await {
+        match within(process.timeout, connection.queue_len(queue.name())).await {
             Ok(0) => about.ok(&subject, "no messages waiting"),
             Ok(count) => about.ok(&subject, format!("{count} {} waiting", parts::plural(count, "message"))),
             Err(Error::Unsupported { .. }) => about.ok(&subject, "found"),
@@ -255,11 +255,11 @@ fn examine_local(url: &str, transport: &dyn Transport, user: &Identity, about: &
             about.ok("rights", "the file and its folder can be written");
             about.not_checked("connection", "opening the file would change it");
         }
-        Err(error) => about
-            .error(
-                "rights",
-                format!("cannot write to {} or its folder: {}", url.path, std::io::Error::from(error)),
-            )
-            .advise("Create the folder, and let the worker's user write to both."),
+        Err(error) => {
+            let error = std::io::Error::from(error);
+            about
+                .error("rights", format!("cannot write to {} or its folder: {error}", url.path))
+                .advise("Create the folder, and let the worker's user write to both.");
+        }
     }
 }

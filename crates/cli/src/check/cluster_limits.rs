@@ -1,4 +1,4 @@
-//! The limit store, and the workers that do not obey limits.
+//! Checks that the limit store works, and looks for running workers that would ignore the limits of the app's tasks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! The parts of `docs/reference/guarantees.md` that apply to an app. None is a warning, so `--strict` passes.
+//!
+//! A cure is a rule by which the worker avoids a known defect of Celery. Each has a switch. A finding names its gain, and a
+//! price is what the app pays for a cure or for adaptive delivery.
 
 use celeriac_broker::description::Check;
 use celeriac_broker::{QueueKind, Transport};

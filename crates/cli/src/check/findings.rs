@@ -90,14 +90,8 @@ impl About<'_> {
             (known.area, &known.server, &*known.subject, &known.message) == (area, &server, subject, &message)
         };
         let at = self.findings.iter().position(is_same).unwrap_or_else(|| {
-            self.findings.push(Finding {
-                area,
-                server,
-                subject: subject.to_owned(),
-                status,
-                message,
-                advice: None,
-            });
+            let subject = subject.to_owned();
+            self.findings.push(Finding { area, server, subject, status, message, advice: None });
             self.findings.len() - 1
         });
         &mut self.findings[at]

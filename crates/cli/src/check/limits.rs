@@ -17,7 +17,7 @@ const LOOKS: (usize, Duration) = (10, Duration::from_millis(200));
 
 /// Warns only of what it can see within `limit`.
 pub async fn on_rabbitmq(connection: &dyn Connection, uses: &[Use], limit: Duration, about: &mut About<'_>) {
-    if uses.iter().flat_map(|one| &one.sends).any(|to| to.routing_key == failed::QUEUE) {
+    if uses.iter().flat_map(|usage| &usage.sends).any(|to| to.routing_key == failed::QUEUE) {
         let risk =
             "a policy with message-ttl, max-length, max-length-bytes or expires drops kept failures early";
         about.not_checked("policies", format!("{risk}; see `rabbitmqctl list_queues name policy`"));

@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use super::findings::{Area, Finding, Findings, Status};
-use crate::table::{clean, say};
+use crate::print::{clean, say};
 
 /// The version of the JSON. Further fields, areas and subjects do not change it.
 const FORMAT: u32 = 1;

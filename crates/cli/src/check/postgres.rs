@@ -34,8 +34,8 @@ pub struct Server {
 impl Server {
     pub async fn open(url: &str, process: &AppProcess) -> Result<Self, String> {
         let transport = url.parse::<PostgresTransport>().map_err(|error| error.reason)?;
-        let admin = within(process, Admin::open(&transport)).await.map_err(reason)?;
-        let facts = within(process, admin.facts()).await.map_err(reason)?;
+        let admin = within(process.timeout, Admin::open(&transport)).await.map_err(reason)?;
+        let facts = within(process.timeout, admin.facts()).await.map_err(reason)?;
         Ok(Server { admin, facts, schema: transport.schema().name().to_owned(), quirks: transport.quirks() })
     }
 
@@ -69,9 +69,9 @@ impl Server {
         process: &AppProcess,
         about: &mut About<'_>,
     ) -> bool {
-        let is_ready = schema(&self.schema, within(process, self.admin.schema()).await, about);
+        let is_ready = schema(&self.schema, within(process.timeout, self.admin.schema()).await, about);
         for queue in queues.iter().filter(|_| is_ready) {
-            let lengths = within(process, self.admin.lengths(queue.name())).await;
+            let lengths = within(process.timeout, self.admin.lengths(queue.name())).await;
             let is_lost = matches!(lengths, Err(Error::Lost(_)));
             length(queue, lengths, about);
             if is_lost {
@@ -79,11 +79,11 @@ impl Server {
             }
         }
         priorities(worker, queues, self.quirks, about);
-        match within(process, self.admin.connection_limit()).await {
+        match within(process.timeout, self.admin.connection_limit()).await {
             Ok(limit) => connections(&limit, worker, self.facts.is_pooled, about),
             Err(error) => about.not_checked("connections", reason(error)),
         }
-        match within(process, self.admin.oldest_holder()).await {
+        match within(process.timeout, self.admin.oldest_holder()).await {
             Ok(holder) => dead_rows(holder, about),
             Err(error) => about.not_checked("vacuum", reason(error)),
         }

@@ -108,13 +108,13 @@ impl AppProcess {
 
     /// Calls a function of `main.py`. After a timeout, the process gets no further questions.
     pub async fn ask<T: DeserializeOwned>(&self, question: &str, mut arguments: Map) -> Result<T, String> {
-        let patience = self.timeout * 2 + ALLOWANCE;
-        let silence = || format!("no answer within {} s", patience.as_secs_f64());
+        let max_wait = self.timeout * 2 + ALLOWANCE;
+        let silence = || format!("no answer within {} s", max_wait.as_secs_f64());
         if self.is_stuck.get() {
             return Err("the app's process still waits for an earlier answer".to_owned());
         }
         arguments.insert("timeout", self.timeout.as_secs_f64());
-        let answer = timeout(patience, self.main.control(question, &arguments)).await;
+        let answer = timeout(max_wait, self.main.control(question, &arguments)).await;
         self.is_stuck.set(answer.is_err());
         let answer = answer.map_err(|_| silence())?.map_err(reason)?;
         from_value(answer).map_err(|error| error.to_string())

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use celeriac_broker::{Binding, Connection, Error, Exchange, Queue, Topology};
 use celeriac_protocol::{Map, Value};
-use tokio::time::timeout;
 use uuid::Uuid;
 
+use super::requests::within;
 use super::uses::Use;
 
 /// The name of the default exchange in permissions.
@@ -43,8 +43,9 @@ impl<'a> Probe<'a> {
     pub async fn new(connection: &'a dyn Connection, timeout: Duration, uses: &[Use]) -> Result<Self, Error> {
         let mut probe = Probe { connection, timeout, no_queue: None, known: BTreeMap::new() };
         let queues: BTreeSet<_> =
-            uses.iter().flat_map(|one| &one.declares.queues).map(|queue| &queue.name).collect();
-        let exchanges = uses.iter().flat_map(|one| &one.declares.exchanges).map(|exchange| &exchange.name);
+            uses.iter().flat_map(|usage| &usage.declares.queues).map(|queue| &queue.name).collect();
+        let exchanges =
+            uses.iter().flat_map(|usage| &usage.declares.exchanges).map(|exchange| &exchange.name);
         let mut names = vec![DEFAULT.to_owned(), format!("celeriac.{}", Uuid::new_v4())];
         names.extend(exchanges.filter(|name| !queues.contains(name) && !name.is_empty()).cloned());
         for name in names {
@@ -59,9 +60,9 @@ impl<'a> Probe<'a> {
     }
 
     /// The rights that are missing for a use, and whether all rights could be tried.
-    pub async fn missing(&mut self, one: &Use) -> Result<(Vec<String>, bool), Error> {
+    pub async fn missing(&mut self, usage: &Use) -> Result<(Vec<String>, bool), Error> {
         let (mut missing, mut is_complete) = (BTreeMap::<_, Vec<_>>::new(), true);
-        for (right, name) in rights(one) {
+        for (right, name) in rights(usage) {
             let word = match right {
                 Right::Configure => "configure",
                 Right::Write => "write",
@@ -79,16 +80,16 @@ impl<'a> Probe<'a> {
 
     /// Why the broker would refuse the queues and exchanges of a use that exist already. Declaring them again changes
     /// nothing. Those that may vanish at any moment are left out, since they would be created.
-    pub async fn conflict(&self, one: &Use) -> Result<Option<String>, Error> {
+    pub async fn conflict(&self, usage: &Use) -> Result<Option<String>, Error> {
         let mut existing = Topology::default();
         let stays = |queue: &&Queue| queue.durable && !queue.auto_delete && !queue.exclusive;
         // Only the uses that send nothing have the arguments of their queues.
-        for queue in one.declares.queues.iter().filter(stays).filter(|_| one.sends.is_empty()) {
+        for queue in usage.declares.queues.iter().filter(stays).filter(|_| usage.sends.is_empty()) {
             if self.answer(self.connection.queue_len(&queue.name)).await?.is_none() {
                 existing.queues.push(queue.clone());
             }
         }
-        for exchange in one.declares.exchanges.iter().filter(|exchange| !exchange.auto_delete) {
+        for exchange in usage.declares.exchanges.iter().filter(|exchange| !exchange.auto_delete) {
             if self.exists(exchange).await? {
                 existing.exchanges.push(exchange.clone());
             }
@@ -99,7 +100,7 @@ impl<'a> Probe<'a> {
         })
     }
 
-    /// If both are missing, RabbitMQ names the exchange.
+    /// Binds a missing queue to the exchange. RabbitMQ names the queue in its error only if the exchange exists.
     async fn exists(&self, exchange: &Exchange) -> Result<bool, Error> {
         let Some(queue) = self.no_queue.as_ref().filter(|_| !exchange.name.is_empty()) else {
             return Ok(false);
@@ -145,17 +146,16 @@ impl<'a> Probe<'a> {
         &self,
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<Option<Error>, Error> {
-        match timeout(self.timeout, request).await {
-            Ok(Err(error)) if error.is_recoverable() => Err(error),
-            Ok(answer) => Ok(answer.err()),
-            Err(_) => Err(Error::Lost(format!("no answer within {} s", self.timeout.as_secs_f64()))),
+        match within(self.timeout, request).await {
+            Err(error) if error.is_recoverable() => Err(error),
+            answer => Ok(answer.err()),
         }
     }
 }
 
 /// The rights that RabbitMQ asks for.
-fn rights(one: &Use) -> BTreeSet<(Right, &str)> {
-    let Topology { exchanges, queues, bindings } = &one.declares;
+fn rights(usage: &Use) -> BTreeSet<(Right, &str)> {
+    let Topology { exchanges, queues, bindings } = &usage.declares;
     let mut rights = BTreeSet::new();
     let named = exchanges.iter().map(|exchange| &exchange.name).filter(|name| !name.is_empty());
     rights
@@ -168,8 +168,8 @@ fn rights(one: &Use) -> BTreeSet<(Right, &str)> {
     for binding in bindings.iter().filter(|binding| !binding.exchange.is_empty()) {
         rights.extend([(Right::Write, &*binding.queue), (Right::Read, &*binding.exchange)]);
     }
-    rights.extend(one.consumes.iter().map(|queue| (Right::Read, &**queue)));
-    rights.extend(one.sends.iter().map(|to| (Right::Write, in_permissions(&to.exchange))));
+    rights.extend(usage.consumes.iter().map(|queue| (Right::Read, &**queue)));
+    rights.extend(usage.sends.iter().map(|to| (Right::Write, in_permissions(&to.exchange))));
     rights
 }
 

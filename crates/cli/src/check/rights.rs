@@ -1,4 +1,4 @@
-//! Whether the user of a broker may do what the worker would.
+//! Whether the user of a broker may do what the worker would. Each [`Use`] of the broker gets a finding.
 
 use celeriac_broker::{BrokerUrl, Connection, Error, ExchangeKind};
 use celeriac_protocol::{Map, Value};
@@ -33,16 +33,16 @@ pub async fn on_rabbitmq(
 ) {
     let probed = async {
         let mut probe = Probe::new(connection, process.timeout, uses).await?;
-        for one in uses {
-            let (missing, is_complete) = probe.missing(one).await?;
-            if let Some(reason) = probe.conflict(one).await? {
+        for usage in uses {
+            let (missing, is_complete) = probe.missing(usage).await?;
+            if let Some(reason) = probe.conflict(usage).await? {
                 let advice = "Give it the same type and arguments in the app as it has on the broker.";
-                about.add(one.severity, &one.subject, reason).advise(advice);
+                about.add(usage.severity, &usage.subject, reason).advise(advice);
             }
             if missing.is_empty() && !is_complete {
-                about.not_checked(&one.subject, "only consuming would show whether this user may read");
+                about.not_checked(&usage.subject, "only consuming would show whether this user may read");
             } else {
-                report(one, &missing, about);
+                report(usage, &missing, about);
             }
         }
         Ok::<_, Error>(())
@@ -78,13 +78,11 @@ pub async fn on_redis(
     };
     eviction::report(denied.eviction.as_deref(), url, queues, about);
     if !denied.basics.is_empty() {
+        let advice =
+            format!("Grant them on the server: ACL SETUSER {} {}", denied.user, denied.basics.join(" "));
         about
             .error("rights", format!("the user lacks these permissions: {}", denied.basics.join(", ")))
-            .advise(format!(
-                "Grant them on the server: ACL SETUSER {} {}",
-                denied.user,
-                denied.basics.join(" ")
-            ));
+            .advise(advice);
     }
     if !denied.has_tracking {
         about
@@ -96,32 +94,34 @@ pub async fn on_redis(
             .warning("rights", "BRPOPLPUSH is refused, so idle workers of Celery get tasks before this one")
             .advise("Allow +brpoplpush.");
     }
-    for (one, missing) in uses.iter().zip(&denied.uses) {
+    for (usage, missing) in uses.iter().zip(&denied.uses) {
         if denied.basics.is_empty() || !missing.is_empty() {
-            report(one, missing, about);
+            report(usage, missing, about);
         }
     }
 }
 
+/// The steps that Python tries for a use, each as an action, a name and a routing key.
+///
 /// A fanout exchange is a channel, any other one a table of bindings. Only the queues of the latter are lists.
-fn for_redis(one: &Use) -> Value {
-    let exchanges = &one.declares.exchanges;
+fn for_redis(usage: &Use) -> Value {
+    let exchanges = &usage.declares.exchanges;
     let is_fanout =
         |name: &str| exchanges.iter().any(|known| known.name == name && known.kind == ExchangeKind::Fanout);
     let step = |action: &str, name: &str, key: &str| Value::List([action, name, key].map(Value::from).into());
     let mut steps = Vec::new();
-    for binding in &one.declares.bindings {
-        match (is_fanout(&binding.exchange), one.consumes.contains(&binding.queue)) {
+    for binding in &usage.declares.bindings {
+        match (is_fanout(&binding.exchange), usage.consumes.contains(&binding.queue)) {
             (true, true) => steps.push(step("subscribe", &binding.exchange, &binding.routing_key)),
             (true, false) => {}
             (false, _) => steps.push(step("table", &binding.exchange, "")),
         }
     }
     let has_lists = |queue: &&String| {
-        !one.declares.bindings.iter().any(|to| to.queue == **queue && is_fanout(&to.exchange))
+        !usage.declares.bindings.iter().any(|to| to.queue == **queue && is_fanout(&to.exchange))
     };
-    steps.extend(one.consumes.iter().filter(has_lists).map(|queue| step("lists", queue, "")));
-    steps.extend(one.sends.iter().map(|to| match to.exchange.as_str() {
+    steps.extend(usage.consumes.iter().filter(has_lists).map(|queue| step("lists", queue, "")));
+    steps.extend(usage.sends.iter().map(|to| match to.exchange.as_str() {
         "" => step("lists", &to.routing_key, ""),
         exchange if is_fanout(exchange) => step("publish", exchange, &to.routing_key),
         exchange => step("table", exchange, ""),
@@ -129,13 +129,13 @@ fn for_redis(one: &Use) -> Value {
     Value::List(steps)
 }
 
-fn report(one: &Use, missing: &[String], about: &mut About<'_>) {
+fn report(usage: &Use, missing: &[String], about: &mut About<'_>) {
     if missing.is_empty() {
-        about.ok(&one.subject, "the permissions suffice");
+        about.ok(&usage.subject, "the permissions suffice");
         return;
     }
     let message = format!("the user lacks these permissions: {}", missing.join(", ").replace(RANDOM, "UUID"));
-    about.add(one.severity, &one.subject, message).advise(one.advice);
+    about.add(usage.severity, &usage.subject, message).advise(usage.advice);
 }
 
 #[cfg(test)]

@@ -24,21 +24,17 @@ pub async fn examine(process: &AppProcess, findings: &mut Findings) {
         findings.about(Area::ResultStore, None).not_checked("connection", reason);
         return;
     }
-    let advice = "Check result_backend, and that this host can reach the store.";
-    // This creates the backend, which may connect.
-    match process.ask("fast_paths", Map::new()).await {
-        Ok(paths) => findings.fast_paths = paths,
-        Err(reason) => {
-            return findings.about(Area::ResultStore, None).error("connection", reason).advise(advice);
-        }
+    if let Err(reason) = ask(process, findings).await {
+        let advice = "Check result_backend, and that this host can reach the store.";
+        findings.about(Area::ResultStore, None).error("connection", reason).advise(advice);
     }
+}
+
+async fn ask(process: &AppProcess, findings: &mut Findings) -> Result<(), String> {
+    // This creates the backend, which may connect.
+    findings.fast_paths = process.ask("fast_paths", Map::new()).await?;
     findings.fast_paths.values_mut().for_each(|state| *state = without_passwords(state));
-    let store: Store = match process.ask("result_store", Map::new()).await {
-        Ok(store) => store,
-        Err(reason) => {
-            return findings.about(Area::ResultStore, None).error("connection", reason).advise(advice);
-        }
-    };
+    let store: Store = process.ask("result_store", Map::new()).await?;
     if let Some(state) = findings.fast_paths.get_mut("redis_results")
         && store.refuses_scripts
         && state == "on"
@@ -53,4 +49,5 @@ pub async fn examine(process: &AppProcess, findings: &mut Findings) {
     for (status, subject, message, advice) in store.findings {
         about.add(status, &subject, message).advise(advice);
     }
+    Ok(())
 }

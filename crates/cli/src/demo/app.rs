@@ -1,3 +1,5 @@
+//! The app of the demo, with SQLite files as its broker and its result store.
+
 use std::path::Path;
 
 use anyhow::{Context, Result};

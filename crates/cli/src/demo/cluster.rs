@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use celeriac::App;
+use celeriac::cluster::Roster;
 use futures_util::future::join_all;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
@@ -17,7 +18,7 @@ const COUNT: usize = 3;
 /// The worker that is killed.
 pub const VICTIM: &str = "w3@demo";
 /// How long the demo waits for a worker to start, or to report a loss.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The running workers. Each reads from a pipe, and ends when this process closes it or dies.
 pub struct Cluster {
@@ -33,13 +34,8 @@ type Line = (String, Option<(String, Instant)>);
 
 impl Cluster {
     pub fn new(dir: &Path, is_monitored: bool) -> Self {
-        Cluster {
-            dir: dir.to_owned(),
-            is_monitored,
-            workers: Vec::new(),
-            log: mpsc::unbounded_channel(),
-            killed: None,
-        }
+        let log = mpsc::unbounded_channel();
+        Cluster { dir: dir.to_owned(), is_monitored, workers: Vec::new(), log, killed: None }
     }
 
     /// Starts the workers one after the other, so that each finds those before it.
@@ -48,13 +44,9 @@ impl Cluster {
             self.add().await?;
         }
         // Nobody would miss a worker that is not a member yet.
-        let deadline = Instant::now() + PATIENCE;
-        while !app
-            .cluster()
-            .members()
-            .await
-            .is_ok_and(|roster| roster.is_some_and(|roster| roster.members.len() == COUNT))
-        {
+        let deadline = Instant::now() + TIMEOUT;
+        let is_complete = |roster: Roster| roster.members.len() == COUNT;
+        while !app.cluster().members().await.ok().flatten().is_some_and(is_complete) {
             ensure!(Instant::now() < deadline, "the workers did not find each other");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -128,12 +120,8 @@ impl Cluster {
 
     async fn next_line(&mut self) -> Result<(String, String, Instant)> {
         loop {
-            match tokio::time::timeout(PATIENCE, self.log.1.recv())
-                .await
-                .ok()
-                .flatten()
-                .context("the workers have stopped responding")?
-            {
+            let next = tokio::time::timeout(TIMEOUT, self.log.1.recv()).await.ok().flatten();
+            match next.context("the workers have stopped responding")? {
                 (name, Some((line, at))) => return Ok((name, line, at)),
                 (name, None) if name == VICTIM && self.killed.is_some() => {}
                 (name, None) => bail!("the worker {name} has died"),

@@ -60,8 +60,8 @@ pub fn add_to(builder: AppBuilder) -> AppBuilder {
         .task(sales)
         .schedule("recent-sales", Schedule::every(Duration::from_secs(30)), report("recent"))
         .schedule("daily-sales", Schedule::cron("0 6 * * *"), report("daily"))
-        .config(|config| config.celeriac_keep_failed = true)
         .config(|config| {
+            config.celeriac_keep_failed = true;
             (config.worker_send_task_events, config.task_send_sent_event) = (true, true);
             config.task_queues = vec![Queue::new("celery"), Queue::new(MAIL)];
             config.result_expires = Some(Duration::from_secs(600));
@@ -74,12 +74,8 @@ pub async fn run(app: &App) -> Result<!> {
     let mut order = 1000;
     loop {
         order += 1;
-        app.send(
-            charge::new(order)
-                .link(ship::new(order).immutable())
-                .link(receipt::new(order).immutable().queue(MAIL)),
-        )
-        .await?;
+        let (ship, receipt) = (ship::new(order).immutable(), receipt::new(order).immutable().queue(MAIL));
+        app.send(charge::new(order).link(ship).link(receipt)).await?;
         sleep(Duration::from_millis(200 + order * 37 % 700)).await;
     }
 }

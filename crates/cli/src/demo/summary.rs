@@ -13,6 +13,7 @@ const SLOWEST: usize = 5;
 const LISTED: usize = 10;
 
 /// The results of all files. Its size does not depend on their number.
+#[derive(Default)]
 pub struct Summary {
     root: PathBuf,
     pub elapsed: Duration,
@@ -33,19 +34,7 @@ pub struct Summary {
 
 impl Summary {
     pub fn new(root: &Path) -> Self {
-        Summary {
-            root: root.to_owned(),
-            elapsed: Duration::ZERO,
-            files: 0,
-            bytes: 0,
-            lines: 0,
-            unreadable: 0,
-            redelivered: 0,
-            sent: 0,
-            listed: Vec::new(),
-            slowest: Vec::new(),
-            workers: BTreeMap::new(),
-        }
+        Summary { root: root.to_owned(), ..Summary::default() }
     }
 
     /// Adds the result of one file.

@@ -1,3 +1,5 @@
+//! The task of the demo, which hashes one file.
+
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
@@ -46,13 +48,6 @@ pub fn digest(task: Task, path: ByteBuf) -> io::Result<Digest> {
     // The last line may have no line break.
     lines += u64::from(last != b'\n');
     let sha256 = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
-    let worker = task.request().hostname.to_string();
-    Ok(Digest {
-        sha256,
-        bytes,
-        lines,
-        seconds: start.elapsed().as_secs_f64(),
-        worker,
-        redelivered: task.request().redelivered,
-    })
+    let (worker, redelivered) = (task.request().hostname.to_string(), task.request().redelivered);
+    Ok(Digest { sha256, bytes, lines, seconds: start.elapsed().as_secs_f64(), worker, redelivered })
 }

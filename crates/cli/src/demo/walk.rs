@@ -31,20 +31,19 @@ pub fn walk(root: &Path, found: &Sender<Found>, progress: &Progress) {
     let device = |entry: &fs::DirEntry| entry.metadata().ok().map(|metadata| metadata.dev());
     let root_device = fs::metadata(root).ok().map(|metadata| metadata.dev());
     let mut folders = vec![(root.to_owned(), 0)];
+    // Returns whether the receiver still listens.
     let send = |what| {
         progress.found();
         found.blocking_send(what).is_ok()
     };
     while let Some((folder, depth)) = folders.pop() {
-        if depth > MAX_DEPTH {
-            if !send(Found::Unreadable(folder, format!("more than {MAX_DEPTH} folders deep"))) {
-                return;
-            }
-            continue;
-        }
-        let entries = match fs::read_dir(&folder) {
+        let listed = match depth > MAX_DEPTH {
+            true => Err(format!("more than {MAX_DEPTH} folders deep")),
+            false => fs::read_dir(&folder).map_err(|error| error.to_string()),
+        };
+        let entries = match listed {
             Ok(entries) => entries,
-            Err(error) if send(Found::Unreadable(folder, error.to_string())) => continue,
+            Err(reason) if send(Found::Unreadable(folder, reason.clone())) => continue,
             Err(_) => return,
         };
         for entry in entries.flatten() {

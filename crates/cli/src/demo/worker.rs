@@ -13,9 +13,6 @@ use celeriac::cli::parts::{self, Level, Lines};
 
 use super::app::app;
 
-/// Python's number of the level.
-const INFO: i64 = 20;
-
 /// Runs a worker until standard input ends, which happens when the process that started this one ends.
 pub fn run(dir: &Path, name: &str, is_monitored: bool) -> Result<ExitCode> {
     let app = app(dir, is_monitored)?;
@@ -23,7 +20,7 @@ pub fn run(dir: &Path, name: &str, is_monitored: bool) -> Result<ExitCode> {
     let mut settings = app.settings().clone();
     settings.hostname = name.to_owned();
     settings.concurrency = if is_monitored { 4 } else { cores.div_ceil(2) };
-    tracing::subscriber::set_global_default(Lines::new(Level::from_number(INFO), pass_on))?;
+    tracing::subscriber::set_global_default(Lines::new(Level::Info, pass_on))?;
     let worker = app.worker_with(settings);
     let shutdown = worker.shutdown_handle();
     let is_abandoned = Arc::new(AtomicBool::new(false));

@@ -1,12 +1,12 @@
+//! Parses and runs the commands of the crate `celeriac_monitor`, with or without a Python app.
+
 use std::io;
 
-use celeriac::cli::parts::{self, Console, Format, Level};
+use celeriac::cli::parts::{self, Format, Level};
 use celeriac_monitor::{Client, Error, FailedCommand, LimitsCommand, Options, Server, ShowCommand};
 use clap::Parser;
 
-/// Python's numbers of the levels INFO and WARNING.
-const INFO: i64 = 20;
-const WARNING: i64 = 30;
+use crate::print::say;
 
 pub enum Command {
     Monitor(Box<Options>),
@@ -38,12 +38,10 @@ impl Command {
     /// Runs it until `stop` at the latest, prints its error, and returns the exit code.
     pub async fn run(self, client: Client, stop: impl Future<Output = ()>) -> u8 {
         let (level, format) = match self {
-            Command::Monitor(_) => (INFO, Format::default()),
-            Command::Failed(_) | Command::Limits(_) | Command::Show(_) => {
-                (WARNING, Format::parse("%(message)s"))
-            }
+            Command::Monitor(_) => (Level::Info, Format::default()),
+            _ => (Level::Warning, Format::parse("%(message)s")),
         };
-        if let Ok(log) = parts::open_log(Level::from_number(level), format, None, None) {
+        if let Ok(log) = parts::open_log(level, format, None, false) {
             let _ = tracing::subscriber::set_global_default(log.lines());
         }
         let outcome = match self {
@@ -61,7 +59,7 @@ impl Command {
 
 async fn serve(client: Client, options: Options, stop: impl Future<Output = ()>) -> Result<(), Error> {
     let server = Server::open(client, options).await?;
-    Console::new(true, false).say(&format!("The monitor is at {}", server.url()));
+    say(&format!("The monitor is at {}", server.url()));
     server.run_until(stop).await;
     Ok(())
 }

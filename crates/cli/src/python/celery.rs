@@ -38,12 +38,10 @@ fn without_interpreter(globals: &[String]) -> Vec<&String> {
     let mut words = globals.iter();
     let mut kept = Vec::new();
     while let Some(word) = words.next() {
-        match word.strip_prefix("--").map(|name| name.split_once('=').map_or(name, |(name, _)| name)) {
-            Some("python" | "executable") => {
-                if !word.contains('=') {
-                    words.next();
-                }
-            }
+        match word.split_once('=') {
+            Some(("--python" | "--executable", _)) => {}
+            // Its value is the next word.
+            None if word == "--python" || word == "--executable" => drop(words.next()),
             _ => kept.push(word),
         }
     }

@@ -46,7 +46,7 @@ pub fn detach() -> Result<Option<ExitCode>> {
     drop(command); // closes this process's copy of the other end
     Ok(Some(match ours.read(&mut [0]) {
         Ok(1..) => ExitCode::SUCCESS,
-        _ => code(worker.wait().context("cannot wait for the background process")?),
+        _ => shell_code(worker.wait().context("cannot wait for the background process")?),
     }))
 }
 
@@ -67,7 +67,7 @@ pub fn started() -> io::Result<()> {
 }
 
 /// The exit code that a shell would show: 128 and the signal's number if a signal ended the process.
-fn code(status: ExitStatus) -> ExitCode {
+pub fn shell_code(status: ExitStatus) -> ExitCode {
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
 }

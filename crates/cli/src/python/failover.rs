@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use celeriac::connect;
+use celeriac::{ConfigError, connect};
 use celeriac_amqp::AmqpTransport;
 use celeriac_broker::{BrokerUrl, Transport};
 use celeriac_python::report::Broker;
@@ -15,38 +15,28 @@ pub use super::credentials::AskApp;
 ///
 /// # Errors
 /// When a URL is invalid, or its broker is not supported.
-pub fn transport(broker: &Broker, ask: &AskApp) -> Result<Arc<dyn Transport>, celeriac::ConfigError> {
+pub fn transport(broker: &Broker, ask: &AskApp) -> Result<Arc<dyn Transport>, ConfigError> {
     let list = (!broker.alternatives.is_empty()).then(AddressList::default);
     let address = |url: &String| address(url, list.as_ref(), ask);
     let first = address(&broker.url)?;
-    Ok(celeriac::__private::failover(
-        first,
-        broker.alternatives.iter().map(address).collect::<Result<_, _>>()?,
-    ))
+    let others = broker.alternatives.iter().map(address).collect::<Result<_, _>>()?;
+    Ok(celeriac::__private::failover(first, others))
 }
 
-fn address(
-    url: &str,
-    list: Option<&AddressList>,
-    ask: &AskApp,
-) -> Result<Arc<dyn Transport>, celeriac::ConfigError> {
+/// The transport of one address. Those of Redis in a failover share their `list`.
+fn address(url: &str, list: Option<&AddressList>, ask: &AskApp) -> Result<Arc<dyn Transport>, ConfigError> {
     if !RedisTransport::serves(url) {
         let Some(name) = Broker::credential_provider(url) else { return connect::transport(url) };
         let url = BrokerUrl::parse(url)?;
         let first = url.password.clone();
-        return Ok(Arc::new(credentials::provide_password(
-            AmqpTransport::new(url)?,
-            name,
-            ask.clone(),
-            first,
-        )));
+        return Ok(Arc::new(credentials::for_rabbitmq(AmqpTransport::new(url)?, name, ask.clone(), first)));
     }
     let mut redis: RedisTransport = url.parse()?;
     if let Some(list) = list {
         redis = list.add(redis);
     }
     if let Some(name) = Broker::credential_provider(url) {
-        redis = credentials::provide(redis, name, ask.clone());
+        redis = credentials::for_redis(redis, name, ask.clone());
     }
     Ok(Arc::new(redis))
 }

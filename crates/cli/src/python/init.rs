@@ -5,12 +5,14 @@
 //! process.
 
 use std::env;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitCode, ExitStatus};
 
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process, wait};
 use tokio::signal::unix::{self, SignalKind};
+
+use super::detach::shell_code;
 
 /// The signals that are forwarded to the worker.
 const FORWARDED: [Signal; 5] = [Signal::TERM, Signal::INT, Signal::QUIT, Signal::HUP, Signal::USR1];
@@ -37,7 +39,7 @@ pub fn run() -> Result<Option<ExitCode>> {
         }
         loop {
             if let Some(status) = reap(worker) {
-                return Ok(Some(code(status)));
+                return Ok(Some(shell_code(ExitStatus::from_raw(status.as_raw()))));
             }
             ended.recv().await;
         }
@@ -58,10 +60,4 @@ fn reap(worker: Pid) -> Option<WaitStatus> {
         }
     }
     ended
-}
-
-/// The exit code that a shell would show: 128 and the signal's number if a signal ended the process.
-fn code(status: WaitStatus) -> ExitCode {
-    let code = status.exit_status().or_else(|| Some(128 + status.terminating_signal()?));
-    code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
 }

@@ -1,10 +1,11 @@
-//! The start of the messenger of a scheduler, a monitor or `export-config`.
+//! Starts the messenger of a scheduler, a monitor or `export-config`.
+//!
+//! A messenger is this program as a child of the Python process that has loaded the app. The link is their socket.
 
-use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, anyhow};
 use celeriac::cli::parts;
 use celeriac_protocol::Value;
 use celeriac_python::client::AppLink;
@@ -16,30 +17,27 @@ use super::error::Stop;
 use super::inherited;
 
 /// Runs the messenger of a command. `serve` gets the link at the descriptor `fd`, and its first message.
-pub fn run<F>(
+pub fn run<F: Future<Output = ()>>(
     fd: Option<&String>,
     command: &str,
     serve: fn(Arc<AppLink>, Value) -> F,
-) -> Result<ExitCode, Stop>
-where
-    F: Future<Output = Result<(), Stop>>,
-{
+) -> Result<ExitCode, Stop> {
     let socket = fd.and_then(|fd| inherited::socket(fd));
     let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac {command}`"))?;
     parts::on_one_thread(|| async move {
-        let Some((link, start)) = open(socket).await? else { return Ok(()) };
-        serve(link, start).await
+        // A terminal or a service manager signals all processes, and Python decides.
+        for kind in
+            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()]
+        {
+            drop(signal(kind).context("cannot install signal handlers")?);
+        }
+        // This fails if the app's process has ended.
+        if let Ok((link, start)) = AppLink::open(socket).await {
+            serve(link, start).await;
+        }
+        anyhow::Ok(())
     })??;
     Ok(ExitCode::SUCCESS)
-}
-
-/// The link to the app's process, and its first message. `None` if that process has ended.
-async fn open(socket: UnixStream) -> Result<Option<(Arc<AppLink>, Value)>> {
-    // A terminal or a service manager signals all processes, and Python decides.
-    for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()] {
-        drop(signal(kind).context("cannot install signal handlers")?);
-    }
-    Ok(AppLink::open(socket).await.ok())
 }
 
 /// Asks the app's credential providers.

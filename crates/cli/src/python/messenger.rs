@@ -8,6 +8,7 @@
 //! | `setup` | combines the command line with the app's settings |
 //! | `log`, `control` | connect the worker with the app's logging and remote control commands |
 //! | `signals`, `shutdown` | end the worker: by signals, or because the main process hangs or has ended |
+//! | `priorities` | checks the order of the app's priorities |
 //! | `purge` | the step of `--purge` |
 //! | `user` | the user of `--uid` |
 
@@ -79,8 +80,7 @@ async fn serve(link: UnixStream, words: &[String]) -> Result<(), Stop> {
     if report.as_map().and_then(|report| report.get("has_beat")).is_some_and(Value::is_true) {
         health.add_metrics(move || metrics::fetch(beat_metrics.clone()));
     }
-    let ended =
-        worker::run(worker::App { main: main.clone(), events, report }, &given, health, signals).await;
+    let ended = worker::run(main.clone(), events, report, &given, health, signals).await;
     let (code, restart) =
         ended.map_or_else(|stop| (stop.print(), false), |ended| (ended.code, ended.restart));
     if restart {

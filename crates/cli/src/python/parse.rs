@@ -1,9 +1,11 @@
 //! Reads the command line of a Python app's worker as click does.
 
+use std::iter::Peekable;
+use std::slice::Iter;
 use std::str::FromStr;
 
+use celeriac::__private::variable;
 use celeriac::cli::options::{self, GROUPS, Opt, ReadBy, Takes};
-use celeriac::cli::parts;
 use celeriac_protocol::{Map, Value};
 use celeriac_worker::settings::text::number;
 
@@ -51,9 +53,8 @@ fn option(word: &str) -> Option<(&'static Opt, Option<&str>)> {
 /// # Errors
 /// click's message.
 pub fn parse_worker(words: &[String]) -> Result<Given, String> {
-    let at = command(words).map(|(at, _)| at);
-    let others = words.iter().enumerate().filter(|(index, _)| Some(*index) != at);
-    parse(&others.map(|(_, word)| word.clone()).collect::<Vec<_>>())
+    let Some((at, _)) = command(words) else { return parse(words) };
+    parse(&[&words[..at], &words[at + 1..]].concat())
 }
 
 /// Reads celeriac's own options from the environment, for a worker whose command line is not celeriac's.
@@ -62,7 +63,7 @@ pub fn parse_worker(words: &[String]) -> Result<Given, String> {
 /// click's message.
 pub fn parse_own_variables() -> Result<Given, String> {
     let mut given = Given::default();
-    given.environment(|name| parts::variable(name).filter(|_| name.starts_with("CELERIAC_")))?;
+    given.environment(|name| variable(name).filter(|_| name.starts_with("CELERIAC_")))?;
     Ok(given)
 }
 
@@ -72,42 +73,47 @@ pub fn parse_own_variables() -> Result<Given, String> {
 /// click's message.
 pub fn parse(words: &[String]) -> Result<Given, String> {
     let mut given = Given::default();
-    let mut words = words.iter().map(String::as_str);
-    let mut after_unknown = false;
+    let mut words = words.iter().peekable();
     while let Some(word) = words.next() {
-        let unknown = std::mem::take(&mut after_unknown);
-        if !word.starts_with('-') || word == "-" {
-            let list = if unknown { &mut given.user } else { &mut given.settings };
-            list.push(word.to_owned());
-            continue;
-        }
-        let mut word = word.to_owned();
-        loop {
-            let Some((found, value)) = option(&word) else {
-                after_unknown = !word.contains('=');
-                given.user.push(word);
-                break;
-            };
-            if found.takes == Takes::Flag {
-                if value.is_some() && word.starts_with("--") {
-                    return Err(format!("Option {} does not take a value.", names(found)));
-                }
-                given.put(found, true.into());
-                let Some(rest) = value else { break };
-                word = format!("-{rest}");
-                continue;
-            }
-            let value = value.or_else(|| words.next());
-            let value = value.ok_or_else(|| format!("Option {} requires an argument.", names(found)))?;
-            given.put(found, read(found, value)?);
-            break;
+        if is_argument(word) {
+            given.settings.push(word.clone());
+        } else {
+            given.read_option(word, &mut words)?;
         }
     }
-    given.environment(parts::variable)?;
+    given.environment(variable)?;
     Ok(given)
 }
 
+fn is_argument(word: &str) -> bool {
+    !word.starts_with('-') || word == "-"
+}
+
 impl Given {
+    /// Reads the option of a word, and takes its value from the `following` words if it needs one.
+    fn read_option(&mut self, word: &str, following: &mut Peekable<Iter<'_, String>>) -> Result<(), String> {
+        let Some((found, attached)) = option(word) else {
+            self.user.push(word.to_owned());
+            self.user.extend(following.next_if(|next| is_argument(next) && !word.contains('=')).cloned());
+            return Ok(());
+        };
+        if found.takes != Takes::Flag {
+            let value = attached.or_else(|| following.next().map(String::as_str));
+            let value = value.ok_or_else(|| format!("Option {} requires an argument.", names(found)))?;
+            self.put(found, read(found, value)?);
+            return Ok(());
+        }
+        self.put(found, true.into());
+        match attached {
+            None => Ok(()),
+            Some(_) if word.starts_with("--") => {
+                Err(format!("Option {} does not take a value.", names(found)))
+            }
+            // Further options follow the letter of a flag, as in `-Ec4`.
+            Some(letters) => self.read_option(&format!("-{letters}"), following),
+        }
+    }
+
     fn put(&mut self, option: &Opt, value: Value) {
         let map = if option.read_by == ReadBy::App { &mut self.app } else { &mut self.own };
         map.insert(option.key(), value);

@@ -1,21 +1,18 @@
+//! The message that gives the command line to the app's main process. `python/celeriac/options.py` reads it.
+
 use celeriac_protocol::{Map, Value};
 
 use super::detach;
 use super::parse::Given;
 
-/// The message that starts the main process, with the command line (`python/celeriac/options.py` reads it).
+/// `words` are the whole command line, and `given` is what was parsed of it.
 pub fn start_message(given: &Given, words: &[String]) -> Map {
     let texts = |texts: &[String]| Value::List(texts.iter().map(|text| text.as_str().into()).collect());
-    let mut argv = vec!["celery".to_owned()];
-    argv.extend_from_slice(words);
-    let fixed = [
-        ("argv", texts(&argv)),
-        ("settings", texts(&given.settings)),
-        ("user", texts(&given.user)),
-        ("purge", given.flag("purge").into()),
-        ("detach", (given.flag("detach") && !detach::is_faked()).into()),
-    ];
-    let fixed = fixed.into_iter().map(|(name, value)| (name.to_owned(), value));
-    let options = given.app.iter().map(|(name, value)| (name.to_owned(), value.clone()));
-    options.chain(fixed).collect()
+    let mut message = given.app.clone();
+    message.insert("argv", texts(&[&["celery".to_owned()], words].concat()));
+    message.insert("settings", texts(&given.settings));
+    message.insert("user", texts(&given.user));
+    message.insert("purge", given.flag("purge"));
+    message.insert("detach", given.flag("detach") && !detach::is_faked());
+    message
 }

@@ -20,12 +20,12 @@ pub fn adopt(report: &Value) {
     if let Some(variables) = process.get("variables").and_then(Value::as_list) {
         let before = READ_EARLIER.map(env::var_os);
         set_environment(&variables.iter().filter_map(variable).collect());
-        for (name, _) in READ_EARLIER
-            .iter()
-            .zip(before)
-            .filter(|(name, old)| env::var_os(name).is_some_and(|new| Some(new) != *old))
-        {
-            eprintln!("celeriac: the app sets {name}, which has no effect; set it before the command starts");
+        for (name, old) in READ_EARLIER.iter().zip(before) {
+            if env::var_os(name).is_some_and(|new| Some(new) != old) {
+                eprintln!(
+                    "celeriac: the app sets {name}, which has no effect; set it before the command starts"
+                );
+            }
         }
     }
     if let Some(Value::Bytes(folder)) = process.get("folder")

@@ -11,6 +11,7 @@ use tokio::sync::OnceCell;
 use super::{AppBuilder, TEST_LIMITS};
 use crate::app::queues::tasks_by_queue;
 use crate::app::{App, Inner};
+use crate::client_parts::ClientParts;
 use crate::schedule::resolve;
 use crate::{ConfigError, connect, environment};
 
@@ -55,19 +56,18 @@ impl AppBuilder {
         let AppBuilder { name, config, exported, registry, schedule, fitting, .. } = self;
         check_state(&registry)?;
         registry.check_limits().map_err(|reason| ConfigError::Setting { setting: "limits", reason })?;
+        // A task may inherit limits from its twin, the exported Python task of the same name.
         let mut with_twins = registry.clone();
-        exported
-            .iter()
-            .for_each(|exported| drop(with_twins.inherit(&exported.twins, &config.task_default_queue)));
+        if let Some(exported) = &exported {
+            with_twins.inherit(&exported.twins, &config.task_default_queue);
+        }
         let broker_as_store = with_twins.has_limits().then_some(&*config.broker_url);
         let limits = match config.celeriac_limits_url.as_deref() {
             Some(TEST_LIMITS) => connect::limit_store(None, Some(TEST_LIMITS))?,
             url => connect::limit_store(url, broker_as_store)?,
         };
-        let routes =
-            [&config.task_routes[..], exported.as_deref().map_or(&[][..], |exported| &exported.routes)]
-                .concat();
-        let router = Router::new(&routes, &registry)?;
+        let exported_routes = exported.as_deref().map_or(&[][..], |exported| &exported.routes);
+        let router = Router::new(&[&config.task_routes[..], exported_routes].concat(), &registry)?;
         let (default_queue, separate) = (&config.task_default_queue, &config.celeriac_beat_separate);
         let periodic = resolve(&schedule, &registry, &router, default_queue, separate)?;
         let (mut settings, mut sending) = (config.worker_settings()?, config.producer_settings()?);
@@ -89,44 +89,35 @@ impl AppBuilder {
         if let Some(url) = config.celeriac_control_url.as_deref().filter(|url| !url.is_empty()) {
             producer = producer.control_broker(connect::control_transport(url)?);
         }
-        let broker = transport.display_url();
         let policy = Policy::new(&config)?;
         let of_file = exported.as_ref().and_then(|exported| exported.recovery(&config, policy));
-        let recovery = of_file.unwrap_or_else(|| {
-            RecoverySettings::new(
-                &app_id(&name, default_queue),
-                Some(&config.result_backend),
-                &config,
-                policy,
-            )
-        });
-        if config.celeriac_keep_failed {
-            producer
-                .failed_store()
-                .map_err(|error| ConfigError::Broker { url: broker, reason: error.to_string() })?;
+        let id = app_id(&name, default_queue);
+        let recovery = of_file
+            .unwrap_or_else(|| RecoverySettings::new(&id, Some(&config.result_backend), &config, policy));
+        if config.celeriac_keep_failed
+            && let Err(error) = producer.failed_store()
+        {
+            return Err(ConfigError::Broker { url: transport.display_url(), reason: error.to_string() });
         }
         settings.events = settings.events.suited(producer.control_publisher().transport().capabilities());
         let producer =
             Arc::new(producer.delayed_queue_kind(config.broker_native_delayed_delivery_queue_type));
-        Ok(App(
-            Arc::new(Inner {
-                name,
-                shared: Arc::new(AppSettings::new(config, recovery)),
-                exported,
-                missed_tasks,
-                registry,
-                schedule,
-                periodic,
-                settings,
-                transport,
-                store,
-                producer,
-                limits,
-                fitting,
-                counts_chords: OnceCell::new(),
-            }),
-            None,
-        ))
+        let inner = Inner {
+            name,
+            shared: Arc::new(AppSettings::new(config, recovery)),
+            exported,
+            missed_tasks,
+            registry,
+            schedule,
+            periodic,
+            client: Arc::new(ClientParts { settings, producer, codec: None }),
+            transport,
+            store,
+            limits,
+            fitting,
+            counts_chords: OnceCell::new(),
+        };
+        Ok(App(Arc::new(inner), None))
     }
 }
 
@@ -137,11 +128,9 @@ fn check_state(registry: &Registry) -> Result<(), ConfigError> {
             "State<App> is always the task's own app; wrap another app in a type of your own".to_owned();
         return Err(ConfigError::Setting { setting: "state", reason });
     }
+    let is_missing = |state: &&StateType| !registry.has_state(**state) && **state != StateType::of::<App>();
     for name in registry.names() {
-        let mut states =
-            registry.task(name).into_iter().flat_map(|registered| registered.declared.states.iter().copied());
-        if let Some(state) =
-            states.find(|state| !registry.has_state(*state) && *state != StateType::of::<App>())
+        if let Some(state) = registry.task(name).and_then(|task| task.declared.states.iter().find(is_missing))
         {
             let reason = format!(
                 "the task {name} takes State<{}>, but the app has no value of exactly this type; add one with `.state(..)`",

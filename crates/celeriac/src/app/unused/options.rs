@@ -7,13 +7,14 @@ use crate::App;
 /// A line for each task and reason.
 pub(super) fn ineffective_options(app: &App, settings: &Settings) -> Vec<String> {
     let (registry, has_results) = (app.registry(), app.result_store().name() != "disabled");
-    // A twin in Python adds options, and has warnings of its own.
+    // An exported Python task of the same name adds options, and has warnings of its own.
     let has_twin =
         |name: &str| app.0.exported.as_ref().is_some_and(|exported| exported.twins.contains_key(name));
     let mut lines = Vec::new();
     for name in registry.names() {
         let Some(known) = registry.task(name).filter(|_| !has_twin(name)) else { continue };
         let (task, options) = (&known.declared, &known.options);
+        // Code that gets the `Task` can retry, store checkpoints and see the soft time limit by itself.
         let has_task = task.takes_task || registry.has_middleware();
         let mut found = of_retries(task, options, has_task);
         found.extend(of_others(task, options, has_task, settings, has_results));
@@ -27,8 +28,10 @@ pub(super) fn ineffective_options(app: &App, settings: &Settings) -> Vec<String>
     lines
 }
 
+/// A reason for which an option may have no effect.
 struct Finding {
     option: &'static str,
+    /// Whether the reason holds for this task.
     applies: bool,
     reason: &'static str,
 }
@@ -41,17 +44,17 @@ fn finding(option: &'static str, applies: bool, reason: &'static str) -> Finding
 fn of_retries(task: &Declaration, options: &TaskOptions, has_task: bool) -> Vec<Finding> {
     let is_choice = |name: &&str| ["autoretry_for", "retry_if"].contains(name);
     let is_automatic = options.autoretry || task.named_options.iter().any(is_choice);
-    let (is_never, backs_off) = (!is_automatic && !has_task, options.retry_backoff.is_some());
+    let (never_retries, backs_off) = (!is_automatic && !has_task, options.retry_backoff.is_some());
     let never = "nothing asks for a retry; add autoretry, autoretry_for or retry_if";
     let manual =
         "task.retry() does not back off; add autoretry, autoretry_for or retry_if, or call task.retry_in(..)";
-    let not_automatic = if is_never { never } else { manual };
+    let not_automatic = if never_retries { never } else { manual };
     let of_backoff = if is_automatic { "the task has no retry_backoff" } else { not_automatic };
     vec![
-        finding("max_retries", is_never && options.max_retries != Some(0), never),
+        finding("max_retries", never_retries && options.max_retries != Some(0), never),
         match is_automatic {
             true => finding("default_retry_delay", backs_off && !has_task, "retry_backoff replaces it"),
-            false => finding("default_retry_delay", is_never, never),
+            false => finding("default_retry_delay", never_retries, never),
         },
         finding("retry_backoff", backs_off && !is_automatic, not_automatic),
         finding("retry_backoff_max", !(backs_off && is_automatic), of_backoff),

@@ -29,12 +29,8 @@ impl Options {
         let of_variable = |name: &str| environment::variable(&variable(name));
         let text = |name: &str| given(name).or_else(|| of_variable(name)).filter(|text| !text.is_empty());
         let invalid = |name: &str, reason: String| {
-            let source = if text(name) == of_variable(name) {
-                format!(" (from {})", variable(name))
-            } else {
-                String::new()
-            };
-            Error::Usage(format!("Invalid value for '--{name}': {reason}{source}"))
+            let source = (text(name) == of_variable(name)).then(|| format!(" (from {})", variable(name)));
+            Error::Usage(format!("Invalid value for '--{name}': {reason}{}", source.unwrap_or_default()))
         };
         let http = text("http").map(|text| address(&text)).transpose();
         let timeout = text("liveness-timeout").map_or(Ok(LIVENESS_TIMEOUT), |text| positive_seconds(&text));

@@ -1,4 +1,4 @@
-//! Entries as a table and as JSON.
+//! Prints the entries of a schedule as a table or as JSON.
 
 use std::collections::BTreeSet;
 
@@ -8,11 +8,14 @@ use celeriac_protocol::codec::{self, Serializer};
 use celeriac_protocol::{Map, Value};
 
 use crate::cli::console::clean;
+use crate::cli::table::{Align, align_columns};
+
+/// A longer cell does not widen its column.
+const MAX_WIDTH: usize = 60;
 
 pub(super) fn json(entries: &[Listed]) -> String {
     let object = |entry: &Listed| {
         let record = &entry.record;
-        let count = |count: u64| Value::from(count);
         let fields = [
             ("app", entry.app.as_str().into()),
             ("id", entry.id.as_str().into()),
@@ -25,8 +28,8 @@ pub(super) fn json(entries: &[Listed]) -> String {
             ("last_run", record.last.map(iso).into()),
             ("next_run", entry.next_run().map(iso).into()),
             ("lateness", record.last.map(|_| seconds(record.late)).into()),
-            ("runs", count(record.runs)),
-            ("missed", count(record.missed)),
+            ("runs", record.runs.into()),
+            ("missed", record.missed.into()),
             ("error", record.error.clone().into()),
             ("requested_task_id", entry.requested_task_id().into()),
         ];
@@ -54,18 +57,19 @@ pub(super) fn table(entries: &[Listed]) -> String {
     };
     let head =
         ["app", "id", "queue", "name", "task", "schedule", "last run", "next run", "runs", "missed", "state"];
-    let rows: Vec<_> = [head.map(str::to_owned)].into_iter().chain(entries.iter().map(row)).collect();
-    let distinct = |column: usize| rows.iter().skip(1).map(|row| &row[column]).collect::<BTreeSet<_>>().len();
+    let rows: Vec<_> = entries.iter().map(row).collect();
+    let distinct = |column: usize| rows.iter().map(|row| &row[column]).collect::<BTreeSet<_>>().len();
+    let [apps, _, queues, names] = [0, 1, 2, 3].map(distinct);
     // The app, the id and the queue are only shown where they tell entries apart.
-    let has_namesakes = distinct(3) < entries.len();
-    let is_shown = [distinct(0) > 1, has_namesakes, has_namesakes && distinct(2) > 1];
-    let columns = (0..head.len()).filter(|column| is_shown.get(*column) != Some(&false));
-    let widths: Vec<_> = columns
-        .map(|column| (column, rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0).min(60)))
-        .collect();
-    let line = |row: &[String; 11]| {
-        let cells = widths.iter().map(|(column, width)| format!("{:width$}", row[*column]));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    let is_shown = |title: &str| match title {
+        "app" => apps > 1,
+        "id" => names < rows.len(),
+        "queue" => names < rows.len() && queues > 1,
+        _ => true,
     };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+    let shown = |row: &[String; 11]| {
+        row.iter().zip(head).filter(|(_, title)| is_shown(title)).map(|(cell, _)| cell.clone()).collect()
+    };
+    let table: Vec<_> = [&head.map(str::to_owned)].into_iter().chain(&rows).map(shown).collect();
+    align_columns(&table, Align::Left, MAX_WIDTH).join("\n")
 }

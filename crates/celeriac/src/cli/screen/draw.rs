@@ -1,3 +1,5 @@
+//! Draws the view of `events`: a table of workers, a table of tasks, a footer, and maybe a popup in front.
+
 use celeriac_cluster::state::{Task, Worker};
 use celeriac_protocol::State as TaskState;
 use chrono::DateTime;

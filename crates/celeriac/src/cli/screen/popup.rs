@@ -1,3 +1,5 @@
+//! The scrollable popup of `events`, for the details of a task and the replies of workers.
+
 use celeriac_cluster::state::Task;
 use ratatui::crossterm::event::KeyCode;
 use ratatui::text::{Line, Span};

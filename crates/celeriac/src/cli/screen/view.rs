@@ -1,6 +1,7 @@
+//! The state of the full-screen view of `events`, and what each key does. It has no I/O.
+
 use celeriac_broker::Error;
 use celeriac_cluster::state::{State, Task};
-use celeriac_protocol::Value;
 use celeriac_protocol::event::Event;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
@@ -10,6 +11,7 @@ use super::popup::Popup;
 use crate::control::Reply;
 
 /// The state of the screen.
+#[derive(Default)]
 pub(super) struct View {
     pub broker: String,
     pub colours: bool,
@@ -41,16 +43,7 @@ const MAX_INPUT: usize = 32;
 
 impl View {
     pub(super) fn new(broker: String, colours: bool) -> Self {
-        View {
-            broker,
-            colours,
-            state: State::default(),
-            selected: None,
-            top: 0,
-            popup: None,
-            input: None,
-            lost: None,
-        }
+        View { broker, colours, ..View::default() }
     }
 
     /// Handles an event.
@@ -152,7 +145,6 @@ impl View {
 }
 
 fn line(reply: &Reply) -> String {
-    let said = |map: &celeriac_protocol::Map| map.get("ok").or_else(|| map.get("error")).cloned();
-    let value = reply.value.as_map().and_then(said).unwrap_or_else(|| Value::clone(&reply.value));
-    format!("{}: {}", clean(&reply.node), pretty::text(&value))
+    let said = reply.value.as_map().and_then(|map| map.get("ok").or_else(|| map.get("error")));
+    format!("{}: {}", clean(&reply.node), pretty::text(said.unwrap_or(&reply.value)))
 }

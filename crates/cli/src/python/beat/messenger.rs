@@ -1,4 +1,6 @@
-//! The process that talks to the broker for the scheduler of a Python app.
+//! The process that talks to the broker for the scheduler of a Python app. Python chooses its [`Mode`].
+//!
+//! If the broker cannot elect a leader, Celery's own scheduler runs standalone, and this process only serves health checks.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use tokio::sync::watch;
 
 use super::metrics;
 use crate::python::error::Stop;
-use crate::python::{failover, link};
+use crate::python::{control_url, failover, link};
 
 /// When Python is first told the last runs, and how often then. Celery writes its file at the same interval.
 const FIRST_REPORT: Duration = Duration::from_secs(2);
@@ -28,17 +30,16 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     link::run(words.get(at + 1), "beat", serve)
 }
 
-async fn serve(link: Arc<AppLink>, start: Value) -> Result<(), Stop> {
-    let start = Start::read(&{ start }).map_err(|error| anyhow!(error));
-    match async { work(&link, start?).await }.await {
+async fn serve(link: Arc<AppLink>, start: Value) {
+    match work(&link, start).await {
         Ok(last_runs) => link.finish("stopped", last_runs).await,
         Err(stop) => link.finish("exit", i64::from(stop.print()).into()).await,
     }
-    Ok(())
 }
 
 /// The brokers of an app.
 struct Brokers {
+    /// The broker that elects the leader and keeps the last runs.
     ledger: Arc<dyn Transport>,
     /// Whether Python publishes the tasks itself, because they go to another broker.
     is_second: bool,
@@ -46,7 +47,8 @@ struct Brokers {
 }
 
 /// Returns the last runs that this instance knows.
-async fn work(link: &Arc<AppLink>, start: Start) -> Result<Value, Stop> {
+async fn work(link: &Arc<AppLink>, start: Value) -> Result<Value, Stop> {
+    let start = Start::read(&{ start }).map_err(|error| anyhow!(error))?;
     let brokers = brokers(link, &start);
     if let Mode::Command(words) = &start.mode {
         let options = ScheduleOptions::try_parse_from(words).map_err(|error| anyhow!(error))?;
@@ -67,19 +69,18 @@ async fn work(link: &Arc<AppLink>, start: Start) -> Result<Value, Stop> {
     };
     start.metrics_socket.map(|name| tokio::spawn(metrics::serve(name, health.clone())));
     let app = App { link, health: &health, status: &status, id: start.app };
-    let shared = match (start.mode, brokers) {
-        (Mode::Shared(entries, policy), Ok(brokers)) => {
-            app.share(brokers, entries, policy).await.map_err(|error| Some(error.to_string()))
-        }
-        (Mode::Leased(class, version), Ok(brokers)) => {
-            app.lease(brokers, (&class, &version)).await.map_err(|error| Some(error.to_string()))
-        }
-        (Mode::Shared(..) | Mode::Leased(..), Err(reason)) => Err(Some(reason)),
-        _ => Err(None),
-    };
-    let reason = match shared {
-        Ok(last_runs) => return Ok(last_runs),
-        Err(reason) => reason,
+    // Why this instance runs standalone, unless the app has asked for that.
+    let reason = match (start.mode, brokers) {
+        (Mode::Shared(entries, policy), Ok(brokers)) => match app.share(brokers, entries, policy).await {
+            Ok(last_runs) => return Ok(last_runs),
+            Err(error) => Some(error.to_string()),
+        },
+        (Mode::Leased(class, version), Ok(brokers)) => match app.lease(brokers, (&class, &version)).await {
+            Ok(last_runs) => return Ok(last_runs),
+            Err(error) => Some(error.to_string()),
+        },
+        (Mode::Shared(..) | Mode::Leased(..), Err(reason)) => Some(reason),
+        _ => None,
     };
     link.tell("standalone", reason.into()).await;
     status.set_role(Role::Standalone);
@@ -91,11 +92,8 @@ async fn work(link: &Arc<AppLink>, start: Start) -> Result<Value, Stop> {
 
 fn brokers(link: &Arc<AppLink>, start: &Start) -> Result<Brokers, String> {
     let ask = link::credentials(link);
-    let second = parts::control_url().or_else(|| start.control_url.clone());
-    let second = second
-        .map(|url| celeriac::connect::control_transport(&url))
-        .transpose()
-        .map_err(|error| error.to_string())?;
+    let second = control_url(start.control_url.clone()).map(|url| celeriac::connect::control_transport(&url));
+    let second = second.transpose().map_err(|error| error.to_string())?;
     // The second broker still elects a leader where only kombu can reach the first.
     let broker = start.broker.as_ref().map_err(String::clone);
     let tasks =
@@ -128,6 +126,7 @@ struct App<'a> {
 }
 
 impl App<'_> {
+    /// Schedules the app's entries whenever this instance is the leader. Returns their last runs.
     async fn share(&self, brokers: Brokers, entries: Vec<Entry>, policy: Policy) -> Result<Value, Error> {
         for entry in &entries {
             if let Schedule::Broken(reason) = &entry.schedule {
@@ -162,15 +161,13 @@ impl App<'_> {
         let mut pause = FIRST_REPORT;
         loop {
             tokio::time::sleep(std::mem::replace(&mut pause, REPORT)).await;
-            let entries = self
-                .status
-                .entries()
-                .into_iter()
-                .map(|(name, entry)| last_run(&name, entry.after, entry.runs));
+            let entries = self.status.entries().into_iter();
+            let entries = entries.map(|(name, entry)| last_run(&name, entry.after, entry.runs));
             self.link.tell("last_runs", Value::List(entries.collect())).await;
         }
     }
 
+    /// Lets the app's own scheduler class run whenever this instance is the leader.
     async fn lease(&self, brokers: Brokers, scheduler: (&str, &str)) -> Result<Value, Error> {
         self.link.tell("publishes", brokers.is_second.into()).await;
         let instance = Instance::new(brokers.ledger, self.id.clone(), self.status.clone());

@@ -1,4 +1,7 @@
 //! Refuses a Python app whose priorities might run in another order than it means.
+//!
+//! Redis runs the lowest priority first, and RabbitMQ the highest. An app with priorities must state its order if the broker
+//! has none of its own, and a stated order must be that of the broker.
 
 use anyhow::{Result, ensure};
 use celeriac_broker::Transport;
@@ -13,11 +16,8 @@ pub fn check(report: &Report, settings: &Settings, broker: &dyn Transport) -> Re
         report.value("beat_schedule").and_then(Value::as_map).into_iter().flat_map(|all| all.iter());
     let mut options =
         scheduled.filter_map(|(_, entry)| entry.as_map()?.get("options")).chain(report.value("task_routes"));
-    ensure!(
-        !quirks.lacks_priority_order
-            || !(uses_priorities(settings, &report.registry()) || options.any(has_priority)),
-        UNSTATED
-    );
+    let mut has_priorities = || uses_priorities(settings, &report.registry()) || options.any(has_priority);
+    ensure!(!(quirks.lacks_priority_order && has_priorities()), UNSTATED);
     let stated =
         report.value("broker_transport_options").and_then(|options| options.as_map()?.get(OPTION)?.as_str());
     // PostgreSQL follows its URL first, and the broker of tests only stands in for the real one.

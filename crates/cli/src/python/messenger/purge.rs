@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use celeriac::cli::parts::{self, Console};
+use celeriac::cli::parts::purge_at_start;
 use celeriac_broker::{Error, Transport};
 use celeriac_worker::{Consumer, Step};
 
@@ -32,15 +32,8 @@ impl Purge {
         if self.queues.is_empty() {
             return Ok(());
         }
-        let connection = self.transport.connect().await?;
-        let erased = parts::purge(&*connection, &self.queues).await;
-        connection.close().await;
-        let erased = erased?;
+        purge_at_start(&*self.transport, &self.queues).await?;
         self.queues.clear();
-        if erased > 0 {
-            let messages = parts::plural(erased, "message");
-            Console::new(true, false).say(&format!("purge: Erased {erased} {messages} from the queue.\n"));
-        }
         Ok(())
     }
 }

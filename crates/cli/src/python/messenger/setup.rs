@@ -70,13 +70,13 @@ impl Setup {
         Ok(Setup { settings, pidfile, celery_statedb, logfile })
     }
 
-    /// Starts the log here if that gives the lines of Python's probe, and else in the app's own logging.
+    /// Starts the log. This process writes it if it formats the report's sample records exactly as the app's logging does.
+    /// Otherwise it relays each line to the main process.
     pub fn start_log(&self, report: &Report, main: &Arc<MainProcess>) -> Result<(), Stop> {
         let format = report.text("worker_log_format").map(Format::parse).unwrap_or_default();
-        // Like Celery, colours are used on terminals only, even if the app asks for them.
-        let plain = report.is_colourless();
         let level = Level::from_number(report.worker.loglevel);
-        let log = parts::open_log(level, format, self.logfile.clone(), plain.then_some(false))?;
+        // Like Celery, colours are used on terminals only, even if the app asks for them.
+        let log = parts::open_log(level, format, self.logfile.clone(), report.is_colourless())?;
         let differs = report.log_samples().iter().any(|(level, time, message, line)| {
             log.line_at(Level::from_number(*level), *time, message) != *line
         });
@@ -138,7 +138,7 @@ pub fn notes(report: &Report) -> Vec<String> {
 /// The URL of the second broker, for events and remote control.
 pub fn control_url(report: &Report) -> Option<String> {
     let of_app = report.text("celeriac_control_url").filter(|url| !url.is_empty());
-    parts::control_url().or(of_app.map(str::to_owned))
+    crate::python::control_url(of_app.map(str::to_owned))
 }
 
 /// The limit store of a worker. It fails if the worker could not obey the limits of its tasks.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use celeriac::cli::parts::{self, Console, Health, Pidfile, ShutdownProgress};
+use celeriac::cli::parts::{self, Health, Pidfile, ShutdownProgress};
 use celeriac_protocol::Value;
 use celeriac_python::bootsteps::Bootsteps;
 use celeriac_python::celery_pool::CeleryPool;
@@ -27,6 +27,7 @@ use super::setup::{Setup, app_settings, limit_store, notes, pool_kind, producer_
 use super::signals::{OwnSignals, Signals};
 use super::user::become_user;
 use super::{control, shutdown};
+use crate::print::say;
 use crate::python::error::Stop;
 use crate::python::parse::Given;
 use crate::python::{detach, failover};
@@ -34,21 +35,15 @@ use crate::python::{detach, failover};
 /// How long the messenger outlives the main process at most, to settle the messages that it holds.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An app whose main process has set up its worker.
-pub struct App {
-    pub main: Arc<MainProcess>,
-    pub events: Events,
-    pub report: Value,
-}
-
-/// Runs the worker to its end.
+/// Runs the worker to its end. `events` and `report` come from the main process, which has set up its worker.
 pub async fn run(
-    app: App,
+    main: Arc<MainProcess>,
+    events: Events,
+    report: Value,
     given: &Given,
     mut health: Health,
     own: OwnSignals,
 ) -> Result<ShutdownProgress, Stop> {
-    let App { main, events, report } = app;
     let report = Report::read(&{ report }).map_err(anyhow::Error::from)?;
     let setup = Setup::new(given, &report)?;
     let limits = limit_store(&report)?;
@@ -113,7 +108,8 @@ pub async fn run(
         }
         ended.is_ok()
     };
-    let is_proper = tokio::select! {
+    // The worker ends by itself, unless a signal forces the end, or the main process ends or hangs first.
+    let has_ended_cleanly = tokio::select! {
         biased;
         () = signals.until_forced(own, &main), if !report.is_embedded() => false,
         () = main.ended() => {
@@ -128,10 +124,10 @@ pub async fn run(
             false
         }
         never = shutdown::kill_if_hung(&main, &handle, soft_timeout), if !report.is_embedded() => never,
-        is_proper = life => is_proper,
+        has_ended_cleanly = life => has_ended_cleanly,
     };
     let mut progress = signals.progress();
-    if !is_proper {
+    if !has_ended_cleanly {
         progress.fail();
     }
     progress.code = steps.exit_code().unwrap_or(progress.code);
@@ -144,7 +140,7 @@ fn announce(given: &Given, report: &Report) -> Result<(), Stop> {
         detach::started().context("cannot detach from the terminal")?;
     }
     if !report.banner.is_empty() {
-        Console::new(true, false).say(&report.banner);
+        say(&report.banner);
     }
     for note in notes(report) {
         tracing::warn!("{note}");
@@ -170,14 +166,10 @@ fn with_pool(
 /// The settings of celeriac's own pools.
 pub fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
     let alive = report.seconds("worker_proc_alive_timeout").map_err(anyhow::Error::from)?;
-    let kind = pool_kind(report);
+    let pool = &report.worker.pool;
+    let unknown = || anyhow!("unknown pool {pool}; see --pool in `celeriac worker --help`");
     Ok(PoolSettings {
-        kind: kind.ok_or_else(|| {
-            Stop::Other(anyhow!(
-                "unknown pool {}; see --pool in `celeriac worker --help`",
-                report.worker.pool
-            ))
-        })?,
+        kind: pool_kind(report).ok_or_else(unknown)?,
         proc_alive_timeout: alive.unwrap_or(Duration::from_secs(4)),
         max_tasks_per_child: report.worker.max_tasks_per_child,
         stocks: report.worker.prefetch_is_open && report.flag("worker_disable_prefetch") != Some(true),

@@ -34,7 +34,8 @@ pub fn start(program: &Path, package: &Path) {
 
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     match &words[at + 1..] {
-        // The command would never reap a child that it does not know, or would wait for it.
+        // The watcher is started by a process that ends at once. The command would never reap a child that it does not
+        // know, or would wait for it.
         [pid, package, _detach] => {
             let spawn = |program| Command::new(program).args([COMMAND, pid, package]).spawn();
             env::current_exe().and_then(spawn).context("cannot watch the command")?;
@@ -45,10 +46,17 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// An interpreter that cannot find the package.
+struct Suspect {
+    advice: &'static str,
+    since: Instant,
+    program: Option<PathBuf>,
+}
+
 fn watch(root: &str, package: &str) {
-    let (started, mut suspects) = (Instant::now(), HashMap::new());
+    let (started, mut suspects) = (Instant::now(), HashMap::<String, Suspect>::new());
     while started.elapsed() < LONGEST && is_running(root) {
-        suspects.retain(|pid: &String, (_, _, program)| is_running(pid) && executable(pid) == *program);
+        suspects.retain(|pid, suspect| is_running(pid) && executable(pid) == suspect.program);
         for pid in descendants(root) {
             let program = executable(&pid);
             let words = strings(&pid, "cmdline").unwrap_or_default();
@@ -57,18 +65,17 @@ fn watch(root: &str, package: &str) {
             }
             match diagnose(&pid, &words, package) {
                 Some(Ok(())) => drop(suspects.remove(&pid)),
-                Some(Err(obstacle)) => {
-                    suspects.entry(pid).or_insert((obstacle, Instant::now(), program));
+                Some(Err(advice)) => {
+                    suspects.entry(pid).or_insert(Suspect { advice, since: Instant::now(), program });
                 }
                 None => {}
             }
         }
-        if let Some((pid, (obstacle, ..))) =
-            suspects.iter().find(|(_, (_, since, _))| since.elapsed() > GRACE)
-        {
+        let lasting = suspects.iter().find(|(_, suspect)| suspect.since.elapsed() > GRACE);
+        if let Some((pid, Suspect { advice, .. })) = lasting {
             let line = format!(
                 "celeriac: cannot take over in Python process {pid}, so a worker or scheduler in it is Celery's own. \
-                 {obstacle}\n"
+                 {advice}\n"
             );
             let _ = io::stderr().write_all(line.as_bytes());
             return;
