@@ -1,4 +1,6 @@
 //! Remote control, events and gossip in serializers that only the app has, such as `auth` and `pickle`.
+//!
+//! [`AppCodec`] is the worker's [`Codec`]. It passes each body to a Python process (`host/main_process/recode.rs`).
 
 use std::sync::Arc;
 
@@ -24,11 +26,6 @@ pub struct AppCodec {
 }
 
 impl AppCodec {
-    /// Decodes content of the types that `accept` allows.
-    pub fn new(main: Arc<MainProcess>, accept: Accept) -> Self {
-        AppCodec { main, accept, setting: "task_serializer", name: "own".to_owned(), replaces_json: false }
-    }
-
     /// Gives a worker with these settings the app's serializers.
     pub async fn attach(
         mut worker: Worker,
@@ -47,16 +44,25 @@ impl AppCodec {
         }
         let control = codec("task_serializer", &settings.accept);
         let builtin = [Serializer::Json, Serializer::Msgpack, Serializer::Yaml];
-        if has_own_events
-            || replaces_json
-            || settings.enable_remote_control
-                && !["", "json", "msgpack", "yaml"].contains(&control.name.as_str())
-            || !builtin.iter().any(|one| settings.accept.allows(one.content_type()))
-        {
+        let has_own_commands = settings.enable_remote_control
+            && !["", "json", "msgpack", "yaml"].contains(&control.name.as_str());
+        let accepts_only_own = !builtin.iter().any(|one| settings.accept.allows(one.content_type()));
+        if has_own_events || has_own_commands || accepts_only_own || replaces_json {
             // This starts the serializer's process now, because a task or its log may block the main process later.
             let _ = control.encode(EncodedBody { data: "{}".into(), ..EncodedBody::default() }).await;
         }
         worker.control_codec(control)
+    }
+
+    /// Whether the app's serializer has to read a task before the pool does: to check its signature, or to find the
+    /// headers of protocol 1 in its body. Anybody can write the built-in formats and pickle, so these have no signature.
+    async fn needs_check(&self, body: &EncodedBody, is_protocol_1: bool) -> bool {
+        match Serializer::from_content_type(&body.content_type) {
+            _ if body.content_type == PICKLE && !is_protocol_1 => false,
+            Some(Serializer::Json) if self.replaces_json => true,
+            Some(_) => is_protocol_1 && self.is_beyond_rust(body).await,
+            None => true,
+        }
     }
 
     /// Whether this is YAML that is too deep for Rust's reader, which PyYAML may still read.
@@ -83,7 +89,8 @@ impl Codec for AppCodec {
     async fn decode(&self, body: EncodedBody) -> Result<Value, String> {
         let json =
             self.main.decode(&decompress(body, &self.accept.for_commands()).await?).await.map_err(reason)?;
-        read_json(json).await
+        let read = offload::run(offload::may_be_large(&json), move || codec::carry_json(&json.data));
+        read.await.map_err(|error| error.to_string())
     }
 
     async fn encode(&self, json: EncodedBody) -> Result<EncodedBody, String> {
@@ -131,12 +138,7 @@ impl Codec for AppCodec {
                 Err(format!("accept_content refuses {content_type:?}"))
             };
         }
-        let builtin = Serializer::from_content_type(content_type);
-        // Anybody can write these, so there is nothing to check.
-        if builtin.is_some_and(|builtin| builtin != Serializer::Json || !self.replaces_json)
-            && !(is_protocol_1 && self.is_beyond_rust(&body).await)
-            || content_type == PICKLE && !is_protocol_1
-        {
+        if !self.needs_check(&body, is_protocol_1).await {
             return Ok(());
         }
         let [headers, body] =
@@ -155,11 +157,6 @@ impl Codec for AppCodec {
         message.body = body.data;
         Ok(())
     }
-}
-
-async fn read_json(json: EncodedBody) -> Result<Value, String> {
-    let read = offload::run(offload::may_be_large(&json), move || codec::carry_json(&json.data));
-    read.await.map_err(|error| error.to_string())
 }
 
 fn reason(error: HostError) -> String {

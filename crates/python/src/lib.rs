@@ -7,7 +7,7 @@
 //! - [`report`] has the app's settings, tasks and queues as Python reports them, and the worker's settings made from these.
 //! - [`signals`] sends the signals of Celery's main process to the app.
 //! - [`bootsteps`] starts and stops the app's own bootsteps.
-//! - `beat` connects the app's periodic tasks with the scheduler.
+//! - [`beat`] connects the app's periodic tasks with the scheduler, and [`client`] links a scheduler or a monitor with the app.
 //! - [`control`] handles remote control in the app's own serializers.
 //!
 //! This crate is internal, and any release may change it. Programs use the crate `celeriac`.

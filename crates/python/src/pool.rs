@@ -9,7 +9,9 @@
 //!                                └──▶ MainSettler: results that no child could store
 //! ```
 //!
-//! | file | job |
+//! A *job* is a request as a child sees it, and its *token* is its number in this pool.
+//!
+//! | file | purpose |
 //! |---|---|
 //! | `interrupt` | everything that interrupts a running task, with sequence diagrams |
 //! | `announced` | holds requests until the receivers of `task_received` have run |
@@ -38,7 +40,7 @@ mod main_settler;
 mod processes;
 mod requests;
 mod scheduler;
-pub(crate) mod settle;
+mod settle;
 mod state;
 mod unconfirmed;
 mod unfinished;
@@ -123,9 +125,14 @@ impl Pool {
         let state = Arc::new(SharedState::new(scheduler, parts.clone()));
         let settler = Arc::new(MainSettler::new(Some(kind), parts.clone(), main.clone()));
         let is_green = ["gevent", "eventlet"].contains(&main.pool_name());
-        let interrupts =
-            Arc::new(Interrupts::new(kind, is_green, settings.floats, parts.clone(), settler.clone()));
-        let cancellation = Arc::new(Cancellation::new(kind, settler.clone()));
+        let interrupts = Arc::new(Interrupts {
+            kind,
+            is_green,
+            floats: settings.floats,
+            parts: parts.clone(),
+            settler: settler.clone(),
+        });
+        let cancellation = Arc::new(Cancellation { kind, settler: settler.clone() });
         let driver = Arc::new(Driver {
             kind,
             state: state.clone(),

@@ -2,6 +2,7 @@
 //!
 //! A task waits for the receivers of `task_received` (`pool/driver.rs`), so a slow one slows the worker down, as it does
 //! with Celery. Heartbeats wait for nothing. `bootsteps.rs` sends `worker_ready`, before the first task is received.
+//! The main process sends `task_revoked` and `task_unknown` by itself.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,16 +16,6 @@ use celeriac_worker::{Observer, Origin, RequestInfo};
 use crate::host::{About, HostError, MainProcess};
 use crate::task_call::TaskCall;
 
-/// The signals that are sent from here. The main process sends `task_revoked` and `task_unknown` by itself.
-const SENT: [&str; 6] = [
-    "worker_ready",
-    "worker_shutting_down",
-    "worker_shutdown",
-    "heartbeat_sent",
-    "task_received",
-    "task_rejected",
-];
-
 /// Sends the signals that have receivers.
 pub struct Signals {
     main: Arc<MainProcess>,
@@ -36,18 +27,6 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// For an app that has receivers for the signals in `receivers`. Returns `None` if none of them is sent from here.
-    pub fn new(
-        receivers: &HashSet<String>,
-        main: Arc<MainProcess>,
-        hostname: &str,
-        accept: &Accept,
-    ) -> Option<Arc<Self>> {
-        SENT.iter()
-            .any(|name| receivers.contains(*name))
-            .then(|| Signals::follow(receivers, main, hostname, accept))
-    }
-
     /// Sends these signals, and those whose first receiver the app connects later.
     pub fn follow(
         receivers: &HashSet<String>,
@@ -105,11 +84,7 @@ impl Signals {
 
 #[async_trait]
 impl Observer for Signals {
-    async fn ready(&self) {
-        if !self.main.has_steps() {
-            self.send("worker_ready", &Map::new(), None).await;
-        }
-    }
+    async fn ready(&self) {}
 
     /// A main process that is blocked gets one signal for all heartbeats that it has missed.
     async fn heartbeat(&self) {

@@ -9,7 +9,7 @@ use celeriac_worker::{Consumer, offload};
 use futures_util::future::join_all;
 
 use crate::host::MainProcess;
-use crate::host::stacks::{Found, PATIENCE};
+use crate::host::stacks::{Found, TIMEOUT};
 
 /// The worker's answer to `stacks`, with the `stack` of each task, and a `note` where that needs one.
 ///
@@ -24,12 +24,12 @@ pub async fn inspect(
         return Ok(Value::Null);
     };
     let pid_of = |task: &Value| u32::try_from(task.as_map()?.get("pid")?.as_i64()?).ok();
-    // A process with several of the tasks is asked for all of its own.
+    // By process, the task to ask for. `None` asks for all, if it has several.
     let mut wanted = HashMap::new();
     for (id, task) in tasks.iter() {
         wanted.entry(pid_of(task).unwrap_or(0)).and_modify(|only| *only = None).or_insert(Some(id));
     }
-    let asking = wanted.into_iter().map(async |(pid, id)| (pid, main.stacks().ask(pid, id, PATIENCE).await));
+    let asking = wanted.into_iter().map(async |(pid, id)| (pid, main.stacks().ask(pid, id, TIMEOUT).await));
     let found: HashMap<_, _> = join_all(asking.collect::<Vec<_>>()).await.into_iter().collect();
     let completed = tasks.iter().map(|(id, task)| {
         let (stack, note) = found.get(&pid_of(task).unwrap_or(0)).unwrap_or(&Found::Nothing).of(id);
@@ -45,13 +45,13 @@ pub async fn inspect(
 
 /// Prints the tasks that run in the main process. Its own dump lacks the greenlets and coroutines that wait.
 pub async fn print_those_of_main_process(main: &MainProcess) {
-    if let Found::Tasks(tasks) = main.stacks().ask(main.pid(), None, PATIENCE).await {
+    if let Found::Tasks(tasks) = main.stacks().ask(main.pid(), None, TIMEOUT).await {
         let print = move || {
             for (id, stack) in tasks {
                 eprintln!("\n==== Task {} ====\n  {}", id.escape_debug(), stack.join("\n  "));
             }
         };
-        // Nobody may read standard error.
+        // The write blocks if nobody reads standard error.
         offload::blocking(print).await;
     }
 }

@@ -7,7 +7,7 @@ mod request;
 
 use bytes::Bytes;
 use celeriac_protocol::codec::{Accept, Serializer};
-use celeriac_protocol::{EncodedBody, Message, Properties, TaskHeaders};
+use celeriac_protocol::{EncodedBody, Message, Properties, TaskHeaders, TaskMessage};
 use celeriac_worker::{Origin, RequestInfo};
 
 pub(crate) use self::error::CallError;
@@ -50,13 +50,12 @@ impl TaskCall {
 
     /// The same for a task message that is not a request. Messages of protocol 1 have been converted to protocol 2.
     pub(crate) async fn of(
-        headers: &TaskHeaders,
-        properties: &Properties,
-        body: &EncodedBody,
+        message: &TaskMessage,
         origin: &Origin,
         hostname: &str,
         accept: &Accept,
     ) -> Result<Self, CallError> {
+        let TaskMessage { headers, properties, body } = message;
         TaskCall::or_bare(body::decompressed(body, accept).await, |bytes| {
             TaskCall::of_bytes(headers, properties, body, origin, hostname, bytes)
         })

@@ -17,11 +17,11 @@ use celeriac_python::host::{
 use celeriac_testkit::{TempDir, eventually, workspace_root};
 
 /// No step takes longer, however busy the machine is.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits for something that has to happen.
 async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what).await.expect("it did not come in time")
+    tokio::time::timeout(TIMEOUT, what).await.expect("it did not come in time")
 }
 
 /// A main process in a folder of its own, to which its tasks write files.
@@ -55,7 +55,7 @@ impl Host {
     /// Waits for a file that a task writes.
     fn note(&self, name: &str) -> String {
         let file = self.dir.path().join(name);
-        eventually(PATIENCE, name, || std::fs::read_to_string(&file).ok())
+        eventually(TIMEOUT, name, || std::fs::read_to_string(&file).ok())
     }
 }
 
@@ -162,5 +162,5 @@ fn is_alive(pid: i32) -> bool {
 }
 
 fn until_gone(pid: i32) {
-    eventually(PATIENCE, &format!("{pid} is gone"), || (!is_alive(pid)).then_some(()));
+    eventually(TIMEOUT, &format!("{pid} is gone"), || (!is_alive(pid)).then_some(()));
 }

@@ -29,7 +29,7 @@ use celeriac_worker::{
 use tokio::task::JoinHandle;
 
 /// No step takes longer, however busy the machine is.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A worker with Python children.
 struct Rig {
@@ -77,7 +77,7 @@ impl Rig {
         let (handle, counters) = (worker.shutdown_handle(), worker.counters());
         let settings = PoolSettings {
             kind: Kind::from_name(pool).unwrap(),
-            proc_alive_timeout: PATIENCE,
+            proc_alive_timeout: TIMEOUT,
             max_tasks_per_child: None,
             stocks: false,
             reads_json: true,
@@ -146,7 +146,7 @@ impl Rig {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, look).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
+        tokio::time::timeout(TIMEOUT, look).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
     }
 
     /// Sends a remote control command without waiting for a reply.
@@ -154,7 +154,7 @@ impl Rig {
         let arguments = arguments.iter().cloned().collect();
         let request = Request { method: method.to_owned(), arguments, ..Request::default() };
         let pidbox = ControlSettings::default();
-        let message = pidbox.request(request, PATIENCE).unwrap();
+        let message = pidbox.request(request, TIMEOUT).unwrap();
         let exchange = pidbox.requests().exchanges[0].name.clone();
         self.connection.publish(&Address::exchange(exchange, ""), message).await.unwrap();
     }
@@ -166,7 +166,7 @@ impl Rig {
 
     async fn end(self, shutdown: Shutdown) {
         self.handle.request(shutdown);
-        tokio::time::timeout(PATIENCE, self.worker).await.expect("the worker to end").unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, self.worker).await.expect("the worker to end").unwrap().unwrap();
         self.main.stop().await;
     }
 }
@@ -186,7 +186,7 @@ impl Monitor {
             if let Some(event) = self.heard.pop_front() {
                 return event;
             }
-            let arrived = tokio::time::timeout(PATIENCE, self.inbox.recv()).await.expect("an event");
+            let arrived = tokio::time::timeout(TIMEOUT, self.inbox.recv()).await.expect("an event");
             let Some(Arrived::Delivery(delivery)) = arrived else { panic!("the session ended") };
             self.session.settle(&[Settlement::Ack(delivery.tag)]).await.unwrap();
             let body = delivery.message.decode(&Accept::default()).unwrap();
@@ -307,7 +307,7 @@ async fn start_main(dir: &Path, more: Map) -> Result<Started, StartError> {
         ("PYTHONDONTWRITEBYTECODE", "1"),
         ("RESULTS", dir.to_str().unwrap()),
     ];
-    tokio::time::timeout(PATIENCE, MainProcess::start(&python, &Value::Map(options), &variables))
+    tokio::time::timeout(TIMEOUT, MainProcess::start(&python, &Value::Map(options), &variables))
         .await
         .unwrap()
 }
@@ -319,5 +319,5 @@ fn lives(pid: i32) -> bool {
 
 /// Waits until a process has ended.
 fn gone(pid: i32) {
-    eventually(PATIENCE, "the process to end", || (!lives(pid)).then_some(()));
+    eventually(TIMEOUT, "the process to end", || (!lives(pid)).then_some(()));
 }

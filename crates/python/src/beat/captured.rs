@@ -15,7 +15,7 @@ use crate::report::queues::{exchange, task_queue};
 /// How long an event may wait for the broker.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Turns captured messages into runs.
+/// Reads captured messages, and publishes those that the scheduler does not commit itself.
 pub struct Publishing {
     /// For all but the last task of a run. It connects when there is such a message.
     publisher: Arc<PublisherConnection>,

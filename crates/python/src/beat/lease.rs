@@ -1,5 +1,7 @@
 //! Tells a scheduler class when it holds the lease, and publishes its messages only then
 //! (`python/celeriac/beat/leased.py`). The lease's rows have the time of each entry's last run.
+//!
+//! A *term* is one period in which this instance holds the lease. Each request names its term, and fails after that.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -49,7 +51,7 @@ struct Server<'a> {
     publishing: &'a Publishing,
     status: &'a Status,
     term: Option<Arc<Term>>,
-    /// Counts the terms. A request of an earlier one rests on what the scheduler knew then.
+    /// The number of the current term. A request of an earlier term rests on outdated last runs.
     number: i64,
     last_runs: HashMap<String, Time>,
 }

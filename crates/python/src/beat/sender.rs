@@ -17,7 +17,6 @@ pub struct PythonSender {
 }
 
 impl PythonSender {
-    /// Puts the parts together.
     pub fn new(link: Arc<AppLink>, publishing: Publishing) -> Self {
         PythonSender { link, publishing }
     }

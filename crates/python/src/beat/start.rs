@@ -25,9 +25,7 @@ pub enum Mode {
 
 /// A scheduler's app.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Start {
-    /// What the messenger does.
     pub mode: Mode,
     /// Identifies the app on its broker.
     pub app: String,

@@ -130,7 +130,7 @@ impl Step for ConsumerSteps {
     }
 }
 
-/// The app's libraries may refuse what this process accepts, such as a certificate.
+/// Waits until the app's own client connects to the broker. It may refuse what this process accepts, such as a certificate.
 async fn until_tasks_can_send(main: &MainProcess) {
     let mut pauses = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
     main.set_starting(true);

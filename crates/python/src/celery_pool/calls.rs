@@ -51,6 +51,7 @@ impl CeleryPool {
         state.slots.insert(token);
     }
 
+    /// Celery acknowledges a task. While it runs, that is postponed if its end may still write or keep something.
     fn acknowledged(&self, state: &mut State, token: Token, _: &Map) {
         let info = state.requests.info(token);
         let waits = |info: &RequestInfo| {
@@ -81,6 +82,7 @@ impl CeleryPool {
         }
     }
 
+    /// Frees the slot. After the writes of the task, it keeps a final failure, and sends a postponed acknowledgement.
     fn finished(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
         let (is_acknowledged, is_final) = (state.postponed.remove(&token), !state.requeued.remove(&token));
@@ -118,8 +120,8 @@ impl CeleryPool {
         });
     }
 
-    /// Celery frees the slot then, and holds the message of a late task until the worker ends. With `solo` it reconnects
-    /// or exits instead, so the message returns.
+    /// The tracer has raised. Celery frees the slot, and holds the message of a late task until the worker ends. With
+    /// `solo` it reconnects or exits instead, so the message returns.
     fn tracer_failed(&self, state: &mut State, token: Token, arguments: &Map) {
         let Some(held) = state.requests.get_mut(token) else { return };
         if held.request.needs_broker() && self.main.pool_name() != "solo" {

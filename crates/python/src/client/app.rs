@@ -18,9 +18,9 @@ use crate::host::process::Process;
 use crate::host::stream::{Receiver, split};
 
 /// Python sends a pulse every second. After this long without one, another instance should take over.
-const SILENCE: Duration = Duration::from_secs(4);
+const PULSE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long Python may take to close the link after the last message.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// `logging.ERROR`.
 const ERROR: i64 = 40;
 
@@ -90,7 +90,7 @@ impl AppLink {
 
     async fn notice_silence(&self) -> ! {
         loop {
-            match timeout(SILENCE, self.link.heard.notified()).await {
+            match timeout(PULSE_TIMEOUT, self.link.heard.notified()).await {
                 Ok(()) => self.change(State::Silent, State::Responding),
                 Err(_) => self.change(State::Responding, State::Silent),
             }
@@ -161,11 +161,11 @@ impl AppLink {
     /// Sends the last message, and waits until Python has read it.
     pub async fn finish(&self, kind: &str, content: Value) {
         let mut state = self.state.subscribe();
-        let farewell = async {
+        let closing = async {
             self.tell(kind, content).await;
             let _ = state.wait_for(|state| *state == State::Closed).await;
         };
-        let _ = timeout(FAREWELL, farewell).await;
+        let _ = timeout(CLOSE_TIMEOUT, closing).await;
     }
 }
 

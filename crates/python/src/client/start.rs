@@ -12,7 +12,6 @@ use crate::report::settings::{control, events};
 use crate::report::{Broker, ReportError, queues};
 
 /// The app of `monitor` or `failed`. It contains passwords, so it does not implement `Debug`.
-#[non_exhaustive]
 pub struct MonitorStart {
     /// The command and its arguments.
     pub words: Vec<String>,

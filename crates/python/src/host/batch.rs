@@ -1,4 +1,6 @@
-//! The writes of one task, as Python hands them over (`python/celeriac/messenger/writes.py`).
+//! A batch: the messages and states that one task could not write at its end, in their order.
+//!
+//! Python hands it over (`python/celeriac/messenger/writes.py`), and `writer.rs` repeats it.
 
 use std::collections::VecDeque;
 

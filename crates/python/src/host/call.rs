@@ -9,14 +9,7 @@ use super::marshal::{MarshalError, Writer};
 #[derive(Debug, Clone, Copy)]
 pub enum Body<'a> {
     /// Decompressed, for Python to decode.
-    Encoded {
-        /// The body.
-        bytes: &'a [u8],
-        /// `application/json`, for example.
-        content_type: &'a str,
-        /// `utf-8`, for example.
-        content_encoding: &'a str,
-    },
+    Encoded { bytes: &'a [u8], content_type: &'a str, content_encoding: &'a str },
     /// Decoded: a marshalled `(args, kwargs, embed)`, made with a [`Writer`].
     Decoded(&'a [u8]),
 }
@@ -24,13 +17,10 @@ pub enum Body<'a> {
 /// A task call in the form that Celery's tracer and request class take.
 #[derive(Debug, Clone, Copy)]
 pub struct Call<'a> {
-    /// The task's name.
     pub name: &'a str,
-    /// The task's id.
     pub id: &'a str,
     /// The request: a marshalled dict with exactly Celery's keys, made with a [`Writer`].
     pub request: &'a [u8],
-    /// The arguments.
     pub body: Body<'a>,
 }
 
@@ -39,7 +29,6 @@ pub struct Call<'a> {
 pub struct Job<'a> {
     /// Identifies the job in answers, on the page and in signals. Positive, and unique within the child.
     pub token: u64,
-    /// The task to run.
     pub call: Call<'a>,
 }
 

@@ -15,15 +15,16 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpgid, kill_process_group};
 
-use self::packets::{MAX_FDS, PACKET, Packets};
+use self::packets::{PACKET, Packets};
 use self::reported::Reported;
 use super::call::Job;
 use super::error::HostError;
 use super::marshal::{Writer, loads};
 use super::message::{parts, unsigned};
-use super::page::{Page, Running};
+use super::page::{Field, Page, Running};
 use super::process::Process;
 use super::received::{Received, Reply};
+use super::stream::MAX_FDS;
 
 /// The size of a packet without its jobs: two tuples and the kind.
 const OVERHEAD: usize = 18;
@@ -48,7 +49,6 @@ pub enum Cancel<'a> {
 /// after its death. Therefore [`Events`](super::Events) tells when it has ended, never the socket.
 #[derive(Debug)]
 pub struct Child {
-    index: u32,
     process: Arc<Process>,
     is_main_process: bool,
     packets: Packets,
@@ -73,19 +73,13 @@ impl PendingChild {
     }
 
     /// The main process has forked the child.
-    pub(super) fn forked(self, index: u32, process: Arc<Process>, is_main_process: bool) -> Child {
+    pub(super) fn forked(self, process: Arc<Process>, is_main_process: bool) -> Child {
         let PendingChild { packets, page } = self;
-        Child { index, process, is_main_process, packets, page, reported: Mutex::default() }
+        Child { process, is_main_process, packets, page, reported: Mutex::default() }
     }
 }
 
 impl Child {
-    /// Its slot, from 0.
-    pub fn index(&self) -> u32 {
-        self.index
-    }
-
-    /// Its process id.
     pub fn pid(&self) -> i32 {
         self.process.pid
     }
@@ -123,9 +117,6 @@ impl Child {
     }
 
     /// A message that has arrived already, also from a child that has ended.
-    ///
-    /// # Errors
-    /// As [`receive`](Child::receive).
     pub fn try_receive(&self) -> Result<Option<Received>, HostError> {
         while let Some(read) = self.packets.try_recv(|packet| self.read(packet))? {
             if let Some(message) = read? {
@@ -135,7 +126,7 @@ impl Child {
         Ok(None)
     }
 
-    /// Keeps the reports, which are no [`Received`].
+    /// Returns `None` for a report about the child itself, which goes to [`Reported`].
     fn read(&self, packet: &[u8]) -> Result<Option<Received>, HostError> {
         let message = loads(packet)?;
         if self.reported().take_in(&message) { Ok(None) } else { Received::read(&message).map(Some) }
@@ -145,18 +136,15 @@ impl Child {
         lock(&self.reported)
     }
 
-    /// Has it report how its next jobs change its size, or no longer.
+    /// Sets whether it reports by how much each job grows its memory.
     pub(crate) fn set_measuring(&self, is_on: bool) {
         if std::mem::replace(&mut self.reported().is_measuring, is_on) != is_on {
-            let _ = self.page.set_measuring(is_on); // the events then lack the figure
+            let _ = self.page.set(Field::Measures, is_on.into()); // the events then lack the figure
         }
     }
 
     /// Takes back the jobs that the child has not read, and returns their tokens in order. All other jobs run, or have run,
     /// unless the child is dead.
-    ///
-    /// # Errors
-    /// [`HostError::Io`].
     pub fn take_back(&self) -> Result<Vec<u64>, HostError> {
         let (mut tokens, mut others) = (Vec::new(), Vec::new());
         while let Some(packet) = self.packets.take_back(<[u8]>::to_vec)? {
@@ -173,41 +161,24 @@ impl Child {
     }
 
     /// The job that runs, in pools that run one at a time in a process.
-    ///
-    /// # Errors
-    /// [`HostError::Io`].
     pub fn running(&self) -> Result<Option<Running>, HostError> {
         Ok(self.page.progress()?.0)
     }
 
-    /// How many jobs it has begun since its start.
-    ///
-    /// # Errors
-    /// [`HostError::Io`].
-    pub fn begun(&self) -> Result<u64, HostError> {
-        Ok(self.page.progress()?.1)
-    }
-
-    /// Both of these, read together.
-    ///
-    /// # Errors
-    /// [`HostError::Io`].
+    /// That job, and how many jobs it has begun since its start.
     pub fn progress(&self) -> Result<(Option<Running>, u64), HostError> {
         Ok(self.page.progress()?)
     }
 
     /// Asks it to give back this job and those behind it, unless it is just beginning the job. It answers with
     /// [`Received::Left`].
-    ///
-    /// # Errors
-    /// [`HostError::Io`].
-    pub fn recall(&self, token: u64) -> Result<(), HostError> {
-        Ok(self.page.recall(token)?)
+    pub(crate) fn recall(&self, token: u64) -> Result<(), HostError> {
+        Ok(self.page.set(Field::Recalled, token)?)
     }
 
     /// Has it send [`Received::Began`] for this job, and wait until the next call with `None`.
     pub(crate) fn set_unacknowledged(&self, token: Option<u64>) {
-        let _ = self.page.set_unacknowledged(token.unwrap_or(0)); // the child waits for a limited time
+        let _ = self.page.set(Field::Unacknowledged, token.unwrap_or(0)); // the child waits for a limited time
         if token.is_none() {
             let _ = self.send_message(Writer::new().tuple(1).str("wake")); // it also reads the page each 5 ms
         }
@@ -215,7 +186,7 @@ impl Child {
 
     /// Lets it answer twice for a job whose result is on its way to the store (`python/celeriac/fast/deferred.py`).
     pub(crate) fn allow_deferring(&self) {
-        let _ = self.page.allow_deferring(); // otherwise it waits for the store
+        let _ = self.page.set(Field::MayDefer, 1); // otherwise it waits for the store
     }
 
     /// Sends a signal for one job. The handlers in `python/celeriac/limits.py` ignore it while another job runs: `USR1` is the
@@ -225,9 +196,6 @@ impl Child {
     /// the child [show its stacks](Child::show_stacks).
     ///
     /// The main process gets `URG` instead, and raises an exception in the task (`python/celeriac/pools/solo.py`).
-    ///
-    /// # Errors
-    /// [`HostError::Gone`], [`HostError::Io`].
     pub fn signal(&self, signal: Signal, token: u64) -> Result<(), HostError> {
         self.page.signal_is_for(token, signal.as_raw())?;
         self.signal_process(match signal {
@@ -264,28 +232,13 @@ impl Child {
         }
     }
 
-    /// Asks it to send the answers that it holds back. It cannot while it runs C code: see
-    /// `held_replies`.
-    ///
-    /// # Errors
-    /// [`HostError::Gone`], [`HostError::Io`].
-    pub fn flush(&self) -> Result<(), HostError> {
-        self.signal_process(Signal::URG)
-    }
-
     /// Makes it write the stacks of its threads to standard error, even in C code. Only for a child that has started: before
     /// that, the signal may end it.
-    ///
-    /// # Errors
-    /// [`HostError::Gone`], [`HostError::Io`].
     pub fn show_stacks(&self) -> Result<(), HostError> {
         self.signal_process(STACKS)
     }
 
-    /// Kills it.
-    ///
-    /// # Errors
-    /// [`HostError::Gone`], [`HostError::Io`].
+    /// Fails with [`HostError::Gone`] if it has ended, like all methods that send a signal.
     pub fn kill(&self) -> Result<(), HostError> {
         self.signal_process(Signal::KILL)
     }
@@ -298,19 +251,12 @@ impl Child {
         self.send_message(Writer::new().tuple(1).str("exit"))
     }
 
-    /// Cancels a job of the pool `asyncio`. Nothing happens if it has ended.
+    /// Cancels those of these jobs that have not ended, in the pool `asyncio`. A packet names many jobs, because thousands
+    /// of packets would not fit into the socket.
     ///
     /// # Errors
-    /// [`HostError::Busy`] when the socket is full; [`HostError::Io`].
-    pub fn cancel(&self, token: u64, how: Cancel<'_>) -> Result<(), HostError> {
-        self.cancel_all(&[token], how)
-    }
-
-    /// Cancels many jobs at once: thousands of packets would not fit into the socket.
-    ///
-    /// # Errors
-    /// As [`cancel`](Self::cancel).
-    pub fn cancel_all(&self, tokens: &[u64], how: Cancel<'_>) -> Result<(), HostError> {
+    /// [`HostError::Busy`] when the socket is full.
+    pub fn cancel(&self, tokens: &[u64], how: Cancel<'_>) -> Result<(), HostError> {
         // Each token takes up to 9 bytes.
         tokens.chunks(PACKET / 16).try_for_each(|tokens| self.cancel_some(tokens, how))
     }

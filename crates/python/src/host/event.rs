@@ -17,15 +17,8 @@ impl Events {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
     /// A child. Sent once for each child, unless the main process ends first.
-    Exited {
-        /// Its process id.
-        pid: i32,
-        /// Its exit code.
-        status: i32,
-    },
+    Exited { pid: i32, status: i32 },
     /// The main process. Everything that it had forked has ended, too. This is the last event.
-    Gone {
-        /// Its exit code if this process has started it, otherwise that of `SIGKILL`.
-        status: i32,
-    },
+    /// Its status is that of `SIGKILL`, unless this process has started it.
+    Gone { status: i32 },
 }

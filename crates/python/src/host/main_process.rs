@@ -20,7 +20,6 @@ mod requests;
 mod subprocess;
 
 use std::io::PipeWriter;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -54,10 +53,6 @@ use super::writer;
 #[derive(Clone)]
 pub struct MainProcess(Arc<Shared>);
 
-// All that it shares is behind locks or atomic, and stays usable after a panic.
-impl UnwindSafe for MainProcess {}
-impl RefUnwindSafe for MainProcess {}
-
 /// A main process that has reported its app.
 pub(super) struct Connection {
     pub process: Process,
@@ -66,12 +61,17 @@ pub(super) struct Connection {
     pub sender: Sender,
     pub receiver: Receiver,
     pub calls: UnixStream,
-    /// The kernel kills the main process when this is closed (`python/celeriac/messenger/link.py`).
-    pub lifeline: PipeWriter,
+    pub side: SideChannels,
+}
+
+/// The ways besides the link by which the app's processes reach this one.
+pub(super) struct SideChannels {
     pub stacks: Stacks,
     pub checkpoints: Checkpoints,
     pub writer: Arc<writer::Writer>,
     pub page: WorkerPage,
+    /// The kernel kills the main process when this is closed (`python/celeriac/messenger/link.py`).
+    pub _lifeline: PipeWriter,
 }
 
 /// What the pool tells the health checks.
@@ -100,29 +100,14 @@ struct Shared {
     is_starting: AtomicBool,
     has_task_receivers: AtomicBool,
     keeps_unknown_tasks: AtomicBool,
-    stacks: Stacks,
-    checkpoints: Checkpoints,
-    writer: Arc<writer::Writer>,
-    page: WorkerPage,
-    _lifeline: PipeWriter,
+    side: SideChannels,
 }
 
 impl MainProcess {
     pub(super) fn connected(connection: Connection, report: &Value) -> (Self, Events) {
-        let Connection {
-            process,
-            child,
-            sender,
-            receiver,
-            calls,
-            lifeline,
-            stacks,
-            checkpoints,
-            writer,
-            page,
-        } = connection;
+        let Connection { process, child, sender, receiver, calls, side } = connection;
         let (link, process) = (Arc::new(Link::new(sender)), Arc::new(process));
-        writer.connect(link.clone());
+        side.writer.connect(link.clone());
         let handlers = Arc::<Handlers>::default();
         let (reporter, events) = mpsc::unbounded_channel();
         let (ends, has_ended) = watch::channel(false);
@@ -145,29 +130,25 @@ impl MainProcess {
             is_starting: false.into(),
             has_task_receivers: false.into(),
             keeps_unknown_tasks: false.into(),
-            stacks,
-            checkpoints,
-            writer,
-            page,
-            _lifeline: lifeline,
+            side,
         };
         (MainProcess(Arc::new(shared)), Events(events))
     }
 
     pub(crate) fn stacks(&self) -> &Stacks {
-        &self.0.stacks
+        &self.0.side.stacks
     }
 
     pub(crate) fn checkpoints(&self) -> &Checkpoints {
-        &self.0.checkpoints
+        &self.0.side.checkpoints
     }
 
     pub(crate) fn writer(&self) -> &Arc<writer::Writer> {
-        &self.0.writer
+        &self.0.side.writer
     }
 
     pub(crate) fn page(&self) -> &WorkerPage {
-        &self.0.page
+        &self.0.side.page
     }
 
     /// Whether tasks may keep it from answering.
@@ -175,12 +156,11 @@ impl MainProcess {
         self.0.pool.get().is_some_and(|pool| pool.occupies_main_process())
     }
 
-    /// Its process id.
     pub fn pid(&self) -> u32 {
         self.0.process.pid.unsigned_abs()
     }
 
-    /// Forks a child; `index` is its slot, from 0. It can take jobs after it has sent [`Message::Up`](super::Message::Up).
+    /// Forks a child; `index` is its slot, from 0. It can take jobs after it has sent [`Received::Up`](super::Received::Up).
     /// In a pool that runs tasks in the main process, the child is that process.
     ///
     /// # Errors
@@ -191,7 +171,7 @@ impl MainProcess {
             pending.descriptors().into_iter().map(|fd| fd.try_clone_to_owned()).collect::<Result<_, _>>()?;
         let process = self.0.link.fork(messages::fork(index), fds)?.await.map_err(|_| HostError::Gone)??;
         let is_main_process = process.pid == self.0.process.pid;
-        Ok(pending.forked(index, process, is_main_process))
+        Ok(pending.forked(process, is_main_process))
     }
 
     /// The children of the pool that can take jobs, with their names.
@@ -240,13 +220,8 @@ impl MainProcess {
         self.0.handlers.set_other(handler);
     }
 
-    /// Whether [`Bootsteps`](crate::bootsteps::Bootsteps) takes it through its phases.
-    pub(crate) fn has_steps(&self) -> bool {
-        self.0.handlers.has_other()
-    }
-
-    /// Like [`ping`](Self::ping), but the request is queued before the future is polled.
-    pub(crate) fn barrier(&self) -> impl Future<Output = Result<(), HostError>> + use<> {
+    /// Ends when it has handled all earlier requests. The request is queued before the future is polled.
+    pub fn ping(&self) -> impl Future<Output = Result<(), HostError>> + use<> {
         let answer = self.0.link.request(|seq| messages::plain("ping", seq));
         async { answer.await.map(drop) }
     }

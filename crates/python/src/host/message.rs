@@ -1,4 +1,4 @@
-//! The parts of the messages of a child.
+//! The outcome of a job as its child reports it, and helpers that read the messages of any Python process.
 
 use celeriac_protocol::Value;
 
@@ -16,9 +16,7 @@ pub enum Bye {
 /// How a job ended.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answer {
-    /// The job.
     pub token: u64,
-    /// How it ended.
     pub state: AnswerState,
     /// How long it took, in seconds.
     pub runtime: f64,
@@ -26,8 +24,6 @@ pub struct Answer {
     pub text: String,
     /// The traceback of a failure, otherwise empty.
     pub traceback: String,
-    /// The peak of the child's memory in KiB, or 0 without `max_memory_per_child`.
-    pub rss: u64,
 }
 
 /// How a job ended.
@@ -42,10 +38,7 @@ pub enum AnswerState {
     /// It raised `Ignore`. Nothing is stored.
     Ignore,
     /// It raised `Reject`.
-    Reject {
-        /// Whether the message goes back to its queue.
-        requeue: bool,
-    },
+    Reject { requeue: bool },
     /// The tracer itself failed and has stored nothing. The main process has to store it.
     Internal,
     /// It raised `SystemExit` or `KeyboardInterrupt`. The main process has to store it, and the child exits.

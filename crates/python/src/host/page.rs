@@ -5,38 +5,50 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, ftruncate, memfd_create};
 use rustix::io::{pread, pwrite};
+use rustix::time::{ClockId, clock_gettime};
 
 const SIZE: u64 = 4096;
 
 /// A child writes once for each job, which takes longer than this many reads.
 const MAX_READS: usize = 8;
 
-/// The job that the next signal is for. Written by the parent.
-const SIGNALLED: u64 = 24;
-/// The first of the jobs that the child should give back. Written by the parent.
-const RECALLED: u64 = 32;
-/// The length of the copy of the answers that the child holds back, and where that copy starts. Written by the child.
+/// The offsets of the length and the start of a copy of the answers that the child has not sent yet.
 const HELD_LENGTH: u64 = 40;
 const HELD_START: u64 = 80;
-/// The number of the signal that the job is meant to get. Written by the parent.
-const SIGNAL: u64 = 48;
-/// Whether the child may answer before a result is confirmed. Written by the parent.
-const MAY_DEFER: u64 = 56;
-/// Whether the child measures the growth of its memory. Written by the parent.
-const MEASURES: u64 = 64;
-/// The job that waits until its acknowledgement has left. Written by the parent.
-const UNACKNOWLEDGED: u64 = 72;
+
+/// The numbers that the parent writes, with their offsets.
+pub(super) enum Field {
+    /// The job that the next signal is for.
+    Signalled = 24,
+    /// The first of the jobs that the child should give back.
+    Recalled = 32,
+    /// The number of the signal that the job is meant to get.
+    Signal = 48,
+    /// Whether the child may answer before a result is confirmed.
+    MayDefer = 56,
+    /// Whether the child measures the growth of its memory.
+    Measures = 64,
+    /// The job that waits until its acknowledgement has left.
+    Unacknowledged = 72,
+}
 
 /// The job that a child runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Running {
-    /// Its token.
     pub token: u64,
     /// When it began, in nanoseconds of the monotonic clock, which `std::time::Instant` uses, too.
     pub since: u64,
+}
+
+impl Running {
+    /// How long it has run. That is zero while it waits for the result store.
+    pub(crate) fn elapsed(self) -> Duration {
+        Duration::from_nanos(monotonic_ns().saturating_sub(self.since))
+    }
 }
 
 /// The page, by its descriptor. The child maps it. The parent does not, so that nothing that the child does can crash it.
@@ -70,29 +82,12 @@ impl Page {
 
     /// The next signal is for this job, and has this meaning.
     pub(super) fn signal_is_for(&self, token: u64, signal: i32) -> io::Result<()> {
-        self.write(SIGNAL, signal.unsigned_abs().into())?;
-        self.write(SIGNALLED, token)
+        self.set(Field::Signal, signal.unsigned_abs().into())?;
+        self.set(Field::Signalled, token)
     }
 
-    /// Asks the child to give back this job and those behind it.
-    pub(super) fn recall(&self, token: u64) -> io::Result<()> {
-        self.write(RECALLED, token)
-    }
-
-    pub(super) fn set_unacknowledged(&self, token: u64) -> io::Result<()> {
-        self.write(UNACKNOWLEDGED, token)
-    }
-
-    pub(super) fn allow_deferring(&self) -> io::Result<()> {
-        self.write(MAY_DEFER, 1)
-    }
-
-    pub(super) fn set_measuring(&self, is_on: bool) -> io::Result<()> {
-        self.write(MEASURES, is_on.into())
-    }
-
-    fn write(&self, field: u64, token: u64) -> io::Result<()> {
-        pwrite(&self.0, &token.to_le_bytes(), field)?;
+    pub(super) fn set(&self, field: Field, number: u64) -> io::Result<()> {
+        pwrite(&self.0, &number.to_le_bytes(), field as u64)?;
         Ok(())
     }
 
@@ -120,4 +115,10 @@ impl AsFd for Page {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
+}
+
+/// Python's `time.monotonic_ns`.
+pub(super) fn monotonic_ns() -> u64 {
+    let now = clock_gettime(ClockId::Monotonic);
+    now.tv_sec.unsigned_abs() * 1_000_000_000 + now.tv_nsec.unsigned_abs()
 }

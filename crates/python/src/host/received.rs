@@ -13,13 +13,8 @@ pub enum Received {
     Up,
     /// Replies about jobs that have ended.
     Done(Vec<Reply>),
-    /// A job runs. Only pools that run many jobs in a process send this.
-    Began {
-        /// The job.
-        token: u64,
-        /// When it began, in nanoseconds of the monotonic clock.
-        since: u64,
-    },
+    /// A job runs since this time, in nanoseconds of the monotonic clock.
+    Began { token: u64, since: u64 },
     /// The task with this id is about to send its retry, with this ETA.
     Retries(String, Option<DateTime<Utc>>),
     /// It gives back jobs that it has taken and not begun, after [`Child::recall`](super::Child::recall).
@@ -31,7 +26,6 @@ pub enum Received {
 /// All that a child says about a job that has ended.
 #[derive(Debug, PartialEq)]
 pub struct Reply {
-    /// How it has ended.
     pub answer: Answer,
     pub(crate) stage: Stage,
     pub(crate) sends: Sends,
@@ -85,21 +79,23 @@ impl Received {
 }
 
 impl Reply {
+    /// Reads a tuple of `python/celeriac/answers.py`. Its detail is a traceback, the stage of a success, or `requeue`.
+    /// The encoded result may follow, and then whether a message of the job is unconfirmed.
     fn read(answer: &Value) -> Option<Self> {
-        let [token, state, runtime, text, second, rss, rest @ ..] = answer.as_list()? else { return None };
-        let second = second.as_str()?;
+        let [token, state, runtime, text, detail, _rss, rest @ ..] = answer.as_list()? else { return None };
+        let detail = detail.as_str()?;
         let state = match state.as_str()? {
             "ok" => AnswerState::Ok,
             "failure" => AnswerState::Failure,
             "retry" => AnswerState::Retry,
             "ignore" => AnswerState::Ignore,
-            "reject" => AnswerState::Reject { requeue: second == "requeue" },
+            "reject" => AnswerState::Reject { requeue: detail == "requeue" },
             "internal" => AnswerState::Internal,
             "exit" => AnswerState::Exit,
             "refused" => AnswerState::Refused,
             _ => return None,
         };
-        let (stage, traceback) = match (state, second) {
+        let (stage, traceback) = match (state, detail) {
             (AnswerState::Ok, "sent") => (Stage::ResultSent, ""),
             (AnswerState::Ok, "stored") => (Stage::ResultStored, ""),
             (AnswerState::Reject { .. }, _) => (Stage::Final, ""),
@@ -116,7 +112,6 @@ impl Reply {
             runtime: runtime.as_f64()?,
             text: text.as_str()?.to_owned(),
             traceback: traceback.to_owned(),
-            rss: unsigned(rss)?,
         };
         let value = if let Some(Value::Bytes(value)) = rest.first() { Some(value.clone()) } else { None };
         Some(Reply { answer, stage, sends, value })
@@ -129,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_reply_keeps_its_stage_and_its_sends_apart_from_the_traceback() {
-        for (state, second, may_be_lost, expected) in [
+        for (state, detail, may_be_lost, expected) in [
             ("ok", "", None, (Stage::Final, Sends::Nothing, "")),
             ("ok", "sent", Some(false), (Stage::ResultSent, Sends::Confirmed, "")),
             ("ok", "stored", Some(true), (Stage::ResultStored, Sends::Unconfirmed, "")),
@@ -137,10 +132,10 @@ mod tests {
             ("reject", "requeue", None, (Stage::Final, Sends::Nothing, "")),
         ] {
             let mut items =
-                vec![Value::Int(7), state.into(), 0.5.into(), "".into(), second.into(), Value::Int(0)];
+                vec![Value::Int(7), state.into(), 0.5.into(), "".into(), detail.into(), Value::Int(0)];
             items.extend(may_be_lost.map(Value::Bool));
             let reply = Reply::read(&Value::List(items)).unwrap();
-            assert_eq!((reply.stage, reply.sends, &*reply.answer.traceback), expected, "{state} {second}");
+            assert_eq!((reply.stage, reply.sends, &*reply.answer.traceback), expected, "{state} {detail}");
         }
     }
 }

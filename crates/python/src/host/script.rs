@@ -28,9 +28,6 @@ const LONGEST_TITLE: usize = 4096;
 
 /// The command for an interpreter that imports the app, and that sees itself as `celery WORDS`. `entry` has the
 /// arguments of [`BOOTSTRAP`] after the package.
-///
-/// # Errors
-/// When a system call fails.
 pub fn python_as_celery(python: &Path, entry: &[&OsStr], words: &[impl AsRef<OsStr>]) -> io::Result<Command> {
     let package = package(&[
         ("bin/celery/__main__.py", BOOTSTRAP.as_bytes()),

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use celeriac_broker::lock::lock;
@@ -18,9 +18,9 @@ use super::listener::Listener;
 /// The most bytes of an answer.
 const MAX_ANSWER: u64 = 16 << 20;
 /// How long a question may take. With the sample of the CPU, it stays below the second for which `inspect` waits.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(700);
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(700);
 /// The same if the process is killed next. A task that ends meanwhile has exceeded its time limit.
-pub(crate) const PATIENCE_BEFORE_KILL: Duration = Duration::from_millis(300);
+pub(crate) const TIMEOUT_BEFORE_KILL: Duration = Duration::from_millis(300);
 
 /// Where the tasks of a process are. Each stack has the outermost frame first.
 #[derive(Debug, Clone, PartialEq)]
@@ -47,14 +47,7 @@ impl Found {
 }
 
 /// The processes that have connected, by their ids.
-#[derive(Default)]
-struct Reporters(Mutex<HashMap<u32, Arc<tokio::sync::Mutex<Reporter>>>>);
-
-impl Reporters {
-    fn lock(&self) -> MutexGuard<'_, HashMap<u32, Arc<tokio::sync::Mutex<Reporter>>>> {
-        lock(&self.0)
-    }
-}
+type Reporters = Mutex<HashMap<u32, Arc<tokio::sync::Mutex<Reporter>>>>;
 
 /// The messenger's end.
 pub(crate) struct Stacks {
@@ -73,10 +66,10 @@ impl Stacks {
     }
 
     /// Asks a process about one task or all.
-    pub(crate) async fn ask(&self, pid: u32, id: Option<&str>, patience: Duration) -> Found {
-        let Some(reporter) = self.reporters.lock().get(&pid).cloned() else { return Found::Nothing };
+    pub(crate) async fn ask(&self, pid: u32, id: Option<&str>, max_wait: Duration) -> Found {
+        let Some(reporter) = lock(&self.reporters).get(&pid).cloned() else { return Found::Nothing };
         let asking = async { reporter.lock().await.exchange(id).await };
-        timeout(patience, asking)
+        timeout(max_wait, asking)
             .await
             .map_or(Found::Busy, |found| found.map_or(Found::Nothing, Found::Tasks))
     }
@@ -85,12 +78,12 @@ impl Stacks {
 async fn register(socket: UnixStream, reporters: Weak<Reporters>) -> Option<()> {
     let (pid, reporter) = Reporter::greet(socket).await?;
     let reporters = reporters.upgrade()?;
-    let mut reporters = reporters.lock();
+    let mut reporters = lock(&reporters);
     reporters.retain(|_, other| other.try_lock().ok().is_none_or(|other| other.is_connected()));
     reporters.insert(pid, Arc::new(reporter.into())).map(drop)
 }
 
-/// The thread of one process.
+/// The connection to the thread of one process that answers.
 struct Reporter {
     socket: BufReader<UnixStream>,
     /// The number of the last question, and whether it has no answer yet.
@@ -125,16 +118,13 @@ impl Reporter {
 
     async fn answer(&mut self) -> io::Result<BTreeMap<String, Vec<String>>> {
         loop {
-            if let Some(tasks) = self.read_line().await.map(|line| self.take_answer(&line))? {
+            if let Ok((number, tasks)) = serde_json::from_str::<(u64, _)>(&self.read_line().await?)
+                && number == self.number
+            {
+                self.is_behind = false;
                 return Ok(tasks);
             }
         }
-    }
-
-    fn take_answer(&mut self, line: &str) -> Option<BTreeMap<String, Vec<String>>> {
-        let (number, tasks): (u64, _) = serde_json::from_str(line).ok()?;
-        self.is_behind &= number != self.number;
-        (!self.is_behind).then_some(tasks)
     }
 
     /// Cancelling it loses nothing.

@@ -14,7 +14,7 @@ use tokio::net::UnixStream;
 use super::checkpoints::Checkpoints;
 use super::error::{HostError, StartError};
 use super::event::Events;
-use super::main_process::{Connection, MainProcess};
+use super::main_process::{Connection, MainProcess, SideChannels};
 use super::marshal::Writer;
 use super::message::{parts, unexpected};
 use super::package::{hand_over, inherit, package};
@@ -31,7 +31,6 @@ use crate::report::settings::policy;
 pub struct Started {
     /// The main process.
     pub zygote: MainProcess,
-    /// Which processes have ended.
     pub events: Events,
     /// The app's settings, tasks and queues: `python/celeriac/report`.
     pub report: Value,
@@ -39,9 +38,6 @@ pub struct Started {
 
 /// The command that runs `python` as a main process with this end of its link, and looks like `celery WORDS`. The interpreter
 /// gets the package `python/celeriac` from this program.
-///
-/// # Errors
-/// When a system call fails.
 pub fn worker_command(python: &Path, link: OwnedFd, words: &[impl AsRef<OsStr>]) -> io::Result<Command> {
     let mut command = python_as_celery(python, &[link.as_raw_fd().to_string().as_ref()], words)?;
     inherit(&mut command, link);
@@ -49,9 +45,6 @@ pub fn worker_command(python: &Path, link: OwnedFd, words: &[impl AsRef<OsStr>])
 }
 
 /// The command that runs a script, whose first argument is the path of the package `python/celeriac`.
-///
-/// # Errors
-/// When a system call fails.
 pub fn python_with_package(python: &Path, script: &str) -> io::Result<Command> {
     let mut command = Command::new(python);
     let package = hand_over(&mut command, package(&[])?);
@@ -105,6 +98,7 @@ impl MainProcess {
     }
 }
 
+/// Sends `start`, answers `settings` with the `policy`, and waits for `ready` with the report, or for `failed`.
 async fn greet(
     link: StdStream,
     pid: u32,
@@ -145,18 +139,8 @@ async fn greet(
     }
     let text = match answer.as_ref().map(|answer| (answer, parts(answer))) {
         Some((_, Some(("ready", [report])))) => {
-            let connection = Connection {
-                process,
-                child,
-                sender,
-                receiver,
-                calls,
-                lifeline,
-                stacks,
-                checkpoints,
-                writer,
-                page,
-            };
+            let side = SideChannels { stacks, checkpoints, writer, page, _lifeline: lifeline };
+            let connection = Connection { process, child, sender, receiver, calls, side };
             let (zygote, events) = MainProcess::connected(connection, report);
             return Ok(Started { zygote, events, report: report.clone() });
         }

@@ -2,10 +2,11 @@
 
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
 use celeriac_protocol::Value;
+use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, recv, sendmsg};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
@@ -18,8 +19,8 @@ const MAX_SIZE: usize = (1 << 30) + (64 << 20);
 /// The most bytes that a sender copies, and that an inbox keeps allocated.
 const BUFFER: usize = 1 << 20;
 
-/// The most descriptors in a message: the socket, the page and the notes of a child.
-const MAX_FDS: usize = 3;
+/// The most descriptors with one write. Linux allows 253, but each uses one in both processes.
+pub(super) const MAX_FDS: usize = 32;
 
 /// Splits a stream into its two directions.
 pub(crate) fn split(stream: UnixStream) -> (Sender, Receiver) {
@@ -62,16 +63,20 @@ impl Sender {
 
     /// Writes as many bytes as fit, without waiting. The descriptors travel with the first byte.
     pub(crate) fn try_write(&self, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<usize> {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
-        let mut rights = SendAncillaryBuffer::new(&mut space);
-        if !fds.is_empty() && !rights.push(SendAncillaryMessage::ScmRights(fds)) {
-            return Err(io::ErrorKind::InvalidInput.into());
-        }
-        Ok(sendmsg(&*self.0, &[IoSlice::new(bytes)], &mut rights, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)?)
+        Ok(send_with_fds(&*self.0, bytes, fds)?)
     }
 }
 
-/// Receives messages.
+/// Writes bytes and descriptors to a socket without waiting, and returns how many bytes it has written.
+pub(super) fn send_with_fds(socket: impl AsFd, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> Result<usize, Errno> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
+    let mut rights = SendAncillaryBuffer::new(&mut space);
+    if !fds.is_empty() && !rights.push(SendAncillaryMessage::ScmRights(fds)) {
+        return Err(Errno::INVAL);
+    }
+    sendmsg(socket, &[IoSlice::new(bytes)], &mut rights, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)
+}
+
 pub(crate) struct Receiver {
     stream: Arc<UnixStream>,
     inbox: Vec<u8>,

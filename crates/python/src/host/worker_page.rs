@@ -1,17 +1,19 @@
 //! A few numbers that the messenger shares with all processes of the app (`python/celeriac/messenger/worker_page.py`).
+//!
+//! Each has 8 bytes, and times are in nanoseconds of the monotonic clock. The messenger writes the first: when a server may
+//! last have failed over. The app writes the others, which count the results that it has dropped because the store failed.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use rustix::io::{pread, pwrite};
-use rustix::time::{ClockId, clock_gettime};
 
-use super::page::Page;
+use super::page::{Page, monotonic_ns};
 
-/// So many results in a row that are not stored are no longer the fault of one task.
+/// This many dropped results in a row point to the store, and not to one task.
 const MANY_DROPS: u64 = 3;
-/// For so long a dropped result counts. A worker without further results cannot show that the store works again.
+/// How long a dropped result counts. A worker without further results cannot show that the store works again.
 const RECENT: Duration = Duration::from_secs(60);
 
 pub(crate) struct WorkerPage(Page);
@@ -24,17 +26,18 @@ impl WorkerPage {
     /// Has each of the app's connections to Redis ask for its server's role before its next command.
     pub(crate) fn doubt_connections(&self) {
         // Without it, they still notice a replica by its first refusal.
-        let _ = pwrite(&self.0, &now().to_ne_bytes(), 0);
+        let _ = pwrite(&self.0, &monotonic_ns().to_ne_bytes(), 0);
     }
 
     /// See [`ChildProcesses::dropping_results`](celeriac_worker::ChildProcesses::dropping_results).
     pub(super) fn dropping_results(&self) -> Option<Duration> {
         let mut bytes = [[0; 8]; 5];
         pread(&self.0, bytes.as_flattened_mut(), 0).ok()?;
-        let [_doubted, drops, dropped, _task, refused] = bytes.map(u64::from_ne_bytes);
+        let [_doubted_at, drops, last_drop_at, _task, refused_since] = bytes.map(u64::from_ne_bytes);
         let until = |end: u64, start| Duration::from_nanos(end.saturating_sub(start));
-        let refused_for = if refused == 0 { Duration::ZERO } else { until(dropped, refused) };
-        (drops >= MANY_DROPS && until(now(), dropped) < RECENT).then_some(refused_for)
+        let refused_for =
+            if refused_since == 0 { Duration::ZERO } else { until(last_drop_at, refused_since) };
+        (drops >= MANY_DROPS && until(monotonic_ns(), last_drop_at) < RECENT).then_some(refused_for)
     }
 }
 
@@ -42,10 +45,4 @@ impl AsFd for WorkerPage {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
-}
-
-/// Python's `monotonic_ns`.
-fn now() -> u64 {
-    let now = clock_gettime(ClockId::Monotonic);
-    now.tv_sec.unsigned_abs() * 1_000_000_000 + now.tv_nsec.unsigned_abs()
 }

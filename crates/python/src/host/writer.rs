@@ -3,6 +3,8 @@
 //!
 //! A process of the app makes each attempt (`python/celeriac/main/writer.py`). The broker and the result store have one
 //! each, so that a silent store delays no message.
+//!
+//! When the task's outcome arrives, the pool *claims* its writes by its id, and settles it only after them.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
@@ -49,6 +51,7 @@ struct State {
     unclaimed: Vec<(String, Writes)>,
     /// Those for the broker and for the store. Each ends with the last batch that needs it.
     processes: [Weak<Subprocess>; 2],
+    /// The kinds of the probes that run.
     probes: Vec<Kind>,
 }
 
@@ -95,10 +98,12 @@ impl Writer {
         self.clone().add(Batch { name: task.task.clone(), id: task.id.clone(), writes });
     }
 
+    /// Starts a batch. Returns `None` if the worker has not started.
     fn add(self: Arc<Self>, batch: Batch) -> Option<()> {
         let (outbox, shutdown) = self.worker.get()?.clone();
         if let Some(kind) = batch.probe() {
-            return self.probe(batch, kind, outbox, &shutdown);
+            self.probe(batch, kind, outbox, &shutdown);
+            return Some(());
         }
         // A process takes a moment to start, and a task's result should follow its messages closely.
         let processes = Vec::from_iter(batch.writes.iter().filter_map(|write| self.process_for(write.kind)));
@@ -117,14 +122,9 @@ impl Writer {
         Some(())
     }
 
-    /// One probe of each kind is enough, and nothing is lost with it. One that takes all the room lets no task start.
-    fn probe(
-        self: Arc<Self>,
-        batch: Batch,
-        kind: Kind,
-        outbox: Arc<Outbox>,
-        shutdown: &ShutdownHandle,
-    ) -> Option<()> {
+    /// Repeats a probe until the broker takes messages, unless one of its kind runs. A shutdown ends it, since it has no
+    /// data. A blocking probe takes all the room of the outbox, so that no task starts.
+    fn probe(self: Arc<Self>, batch: Batch, kind: Kind, outbox: Arc<Outbox>, shutdown: &ShutdownHandle) {
         let probes = &mut self.lock().probes;
         if !probes.contains(&kind) {
             probes.push(kind);
@@ -137,9 +137,9 @@ impl Writer {
                 writer.lock().probes.retain(|other| *other != kind);
             });
         }
-        Some(())
     }
 
+    /// Makes the writes in order, and repeats each until it succeeds or can never succeed.
     async fn make(&self, batch: Batch, outbox: &Outbox) -> Result<(), Failure> {
         let (Batch { name, id, writes }, mut outcome) = (batch, Ok(()));
         let has_failed = writes.iter().any(|write| write.kind == Kind::Failure);

@@ -25,8 +25,7 @@ impl Announced {
 
     /// Takes the next request of this batch or an earlier one.
     pub(super) fn release(&mut self, last_batch: u64) -> Option<HeldRequest> {
-        self.requests.front().filter(|(batch, _)| *batch <= last_batch)?;
-        self.requests.pop_front().map(|(_, held)| held)
+        self.requests.pop_front_if(|(batch, _)| *batch <= last_batch).map(|(_, held)| held)
     }
 
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = HeldRequest> {

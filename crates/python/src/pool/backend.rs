@@ -15,7 +15,7 @@ use super::unfinished::Unfinished;
 use crate::host::{Action, Child, HostError, Lost, MainProcess};
 use crate::task_call::TaskCall;
 
-/// For so long a question waits for a task that runs in the main process.
+/// How long `has_ended` waits for the main process while that runs a task.
 const SHORT_TASK: Duration = Duration::from_millis(250);
 
 /// An executor that counts the requests which are not settled.
@@ -42,12 +42,17 @@ fn events(actions: Vec<Action>) -> impl Iterator<Item = (String, Map)> {
 
 impl<R: HoldsRequests> AppBackend<R> {
     /// Stores and reports the failure of a message that is no request.
-    async fn fail(&self, message: &TaskMessage, origin: &Origin, why: Lost<'_>) -> Result<(), HostError> {
-        let (settings, TaskMessage { headers, properties, body }) = (&self.parts.settings, message);
-        let call =
-            TaskCall::of(headers, properties, body, origin, &settings.hostname, &settings.accept).await;
+    async fn fail(
+        &self,
+        message: &TaskMessage,
+        origin: &Origin,
+        why: Lost<'_>,
+        is_last: bool,
+    ) -> Result<(), HostError> {
+        let settings = &self.parts.settings;
+        let call = TaskCall::of(message, origin, &settings.hostname, &settings.accept).await;
         let call = call.map_err(|error| HostError::Refused(error.to_string()))?;
-        let actions = self.main.lost(&call.as_call(), why).await?;
+        let actions = self.main.lost(&call.as_call(), why, is_last).await?;
         events(actions).for_each(|(kind, fields)| self.parts.events.send(kind, fields));
         Ok(())
     }
@@ -86,20 +91,15 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
             // The caller rejects the message when this returns.
             return std::future::pending().await;
         }
-        let why =
-            if self.parts.unrun.is_final { Lost::Last(&Lost::Unregistered) } else { Lost::Unregistered };
-        if let Err(error) = self.fail(message, origin, why).await {
+        if let Err(error) = self.fail(message, origin, Lost::Unregistered, self.parts.unrun.is_final).await {
             tracing::error!("{}[{}] is not registered: {error}", headers.task, headers.id);
         }
     }
 
     async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str) {
-        if let Err(error) = self.fail(message, origin, Lost::Unreadable(reason)).await {
-            tracing::error!(
-                "Cannot store the outcome of {}[{}]: {error}",
-                message.headers.task,
-                message.headers.id
-            );
+        let headers = &message.headers;
+        if let Err(error) = self.fail(message, origin, Lost::Unreadable(reason), false).await {
+            tracing::error!("Cannot store the outcome of {}[{}]: {error}", headers.task, headers.id);
         }
     }
 
@@ -119,8 +119,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
     }
 
     async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
-        let (settings, TaskMessage { headers, properties, body }) = (&self.parts.settings, message);
-        let call = TaskCall::of(headers, properties, body, loss.origin, loss.worker, &settings.accept).await;
+        let call = TaskCall::of(message, loss.origin, loss.worker, &self.parts.settings.accept).await;
         let call = call.map_err(|error| error.to_string())?;
         let actions =
             self.main.verdict(&call.as_call(), loss.reason).await.map_err(|error| error.to_string())?;

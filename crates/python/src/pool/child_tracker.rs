@@ -39,6 +39,7 @@ impl ChildTracker {
                 state.take_back(id);
                 state.scheduler.says_goodbye(id);
             }
+            // The child waits until the early acknowledgement of this job has left.
             Received::Began { token, .. } if !self.kind.is_shared() => {
                 state.started(id, token, true);
                 if !state.scheduler.may_await_ack(id, token) {
@@ -62,7 +63,9 @@ impl ChildTracker {
                 let infos = own.map(|held| &held.request.info);
                 for info in infos.filter(|info| info.headers.id == task_id) {
                     info.note_retry();
-                    eta.into_iter().for_each(|eta| info.note_retry_eta(eta));
+                    if let Some(eta) = eta {
+                        info.note_retry_eta(eta);
+                    }
                 }
             }
             Received::Left(tokens) => state.scheduler.returned(id, &tokens),
@@ -97,7 +100,7 @@ impl ChildTracker {
         self.message(state, id, Received::Done(child.held_replies()));
         let running: Vec<Token> =
             state.processes.running(id).into_iter().map(|running| running.token).collect();
-        let begun = child.begun().unwrap_or_default();
+        let begun = child.progress().map_or(0, |(_, begun)| begun);
         let Ended { mut lost, unreported } = state.scheduler.ended(id, &running, begun, Instant::now());
         for token in lost.iter().chain(&unreported) {
             state.started(id, *token, false);
@@ -137,12 +140,14 @@ impl ChildTracker {
         }
     }
 
+    /// A child has answered a job. A success may get two answers: see [`Stage`].
     fn answered(&self, state: &mut State, id: ChildId, reply: Reply) {
         let Reply { answer, stage, sends, value } = reply;
         if stage != Stage::ResultSent && !state.unconfirmed.values.is_empty() {
             state.unconfirmed.values.remove(&answer.token);
         }
-        if state.unconfirmed.contains(answer.token) || stage == Stage::ResultStored {
+        let is_second_answer = state.unconfirmed.contains(answer.token) || stage == Stage::ResultStored;
+        if is_second_answer {
             if let Some((held, answer)) = state.unconfirmed.answered(answer, stage) {
                 if sends == Sends::Unconfirmed {
                     held.request.info.progress.doubt();

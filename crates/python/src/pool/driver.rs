@@ -15,8 +15,7 @@ use super::kind::Kind;
 use super::look_up::look_up_overdue;
 use super::scheduler::Action;
 use super::state::{SharedState, State};
-use crate::host::stacks::{PATIENCE, PATIENCE_BEFORE_KILL};
-use crate::host::{Child, Event, Events, HostError, MainProcess, Received, Signal};
+use crate::host::{Child, Event, Events, HostError, MainProcess, Received, Signal, stacks};
 
 /// Connects the scheduler with the processes.
 pub(super) struct Driver {
@@ -68,7 +67,7 @@ impl Driver {
     /// Submits the announced requests when the main process has handled the signals before this call.
     pub(super) fn wait_for_receivers(self: &Arc<Self>) {
         let Some(batch) = self.state.lock().announced.end_batch() else { return };
-        let (driver, handled) = (self.clone(), self.main.barrier());
+        let (driver, handled) = (self.clone(), self.main.ping());
         tokio::spawn(async move {
             if handled.await.is_ok() {
                 let mut state = driver.state.lock();
@@ -120,10 +119,11 @@ impl Driver {
         }
     }
 
+    /// Asks for the stack of a job that has reached its hard time limit, before the job is ended.
     async fn locate(self: Arc<Self>, token: Token, info: Arc<RequestInfo>) {
         let (pid, id) = (info.progress.pid().unwrap_or(0), &info.headers.id);
-        let patience = if self.kind.is_shared() { PATIENCE } else { PATIENCE_BEFORE_KILL };
-        let found = self.main.stacks().ask(pid, Some(id), patience).await;
+        let timeout = if self.kind.is_shared() { stacks::TIMEOUT } else { stacks::TIMEOUT_BEFORE_KILL };
+        let found = self.main.stacks().ask(pid, Some(id), timeout).await;
         Interrupts::located(&mut self.state.lock(), token, found.of(id).0);
         self.turn();
     }

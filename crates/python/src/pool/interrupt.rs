@@ -77,7 +77,6 @@ use std::time::{Duration, Instant};
 
 use celeriac_protocol::{Value, repr};
 use celeriac_worker::{ExecutorContext, RequestInfo, TaskState};
-use rustix::time::{ClockId, clock_gettime};
 
 use super::job::{ChildId, Interrupt, Token};
 use super::kind::Kind;
@@ -85,7 +84,7 @@ use super::main_settler::MainSettler;
 use super::requests::HeldRequest;
 use super::state::State;
 use super::unfinished::Unfinished;
-use crate::host::{Answer, AnswerState, Cancel, Running, Signal};
+use crate::host::{Answer, AnswerState, Cancel, Signal};
 use crate::report::FloatLimits;
 
 /// When to try again to interrupt a job that has not begun, or whose process takes no message.
@@ -97,24 +96,15 @@ const STACK: &str = "stack";
 
 /// Interrupts one job at a time, for its time limits or a revoke.
 pub(super) struct Interrupts {
-    kind: Kind,
-    is_green: bool,
-    floats: FloatLimits,
-    parts: Arc<ExecutorContext>,
-    settler: Arc<MainSettler>,
+    pub kind: Kind,
+    /// Whether the pool is `gevent` or `eventlet`.
+    pub is_green: bool,
+    pub floats: FloatLimits,
+    pub parts: Arc<ExecutorContext>,
+    pub settler: Arc<MainSettler>,
 }
 
 impl Interrupts {
-    pub(super) fn new(
-        kind: Kind,
-        is_green: bool,
-        floats: FloatLimits,
-        parts: Arc<ExecutorContext>,
-        settler: Arc<MainSettler>,
-    ) -> Self {
-        Interrupts { kind, is_green, floats, parts, settler }
-    }
-
     /// Remote control has revoked a request with `terminate`: asks the scheduler for an interrupt now.
     pub(super) fn revoke(&self, state: &mut State, info: &RequestInfo, signal: i32) {
         if let Some(token) = state.requests.token_of(info) {
@@ -146,7 +136,9 @@ impl Interrupts {
         };
         let running = state.processes.running_job(id, token);
         let wait = match running {
-            Some(running) => limit.and_then(|limit| remaining(limit, running)),
+            Some(running) => {
+                limit.and_then(|limit| limit.checked_sub(running.elapsed())).filter(|rest| !rest.is_zero())
+            }
             None => Some(limit.unwrap_or(RETRY)),
         };
         if let Some(wait) = wait {
@@ -159,14 +151,14 @@ impl Interrupts {
         state.started(id, token, true);
         if self.is_green && interrupt != Interrupt::SoftLimit {
             let held = state.requests.get(token)?;
-            let is_told = if interrupt == Interrupt::HardLimit {
+            let has_ignored_message = if interrupt == Interrupt::HardLimit {
                 held.timed_out.is_some()
             } else {
                 held.revoked_by.is_some()
             };
-            if is_told {
+            if has_ignored_message {
                 let _ = state.processes.get(id)?.signal(Signal::TERM, token); // it may have ended
-                self.insist(state, token, interrupt);
+                self.repeat_for_greenlet(state, token, interrupt);
                 return None;
             }
         }
@@ -181,8 +173,8 @@ impl Interrupts {
         None
     }
 
-    /// The page names one job at a time, so their periods differ.
-    fn insist(&self, state: &mut State, token: Token, interrupt: Interrupt) {
+    /// Repeats an interrupt until a greenlet answers. The page names one job at a time, so each job gets its own period.
+    fn repeat_for_greenlet(&self, state: &mut State, token: Token, interrupt: Interrupt) {
         if self.is_green {
             let at = Instant::now() + GRACE + Duration::from_millis(token * 7 % 500);
             state.scheduler.interrupt_at(token, interrupt, at);
@@ -236,7 +228,7 @@ impl Interrupts {
             held.timed_out = Some(Box::new(limit)); // settled by its answer, see `interrupted`
             // In Celery, a greenlet that does not yield can still succeed.
             if self.parts.app.policy.is_adaptive {
-                self.insist(state, token, Interrupt::HardLimit);
+                self.repeat_for_greenlet(state, token, Interrupt::HardLimit);
             }
         }
     }
@@ -260,7 +252,7 @@ impl Interrupts {
                     && let Some(held) = state.requests.get_mut(token)
                 {
                     held.revoked_by = Some(signal); // settled by its answer, see `interrupted`
-                    self.insist(state, token, interrupt);
+                    self.repeat_for_greenlet(state, token, interrupt);
                 }
             }
             Kind::Threads => {
@@ -301,12 +293,4 @@ fn cancel_coroutine(
         state.scheduler.interrupt_at(token, interrupt, Instant::now() + RETRY);
     }
     is_sent
-}
-
-/// How long a job may still run, if it has not reached its limit. Its start lies ahead while it makes the writes of its end.
-fn remaining(limit: Duration, running: Running) -> Option<Duration> {
-    let now = clock_gettime(ClockId::Monotonic);
-    let now = Duration::new(now.tv_sec.unsigned_abs(), u32::try_from(now.tv_nsec).unwrap_or_default());
-    let age = now.saturating_sub(Duration::from_nanos(running.since));
-    limit.checked_sub(age).filter(|remaining| !remaining.is_zero())
 }

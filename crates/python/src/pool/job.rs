@@ -12,18 +12,14 @@ pub(super) type ChildId = u64;
 pub(crate) struct Job {
     /// The task's name.
     pub name: Arc<str>,
-    /// Its soft time limit.
     pub soft_limit: Option<Duration>,
-    /// Its hard time limit.
     pub hard_limit: Option<Duration>,
 }
 
 /// Why a running job is interrupted. `interrupt.rs` does it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Interrupt {
-    /// It exceeds its soft time limit.
     SoftLimit,
-    /// It exceeds its hard time limit.
     HardLimit,
     /// It was revoked with `terminate`, by this signal.
     Terminate(i32),

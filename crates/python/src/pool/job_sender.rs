@@ -16,7 +16,6 @@ use crate::task_call::TaskCall;
 /// Marks a job that reports its start, as in Celery, but does not wait for its acknowledgement.
 const NO_WAIT: Token = 1 << 63;
 
-/// Sends jobs.
 pub(super) struct JobSender {
     pub parts: Arc<ExecutorContext>,
     pub settler: Arc<MainSettler>,
@@ -37,6 +36,7 @@ impl JobSender {
         let is_early = |token: &Token| {
             state.requests.get(*token).is_some_and(|held| !held.request.info.policy.acks_late)
         };
+        // The child reports the start of an early task. Unless that is short, it then waits for the acknowledgement.
         if let Some(first) = jobs.first().map(|job| job.token).filter(is_early) {
             if state.scheduler.may_await_ack(id, first) {
                 child.set_unacknowledged(Some(first));
@@ -51,9 +51,7 @@ impl JobSender {
         state.processes.sent(id, count);
         match sent {
             Ok(_) => {}
-            Err(HostError::TooLarge(token)) => {
-                self.reject(state, id, token, &HostError::TooLarge(token));
-            }
+            Err(error @ HostError::TooLarge(token)) => self.reject(state, id, token, &error),
             Err(error) => {
                 tracing::error!("Killing child pid:{}, which does not accept jobs: {error}", child.pid());
                 state.scheduler.children.retire(id);

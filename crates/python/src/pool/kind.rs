@@ -29,7 +29,7 @@ impl Kind {
     }
 
     /// Whether running tasks can be interrupted. A thread cannot be stopped.
-    pub fn ends_tasks(self) -> bool {
+    pub(super) fn ends_tasks(self) -> bool {
         self != Kind::Threads
     }
 

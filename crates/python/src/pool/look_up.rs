@@ -48,7 +48,7 @@ pub(super) async fn look_up_overdue(
     }
 }
 
-/// A child that runs no job waits for the store itself, and the main process would only wait with it.
+/// Takes the most overdue request of a child that is busy or dead. An idle child waits for the store itself.
 fn next_overdue(state: &mut State) -> Option<(Token, HeldRequest)> {
     let (State { unconfirmed, processes, .. }, now) = (state, Instant::now());
     let cannot_answer = |id| processes.get(id).is_none() || !processes.running(id).is_empty();

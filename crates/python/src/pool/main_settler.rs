@@ -1,11 +1,18 @@
-//! Settles requests that no child has finished. The main process stores the result, calls errbacks, chords and chains, and
-//! decides what happens to the message, by Celery's own request.
+//! Settles the requests whose outcome no child has stored: lost, timed out, revoked, invalid and so on ([`Unfinished`]).
+//!
+//! [`MainSettler::settle`] has four steps. If a shutdown interrupts one, the message stays unsettled.
+//!
+//! 1. It waits for the task's *writes*: messages and states that wait for the broker or the store (`host/writer.rs`).
+//! 2. The main process stores the outcome by Celery's own request, which also calls errbacks and ends chords. It answers
+//!    with [`Action`]s: events, and an acknowledgement or a rejection.
+//! 3. The message of a task that has failed for good is kept, for `celeriac failed`.
+//! 4. The actions are carried out.
 
 use std::fmt::Display;
 use std::sync::Arc;
 
 use celeriac_protocol::{Map, Value, repr};
-use celeriac_worker::{ExecutorContext, Outcome, Request, RequestInfo, Revocation, Shutdown, TaskState};
+use celeriac_worker::{ExecutorContext, Outcome, Request, RequestInfo, Revocation, Shutdown};
 
 use super::fatal_delivery::FatalDelivery;
 use super::kind::Kind;
@@ -13,7 +20,7 @@ use super::requests::HeldRequest;
 use super::settle;
 use super::unfinished::Unfinished;
 use crate::host::writer::{Failure, Writes};
-use crate::host::{About, Action, Answer, HostError, Lost, MainProcess};
+use crate::host::{About, Action, Answer, HostError, MainProcess};
 use crate::task_call::{CallError, TaskCall};
 
 /// Settles requests with the help of the main process.
@@ -22,6 +29,14 @@ pub(crate) struct MainSettler {
     kind: Option<Kind>,
     parts: Arc<ExecutorContext>,
     main: Arc<MainProcess>,
+}
+
+/// The result of step 2.
+struct Stored {
+    why: Unfinished,
+    actions: Result<Vec<Action>, HostError>,
+    /// The exception, if the task's code has never run.
+    unrun: Option<String>,
 }
 
 impl MainSettler {
@@ -50,12 +65,13 @@ impl MainSettler {
         }
     }
 
-    /// Celery might have run this one, so it fails under every delivery.
+    /// Fails a request that exceeds a limit of size or depth. Celery might have run it, so its failure is always stored.
     pub(crate) fn refuse_past_limit(self: &Arc<Self>, held: HeldRequest, error: &dyn Display) {
         settle::note_invalid(&self.parts, &held.request.info, error);
         self.settle_soon(held, Unfinished::PastLimit(invalid_task(&error.to_string())));
     }
 
+    /// Rejects a request whose body is refused or broken. Its failure is stored only if the policy makes that final.
     pub(crate) fn refuse_unreadable(self: &Arc<Self>, held: HeldRequest, error: &dyn Display) {
         settle::note_invalid(&self.parts, &held.request.info, error);
         self.settle_soon(held, Unfinished::Unreadable(error.to_string()));
@@ -71,7 +87,7 @@ impl MainSettler {
         })
     }
 
-    /// A child has died before the store has confirmed this result.
+    /// Stores a result again, whose child has died before the store has confirmed it.
     pub(crate) fn restore(&self, info: &RequestInfo, value: Vec<u8>) {
         self.main.writer().restore(&info.headers, value);
     }
@@ -97,28 +113,22 @@ impl MainSettler {
         }
     }
 
-    /// Settles a request.
-    pub(crate) async fn settle(&self, mut held: HeldRequest, mut why: Unfinished) {
+    /// Takes a request through the four steps.
+    pub(crate) async fn settle(&self, mut held: HeldRequest, why: Unfinished) {
+        let (parts, request) = (&self.parts, &mut held.request);
         // Its child may have died after it has handed its writes over.
-        if let Some(writes) = self.writes_of(&held)
-            && wait(&self.parts, &mut held.request, writes).await.is_none()
-        {
+        if !self.finish_writes(request).await {
             return;
         }
-        self.count(&held.request.info, &why);
-        let (parts, request) = (&self.parts, &mut held.request);
+        if let Some(state) = why.counted_as() {
+            request.info.count(state, &parts.counters);
+        }
         if let Unfinished::Unreadable(reason) = &why
             && !parts.unrun.is_final
         {
             return self.reject(request, reason).await;
         }
-        // Of several tasks in one process, nobody knows which has killed it.
-        let max_deliveries =
-            parts.settings.max_deliveries.filter(|_| self.kind.is_some_and(|kind| !kind.is_shared()));
-        // The signal that ends the worker may have ended the process too.
-        let is_blameless = matches!(why, Unfinished::Lost(_)) && parts.shutdown.current() != Shutdown::No;
-        let fatal = FatalDelivery::of(&request.info, &why, max_deliveries.filter(|_| !is_blameless));
-        let is_last = fatal.as_ref().is_some_and(|fatal| fatal.is_last);
+        let fatal = self.fatal_delivery(&request.info, &why);
         let call =
             match TaskCall::for_outcome(&request.info, &parts.settings.hostname, &parts.settings.accept) {
                 Ok(call) if matches!(why, Unfinished::PastLimit(_)) => call.bare(),
@@ -128,73 +138,112 @@ impl MainSettler {
                     return self.reject(request, &error.to_string()).await;
                 }
             };
-        let mut stored = self.store(&call, &why, is_last).await;
+        let stored = self.store(call, why, fatal.as_ref().is_some_and(|fatal| fatal.is_last)).await;
+        // The main process may have left writes too.
+        if !self.finish_writes(request).await || !self.keep_message(&request.info, &stored).await {
+            return;
+        }
+        let mut actions = match stored.actions {
+            Ok(actions) => actions,
+            Err(error) => return self.settle_unstored(request, &stored.why, fatal, error).await,
+        };
+        for action in &mut actions {
+            if let Action::Event { fields, .. } = action {
+                settle::add_findings(fields, held.findings.clone());
+            }
+        }
+        match fatal.filter(|fatal| fatal.is_counted(&actions)) {
+            Some(fatal) => fatal.settle(parts, request, actions).await,
+            None => act(parts, request, &stored.why, held.is_started, actions),
+        }
+    }
+
+    /// Waits for the writes of a task. Returns false if a shutdown has given them up.
+    async fn finish_writes(&self, request: &mut Request) -> bool {
+        let Some(writes) = self.main.writer().claim(&request.info.headers.id) else { return true };
+        wait(&self.parts, request, writes).await.is_some()
+    }
+
+    /// This delivery, if it counts against `celeriac_max_deliveries`.
+    fn fatal_delivery(&self, info: &RequestInfo, why: &Unfinished) -> Option<FatalDelivery> {
+        // Of several tasks in one process, nobody knows which has killed it.
+        let has_run_alone = self.kind.is_some_and(|kind| !kind.is_shared());
+        // The signal that ends the worker may have ended the process too.
+        let is_blameless =
+            matches!(why, Unfinished::Lost(_)) && self.parts.shutdown.current() != Shutdown::No;
+        FatalDelivery::of(
+            info,
+            why,
+            self.parts.settings.max_deliveries.filter(|_| has_run_alone && !is_blameless),
+        )
+    }
+
+    /// Has the main process store the outcome. If that cannot decode the body, a second request may do without it.
+    async fn store(&self, call: TaskCall, mut why: Unfinished, is_last: bool) -> Stored {
+        let mut actions = self.main.lost(&call.as_call(), why.as_lost(), is_last).await;
         let mut unrun = match &why {
             Unfinished::Unfit(exception) | Unfinished::PastLimit(exception) => Some(exception.clone()),
             Unfinished::Unreadable(reason) => Some(invalid_task(reason)),
             _ => None,
         };
-        if let Err(HostError::Refused(exception)) = &stored
+        if let Err(HostError::Refused(exception)) = &actions
             && exception.starts_with("DecodeError(")
         {
-            let has_failed_to_decode = matches!(why, Unfinished::Internal(..));
-            unrun = unrun.or_else(|| has_failed_to_decode.then(|| exception.clone()));
-            if is_too_deep(exception) || parts.unrun.is_final && !has_failed_to_decode {
-                stored = self.store(&call.bare(), &why, is_last).await;
-            } else if parts.unrun.is_final {
+            // If the tracer has failed, the same body is the cause.
+            let has_tracer_failed = matches!(why, Unfinished::Internal(..));
+            if has_tracer_failed {
+                unrun = Some(exception.clone());
+            }
+            let is_final = self.parts.unrun.is_final;
+            if is_too_deep(exception) || is_final && !has_tracer_failed {
+                actions = self.main.lost(&call.bare().as_call(), why.as_lost(), is_last).await;
+            } else if is_final {
                 why = Unfinished::Unreadable(exception.clone());
-                stored = self.store(&call, &why, is_last).await;
+                actions = self.main.lost(&call.as_call(), why.as_lost(), is_last).await;
             }
         }
-        if let Some(writes) = self.main.writer().claim(&request.info.headers.id)
-            && wait(parts, request, writes).await.is_none()
-        {
-            return;
-        }
-        for action in stored.iter_mut().flatten() {
-            if let Action::Event { fields, .. } = action {
-                settle::add_findings(fields, held.findings.clone());
-            }
-        }
+        Stored { why, actions, unrun }
+    }
+
+    /// Keeps the message if its task has never run, or has failed for good. Returns false if a shutdown has given that up.
+    async fn keep_message(&self, info: &Arc<RequestInfo>, Stored { why, actions, unrun }: &Stored) -> bool {
+        let parts = &self.parts;
         if let Some(exception) = unrun {
-            let may_reject = matches!(why, Unfinished::PastLimit(_) | Unfinished::Unreadable(_));
-            if parts
+            return parts
                 .outbox
-                .in_slot(parts.unrun.keep_request(&request.info, &exception, may_reject))
+                .in_slot(parts.unrun.keep_request(info, exception, why.is_invalid()))
                 .await
-                .is_none()
-            {
-                return;
-            }
-        } else if let Some((exception, traceback)) =
-            stored.as_deref().ok().and_then(|actions| final_failure(&request.info, &why, actions))
-            && !parts.keep_failed(&request.info, exception, traceback).await
-        {
-            return;
+                .is_some();
         }
-        match stored {
-            Ok(actions) => match fatal.filter(|fatal| fatal.is_counted(&actions)) {
-                Some(fatal) => fatal.settle(parts, request, actions).await,
-                None => act(parts, request, &why, held.is_started, actions),
-            },
-            Err(error) => {
-                tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
-                // Another worker fails an early task then. For a late one, only the death of this worker counts.
-                let is_refused = matches!(error, HostError::Refused(_));
-                if matches!(why, Unfinished::Lost(_) | Unfinished::TimedOut(_))
-                    && !(is_refused && request.info.policy.acks_late)
-                {
-                    request.info.progress.abandon();
-                }
-                // A message that Celery cannot handle would fail again. After any other error it comes again, if it can.
-                // So does a duplicate, whose caller would wait for ever. It runs if its holder has ended by then.
-                if is_refused && !matches!(why, Unfinished::Duplicate(_)) {
-                    request.end(Outcome::Invalid, &parts.events);
-                } else if let Some(fatal) = fatal.filter(|_| self.kind == Some(Kind::Solo)) {
-                    // The task has killed the main process, and would kill that of the next worker.
-                    fatal.settle(parts, request, Vec::new()).await;
-                }
-            }
+        match actions.as_deref().ok().and_then(|actions| final_failure(info, why, actions)) {
+            Some((exception, traceback)) => parts.keep_failed(info, exception, traceback).await,
+            None => true,
+        }
+    }
+
+    /// Settles a request whose outcome the main process has not stored, because it has raised or ended.
+    async fn settle_unstored(
+        &self,
+        request: &mut Request,
+        why: &Unfinished,
+        fatal: Option<FatalDelivery>,
+        error: HostError,
+    ) {
+        tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
+        let has_raised = matches!(error, HostError::Refused(_));
+        // Another worker fails an early task then. For a late one, only the death of this worker counts.
+        if matches!(why, Unfinished::Lost(_) | Unfinished::TimedOut(_))
+            && !(has_raised && request.info.policy.acks_late)
+        {
+            request.info.progress.abandon();
+        }
+        // A message that Celery cannot handle would fail again. After any other error it comes again, if it can.
+        // So does a duplicate, whose caller would wait for ever. It runs if its holder has ended by then.
+        if has_raised && !matches!(why, Unfinished::Duplicate(_)) {
+            request.end(Outcome::Invalid, &self.parts.events);
+        } else if let Some(fatal) = fatal.filter(|_| self.kind == Some(Kind::Solo)) {
+            // The task has killed the main process, and would kill that of the next worker.
+            fatal.settle(&self.parts, request, Vec::new()).await;
         }
     }
 
@@ -251,34 +300,6 @@ impl MainSettler {
             }
         });
     }
-
-    fn count(&self, info: &RequestInfo, why: &Unfinished) {
-        match why {
-            Unfinished::Lost(_)
-            | Unfinished::TimedOut(_)
-            | Unfinished::Internal(..)
-            | Unfinished::Exited(..) => info.count(TaskState::Failed, &self.parts.counters),
-            Unfinished::Refused(..) => info.count(TaskState::Rejected, &self.parts.counters),
-            // These are counted where they are decided.
-            Unfinished::Terminated(_)
-            | Unfinished::Revoked(_)
-            | Unfinished::Duplicate(_)
-            | Unfinished::Unfit(_)
-            | Unfinished::PastLimit(_)
-            | Unfinished::Unreadable(_)
-            | Unfinished::Cancelled => {}
-        }
-    }
-
-    async fn store(
-        &self,
-        call: &TaskCall,
-        why: &Unfinished,
-        is_last: bool,
-    ) -> Result<Vec<Action>, HostError> {
-        let why = why.as_lost();
-        self.main.lost(&call.as_call(), if is_last { Lost::Last(&why) } else { why }).await
-    }
 }
 
 /// Returns `None` if a shutdown has given the writes up. A late task then returns to its queue, and another worker fails an
@@ -301,11 +322,9 @@ fn act(
     is_started: bool,
     mut actions: Vec<Action>,
 ) {
-    // Celery takes an early task for acknowledged once it has started or failed.
     match why {
-        Unfinished::PastLimit(_) | Unfinished::Unreadable(_) => {
-            request.end(Outcome::Unreadable, &parts.events)
-        }
+        _ if why.is_invalid() => request.end(Outcome::Unreadable, &parts.events),
+        // Celery takes an early task for acknowledged once it has started.
         _ if is_started && request.info.policy.is_ack_postponed => {
             request.end(Outcome::Failed, &parts.events)
         }

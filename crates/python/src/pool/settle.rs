@@ -59,7 +59,8 @@ pub(crate) fn note_invalid(parts: &ExecutorContext, info: &RequestInfo, error: &
     tracing::error!("Received invalid task message: {}: {error}", info.label());
 }
 
-/// Python sets each field as an attribute of its task object, so those of celeriac are in one dict.
+/// Adds what the pool has measured to an event. Python sets each field as
+/// an attribute of its task object, so those of celeriac are in one dict.
 pub(crate) fn add_findings(fields: &mut Map, findings: Map) {
     if !findings.is_empty() {
         fields.insert("celeriac", findings);

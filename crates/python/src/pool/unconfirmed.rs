@@ -1,4 +1,7 @@
 //! Tasks that have succeeded while their results are on the way to the store (`python/celeriac/fast/deferred.py`).
+//!
+//! A child answers such a job twice: when it has sent the result, and when the store has confirmed or refused it. The request
+//! waits here in between. `look_up.rs` asks the store if the second answer is late.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,7 +31,9 @@ pub(super) struct Task {
     /// `None` while the main process is asked. A second answer has to wait then, because that may be sending a chord's body.
     pub held: Option<HeldRequest>,
     pub answer: Answer,
+    /// Whether the second answer has arrived.
     pub is_final: bool,
+    /// When the store is asked next, and how often it has lacked the result.
     pub due: Instant,
     pub attempts: u32,
 }

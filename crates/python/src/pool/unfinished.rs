@@ -1,7 +1,7 @@
 //! Why a request was not finished by its child.
 
 use celeriac_protocol::Value;
-use celeriac_worker::Revocation;
+use celeriac_worker::{Revocation, TaskState};
 
 use crate::host::{Answer, AnswerState, Lost};
 
@@ -47,6 +47,22 @@ impl Unfinished {
             _ => return None,
         };
         Some(reason(answer.text.clone(), answer.traceback.clone()))
+    }
+
+    /// The counter for this reason. The other reasons are counted where they are decided.
+    pub(super) fn counted_as(&self) -> Option<TaskState> {
+        match self {
+            Self::Lost(_) | Self::TimedOut(_) | Self::Internal(..) | Self::Exited(..) => {
+                Some(TaskState::Failed)
+            }
+            Self::Refused(..) => Some(TaskState::Rejected),
+            _ => None,
+        }
+    }
+
+    /// Whether the message itself is at fault, so that it is rejected.
+    pub(super) fn is_invalid(&self) -> bool {
+        matches!(self, Self::PastLimit(_) | Self::Unreadable(_))
     }
 
     /// The message to the main process.

@@ -25,13 +25,10 @@ pub struct Report {
     pub(super) conf: Map,
     /// The names of the settings that the app sets.
     pub(super) changed: HashSet<String>,
-    /// The options of the worker.
     pub worker: WorkerOptions,
     /// The app's tasks, by name.
     pub tasks: HashMap<String, TaskOptions>,
-    /// The limits for the whole cluster, of the tasks that have any.
-    limits: HashMap<String, celeriac_limits::Options>,
-    resumable: Vec<String>,
+    declarations: HashMap<String, Declaration>,
     /// Which time limits are floats.
     pub floats: FloatLimits,
     /// The queues to consume.
@@ -88,13 +85,9 @@ impl Report {
                     tasks::options(&task?.named(&format!("task {name}"))).map(|options| (name, options))
                 })
                 .collect::<Result<_, _>>()?,
-            limits: tasks
+            declarations: tasks
                 .parts()
-                .filter_map(|(name, task)| Some((name, tasks::limits(&task.ok()?)?)))
-                .collect(),
-            resumable: tasks
-                .parts()
-                .filter_map(|(name, task)| task.ok()?.truth("resumable").then_some(name))
+                .filter_map(|(name, task)| Some((name, tasks::declaration(&task.ok()?))))
                 .collect(),
             floats: FloatLimits::read(&tasks, &worker)?,
             consume,
@@ -123,13 +116,7 @@ impl Report {
     pub fn registry(&self) -> Registry {
         let mut registry = Registry::default();
         for (name, options) in &self.tasks {
-            let limits = self.limits.get(name).cloned().unwrap_or_default();
-            let is_resumable = self.resumable.contains(name);
-            registry.declare(
-                name,
-                options.clone(),
-                Declaration { limits, is_resumable, ..Declaration::default() },
-            );
+            registry.declare(name, options.clone(), self.declarations.get(name).cloned().unwrap_or_default());
         }
         registry
     }
@@ -213,9 +200,6 @@ impl Report {
     }
 
     /// A setting that is a duration.
-    ///
-    /// # Errors
-    /// When it is not a duration.
     pub fn seconds(&self, setting: &str) -> Result<Option<Duration>, ReportError> {
         Fields::new("conf", &self.conf).seconds(setting)
     }

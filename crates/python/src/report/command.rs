@@ -9,8 +9,6 @@ pub struct Command {
     pub alias: Option<String>,
     /// Whether it only reads (`inspect`).
     pub inspects: bool,
-    /// The names of its arguments, in order.
-    pub arguments: Vec<String>,
 }
 
 impl Command {
@@ -18,7 +16,6 @@ impl Command {
         Command {
             alias: command.text("alias"),
             inspects: command.text("type").is_some_and(|kind| kind == "inspect"),
-            arguments: command.texts("args"),
         }
     }
 }

@@ -15,8 +15,7 @@ pub(crate) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// # Errors
-    /// When the value is not a dict.
+    /// Fails unless the value is a dict.
     pub(crate) fn of(name: &str, value: &'a Value) -> Result<Self, ReportError> {
         let wrong = || ReportError {
             name: name.to_owned(),
@@ -119,11 +118,6 @@ impl<'a> Fields<'a> {
         let text = |(name, value): (&str, &Value)| Some((name.to_owned(), value.as_str()?.to_owned()));
         self.map.iter().filter_map(text).collect()
     }
-}
-
-/// A number that is not negative.
-pub(super) fn count(number: Option<i64>) -> Option<usize> {
-    number.and_then(|number| usize::try_from(number).ok())
 }
 
 /// A value as Python shows it.

@@ -33,17 +33,16 @@ impl MainOptions {
     pub(super) fn read(value: &Value) -> Result<Self, ReportError> {
         let Some(map) = value.as_map() else { return Ok(MainOptions::default()) };
         let options = Fields::new("conf", map);
-        let interval = options.value("heartbeat_interval").as_f64().filter(|seconds| *seconds > 0.0);
+        let heartbeat_interval = match options.value("heartbeat_interval").as_f64() {
+            Some(seconds) if seconds > 0.0 => options.seconds("heartbeat_interval")?,
+            _ => None,
+        };
         Ok(MainOptions {
             app_name: options.text("app_name").unwrap_or_default(),
             without_gossip: options.truth("without_gossip"),
             without_mingle: options.truth("without_mingle"),
             without_heartbeat: options.truth("without_heartbeat"),
-            heartbeat_interval: if interval.is_some() {
-                options.seconds("heartbeat_interval")?
-            } else {
-                None
-            },
+            heartbeat_interval,
             is_embedded: options.truth("is_embedded"),
             purge: options.truth("purge"),
             no_color: options.truth("no_color"),

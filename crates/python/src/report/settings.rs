@@ -59,27 +59,24 @@ impl Report {
     }
 
     /// The worker's settings, without the statedb: the caller expands its name.
-    ///
-    /// # Errors
-    /// When a setting has a value that the worker cannot use.
     pub fn settings(&self, features: &Features) -> Result<Settings, ReportError> {
         let conf = Fields::new("conf", &self.conf);
-        let facts = &self.worker;
+        let options = &self.worker;
         let config = self.config()?;
         let settings = config.unchecked_settings();
         let (gossip_watchers, gossip_beat) = config.gossip().map_err(ReportError::invalid_setting)?;
         Ok(Settings {
-            hostname: facts.hostname.clone(),
+            hostname: options.hostname.clone(),
             // Celery's pool may have another number than `-c`.
-            concurrency: facts.processes * facts.jobs,
-            prefetch_multiplier: facts.prefetch_multiplier,
+            concurrency: options.processes * options.jobs,
+            prefetch_multiplier: options.prefetch_multiplier,
             queues: self.queues(&config),
             consume_from: names(&self.consume),
             // An empty `consume_from` stands for all known queues.
             exclude_queues: if self.consume.is_empty() { names(&self.known) } else { Vec::new() },
-            accept: facts.accept.for_tasks(),
-            task_time_limit: facts.time_limit,
-            task_soft_time_limit: facts.soft_time_limit,
+            accept: options.accept.for_tasks(),
+            task_time_limit: options.time_limit,
+            task_soft_time_limit: options.soft_time_limit,
             // In Python's settings, zero is no limit either.
             connection_max_retries: settings.connection_max_retries.filter(|retries| *retries > 0),
             max_deliveries: settings.max_deliveries.filter(|most| *most > 0),
@@ -90,12 +87,12 @@ impl Report {
             mingle: features.mingle,
             heartbeat: features.heartbeat,
             heartbeat_interval: features.heartbeat_interval.unwrap_or(settings.heartbeat_interval),
-            task_events: facts.task_events,
+            task_events: options.task_events,
             task_default_rate_limit: rate(&conf, "task_default_rate_limit")?,
-            disable_rate_limits: facts.disable_rate_limits,
-            pool_restarts: facts.pool_restarts,
+            disable_rate_limits: options.disable_rate_limits,
+            pool_restarts: options.pool_restarts,
             events: self.events(&conf)?,
-            control: control(&conf, &facts.accept)?,
+            control: control(&conf, &options.accept)?,
             conf: self.shown(true),
             conf_defaults: self.shown(false),
             ..settings
@@ -103,9 +100,6 @@ impl Report {
     }
 
     /// The settings of the worker's producer. Tasks, and the winner of an election, send by the app's Celery.
-    ///
-    /// # Errors
-    /// When a setting has a value that the worker cannot use.
     pub fn producer_settings(&self) -> Result<ProducerSettings, ReportError> {
         let conf = Fields::new("conf", &self.conf);
         let host = self.worker.hostname.split_once('@').map_or("localhost", |(_, host)| host);
@@ -126,17 +120,11 @@ impl Report {
     }
 
     /// The settings that the worker reads from `app.conf`.
-    ///
-    /// # Errors
-    /// When one has the wrong type.
     pub fn config(&self) -> Result<Config, ReportError> {
         config(&self.conf)
     }
 
     /// The rules that the app's worker follows.
-    ///
-    /// # Errors
-    /// When a setting has the wrong type.
     pub fn policy(&self) -> Result<Policy, ReportError> {
         policy(&self.conf)
     }
@@ -155,7 +143,7 @@ impl Report {
         }
     }
 
-    /// The settings for `inspect conf`, which hides passwords.
+    /// The settings for `inspect conf`, which hides passwords: those that the app has `changed`, or all others.
     fn shown(&self, changed: bool) -> Map {
         // Celery has no defaults for the settings that only celeriac has.
         let own = Map::from_iter(self.config().unwrap_or_default().table());

@@ -35,8 +35,13 @@ pub(super) fn options(task: &Fields<'_>) -> Result<TaskOptions, ReportError> {
     })
 }
 
+pub(super) fn declaration(task: &Fields<'_>) -> Declaration {
+    let (limits, is_resumable) = (limits(task).unwrap_or_default(), task.truth("resumable"));
+    Declaration { limits, is_resumable, ..Declaration::default() }
+}
+
 /// The limits of a task for the whole cluster (`python/celeriac/report/limits.py`). The registry checks them.
-pub(super) fn limits(task: &Fields<'_>) -> Option<Options> {
+fn limits(task: &Fields<'_>) -> Option<Options> {
     let limits = task.part("limits").ok()?;
     let defaults = limits.part("defaults").ok()?.into_map();
     let parameter = |name: String| Parameter { default: defaults.get(&name).cloned(), name };
@@ -54,12 +59,7 @@ pub(crate) fn added_tasks(tasks: &Value) -> Result<Registry, ReportError> {
     let mut registry = Registry::default();
     for (name, task) in Fields::of("tasks", tasks)?.parts() {
         let task = task?;
-        let (limits, is_resumable) = (limits(&task).unwrap_or_default(), task.truth("resumable"));
-        registry.declare(
-            &name,
-            options(&task)?,
-            Declaration { limits, is_resumable, ..Declaration::default() },
-        );
+        registry.declare(&name, options(&task)?, declaration(&task));
     }
     Ok(registry)
 }

@@ -5,24 +5,20 @@ use std::time::Duration;
 use celeriac_protocol::codec::Accept;
 
 use super::error::ReportError;
-use super::fields::{self, Fields};
+use super::fields::Fields;
 use super::tasks;
 
-/// The options of the worker.
 #[derive(Debug, Clone)]
 pub struct WorkerOptions {
-    /// The app's name.
-    pub app: String,
     /// The worker's full name.
     pub hostname: String,
-    /// The name of the pool.
     pub pool: String,
     /// How many tasks run at once.
     pub concurrency: usize,
     /// How many processes there are.
     pub processes: usize,
     /// How many tasks run at once in each process.
-    pub jobs: usize,
+    pub(super) jobs: usize,
     /// The highest and the lowest concurrency, with `--autoscale`.
     pub autoscale: Option<(usize, usize)>,
     /// A process exits after this many tasks.
@@ -44,7 +40,7 @@ pub struct WorkerOptions {
     /// Whether task events are sent.
     pub task_events: bool,
     /// Whether rate limits are ignored.
-    pub disable_rate_limits: bool,
+    pub(super) disable_rate_limits: bool,
     /// Whether remote control may restart the pool.
     pub pool_restarts: bool,
     /// Python's number of the log level.
@@ -67,9 +63,7 @@ pub struct WorkerOptions {
 /// A user of the system.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The user id.
     pub uid: u32,
-    /// The group id.
     pub gid: u32,
     /// Supplementary groups.
     pub groups: Vec<u32>,
@@ -98,10 +92,12 @@ impl WorkerOptions {
     }
 
     fn read_options(options: &Fields<'_>) -> Result<Self, ReportError> {
-        let autoscale =
-            options.list("autoscale").iter().map(|limit| fields::count(limit.as_i64())).collect::<Vec<_>>();
+        let autoscale = options
+            .list("autoscale")
+            .iter()
+            .map(|limit| usize::try_from(limit.as_i64()?).ok())
+            .collect::<Vec<_>>();
         Ok(WorkerOptions {
-            app: options.text("app").unwrap_or_default(),
             hostname: options.text("hostname").ok_or_else(|| options.wrong("hostname", "it is missing"))?,
             pool: options.text("pool").unwrap_or_default(),
             concurrency: options.number("concurrency")?.unwrap_or(1),

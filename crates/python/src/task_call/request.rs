@@ -12,9 +12,6 @@ const PACKED: &str = "celeriac_packed";
 const USUAL_SIZE: usize = 1024;
 
 /// The marshalled request of a message.
-///
-/// # Errors
-/// [`MarshalError::Large`].
 pub(super) fn marshal(
     headers: &Map,
     properties: &Properties,

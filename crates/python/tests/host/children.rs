@@ -4,8 +4,9 @@ use celeriac_protocol::Value;
 use celeriac_python::host::marshal::Writer;
 use celeriac_python::host::{AnswerState, Body, Bye, Call, Cancel, Event, HostError, Job, Received, Signal};
 use celeriac_testkit::eventually;
+use rustix::process::{Pid, kill_process};
 
-use super::{Host, PATIENCE, Task, answer, answers, request, send, soon};
+use super::{Host, TIMEOUT, Task, answer, answers, request, send, soon};
 
 #[tokio::test]
 async fn jobs_of_one_packet_are_answered_in_order() {
@@ -25,7 +26,7 @@ async fn jobs_of_one_packet_are_answered_in_order() {
         assert_eq!((answer.token, answer.state, answer.text.as_str()), (job.token, *state, *text));
         assert_eq!(answer.traceback.contains("Traceback"), *state == AnswerState::Failure, "{answer:?}");
     }
-    assert_eq!(child.begun().unwrap(), 4);
+    assert_eq!(child.progress().unwrap().1, 4);
 }
 
 #[tokio::test]
@@ -116,7 +117,7 @@ async fn a_soft_limit_interrupts_only_its_own_job() {
     let running = child.running().unwrap().unwrap();
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     let now = now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64;
-    assert!(running.token == 7 && running.since <= now && now - running.since < PATIENCE.as_nanos() as u64);
+    assert!(running.token == 7 && running.since <= now && now - running.since < TIMEOUT.as_nanos() as u64);
     child.signal(Signal::USR1, 6).unwrap();
     assert_eq!(child.running().unwrap(), Some(running));
     child.signal(Signal::USR1, 7).unwrap();
@@ -134,7 +135,7 @@ async fn a_flush_sends_the_answers_that_wait_for_a_long_job() {
         (Task::new("id", "basic.add", "[1, 1]"), Task::new("id", "basic.wait_for", "[\"go\"]"));
     assert_eq!(child.send(&[short.job(1), long.job(2)]).unwrap(), 2);
     host.note("waiting");
-    child.flush().unwrap();
+    kill_process(Pid::from_raw(child.pid()).unwrap(), Signal::URG).unwrap();
     assert_eq!(answer(&child).await.token, 1);
     host.dir.write("go", "");
     assert_eq!(answer(&child).await.token, 2);
@@ -173,7 +174,7 @@ async fn coroutines_are_cancelled_one_by_one() {
         (AnswerState::Ignore, ""),
     ];
     for ((token, cancel), (state, text)) in (1..).zip(cancels).zip(ends) {
-        child.cancel(token, cancel).unwrap();
+        child.cancel(&[token], cancel).unwrap();
         let answer = answer(&child).await;
         assert_eq!((answer.token, answer.state, answer.text.as_str()), (token, state, text));
     }
@@ -184,7 +185,7 @@ async fn the_page_shows_a_job_while_it_runs() {
     let host = Host::start("basic", &[]).await;
     let child = host.child().await;
     send(&child, &Task::new("id", "basic.wait_for", "[\"go\"]"), 5);
-    eventually(PATIENCE, "it runs", || child.running().unwrap().filter(|running| running.token == 5));
+    eventually(TIMEOUT, "it runs", || child.running().unwrap().filter(|running| running.token == 5));
     host.dir.write("go", "");
     assert_eq!(answer(&child).await.text, "'go'");
     assert_eq!(child.running().unwrap(), None);

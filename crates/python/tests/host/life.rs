@@ -6,7 +6,7 @@ use celeriac_python::host::{Event, HostError};
 use celeriac_testkit::{Process, Signal, TempDir, eventually};
 use rustix::process::{Pid, kill_process};
 
-use super::{Host, PATIENCE, Task, answer, is_alive, send, soon, start, until_gone};
+use super::{Host, TIMEOUT, Task, answer, is_alive, send, soon, start, until_gone};
 
 fn kill(pid: i32) {
     kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
@@ -42,7 +42,7 @@ async fn all_processes_die_with_a_killed_main_process() {
     let mut host = Host::start("basic", &[]).await;
     let children = [host.child().await, host.child().await];
     let main = host.main().pid();
-    let forked = eventually(PATIENCE, "two are forked", || Some(forked(main)).filter(|pids| pids.len() == 2));
+    let forked = eventually(TIMEOUT, "two are forked", || Some(forked(main)).filter(|pids| pids.len() == 2));
     kill(main as i32);
     assert_eq!(host.event().await, Some(Event::Gone { status: -9 }));
     assert!(children.iter().all(|child| !is_alive(child.pid())), "they are gone when it is told");
@@ -115,7 +115,7 @@ fn no_process_outlives_a_killed_parent() {
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "host::life::a_parent", "--ignored", "--nocapture"]).env(PARENT, "1");
     let parent = Process::start(&command);
-    let line = parent.wait_for_line("pids:", PATIENCE);
+    let line = parent.wait_for_line("pids:", TIMEOUT);
     let (_, pids) = line.split_once("pids:").unwrap();
     let pids: Vec<i32> = pids.split_whitespace().map(|pid| pid.parse().unwrap()).collect();
     assert!(pids.len() == 4 && pids.iter().all(|pid| is_alive(*pid)), "{line}");
@@ -134,7 +134,7 @@ async fn a_parent() {
     send(&children[0], &Task::new("id", "basic.wait_for", "[\"never\", 600]"), 1);
     host.note("waiting");
     let main = host.main().pid();
-    let forked = eventually(PATIENCE, "two are forked", || Some(forked(main)).filter(|pids| pids.len() == 2));
+    let forked = eventually(TIMEOUT, "two are forked", || Some(forked(main)).filter(|pids| pids.len() == 2));
     let pids: Vec<String> = forked.iter().map(i32::to_string).collect();
     let dir = TempDir::new();
     tokio::select! {

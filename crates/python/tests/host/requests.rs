@@ -13,7 +13,7 @@ fn map<const N: usize>(entries: [(&'static str, Value); N]) -> Map {
 }
 
 async fn settle(main: &MainProcess, task: &Task, why: Lost<'_>) -> Vec<Action> {
-    soon(main.lost(&task.call(), why)).await.unwrap()
+    soon(main.lost(&task.call(), why, false)).await.unwrap()
 }
 
 fn named(actions: &[Action]) -> Vec<&str> {

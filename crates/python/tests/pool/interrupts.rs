@@ -8,7 +8,7 @@ use celeriac_testkit::eventually;
 use celeriac_worker::{Call, Shutdown};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{PATIENCE, Rig, gone};
+use super::{Rig, TIMEOUT, gone};
 
 fn limited(task: &str, args: Vec<Value>, soft: Option<u64>, hard: Option<u64>) -> Call {
     let mut call = Call::new(format!("app.{task}"), args);
@@ -132,7 +132,7 @@ async fn a_revoke_finds_a_task_whose_start_the_pool_has_not_noticed() {
         tokio::task::yield_now().await;
         // The worker shares this thread, so it gets the command before it checks the child again.
         signal(child, Signal::CONT);
-        eventually(PATIENCE, "the task to start", || note.exists().then_some(()));
+        eventually(TIMEOUT, "the task to start", || note.exists().then_some(()));
         // Whatever the main process is asked to store comes after the task's own result.
         signal(main, Signal::STOP);
         rig.control(command, &[target, ("terminate", true.into()), ("signal", "USR1".into())]).await;

@@ -151,5 +151,5 @@ Panel.data['bare'] = functools.partial(print)
     let mut names: Vec<_> = controls.keys().collect();
     names.sort();
     assert_eq!(names, ["bare", "flat", "odd"]);
-    assert_eq!(controls["flat"].arguments, ["name"]);
+    assert_eq!(controls["flat"].alias.as_deref(), Some("short"));
 }

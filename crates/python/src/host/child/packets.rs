@@ -1,27 +1,21 @@
 //! The socket of a child. The parent keeps both ends, so that it can take back packets that the child has not read.
 
-use std::io::{self, IoSlice};
-use std::mem::MaybeUninit;
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Mutex;
 
 use celeriac_broker::lock::lock;
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
-use rustix::net::{
-    AddressFamily, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType,
-    recv, sendmsg, socketpair,
-};
+use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, recv, socketpair};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use crate::host::async_fd::watch;
+use crate::host::stream::send_with_fds;
 
 /// The size of the child's buffer.
 pub(super) const PACKET: usize = 64 << 10;
-
-/// The most descriptors with a packet. Linux allows 253, but each uses one in both processes.
-pub(super) const MAX_FDS: usize = 32;
 
 /// Both ends of the socket.
 #[derive(Debug)]
@@ -47,8 +41,8 @@ impl Packets {
 
     /// Sends a packet without waiting. Returns false if the socket is full.
     pub(super) fn send(&self, packet: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<bool> {
-        match send(self.ours.get_ref(), packet, fds) {
-            Ok(()) => Ok(true),
+        match send_with_fds(self.ours.get_ref(), packet, fds) {
+            Ok(_) => Ok(true),
             Err(Errno::AGAIN | Errno::NOBUFS | Errno::TOOMANYREFS) => Ok(false),
             Err(error) => Err(error.into()),
         }
@@ -84,14 +78,4 @@ fn present<T>(read: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
         other => other.map(Some),
     }
-}
-
-fn send(socket: &OwnedFd, packet: &[u8], fds: &[BorrowedFd<'_>]) -> Result<(), Errno> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_FDS))];
-    let mut rights = SendAncillaryBuffer::new(&mut space);
-    if !fds.is_empty() && !rights.push(SendAncillaryMessage::ScmRights(fds)) {
-        return Err(Errno::INVAL);
-    }
-    sendmsg(socket, &[IoSlice::new(packet)], &mut rights, SendFlags::DONTWAIT | SendFlags::NOSIGNAL)?;
-    Ok(())
 }

@@ -38,10 +38,6 @@ impl Handlers {
         let _ = self.other.set(handler);
     }
 
-    pub(super) fn has_other(&self) -> bool {
-        self.other.get().is_some()
-    }
-
     async fn call(&self, method: &str, arguments: &Map) -> Result<Value, String> {
         let function = lock(&self.by_name).get(method).cloned();
         match (function, self.other.get()) {

@@ -16,7 +16,7 @@ impl ChildProcesses for MainProcess {
 
     async fn ping(&self) -> bool {
         let is_busy = self.0.is_starting.load(Ordering::Relaxed) || self.is_occupied();
-        is_busy || self.barrier().await.is_ok()
+        is_busy || MainProcess::ping(self).await.is_ok()
     }
 
     fn fault(&self) -> Option<String> {

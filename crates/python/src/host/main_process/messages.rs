@@ -22,65 +22,37 @@ pub enum Lost<'a> {
     Lost(&'a str),
     /// The hard time limit, as Python shows it.
     Timeout(&'a Value),
-    /// The tracer failed.
-    Internal {
-        /// The exception's repr.
-        exception: &'a str,
-        /// Its traceback.
-        traceback: &'a str,
-    },
-    /// The task ended its process.
-    Exit {
-        /// The exception's repr.
-        exception: &'a str,
-        /// Its traceback.
-        traceback: &'a str,
-    },
+    /// The tracer failed: the exception's repr, and its traceback.
+    Internal { exception: &'a str, traceback: &'a str },
+    /// The task ended its process with this exception.
+    Exit { exception: &'a str, traceback: &'a str },
     /// The task was rejected for good, and this version of Celery stores that.
-    Reject {
-        /// The reason of the `Reject`.
-        reason: &'a str,
-        /// Its traceback.
-        traceback: &'a str,
-    },
-    /// The task was revoked, or has expired.
-    Revoked {
-        /// `revoked`, `terminated` or `expired`.
-        reason: &'a str,
-        /// Whether it was running.
-        terminated: bool,
-        /// The number of the signal that it was terminated with.
-        signum: Option<i32>,
-        /// Whether it has expired.
-        expired: bool,
-    },
+    Reject { reason: &'a str, traceback: &'a str },
+    /// The task was revoked, or has expired. The reason is `revoked`, `terminated` or `expired`.
+    Revoked { reason: &'a str, terminated: bool, signum: Option<i32>, expired: bool },
     /// The task was cancelled and comes again.
     Retry,
     /// The message cannot be read, for this reason.
     Unreadable(&'a str),
     /// The app has no such task.
     Unregistered,
-    /// For this reason, and the message does not come again, whatever the task's options say.
-    Last(&'a Lost<'a>),
 }
 
 /// What the main process leaves to this one.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
-    /// Send an event.
-    Event {
-        /// Its type, `task-failed` for example.
-        kind: String,
-        /// Its fields.
-        fields: Map,
-    },
+    /// Send an event, `task-failed` for example.
+    Event { kind: String, fields: Map },
     /// Acknowledge the message.
     Ack,
     /// Reject the message.
-    Reject {
-        /// Whether it goes back to its queue.
-        requeue: bool,
-    },
+    Reject { requeue: bool },
+}
+
+fn build(write: impl FnOnce(&mut Writer) -> &mut Writer) -> Writer {
+    let mut writer = Writer::new();
+    write(&mut writer);
+    writer
 }
 
 pub(super) fn signal(name: &str, arguments: &Map, about: Option<About<'_>>) -> Writer {
@@ -99,29 +71,23 @@ pub(super) fn signal(name: &str, arguments: &Map, about: Option<About<'_>>) -> W
 }
 
 pub(super) fn log(level: u8, logger: &str, text: &str, data: &Map, created: f64) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(6).str("log").int(level.into()).str(logger).str(text).map(data).float(created);
-    writer
+    build(|writer| {
+        writer.tuple(6).str("log").int(level.into()).str(logger).str(text).map(data).float(created)
+    })
 }
 
 /// A request with a name and arguments: `control`, `steps` or `pool`.
 pub(super) fn named(kind: &str, seq: u64, name: &str, arguments: &Map) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(4).str(kind).uint(seq).str(name).carried_map(arguments);
-    writer
+    build(|writer| writer.tuple(4).str(kind).uint(seq).str(name).carried_map(arguments))
 }
 
 /// A request without arguments.
 pub(super) fn plain(kind: &str, seq: u64) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(2).str(kind).uint(seq);
-    writer
+    build(|writer| writer.tuple(2).str(kind).uint(seq))
 }
 
 pub(super) fn fork(index: u32) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(2).str("fork").uint(index.into());
-    writer
+    build(|writer| writer.tuple(2).str("fork").uint(index.into()))
 }
 
 pub(super) fn task(token: u64, call: &Call<'_>) -> Writer {
@@ -131,28 +97,22 @@ pub(super) fn task(token: u64, call: &Call<'_>) -> Writer {
 }
 
 pub(super) fn quiet() -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(1).str("quiet");
-    writer
+    build(|writer| writer.tuple(1).str("quiet"))
 }
 
 pub(super) fn exit(code: u8, restart: bool) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(3).str("exit").int(code.into()).bool(restart);
-    writer
+    build(|writer| writer.tuple(3).str("exit").int(code.into()).bool(restart))
 }
 
 pub(super) fn credentials(seq: u64, provider: &str) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(3).str("credentials").uint(seq).str(provider);
-    writer
+    build(|writer| writer.tuple(3).str("credentials").uint(seq).str(provider))
 }
 
 /// A request to the serializer's process.
 pub(super) fn about_body(kind: &str, body: &EncodedBody) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(4).str(kind).bytes(&body.data).str(&body.content_type).str(&body.content_encoding);
-    writer
+    build(|writer| {
+        writer.tuple(4).str(kind).bytes(&body.data).str(&body.content_type).str(&body.content_encoding)
+    })
 }
 
 /// A request to the serializer's process.
@@ -165,69 +125,41 @@ pub(super) fn decompress(body: &EncodedBody) -> Writer {
 
 /// A request to the serializer's process. `setting` names the serializer.
 pub(super) fn encode(json: &[u8], setting: &str) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(3).str("encode").bytes(json).str(setting);
-    writer
+    build(|writer| writer.tuple(3).str("encode").bytes(json).str(setting))
 }
 
 pub(super) fn keep_revoked(seq: u64, path: &str, ids: &[String]) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(4).str("revoked").uint(seq).str(path).tuple(ids.len());
-    for id in ids {
-        writer.str(id);
-    }
-    writer
+    build(|writer| writer.tuple(4).str("revoked").uint(seq).str(path).texts(ids))
 }
 
 pub(super) fn mark_revoked(seq: u64, ids: &[String], is_late: bool) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(4).str("mark").uint(seq).tuple(ids.len());
-    for id in ids {
-        writer.str(id);
-    }
-    writer.bool(is_late);
-    writer
+    build(|writer| writer.tuple(4).str("mark").uint(seq).texts(ids).bool(is_late))
 }
 
-pub(super) fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>) -> Writer {
+pub(super) fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>, is_last: bool) -> Writer {
     let mut writer = Writer::new();
-    let texts = |writer: &mut Writer, kind: &str, what: &str, text: &str, traceback: &str| {
-        writer.str(kind).dict().str(what).str(text).str("traceback").str(traceback);
-    };
-    writer.tuple(10).str("lost").uint(seq).str(call.name).str(call.id);
-    call.write_message(&mut writer);
-    let (why, is_last) = if let Lost::Last(why) = why { (*why, true) } else { (why, false) };
+    call.write_message(writer.tuple(10).str("lost").uint(seq).str(call.name).str(call.id));
+    // The cause, and a dict of its details.
     match why {
-        Lost::Lost(text) => {
-            writer.str("lost").dict().str("text").str(text);
-        }
-        Lost::Timeout(limit) => {
-            writer.str("timeout").dict().str("timeout").value(limit);
-        }
+        Lost::Lost(text) => writer.str("lost").dict().str("text").str(text),
+        Lost::Timeout(limit) => writer.str("timeout").dict().str("timeout").value(limit),
         Lost::Internal { exception, traceback } => {
-            texts(&mut writer, "internal", "exception", exception, traceback)
+            writer.str("internal").dict().str("exception").str(exception).str("traceback").str(traceback)
         }
-        Lost::Exit { exception, traceback } => texts(&mut writer, "exit", "exception", exception, traceback),
-        Lost::Reject { reason, traceback } => texts(&mut writer, "reject", "reason", reason, traceback),
+        Lost::Exit { exception, traceback } => {
+            writer.str("exit").dict().str("exception").str(exception).str("traceback").str(traceback)
+        }
+        Lost::Reject { reason, traceback } => {
+            writer.str("reject").dict().str("reason").str(reason).str("traceback").str(traceback)
+        }
         Lost::Revoked { reason, terminated, signum, expired } => {
             writer.str("revoked").dict().str("reason").str(reason).str("terminated").bool(terminated);
-            match signum {
-                Some(signum) => writer.str("signum").int(signum.into()),
-                None => writer.str("signum").none(),
-            };
-            writer.str("expired").bool(expired);
+            writer.str("signum").value(&signum.into()).str("expired").bool(expired)
         }
-        Lost::Unreadable(text) => {
-            writer.str("unreadable").dict().str("text").str(text);
-        }
-        Lost::Retry => {
-            writer.str("retry").dict();
-        }
-        // `Last` never contains another `Last`.
-        Lost::Unregistered | Lost::Last(_) => {
-            writer.str("unregistered").dict();
-        }
-    }
+        Lost::Unreadable(text) => writer.str("unreadable").dict().str("text").str(text),
+        Lost::Retry => writer.str("retry").dict(),
+        Lost::Unregistered => writer.str("unregistered").dict(),
+    };
     if is_last {
         writer.str("is_last").bool(true);
     }
@@ -235,22 +167,15 @@ pub(super) fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>) -> Writer {
     writer
 }
 
-pub(super) fn ended(seq: u64, name: &str, id: &str) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(4).str("ended").uint(seq).str(name).str(id);
-    writer
+/// A question about the stored state of a task: `ended` or `confirm`.
+pub(super) fn about_task(kind: &str, seq: u64, name: &str, id: &str) -> Writer {
+    build(|writer| writer.tuple(4).str(kind).uint(seq).str(name).str(id))
 }
 
 pub(super) fn verdict(seq: u64, call: &Call<'_>, reason: &str) -> Writer {
     let mut writer = Writer::new();
     writer.tuple(9).str("verdict").uint(seq).str(reason).str(call.name).str(call.id);
     call.write_message(&mut writer);
-    writer
-}
-
-pub(super) fn confirm(seq: u64, name: &str, id: &str) -> Writer {
-    let mut writer = Writer::new();
-    writer.tuple(4).str("confirm").uint(seq).str(name).str(id);
     writer
 }
 

@@ -11,19 +11,8 @@ const BULK: usize = 1 << 20;
 
 impl MainProcess {
     /// Decodes a message with the app's serializers, and returns it as JSON.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
-    pub async fn decode(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
+    pub(crate) async fn decode(&self, body: &EncodedBody) -> Result<EncodedBody, HostError> {
         self.0.serializer.recode(messages::about_body("decode", body)).await
-    }
-
-    /// Encodes a control message, which is JSON, with the app's `task_serializer`.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
-    pub async fn encode(&self, json: &EncodedBody) -> Result<EncodedBody, HostError> {
-        self.encode_by("task_serializer", json).await
     }
 
     /// Decodes the body of a task, which checks its signature. For protocol 1, it returns the headers as JSON and the

@@ -8,22 +8,6 @@ use crate::host::error::HostError;
 use crate::host::message::unexpected;
 
 impl MainProcess {
-    /// Returns when it has done everything that it was asked before.
-    ///
-    /// # Errors
-    /// [`HostError::Gone`].
-    pub async fn ping(&self) -> Result<(), HostError> {
-        self.barrier().await
-    }
-
-    /// The same as [`ping`](Self::ping).
-    ///
-    /// # Errors
-    /// [`HostError::Gone`].
-    pub async fn settled(&self) -> Result<(), HostError> {
-        self.barrier().await
-    }
-
     /// Sends one of the app's signals. Waits while too many requests are queued, but not until the receivers have run.
     ///
     /// # Errors
@@ -40,9 +24,6 @@ impl MainProcess {
 
     /// Passes a record to the app's logging. `level` is Python's number, `data` is that of Celery's own record, and
     /// `created` is in seconds since 1970.
-    ///
-    /// # Errors
-    /// As [`signal`](Self::signal).
     pub async fn log(
         &self,
         level: u8,
@@ -56,11 +37,17 @@ impl MainProcess {
     }
 
     /// Does what Celery's worker does for a task that its child could not finish. Returns what is left to do, in order.
+    /// With `is_last`, the message does not come again, whatever the task's options say.
     ///
     /// # Errors
     /// [`HostError::Refused`] when it failed; [`HostError::Gone`], after which nobody knows whether it was done.
-    pub async fn lost(&self, call: &Call<'_>, why: Lost<'_>) -> Result<Vec<Action>, HostError> {
-        let actions = self.ask(|seq| messages::lost(seq, call, why)).await?;
+    pub async fn lost(
+        &self,
+        call: &Call<'_>,
+        why: Lost<'_>,
+        is_last: bool,
+    ) -> Result<Vec<Action>, HostError> {
+        let actions = self.ask(|seq| messages::lost(seq, call, why, is_last)).await?;
         messages::actions(&actions).ok_or_else(|| unexpected(&actions))
     }
 
@@ -72,12 +59,12 @@ impl MainProcess {
 
     /// Whether the store has the success of a task whose child has not confirmed it.
     pub(crate) async fn confirm(&self, name: &str, id: &str) -> Result<bool, HostError> {
-        Ok(self.ask(|seq| messages::confirm(seq, name, id)).await?.is_true())
+        Ok(self.ask(|seq| messages::about_task("confirm", seq, name, id)).await?.is_true())
     }
 
     /// Whether the store has a final state of a task.
     pub(crate) async fn has_ended(&self, name: &str, id: &str) -> Result<bool, HostError> {
-        Ok(self.ask(|seq| messages::ended(seq, name, id)).await?.is_true())
+        Ok(self.ask(|seq| messages::about_task("ended", seq, name, id)).await?.is_true())
     }
 
     /// Connects to the broker as the app's tasks do.
@@ -92,25 +79,16 @@ impl MainProcess {
     }
 
     /// Runs a remote control command and returns its reply.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
     pub async fn control(&self, name: &str, arguments: &Map) -> Result<Value, HostError> {
         self.ask(|seq| messages::named("control", seq, name, arguments)).await
     }
 
     /// Asks the app's credential provider with this name. The answer has `user`, `password` and `renew_after`.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
     pub async fn credentials(&self, provider: &str) -> Result<Value, HostError> {
         self.ask(|seq| messages::credentials(seq, provider)).await
     }
 
     /// Writes these revoked ids to Celery's own statedb.
-    ///
-    /// # Errors
-    /// As [`lost`](Self::lost).
     pub async fn keep_revoked(&self, path: &str, ids: &[String]) -> Result<(), HostError> {
         self.ask(|seq| messages::keep_revoked(seq, path, ids)).await.map(drop)
     }

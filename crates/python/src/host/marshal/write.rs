@@ -7,9 +7,6 @@ use super::error::MarshalError;
 use super::{code, integer};
 
 /// Writes one value. Dates, decimals and UUIDs, for which marshal has no type, are written as text.
-///
-/// # Errors
-/// [`MarshalError::Large`].
 pub fn dumps(value: &Value) -> Result<Vec<u8>, MarshalError> {
     let mut writer = Writer::new();
     writer.value(value);
@@ -23,12 +20,12 @@ pub fn dumps(value: &Value) -> Result<Vec<u8>, MarshalError> {
 #[derive(Debug, Default)]
 pub struct Writer {
     buffer: Vec<u8>,
+    /// Whether a value has exceeded the format, so that `finish` fails.
     large: bool,
     has_json: bool,
 }
 
 impl Writer {
-    /// An empty writer.
     pub fn new() -> Self {
         Writer::default()
     }
@@ -38,17 +35,14 @@ impl Writer {
         Writer { buffer: Vec::with_capacity(bytes), ..Writer::default() }
     }
 
-    /// `None`.
-    pub fn none(&mut self) -> &mut Self {
+    pub(crate) fn none(&mut self) -> &mut Self {
         self.code(code::NONE)
     }
 
-    /// `True` or `False`.
     pub fn bool(&mut self, flag: bool) -> &mut Self {
         self.code(if flag { code::TRUE } else { code::FALSE })
     }
 
-    /// An integer.
     pub fn int(&mut self, number: i64) -> &mut Self {
         match i32::try_from(number) {
             Ok(small) => self.code(code::INT).raw(&small.to_le_bytes()),
@@ -64,17 +58,14 @@ impl Writer {
         }
     }
 
-    /// A float.
-    pub fn float(&mut self, number: f64) -> &mut Self {
+    pub(crate) fn float(&mut self, number: f64) -> &mut Self {
         self.code(code::FLOAT).raw(&number.to_le_bytes())
     }
 
-    /// Text.
     pub fn str(&mut self, text: &str) -> &mut Self {
         self.counted(code::STR, text.len()).raw(text.as_bytes())
     }
 
-    /// `bytes`.
     pub fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
         self.counted(code::BYTES, bytes.len()).raw(bytes)
     }
@@ -82,6 +73,11 @@ impl Writer {
     /// A tuple of the next `count` values.
     pub fn tuple(&mut self, count: usize) -> &mut Self {
         self.counted(code::TUPLE, count)
+    }
+
+    /// A tuple of these texts.
+    pub(crate) fn texts(&mut self, texts: &[String]) -> &mut Self {
+        texts.iter().fold(self.tuple(texts.len()), |writer, text| writer.str(text))
     }
 
     /// A list of the next `count` values.
@@ -94,12 +90,10 @@ impl Writer {
         self.code(code::DICT)
     }
 
-    /// The end of a dict.
     pub fn end(&mut self) -> &mut Self {
         self.code(code::END)
     }
 
-    /// Any value.
     pub fn value(&mut self, value: &Value) -> &mut Self {
         match value {
             Value::Null => self.none(),
@@ -119,8 +113,7 @@ impl Writer {
         }
     }
 
-    /// A whole dict.
-    pub fn map(&mut self, map: &Map) -> &mut Self {
+    pub(crate) fn map(&mut self, map: &Map) -> &mut Self {
         map.iter().fold(self.dict(), |writer, (key, value)| writer.str(key).value(value)).end()
     }
 
@@ -131,9 +124,6 @@ impl Writer {
     }
 
     /// The marshalled values.
-    ///
-    /// # Errors
-    /// [`MarshalError::Large`].
     pub fn finish(self) -> Result<Vec<u8>, MarshalError> {
         if self.large { Err(MarshalError::Large) } else { Ok(self.buffer) }
     }

@@ -37,15 +37,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Cancels running tasks.
 pub(crate) struct Cancellation {
-    kind: Kind,
-    settler: Arc<MainSettler>,
+    pub kind: Kind,
+    pub settler: Arc<MainSettler>,
 }
 
 impl Cancellation {
-    pub(crate) fn new(kind: Kind, settler: Arc<MainSettler>) -> Self {
-        Cancellation { kind, settler }
-    }
-
     /// The connection is lost: ends the tasks that are acknowledged late, since their messages come again.
     pub(crate) fn cancel_late(&self, state: &mut State) {
         if self.kind.ends_tasks() {
@@ -113,18 +109,13 @@ impl Cancellation {
                 let Some(held) = held.filter(|held| !held.is_unwinding && is_affected(&held.request)) else {
                     continue;
                 };
-                let may_retry = !held.request.info.policy.acks_late
-                    && !self.kind.runs_in_main_process()
-                    && !self.kind.is_shared();
+                // An early task in a forked process gets time to send a retry, since its message does not come again.
+                let may_retry = !held.request.info.policy.acks_late && !self.kind.runs_in_main_process();
                 held.is_unwinding = may_retry;
                 match self.kind {
                     Kind::Prefork | Kind::Spawn | Kind::Solo => {
-                        delivery::end_job(
-                            state,
-                            id,
-                            token,
-                            if may_retry { RETRY_TIMEOUT } else { delivery::UNWIND_TIMEOUT },
-                        );
+                        let timeout = if may_retry { RETRY_TIMEOUT } else { delivery::UNWIND_TIMEOUT };
+                        delivery::end_job(state, id, token, timeout);
                         if let Some(process) = state.processes.get_mut(id) {
                             process.is_interrupted = true;
                         }

@@ -33,7 +33,7 @@ pub(super) fn end_job(state: &mut State, id: ChildId, token: Token, timeout: Dur
     }
 }
 
-/// The request is settled at once, but the next task of its key has to wait for the process.
+/// Keeps the job's permit of a concurrency limit until its code has stopped, although its request is settled at once.
 fn keep_permit(state: &mut State, id: ChildId, token: Token) {
     let permit = state.requests.get(token).and_then(|held| held.request.keep_permit());
     if let Some((process, permit)) = state.processes.get_mut(id).zip(permit) {
@@ -44,5 +44,5 @@ fn keep_permit(state: &mut State, id: ChildId, token: Token) {
 /// Cancels coroutines. Returns false if their process takes no message at the moment.
 pub(super) fn cancel(state: &State, id: ChildId, tokens: &[Token], how: Cancel<'_>) -> bool {
     let child = state.processes.get(id);
-    !child.is_some_and(|child| matches!(child.cancel_all(tokens, how), Err(HostError::Busy)))
+    !child.is_some_and(|child| matches!(child.cancel(tokens, how), Err(HostError::Busy)))
 }

@@ -44,11 +44,12 @@ pub(super) struct ChildQueue {
     is_slow: bool,
     /// The jobs that it has not answered, in the order in which it runs them.
     pub jobs: VecDeque<Token>,
-    /// The last job that is not short, or has followed a pause.
+    /// The job that may wait for its early acknowledgement before it starts: the child was idle, and is in no burst of
+    /// short jobs.
     pub may_await_ack: Option<Token>,
-    /// How many of these are known to have started, from the first on.
+    /// How many of its jobs are known to have started, from the first on.
     started: usize,
-    /// How long these jobs are expected to take.
+    /// How long its jobs are expected to take.
     pub expected: Duration,
     /// How many jobs it has answered.
     answered: u64,
