@@ -50,11 +50,8 @@ impl Action {
         match self {
             Action::Retry(tasks) => format!("retry {}", counted(tasks.len() as u64, "task")),
             Action::Revoke { tasks, terminate } => {
-                format!(
-                    "{} {}",
-                    if *terminate { "terminate" } else { "revoke" },
-                    counted(tasks.len() as u64, "task")
-                )
+                let verb = if *terminate { "terminate" } else { "revoke" };
+                format!("{verb} {}", counted(tasks.len() as u64, "task"))
             }
             Action::RevokeCountdown(id) => format!("revoke the task {id:?}"),
             Action::Dismiss(tasks) => format!("dismiss {}", counted(tasks.len() as u64, "failure")),
@@ -101,30 +98,27 @@ impl Action {
                 shut_down(monitor, &worker).await?;
                 Ok(format!("{worker} will shut down when its tasks have finished."))
             }
-            Action::EnableEvents => {
-                let online: Vec<_> = monitor.live().cluster.online().map(|(name, _)| name.clone()).collect();
-                let own = scope::own_workers(monitor, online).await?;
-                // A command without destinations would go to all.
-                if own.is_empty() && monitor.client.deployment.is_some() {
-                    return Err(Error::Refused("no worker of this app is online".to_owned()));
-                }
-                let replies = monitor.ask(&own, "enable_events", Map::new()).await?;
-                let mut live = monitor.live();
-                for reply in &replies {
-                    live.cluster
-                        .workers
-                        .get_mut(&reply.node)
-                        .into_iter()
-                        .for_each(|worker| worker.expect_task_events());
-                }
-                let workers = counted(replies.len() as u64, "worker");
-                Ok(format!(
-                    "Events are enabled on {workers}. Start workers with -E to keep them after a restart."
-                ))
-            }
+            Action::EnableEvents => enable_events(monitor).await,
             Action::Schedule(operation, id) => change_entry(monitor, operation, id).await,
         }
     }
+}
+
+async fn enable_events(monitor: &Monitor) -> Result<String, Error> {
+    let online: Vec<_> = monitor.live().cluster.online().map(|(name, _)| name.clone()).collect();
+    let own = scope::own_workers(monitor, online).await?;
+    // A command without destinations would go to all.
+    if own.is_empty() && monitor.client.deployment.is_some() {
+        return Err(Error::Refused("no worker of this app is online".to_owned()));
+    }
+    let replies = monitor.ask(&own, "enable_events", Map::new()).await?;
+    for reply in &replies {
+        if let Some(worker) = monitor.live().cluster.workers.get_mut(&reply.node) {
+            worker.expect_task_events();
+        }
+    }
+    let workers = counted(replies.len() as u64, "worker");
+    Ok(format!("Events are enabled on {workers}. Start workers with -E to keep them after a restart."))
 }
 
 fn limit_store(monitor: &Monitor) -> Result<&celeriac_limits::Store, Error> {

@@ -1,11 +1,12 @@
-//! Bounds the questions to a large cluster. No I/O: the caller passes the time, in seconds.
+//! A rate limit for the monitor's questions to a large cluster. No I/O: the caller passes the time, in seconds.
 //!
-//! Each question reaches all workers, whichever it names. So costs are counted in deliveries for each worker. An idle
-//! cluster with linear gossip has 1.2 of those a second, and the monitor's two allowances together stay below a tenth.
+//! An [`Allowance`] is a token bucket, kept as the time at which it has paid for all questions so far. Each question reaches all
+//! workers, whichever it names, so a token is one delivery to each worker. An idle cluster with linear gossip has 1.2 of those a
+//! second, and the monitor's two allowances together stay below a tenth.
 
-/// What one allowance gains in a second, and the most that it saves up.
+/// The tokens that one allowance gains in a second, and the most that it holds.
 const RATE: f64 = 0.045;
-const SAVED: f64 = 1.0;
+const BURST: f64 = 1.0;
 
 #[derive(Debug, Default)]
 pub(crate) struct Allowance {
@@ -22,7 +23,7 @@ impl Allowance {
     /// Books a question, and returns for how long it has to wait.
     pub(crate) fn book(&mut self, cost: f64, now: f64) -> f64 {
         // The clock may have been set back.
-        let begin = self.paid.clamp(now - SAVED / RATE, now + 3600.0);
+        let begin = self.paid.clamp(now - BURST / RATE, now + 3600.0);
         self.paid = begin + cost / RATE;
         (begin - now).max(0.0)
     }
@@ -30,7 +31,10 @@ impl Allowance {
     /// Books a question only if it need not wait.
     pub(crate) fn take(&mut self, cost: f64, now: f64) -> bool {
         let is_paid = !(now..now + 3600.0).contains(&self.paid);
-        is_paid && self.book(cost, now) >= 0.0
+        if is_paid {
+            self.book(cost, now);
+        }
+        is_paid
     }
 }
 

@@ -1,6 +1,7 @@
-//! When workers join and go, and what they answer. [`celeriac::state::Worker`] reads their heartbeats.
+//! The workers that the monitor knows, from their events and their answers to remote control.
 //!
-//! No I/O: the caller passes the time, in seconds since 1970.
+//! A worker *joins* with its first sign of life, *leaves* with `worker-offline`, and is *lost* if no sign comes before it
+//! expires. Each such change is added to [`News`] for the history. No I/O: the caller passes the time, in seconds since 1970.
 
 mod held;
 mod worker;
@@ -13,7 +14,7 @@ pub(crate) use self::held::Countdowns;
 pub(crate) use self::worker::Worker;
 use crate::history::timeline::Change;
 use crate::history::{Gone, ONLY_QUEUE, SOFTWARE};
-use crate::text::{cut, masked};
+use crate::text::masked;
 
 /// The most workers. Further ones are not shown.
 const MAX_WORKERS: usize = 10_000;
@@ -97,11 +98,11 @@ impl Cluster {
         let own = event.fields.get("celeriac").and_then(Value::as_map);
         let process = own.and_then(|own| own.get("started")?.as_i64()).or(event.pid);
         let known = self.workers.get(&event.hostname);
-        let is_other =
+        let is_other_process =
             known.is_some_and(|worker| worker.process.zip(process).is_some_and(|(old, new)| old != new));
         let is_online = known.is_some_and(Worker::is_online);
         match event.subject() {
-            "offline" if is_online && !is_other => {
+            "offline" if is_online && !is_other_process => {
                 return self.remove(&event.hostname, Change::LEFT, event.timestamp, now);
             }
             "heartbeat" if known.is_some_and(|worker| event.timestamp <= worker.left) => return,
@@ -109,11 +110,10 @@ impl Cluster {
             "online" => {}
             _ => return,
         }
-        // During a rolling deploy, two processes with one name may beat in turn.
-        if is_other
-            && is_online
-            && (event.subject() == "online" || known.is_some_and(|worker| worker.interval().is_none()))
-        {
+        // Heartbeats alone prove no restart: during a rolling deploy, two processes with one name may beat in turn.
+        let shows_restart =
+            event.subject() == "online" || known.is_some_and(|worker| worker.interval().is_none());
+        if is_other_process && is_online && shows_restart {
             self.remove(&event.hostname, Change::LOST, event.timestamp, now);
         }
         let Some(worker) = self.join(&event.hostname, process, now) else { return };
@@ -137,6 +137,7 @@ impl Cluster {
             Some(true) => worker.free_since.or(Some(now)),
             _ => None,
         };
+        // It has finished tasks since its last heartbeat without an event of them, so its task events are off.
         let is_quiet = worker.last_task_event.is_none_or(|last| now - last > worker.expires - now);
         if is_quiet && processed.is_some() && worker.reported.processed > processed {
             worker.silent_since.get_or_insert(now);
@@ -150,16 +151,13 @@ impl Cluster {
             event.fields.insert(SOFTWARE, software);
         }
         // Celery sends its last events of tasks after `worker-offline`.
-        let has_left = self
-            .workers
-            .get(&event.hostname)
-            .is_some_and(|worker| event.timestamp < worker.left + GRACE && !worker.is_online());
+        let known = self.workers.get(&event.hostname);
+        let has_left =
+            known.is_some_and(|worker| event.timestamp < worker.left + GRACE && !worker.is_online());
         let own = event.fields.get("celeriac").and_then(Value::as_map);
         let is_by_another = own.is_some_and(|own| own.get("reported_by").is_some());
-        if has_left
-            || is_by_another
-            || !matches!(event.subject(), "received" | "started" | "succeeded" | "failed")
-        {
+        let is_of_run = matches!(event.subject(), "received" | "started" | "succeeded" | "failed");
+        if has_left || is_by_another || !is_of_run {
             return;
         }
         let Some(worker) = self.heard(&event.hostname, now) else { return };
@@ -172,38 +170,17 @@ impl Cluster {
     /// Handles the answer of a worker to remote control.
     pub(crate) fn on_answer(&mut self, name: &str, command: &'static str, answer: &Value, now: f64) {
         // A worker answers while it shuts down.
-        if name.len() > 255
-            || self
-                .workers
-                .get(name)
-                .is_some_and(|worker| worker.status == Change::LEFT && now - worker.since < GRACE)
-        {
+        let has_just_left = |worker: &Worker| worker.status == Change::LEFT && now - worker.since < GRACE;
+        if name.len() > 255 || self.workers.get(name).is_some_and(has_just_left) {
             return;
         }
         if command == "stats" {
             self.notice_restart(name, answer, now);
         }
         let Some(worker) = self.heard(name, now) else { return };
-        let number = |part: &str, name: &str| answer.as_map()?.get(part)?.as_map()?.get(name)?.as_i64();
         match command {
             "ping" => return,
-            "stats" => {
-                let processes = answer
-                    .as_map()
-                    .and_then(|stats| stats.get("pool")?.as_map()?.get("processes")?.as_list());
-                // Celery's `max-concurrency` does not follow `pool_grow`.
-                let processes = processes
-                    .filter(|_| !worker.is_celeriac())
-                    .map(|pids| pids.len() as i64)
-                    .filter(|count| *count > 1);
-                let app =
-                    answer.as_map().and_then(|stats| stats.get("celeriac")?.as_map()?.get("app")?.as_str());
-                worker.app = app.map(|app| cut(app, 1024));
-                worker.concurrency = processes.or(number("pool", "max-concurrency"));
-                worker.memory = number("celeriac", "memory").and_then(|bytes| bytes.try_into().ok());
-                worker.peak_memory =
-                    number("rusage", "maxrss").and_then(|kib| u64::try_from(kib).ok()?.checked_mul(1024));
-            }
+            "stats" => worker.read_stats(answer),
             "active_queues" => {
                 let name = |queue: &Value| {
                     Some(queue.as_map()?.get("name")?.as_str()?.to_owned()).filter(|name| name.len() < 256)
@@ -218,9 +195,11 @@ impl Cluster {
             "conf" => serde_json::value::to_raw_value(&masked("", answer)),
             _ => serde_json::value::to_raw_value(answer),
         };
-        worker
-            .answers
-            .extend(json.ok().filter(|json| json.get().len() <= MAX_ANSWER).map(|json| (command, json)));
+        if let Ok(json) = json
+            && json.get().len() <= MAX_ANSWER
+        {
+            worker.answers.insert(command, json);
+        }
         worker.answered = now;
     }
 
@@ -243,7 +222,8 @@ impl Cluster {
         }
     }
 
-    /// During a deploy, the last heartbeat may be of another process with the same name. The event shows which is celeriac.
+    /// The software of the worker that has received or failed a task. During a deploy, the last heartbeat may be of another
+    /// process with the same name, so it counts only if the event agrees on whether that is celeriac.
     fn software_of(&mut self, event: &Event) -> Option<String> {
         let is_received = event.subject() == "received";
         if !is_received && event.subject() != "failed" {
@@ -257,7 +237,9 @@ impl Cluster {
         let is_celeriac = event.fields.get("celeriac").is_some();
         let stated = stated.filter(|stated| stated.starts_with("celeriac") == is_celeriac);
         let software = stated.or_else(|| Some(if is_celeriac { "celeriac" } else { "Celery" }.to_owned()));
-        worker.into_iter().for_each(|worker| worker.last_software.clone_from(&software));
+        if let Some(worker) = worker {
+            worker.last_software.clone_from(&software);
+        }
         software
     }
 
@@ -269,12 +251,8 @@ impl Cluster {
         if worker.interval().is_none() && earlier.is_some_and(|earlier| now - uptime > earlier + GRACE) {
             let slots = worker.concurrency.unwrap_or(0).unsigned_abs();
             // The answer has taken some time, and the tasks of the new process must stay.
-            self.news.gone.push(Gone {
-                worker: name.to_owned(),
-                before: now - uptime - MARGIN,
-                has_died: true,
-                slots,
-            });
+            let before = now - uptime - MARGIN;
+            self.news.gone.push(Gone { worker: name.to_owned(), before, has_died: true, slots });
         }
     }
 
@@ -287,44 +265,30 @@ impl Cluster {
         Some(worker)
     }
 
+    /// Adds a worker unless it is online. A full list forgets the one that is gone longest, or returns `None`.
     fn join(&mut self, name: &str, process: Option<i64>, now: f64) -> Option<&mut Worker> {
         let known = self.workers.get(name);
         if !known.is_some_and(Worker::is_online) {
             if known.is_none() && self.workers.len() >= MAX_WORKERS {
-                let oldest = self
-                    .workers
-                    .iter()
-                    .filter(|(_, worker)| !worker.is_online())
-                    .min_by_key(|(_, worker)| worker.since as i64);
-                let oldest = oldest?.0.clone();
+                let gone = self.workers.iter().filter(|(_, worker)| !worker.is_online());
+                let oldest = gone.min_by_key(|(_, worker)| worker.since as i64)?.0.clone();
                 self.workers.remove(&oldest);
             }
             self.online += 1;
-            self.workers.insert(
-                name.to_owned(),
-                Worker { status: Change::JOINED, since: now, process, ..Worker::default() },
-            );
-            self.news.changes.push(Change {
-                at: now,
-                worker: name.to_owned(),
-                kind: Change::JOINED.to_owned(),
-                process,
-            });
+            let worker = Worker { status: Change::JOINED, since: now, process, ..Worker::default() };
+            self.news.changes.push(worker.last_change(name));
+            self.workers.insert(name.to_owned(), worker);
         }
         self.workers.get_mut(name)
     }
 
+    /// Notes that a worker has left or is lost. It no longer has the tasks that it has received before `by_its_clock`.
     fn remove(&mut self, name: &str, status: &'static str, by_its_clock: f64, now: f64) {
         let Some(worker) = self.workers.get_mut(name) else { return };
         self.online -= usize::from(worker.is_online());
         (worker.status, worker.since, worker.reported.active) = (status, now, None);
         worker.left = if status == Change::LEFT { by_its_clock } else { 0.0 };
-        self.news.changes.push(Change {
-            at: now,
-            worker: name.to_owned(),
-            kind: status.to_owned(),
-            process: worker.process,
-        });
+        self.news.changes.push(worker.last_change(name));
         let (has_died, concurrency) =
             (status == Change::LOST, worker.concurrency.unwrap_or(0).unsigned_abs());
         let slots = if worker.silent_since.is_some() { u64::MAX } else { concurrency * u64::from(has_died) };

@@ -20,13 +20,14 @@ impl Deployment {
         wider
     }
 
-    /// Whether it has a task or a worker of this app and this queue. Celery's workers, Rust programs and 0.2.0 state no app.
+    /// Whether a task or a worker with this app and queue belongs to it. Without an app, as from Celery's workers and Rust
+    /// programs, the queue decides. Otherwise the app does, and the queue too if the deployment names queues.
     pub(crate) fn owns(&self, app: Option<&str>, queue: Option<&str>) -> bool {
         let has_queue = queue.is_some_and(|queue| self.queues.contains(queue));
         app.map_or(has_queue, |app| app == self.id && (has_queue || !self.names_queues))
     }
 
-    /// Whether it has a periodic task with this queue. Schedulers of 0.2.0 state no queue.
+    /// Whether it has a periodic task with this queue. An entry that is stored without a queue counts as its own.
     pub(crate) fn owns_entry(&self, queue: Option<&str>) -> bool {
         queue.is_none() || self.owns(Some(&self.id), queue)
     }

@@ -9,7 +9,7 @@
 //! | a worker of celeriac | the field `celeriac_held` of its heartbeats, which costs no further message |
 //! | any other worker | `active` in its heartbeats; `reserved` and `active` by remote control if that leaves doubt |
 //!
-//! A zero stops the last worker, so it needs the word of every source. Without that the number is unknown, while a
+//! A zero stops the last worker, so every source must confirm it. Without that the number is unknown, while a
 //! positive one stands as a lower bound: one mute worker must not keep a queue from getting more.
 //!
 //! RabbitMQ shows no messages. But countdowns that a worker has stated are in their queue once that has no consumer, so
@@ -79,6 +79,7 @@ impl Due {
         self.reading.iter_mut().for_each(|reading| reading.at = 0.0);
     }
 
+    /// Takes a new reading, and what the workers of the queue hold at that time.
     pub(crate) fn record(&mut self, reading: Reading, workers: &Holding) {
         let (now, last) = (reading.at, self.reading.as_ref());
         self.earlier = last.map_or(0, |last| self.waiting(last, now) + self.held);
@@ -112,9 +113,9 @@ impl Due {
         if workers.spoke.is_some_and(|spoke| spoke < reading.at + TRANSIT) {
             count = count.max(self.earlier);
         }
-        let has_stranger =
+        let has_consumer =
             reading.consumers > Some(0) || self.unexplained.is_some_and(|at| now - at < SEARCH);
-        let lacks_source = workers.are_vague || reading.is_store_away || has_stranger && !workers.are_present;
+        let lacks_source = workers.are_vague || reading.is_store_away || has_consumer && !workers.are_present;
         let may_be_in_transit = workers.spoke.is_some_and(|spoke| spoke < self.shrunk + TRANSIT)
             || reading.at < workers.departed + TRANSIT;
         let may_count_countdowns_twice = self.returned(reading, now) > 0 && workers.countdowns.is_some();

@@ -1,31 +1,22 @@
+//! The error of the monitor and its commands.
+
 use std::io;
 
 /// Why the monitor does not start, or a command has failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The options contradict each other, or are unsafe. Nothing was done.
     #[error("{0}")]
     Usage(String),
     /// The file of the history cannot be used. It is unchanged.
     #[error("{path}: {reason}")]
-    Open {
-        /// The file.
-        path: String,
-        /// Why.
-        reason: String,
-    },
+    Open { path: String, reason: String },
     /// The history cannot be read or written. The last change is not stored.
     #[error("the history is not available: {0}")]
     History(#[from] rusqlite::Error),
     /// The address is in use or not permitted.
     #[error("cannot listen on {address}: {error}")]
-    Listen {
-        /// The address.
-        address: String,
-        /// Why.
-        error: io::Error,
-    },
+    Listen { address: String, error: io::Error },
     /// The broker reported an error.
     #[error(transparent)]
     Broker(#[from] celeriac_broker::Error),

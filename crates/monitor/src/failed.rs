@@ -1,4 +1,7 @@
-//! The command `failed`.
+//! The command `failed`: lists, shows, retries or deletes the failed tasks whose messages the broker keeps.
+//!
+//! Each subcommand reads the store once from its start, and [`Selection`] says which tasks it takes. Only one reader is
+//! admitted at a time (`crates/worker/src/failed.rs`).
 
 mod output;
 mod resumption;
@@ -24,7 +27,7 @@ use crate::terminal::{json, printable, until_stopped};
 use crate::text::counted;
 
 /// After this long, the command says what it waits for.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WARN_AFTER: Duration = Duration::from_secs(5);
 
 /// List, show, retry or delete the failed tasks that workers keep.
 #[derive(Debug, Parser)]
@@ -130,12 +133,8 @@ impl FailedCommand {
             Command::Delete(Chosen { dry_run: true, .. }) => {
                 rehearse(&mut reader, selection, guard, "delete", &mut text).await
             }
-            Command::Retry { .. } => {
-                retry_or_delete(&mut reader, selection, guard, Some(client), out, is_stopping).await
-            }
-            Command::Delete(_) => {
-                retry_or_delete(&mut reader, selection, guard, None, out, is_stopping).await
-            }
+            Command::Retry { .. } => retry(&mut reader, selection, guard, client, out, is_stopping).await,
+            Command::Delete(_) => delete(&mut reader, selection, out, is_stopping).await,
         };
         reader.close().await;
         client.producer().close().await;
@@ -155,6 +154,7 @@ impl FailedCommand {
 /// Holds back the resumable tasks that would start over.
 #[derive(Default)]
 struct Guard<'a> {
+    /// `None` admits all tasks.
     resumptions: Option<Resumptions<'a>>,
     held: HashSet<String>,
 }
@@ -188,7 +188,7 @@ fn interruption() -> Error {
 async fn open(client: &Client) -> Result<Reader, Error> {
     let store = client.producer().failed_store()?;
     let mut opening = pin!(store.read());
-    if let Ok(reader) = tokio::time::timeout(PATIENCE, &mut opening).await {
+    if let Ok(reader) = tokio::time::timeout(WARN_AFTER, &mut opening).await {
         return Ok(reader?);
     }
     tracing::warn!("Waiting for the broker, or for another command or monitor that reads the failed tasks.");
@@ -238,6 +238,7 @@ async fn show(
     Ok(())
 }
 
+/// `--dry-run`.
 async fn rehearse(
     reader: &mut Reader,
     selection: &mut Selection<'_>,
@@ -252,57 +253,66 @@ async fn rehearse(
     Ok(writeln!(out, "Would {verb} {}.", counted(selection.count() - guard.held.len() as u64, "task"))?)
 }
 
-/// Deletes tasks. With a client, it first sends each again.
-async fn retry_or_delete(
+/// The next selected task, unless the command is interrupted.
+async fn next(
     reader: &mut Reader,
     selection: &mut Selection<'_>,
-    guard: &mut Guard<'_>,
-    client: Option<&Client>,
-    out: &mut dyn Write,
     is_stopping: &Cell<bool>,
-) -> Result<(), Error> {
-    let (mut done, mut refused) = (HashSet::new(), None);
+) -> Result<Option<FailedTask>, Error> {
     while let Some(task) = reader.next().await? {
-        let (headers, mut sent_as) = (&task.message.headers, None);
         if is_stopping.get() {
             return Err(interruption());
         }
-        if !selection.takes(&task) {
-            continue;
+        if selection.takes(&task) {
+            return Ok(Some(task));
         }
-        // A task that was delivered twice is kept twice.
-        if let Some(client) = client.filter(|_| !done.contains(&headers.id)) {
-            if headers.task == NAMELESS {
-                refused = Some(Error::Refused(format!(
-                    "message {:?} names no task, so it is still kept",
-                    headers.id
-                )));
-                continue;
-            }
-            if !guard.admits(&task).await {
-                continue;
-            }
+    }
+    Ok(None)
+}
+
+async fn delete(
+    reader: &mut Reader,
+    selection: &mut Selection<'_>,
+    out: &mut dyn Write,
+    is_stopping: &Cell<bool>,
+) -> Result<(), Error> {
+    while next(reader, selection, is_stopping).await?.is_some() {
+        reader.delete().await?;
+    }
+    Ok(writeln!(out, "Deleted {}.", counted(selection.count(), "task"))?)
+}
+
+/// Sends each task again, and then deletes it. One that cannot be sent stays, and fails the command at its end.
+async fn retry(
+    reader: &mut Reader,
+    selection: &mut Selection<'_>,
+    guard: &mut Guard<'_>,
+    client: &Client,
+    out: &mut dyn Write,
+    is_stopping: &Cell<bool>,
+) -> Result<(), Error> {
+    let (mut sent, mut refusal) = (HashSet::new(), None);
+    while let Some(task) = next(reader, selection, is_stopping).await? {
+        let id = &task.message.headers.id;
+        if sent.contains(id) {
+            // A task that was delivered twice is kept twice.
+            reader.delete().await?;
+        } else if task.message.headers.task == NAMELESS {
+            refusal = Some(format!("message {id:?} names no task, so it is still kept"));
+        } else if guard.admits(&task).await {
             let new_id = Uuid::new_v4().to_string();
             match client.producer().send_to_queue(&task.queue, task.again(&new_id)).await {
-                Ok(()) => sent_as = Some(new_id),
+                Ok(()) => {
+                    reader.delete().await?;
+                    sent.insert(id.clone());
+                    writeln!(out, "{} {new_id}", printable(id, false))?;
+                }
                 Err(celeriac::SendError::Broker(error)) if error.is_recoverable() => return Err(error.into()),
                 Err(error) => {
-                    refused = Some(Error::Refused(format!(
-                        "cannot send task {:?}, so it is still kept: {error}",
-                        headers.id
-                    )));
-                    continue;
+                    refusal = Some(format!("cannot send task {id:?}, so it is still kept: {error}"))
                 }
             }
         }
-        reader.delete().await?;
-        done.insert(headers.id.clone());
-        if let Some(new_id) = sent_as {
-            writeln!(out, "{} {new_id}", printable(&headers.id, false))?;
-        }
     }
-    if client.is_none() {
-        writeln!(out, "Deleted {}.", counted(done.len() as u64, "task"))?;
-    }
-    refused.or(guard.refusal()).map_or(Ok(()), Err)
+    refusal.map(Error::Refused).or(guard.refusal()).map_or(Ok(()), Err)
 }

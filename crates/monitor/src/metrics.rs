@@ -1,4 +1,4 @@
-//! Flower's metrics (`flower/events.py`). No I/O.
+//! Flower's metrics (`flower/events.py`): counts events and run times by worker and task name. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -108,14 +108,12 @@ impl Metrics {
             series.prefetched.iter().for_each(|count| out.sample(&[task, worker], count))
         });
         out.gauge("flower_worker_online", "Whether a worker is online.");
-        cluster
-            .workers
-            .iter()
-            .for_each(|(name, worker)| out.sample(&[("worker", name)], u8::from(worker.is_online())));
+        for (name, worker) in &cluster.workers {
+            out.sample(&[("worker", name)], u8::from(worker.is_online()));
+        }
         out.gauge("flower_worker_number_of_currently_executing_tasks", "Tasks that a worker is running.");
-        cluster
-            .workers
-            .iter()
-            .for_each(|(name, worker)| out.sample(&[("worker", name)], worker.reported.active.unwrap_or(0)));
+        for (name, worker) in &cluster.workers {
+            out.sample(&[("worker", name)], worker.reported.active.unwrap_or(0));
+        }
     }
 }

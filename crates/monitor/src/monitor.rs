@@ -78,7 +78,7 @@ pub(crate) struct Live {
     pub failures: u64,
     last_request: f64,
     last_scrape: f64,
-    /// Each has its own, so that neither can starve the other.
+    /// The rate limits of questions to a large cluster. Loops and pages each have one, so that neither starves the other.
     of_loops: Allowance,
     of_pages: Allowance,
 }
@@ -116,7 +116,7 @@ pub(crate) struct Schedule {
 pub(crate) struct Foreign {
     pub app: String,
     pub class: String,
-    /// When it last showed its life. Those of 0.2.0 never do.
+    /// When it last showed its life, if it has.
     pub seen: Option<f64>,
 }
 

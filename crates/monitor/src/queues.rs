@@ -1,4 +1,10 @@
-//! The depth and the rates of queues. No I/O.
+//! What the monitor derives from the sampled depths of each queue, and from the events of its tasks. No I/O.
+//!
+//! | figure | from |
+//! |---|---|
+//! | rates, and the time to drain | the *samples* of the last minute |
+//! | the least age of the oldest message | *marks*: each has the time of a sample, and stays until as many messages have left as waited then |
+//! | a lasting growth | *lows*: the least depth of each period, which bursts do not raise |
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -35,6 +41,7 @@ struct Sample {
 pub(crate) struct Queue {
     pub backoff: MissingQueueBackoff,
     pub due: Due,
+    /// When a worker, a task or a setting last named it.
     named: f64,
     current: Sample,
     samples: VecDeque<Sample>,
@@ -77,6 +84,7 @@ impl Queue {
         self.marks.clear();
     }
 
+    /// Drops the marks whose messages have all left, and adds one for the current sample.
     fn mark(&mut self) {
         let (last, Sample { at, depth, received, .. }) =
             (self.samples.back().copied().unwrap_or_default(), self.current);

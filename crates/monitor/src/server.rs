@@ -1,3 +1,5 @@
+//! Starts the monitor: opens its port and its history, and then runs its loops and its web server.
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 

@@ -28,7 +28,7 @@ use crate::terminal::json;
 use crate::text::duration;
 
 /// How long the workers may take to answer, and how long the whole command may.
-const REPLIES: Duration = Duration::from_millis(1500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(1500);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Show what a task does, what waits, and what is slow.
@@ -101,7 +101,7 @@ impl ShowCommand {
     ) -> Result<u8, Error> {
         let mut output = Vec::new();
         let code = tokio::select! {
-            done = tokio::time::timeout(TIMEOUT, self.judge(client, &mut output)) => {
+            done = tokio::time::timeout(TIMEOUT, self.answer(client, &mut output)) => {
                 done.map_err(|_| Error::Refused(format!("the broker has not answered in {TIMEOUT:?}")))??
             }
             () = stop => return Err(Error::Refused("interrupted".to_owned())),
@@ -113,50 +113,49 @@ impl ShowCommand {
         }
     }
 
-    /// Only a comparison has another exit code than 0.
-    async fn judge(&self, client: &Client, out: &mut Vec<u8>) -> Result<u8, Error> {
+    /// Returns the exit code, which is 0 except for a comparison.
+    async fn answer(&self, client: &Client, out: &mut Vec<u8>) -> Result<u8, Error> {
         let path = self.db.clone().unwrap_or_else(|| DEFAULT_DB.into());
-        let Command::Compare { new, old, since } = &self.command else {
-            return self.answer(client, path, out).await.map(|()| 0);
-        };
-        let since = since.map_or(0.0, |time| now() - time.as_secs_f64());
-        let choice = Choice { new: new.clone(), old: old.clone(), since };
-        let found = Comparison::read(&*history::open_to_read(&path)?.transaction()?, &choice, now())?;
-        if self.json { json(&found, out) } else { text::comparison(&found, out) }?;
-        Ok(found.verdict.exit_code())
-    }
-
-    async fn answer(&self, client: &Client, path: PathBuf, out: &mut Vec<u8>) -> Result<(), Error> {
-        if let Command::Timing { queue, range, sort } = &self.command {
-            let rows = timing::table(&history::open_to_read(&path)?, *range, queue.as_deref(), *sort, now())?;
-            return if self.json { json(&rows, out) } else { text::timing(&rows, out) };
-        }
-        if let Command::Overdue = self.command {
-            let tasks: Vec<OverdueAnswer> =
-                overdue(&history::open_to_read(&path)?, now())?.into_iter().map(Into::into).collect();
-            return if self.json { json(&tasks, out) } else { text::overdue(&tasks, out) };
-        }
-        let db = (self.db.is_some() || path.exists()).then(|| history::open_to_read(&path)).transpose()?;
+        let history = || history::open_to_read(&path);
+        let history_if_any = || (self.db.is_some() || path.exists()).then(history).transpose();
         match &self.command {
+            Command::Compare { new, old, since } => {
+                let since = since.map_or(0.0, |time| now() - time.as_secs_f64());
+                let choice = Choice { new: new.clone(), old: old.clone(), since };
+                let found = Comparison::read(&*history()?.transaction()?, &choice, now())?;
+                if self.json { json(&found, out) } else { text::comparison(&found, out) }?;
+                return Ok(found.verdict.exit_code());
+            }
+            Command::Timing { queue, range, sort } => {
+                let rows = timing::table(&history()?, *range, queue.as_deref(), *sort, now())?;
+                if self.json { json(&rows, out) } else { text::timing(&rows, out) }
+            }
+            Command::Overdue => {
+                let tasks: Vec<_> =
+                    overdue(&history()?, now())?.into_iter().map(OverdueAnswer::from).collect();
+                if self.json { json(&tasks, out) } else { text::overdue(&tasks, out) }
+            }
             Command::Task { id } => {
-                let task = task(client, db.as_ref(), id).await?;
+                let task = task(client, history_if_any()?.as_ref(), id).await?;
                 if self.json { json(&task, out) } else { text::task(&task, out) }
             }
             Command::Queue { name } => {
-                let queue = queue(client, db.as_ref(), name).await?;
+                let queue = queue(client, history_if_any()?.as_ref(), name).await?;
                 if self.json { json(&queue, out) } else { text::queue(&queue.waiting, out) }
             }
-            _ => {
-                let mut all = BTreeMap::new();
+            Command::Queues => {
+                let (db, mut all) = (history_if_any()?, BTreeMap::new());
                 for name in queue_names(client).await? {
                     all.insert(name.clone(), queue(client, db.as_ref(), &name).await?);
                 }
                 if self.json { json(&all, out) } else { text::queues(&all, out) }
             }
-        }
+        }?;
+        Ok(0)
     }
 }
 
+/// Asks the history, the broker, the workers and the result store, in this order. A final state in the history is enough.
 async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<TaskAnswer, Error> {
     let mut answer = TaskAnswer { id: id.to_owned(), ..TaskAnswer::default() };
     if let Some(task) = db.map(|db| tasks::by_id(db, id)).transpose()?.flatten() {
@@ -166,7 +165,7 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
         answer.warnings.clone_from(&task.warnings);
         if task.state() == State::Failed {
             answer.checkpoint =
-                tokio::time::timeout(REPLIES, Checkpoint::stored(client, id)).await.ok().flatten();
+                tokio::time::timeout(REPLY_TIMEOUT, Checkpoint::stored(client, id)).await.ok().flatten();
         }
         if task.state().is_final() {
             return Ok(answer);
@@ -178,7 +177,7 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
     {
         (answer.state, answer.worker) = ("scheduled".to_owned(), None);
     }
-    let control = client.control().reply().timeout(REPLIES);
+    let control = client.control().reply().timeout(REPLY_TIMEOUT);
     let replies =
         control.broadcast("query_task", Map::from_iter([("ids", Value::List(vec![id.into()]))])).await?;
     for reply in &replies {
@@ -232,7 +231,8 @@ async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<Q
 /// Those of the app, of the workers, and those that the broker lists.
 async fn queue_names(client: &Client) -> Result<BTreeSet<String>, Error> {
     let mut names: BTreeSet<_> = client.queues().map(str::to_owned).collect();
-    let replies = client.control().reply().timeout(REPLIES).broadcast("active_queues", Map::new()).await;
+    let replies =
+        client.control().reply().timeout(REPLY_TIMEOUT).broadcast("active_queues", Map::new()).await;
     for reply in replies.unwrap_or_default() {
         let queues = reply.value.as_list().unwrap_or_default().iter();
         names.extend(queues.filter_map(|queue| Some(queue.as_map()?.get("name")?.as_str()?.to_owned())));

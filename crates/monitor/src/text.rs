@@ -78,16 +78,17 @@ pub(crate) fn iso(time: f64) -> String {
 
 /// The first `limit` bytes at most.
 pub(crate) fn cut(text: &str, limit: usize) -> String {
-    match (0..=limit.min(text.len())).rfind(|at| text.is_char_boundary(*at)) {
-        Some(end) if end < text.len() => format!("{}…", &text[..end]),
-        _ => text.to_owned(),
+    if text.len() <= limit {
+        text.to_owned()
+    } else {
+        format!("{}…", &text[..text.floor_char_boundary(limit)])
     }
 }
 
 /// The last `limit` bytes at most.
 pub(crate) fn tail(text: &str, limit: usize) -> String {
-    match (text.len().saturating_sub(limit)..).find(|at| text.is_char_boundary(*at)) {
-        Some(start @ 1..) => format!("…{}", &text[start..]),
+    match text.ceil_char_boundary(text.len().saturating_sub(limit)) {
+        start @ 1.. => format!("…{}", &text[start..]),
         _ => text.to_owned(),
     }
 }
@@ -102,7 +103,6 @@ pub(crate) fn masked(name: &str, value: &Value) -> Value {
         Value::Map(map) => {
             Value::Map(map.iter().map(|(name, value)| (name.to_owned(), masked(name, value))).collect())
         }
-
         Value::List(items) => Value::List(items.iter().map(|item| masked(name, item)).collect()),
         Value::String(text) => sanitize(text, MASK).into(),
         _ => value.clone(),

@@ -43,7 +43,7 @@ async fn announce(monitor: &Monitor, command: &str, queue: &str) -> Result<(), E
     monitor.inspect(&[], "active_queues").await
 }
 
-/// Learns what others have paused and resumed, and has workers that know of no pause take part in it.
+/// Learns what others have paused and resumed, and stops Celery's workers that consume a paused queue.
 pub(crate) async fn follow_pauses(monitor: &Monitor) -> Result<(), Error> {
     let _alone = monitor.pausing.lock().await;
     let (mut changes, scope) = (ask_for_pauses(monitor).await?, Scope::of(monitor));
@@ -67,7 +67,7 @@ pub(crate) async fn follow_pauses(monitor: &Monitor) -> Result<(), Error> {
     Ok(())
 }
 
-/// Each of celeriac's workers knows all pauses. The oldest has heard the most, if the broker keeps none.
+/// Returns whether each queue is paused. It asks celeriac's oldest worker, which knows most if the broker keeps no pauses.
 async fn ask_for_pauses(monitor: &Monitor) -> Result<Vec<(String, bool)>, Error> {
     let oldest = {
         let live = monitor.live();
@@ -151,6 +151,7 @@ pub(super) async fn purge(monitor: &Monitor, queue: &str) -> Result<String, Erro
     Ok(format!("Deleted {} from {queue}.", counted(purged, "message")))
 }
 
+/// Records that a queue is paused, and which workers have to consume it again afterwards.
 async fn remember(monitor: &Monitor, queue: &str, workers: Vec<String>) -> Result<(), Error> {
     let (name, stored) = (queue.to_owned(), workers.clone());
     monitor.history.write(move |writer| timeline::pause(&writer.db, &name, &stored)).await?;

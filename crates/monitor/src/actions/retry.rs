@@ -21,9 +21,9 @@ const GONE: &str =
 const CHANGED: &str = "the arguments in its result differ from those that it was sent with";
 
 /// How long the broker may take to confirm a task. Meanwhile nobody else can read or delete kept tasks.
-const CONFIRMATION: Duration = Duration::from_secs(30);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What has become of the tasks of one retry, by their ids. `None` until a source has the task.
+/// By the id of each task of one retry: whether it was sent, or why not. `None` until that is tried.
 type Outcomes = BTreeMap<String, Option<Result<(), String>>>;
 
 /// Whether a task is one to retry.
@@ -46,12 +46,15 @@ fn and_not_kept(reason: &str, task: &Task) -> String {
 pub(crate) async fn queue_by_result(
     monitor: &Monitor,
     task: &Task,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<String, String> {
-    if task.was_kept || !monitor.client.app.has_results() {
-        return Err(if task.was_kept { GONE.to_owned() } else { and_not_kept(NO_SOURCE, task) });
+    if task.was_kept {
+        return Err(GONE.to_owned());
     }
-    let stored = tokio::time::timeout(patience, monitor.client.app.result(&task.id)).await;
+    if !monitor.client.app.has_results() {
+        return Err(and_not_kept(NO_SOURCE, task));
+    }
+    let stored = tokio::time::timeout(timeout, monitor.client.app.result(&task.id)).await;
     let stored = stored.unwrap_or_else(|_| Err("no answer in time".to_owned()));
     let stored = stored.map_err(|reason| format!("its result cannot be read: {reason}"))?;
     // Celery stores the arguments as the task has left them, by another serializer.
@@ -100,6 +103,7 @@ pub(super) async fn retry(monitor: &Monitor, seqs: Vec<i64>) -> Result<String, E
     }
 }
 
+/// Sends the tasks whose messages are kept, and then the others by the arguments in their results.
 async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Error> {
     let scope = Scope::of(monitor);
     if let Ok(store) = monitor.client.producer().failed_store() {
@@ -168,10 +172,10 @@ async fn send_kept(
                 }
                 let new_id = Uuid::new_v4().to_string();
                 let sending = monitor.client.producer().send_to_queue(&failed.queue, failed.again(&new_id));
-                let sent = match tokio::time::timeout(CONFIRMATION, sending).await {
+                let sent = match tokio::time::timeout(CONFIRM_TIMEOUT, sending).await {
                     Err(_) => {
                         return Err(Error::Refused(format!(
-                            "the broker has not confirmed task {id:?} in {CONFIRMATION:?}. It stays kept, and may still run as {new_id}"
+                            "the broker has not confirmed task {id:?} in {CONFIRM_TIMEOUT:?}. It stays kept, and may still run as {new_id}"
                         )));
                     }
                     Ok(Err(celeriac::SendError::Broker(error))) if error.is_recoverable() => {

@@ -1,4 +1,7 @@
 //! Keeps actions within the app's deployment. Events and remote control reach all apps on a broker.
+//!
+//! A *deployment* is one app with its queues (`deployment.rs`). A worker belongs to it if it states that app, or consumes one of
+//! those queues.
 
 use std::collections::HashMap;
 
@@ -14,9 +17,9 @@ pub(crate) const FOREIGN: &str = "is not known to belong to this monitor's app (
 
 /// What belongs to the deployment at one moment. Without an app, everything does.
 pub(crate) struct Scope {
-    /// With the queues of the workers that it has by their app alone.
+    /// The deployment, widened by the queues of the workers that state its app.
     deployment: Option<Deployment>,
-    /// Whether it has each worker that has named its queues.
+    /// For each worker whose queues are known, whether it belongs to the deployment.
     workers: HashMap<String, bool>,
 }
 
@@ -83,7 +86,9 @@ pub(crate) async fn own_workers(monitor: &Monitor, mut names: Vec<String>) -> Re
     names.retain(|name| scope.owns_worker(name));
     let workers = &mut monitor.live().cluster.workers;
     for name in &names {
-        workers.get_mut(name).into_iter().for_each(|worker| worker.is_own = true);
+        if let Some(worker) = workers.get_mut(name) {
+            worker.is_own = true;
+        }
     }
     Ok(names)
 }

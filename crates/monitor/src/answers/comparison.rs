@@ -1,4 +1,7 @@
-//! Compares the runs of two groups of workers, name by name.
+//! Compares the runs of two groups of workers, name by name: is a deploy's new group worse than the old one?
+//!
+//! The counts of the runs give a verdict. A *doubt* is a reason not to trust a pass, such as a stale history or a new worker
+//! that has died. Any doubt turns a verdict other than "worse" into "undecided".
 //!
 //! | file | purpose |
 //! |---|---|

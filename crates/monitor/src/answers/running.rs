@@ -1,4 +1,4 @@
-//! What a running task is doing.
+//! What a running task is doing: its process and stack, its progress and checkpoint, and whether it is overdue.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -13,10 +13,12 @@ use crate::app::Client;
 use crate::history::{Task, timing, unfinished};
 use crate::text::cut;
 
-/// A task is overdue after so many times the 95th percentile of its name, plus these seconds.
-const OVERDUE: (f64, f64) = (3.0, 15.0);
-/// With fewer runs nothing is usual, and a task is overdue after these seconds, or after that multiple.
-const FEW: (u64, f64) = (5, 1800.0);
+/// A task is overdue after this many times the 95th percentile of its name, plus a margin in seconds.
+const OVERDUE_FACTOR: f64 = 3.0;
+const OVERDUE_MARGIN: f64 = 15.0;
+/// A name with fewer runs has no usual duration, and its tasks get at least this many seconds.
+const FEW_RUNS: u64 = 5;
+const LIMIT_WITH_FEW_RUNS: f64 = 1800.0;
 /// The most running tasks that are examined.
 const EXAMINED: u32 = 500;
 
@@ -156,7 +158,7 @@ pub(crate) fn overdue(db: &Connection, now: f64) -> rusqlite::Result<Vec<Overdue
     let (mut runs, mut found) = (HashMap::new(), Vec::new());
     for task in unfinished::started(db, EXAMINED)? {
         let seconds = task.last(|attempt| attempt.started).map_or(0.0, |started| now - started);
-        if seconds <= OVERDUE.1 {
+        if seconds <= OVERDUE_MARGIN {
             continue;
         }
         let runs = match runs.entry(task.name.clone().unwrap_or_default()) {
@@ -166,8 +168,12 @@ pub(crate) fn overdue(db: &Connection, now: f64) -> rusqlite::Result<Vec<Overdue
                 place.insert(runs)
             }
         };
-        let (usual, are_few) = (runs.percentile(0.95), runs.count() < FEW.0);
-        let limit = (OVERDUE.0 * usual.unwrap_or(0.0) + OVERDUE.1).max(if are_few { FEW.1 } else { 0.0 });
+        let (usual, are_few) = (runs.percentile(0.95), runs.count() < FEW_RUNS);
+        let limit = (OVERDUE_FACTOR * usual.unwrap_or(0.0) + OVERDUE_MARGIN).max(if are_few {
+            LIMIT_WITH_FEW_RUNS
+        } else {
+            0.0
+        });
         if seconds > limit {
             found.push(Overdue { task, seconds, usual: usual.filter(|_| !are_few) });
         }

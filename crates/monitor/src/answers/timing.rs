@@ -1,4 +1,4 @@
-//! The table of task names.
+//! The table of task names, with their counts, durations and growth of memory. The pages and `show timing` share it.
 
 use clap::ValueEnum;
 use rusqlite::Connection;
@@ -7,8 +7,11 @@ use serde::Serialize;
 use crate::history::timing::{self, Window};
 use crate::text::{NONE, bytes, count, seconds};
 
-/// A name leaks if it has added so many bytes in so many runs, and in one of so many. Many processes that warm up do not.
-const LEAK: (i64, u64, u64) = (100_000_000, 10, 20);
+/// A name leaks if it has added this many bytes, in this many runs, and in at least one of so many runs. The last rule
+/// excuses many processes that only warm up.
+const LEAK_BYTES: i64 = 100_000_000;
+const LEAK_RUNS: u64 = 10;
+const LEAK_ONE_IN: u64 = 20;
 
 /// A column. The table has the largest value first, and names in their order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -116,7 +119,8 @@ pub(crate) fn table(
             run_p95: timing.run.percentile(0.95),
             share_of_time: share(timing.run.sum, total),
             memory_growth_bytes: timing.growth,
-            leaks: timing.growth >= Some(LEAK.0) && timing.growing >= LEAK.1.max(timing.run.count() / LEAK.2),
+            leaks: timing.growth >= Some(LEAK_BYTES)
+                && timing.growing >= LEAK_RUNS.max(timing.run.count() / LEAK_ONE_IN),
         })
         .collect();
     let key = |row: &Row| row.number(by).unwrap_or(f64::MIN);

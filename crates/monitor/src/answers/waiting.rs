@@ -1,4 +1,6 @@
-//! What waits in a queue.
+//! What waits in a queue: its next tasks, its scheduled ones, and the age of its oldest.
+//!
+//! The broker shows the next messages if it can. Otherwise they are the tasks that events report as sent and not received.
 
 use celeriac_broker::{Countdowns, Error};
 use celeriac_protocol::codec::Accept;
@@ -143,6 +145,7 @@ impl Waiting {
         browsed: Browsed,
         in_broker: Option<Scheduled>,
     ) -> rusqlite::Result<Self> {
+        // `is_head` says whether `next` is certain to be the head of the queue.
         let (mut is_head, note) = (browsed.is_ok(), browsed.as_ref().err().cloned());
         let (countdowns, scheduled) = in_broker.map(|Scheduled { count, first }| (count, first)).unzip();
         let (mut next, mut scheduled, now) =

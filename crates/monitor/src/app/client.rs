@@ -1,3 +1,5 @@
+//! The [`Client`]: the broker, the result store and the limit store of the app that the monitor shows.
+
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use super::rust::RustApp;
 use super::tasks::TaskApp;
 use crate::deployment::Deployment;
 
-/// Among so many unique keys, one is found without the hash at its end.
+/// How many unique keys are searched for one that is given without the hash at its end.
 const SEARCHED_LOCKS: u32 = 1_000;
 
 /// The connections and settings of an app.
@@ -27,6 +29,7 @@ pub struct Client {
     pub(crate) limits: Option<Store>,
     /// Whether nobody has said that the app has limits. A store that has never answered is then no fault.
     pub(crate) may_lack_limits: bool,
+    /// The names under which the limit store knows this broker.
     broker: Arc<OnceLock<Broker>>,
 }
 
@@ -52,13 +55,12 @@ impl Client {
         }
     }
 
-    /// Sets the limit store.
     #[must_use]
     pub fn with_limits(self, limits: Option<Store>) -> Self {
         Client { limits, ..self }
     }
 
-    /// Says that the app is unknown, so that it may not use the store.
+    /// Says whether the app is unknown, so that it might not use the limit store.
     #[must_use]
     pub fn perhaps_without_limits(self, may_lack_limits: bool) -> Self {
         Client { may_lack_limits, ..self }
@@ -102,7 +104,8 @@ impl Client {
         Ok(listing)
     }
 
-    /// The names in the limit store that a key may mean.
+    /// The names in the limit store that a typed key may mean: the key itself, or with the prefix of each kind of limit.
+    /// A unique key may also have a hash of its scope, and ends in `@BROKER` unless this is the store's first broker.
     pub(crate) async fn lanes_of(&self, key: &str) -> Result<Vec<String>, celeriac_limits::Error> {
         let Listing { brokers, locks, .. } =
             self.own_limited(Query { locks: SEARCHED_LOCKS, ..Query::default() }).await?;

@@ -1,3 +1,5 @@
+//! What the monitor asks of an app. `rust.rs` answers for a broker alone, and the command for a Python app.
+
 use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};
 use serde::Deserialize;
@@ -33,7 +35,6 @@ pub trait TaskApp: Send + Sync {
 /// A result, as the monitor shows it.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct StoredResult {
     /// Celery's name of the state.
     pub state: String,
@@ -51,7 +52,6 @@ pub struct StoredResult {
 
 /// A task to send again.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Resend<'a> {
     /// The id of the task that has failed.
     pub id: &'a str,

@@ -92,6 +92,29 @@ impl Worker {
         names.any(|name| name == "node" || name.starts_with("node:"))
     }
 
+    pub(super) fn last_change(&self, name: &str) -> Change {
+        Change {
+            at: self.since,
+            worker: name.to_owned(),
+            kind: self.status.to_owned(),
+            process: self.process,
+        }
+    }
+
+    /// Reads its answer to `stats`.
+    pub(super) fn read_stats(&mut self, stats: &Value) {
+        let get = |part: &str, name: &str| stats.as_map()?.get(part)?.as_map()?.get(name);
+        let size = |part, name| u64::try_from(get(part, name)?.as_i64()?).ok();
+        // Celery's `max-concurrency` does not follow `pool_grow`.
+        self.concurrency = match get("pool", "processes").and_then(Value::as_list) {
+            Some(pids) if pids.len() > 1 && !self.is_celeriac() => Some(pids.len() as i64),
+            _ => get("pool", "max-concurrency").and_then(Value::as_i64),
+        };
+        self.app = get("celeriac", "app").and_then(Value::as_str).map(|app| cut(app, 1024));
+        self.memory = size("celeriac", "memory");
+        self.peak_memory = size("rusage", "maxrss").and_then(|kib| kib.checked_mul(1024));
+    }
+
     /// Its events of tasks were just switched on.
     pub(crate) fn expect_task_events(&mut self) {
         (self.has_events_on, self.silent_since, self.reported.processed) = (true, None, None);
@@ -108,7 +131,7 @@ impl Worker {
         self.held = Held::stated(heartbeat, now).or(self.held.take().filter(|_| keeps_answers));
     }
 
-    /// Whether its heartbeats leave open what it holds. No task waits beside a free slot.
+    /// Whether its heartbeats leave open what it holds. With one queue and a free slot, it holds only its active tasks.
     pub(crate) fn must_be_asked(&self) -> bool {
         let is_stated = self.held.as_ref().is_some_and(|held| held.is_from_heartbeat);
         let is_plain = self.only_queue().is_some() && self.has_free_slot() == Some(true);

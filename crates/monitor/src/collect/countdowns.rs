@@ -10,7 +10,7 @@ use crate::answers::waiting::{LISTED, Scheduled};
 use crate::monitor::Monitor;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The broker reads an entry of an index for each one that it counts. So a pause is this many times as long as that took.
+/// Counting many countdowns is slow, so the pause after a round is this many times as long as the round.
 const REST: u32 = 20;
 const LONGEST_REST: Duration = Duration::from_secs(300);
 

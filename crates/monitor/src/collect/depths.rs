@@ -14,11 +14,12 @@ use crate::app::Client;
 use crate::history::backlog;
 use crate::monitor::{Live, Monitor};
 
-/// Among so many keys, those that wait for a slow rate rarely hide one that is stuck.
+/// How many of the keys that have stood still longest are read. Among so many, slow rates rarely hide a stuck key.
 const STILL_KEYS: u32 = 100;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let (mut next_search, mut limited) = (Instant::now(), Listing::default());
+    // A failure of the limit store is reported only if the app is known to use it.
     let mut expects_store = !monitor.client.may_lack_limits;
     loop {
         if monitor.is_watched() && Instant::now() >= next_search {
@@ -51,6 +52,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
+/// Notes the depth of each queue, and its due tasks while somebody reads the metrics.
 async fn sample_all(monitor: &Monitor, limited: &Listing) {
     let mut readings = Vec::new();
     for name in names(monitor) {
@@ -59,6 +61,7 @@ async fn sample_all(monitor: &Monitor, limited: &Listing) {
             load.ok().and_then(|load| load.inspect_err(|error| tracing::debug!("{name}: {error}")).ok());
         let depth = load.map(|load| load.map_or(0, |load| load.messages) + limited.waiting_in(&name));
         monitor.live().queues.sample(&name, depth, now());
+        // The outer `None` is a broker that has failed, and the inner one a queue that was skipped.
         match load {
             Some(Some(load)) if monitor.is_scraped() => {
                 let reading = due::read(monitor, &name, load, limited).await;
@@ -66,21 +69,24 @@ async fn sample_all(monitor: &Monitor, limited: &Listing) {
             }
             Some(_) => {}
             None => {
-                monitor.live().queues.0.get_mut(&name).into_iter().for_each(|queue| queue.due.lose_reading())
+                if let Some(queue) = monitor.live().queues.0.get_mut(&name) {
+                    queue.due.lose_reading();
+                }
             }
         }
     }
     due::record(&mut monitor.live(), readings);
 }
 
+/// Writes the depth of each queue that has a backlog to the history.
 async fn store(monitor: &Monitor) {
     let backlogs: Vec<_> = {
         let live = &mut *monitor.live();
-        let uncounted: Vec<_> =
+        let uncounted: BTreeSet<_> =
             live.queues.0.keys().filter(|name| !is_counted(live, name)).cloned().collect();
-        uncounted
-            .iter()
-            .for_each(|name| live.queues.0.get_mut(name).into_iter().for_each(|queue| queue.lose_count()));
+        for (_, queue) in live.queues.0.iter_mut().filter(|(name, _)| uncounted.contains(*name)) {
+            queue.lose_count();
+        }
         let all = live.queues.0.iter();
         all.filter_map(|(name, queue)| {
             Some((name.clone(), queue.depth().filter(|depth| *depth > 0)?, queue.waiting_since()))

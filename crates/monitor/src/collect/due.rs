@@ -1,4 +1,7 @@
-//! Completes a queue's depth to a reading of its due tasks.
+//! Makes the [`Reading`] of a queue from which `due.rs` counts its due tasks.
+//!
+//! A queue's depth includes countdowns that are not due. So this browses its next messages for their ETAs, where the broker can
+//! show them. A *look* is one such browse.
 
 use std::time::Duration;
 
@@ -49,6 +52,7 @@ pub(super) fn record(live: &mut Live, readings: Vec<(String, Reading)>) {
     }
 }
 
+/// The last look, if it was a long one and still holds.
 fn recent_look(monitor: &Monitor, name: &str, messages: u64) -> Option<Shown> {
     let live = monitor.live();
     let last = live.queues.0.get(name)?.due.reading().filter(|last| last.messages == messages)?;

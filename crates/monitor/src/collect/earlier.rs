@@ -19,7 +19,7 @@ const FEW_TASKS: usize = 2000;
 const MAX_TASKS: usize = 10_000;
 /// Within this time, the events that were on their way have arrived.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A task that has run for fewer seconds is about to end.
+/// A task that has run for fewer seconds is left out: it is likely to end before it is stored.
 const YOUNG: f64 = 1.0;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
@@ -46,6 +46,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
+/// Takes up to `at_once` workers whose earlier tasks are unknown, and counts them as asked.
 fn unasked(monitor: &Monitor, at_once: usize) -> Vec<String> {
     let mut live = monitor.live();
     let is_current = live.disconnected.is_none() && now() - live.caught_up < 3.0;
@@ -60,7 +61,7 @@ fn unasked(monitor: &Monitor, at_once: usize) -> Vec<String> {
     names.collect()
 }
 
-/// Returns how many tasks the workers have listed.
+/// Adds the tasks that the workers list for this command to the history, and returns their number.
 async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<usize, Error> {
     let arguments = Map::from_iter((command == "active").then(|| ("safe", true.into())));
     let mut found = Vec::new();
@@ -96,7 +97,7 @@ fn read(entry: &Value, worker: &str, queues: &[String]) -> Option<(String, Map, 
     let mut fields =
         Map::from_iter([("eta", eta.cloned().into()), (ONLY_QUEUE, Value::from(queue.map(String::as_str)))]);
     // `scheduled` has the true arguments, also those that their sender has hidden from events.
-    for name in ["name", "args", "kwargs"].into_iter().take(if eta.is_some() { 1 } else { 3 }) {
+    for name in ["name", "args", "kwargs"].into_iter().filter(|name| eta.is_none() || *name == "name") {
         fields.insert(name, request.get(name).cloned());
     }
     let attempt = match eta {

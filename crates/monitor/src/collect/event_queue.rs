@@ -33,7 +33,7 @@ pub(super) fn topology(monitor: &Monitor, transport: &dyn Transport) -> Topology
     topology
 }
 
-/// The queue that 0.2.0 has declared for the same history. Policies decide what happens when it is full.
+/// The queue that 0.2.0 has declared for the same history. It may still have events, so the monitor drains it.
 pub(super) fn former_name(monitor: &Monitor) -> String {
     format!("{}.monitor.{}", monitor.client.parts.settings.events.queue.name, monitor.history.id)
 }

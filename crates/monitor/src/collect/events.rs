@@ -1,6 +1,9 @@
 //! Receives events, stores them, and only then acknowledges them.
 //!
 //! [`celeriac::events::Receiver`] would not do: it acknowledges first, and shifts times by the sender's time zone.
+//!
+//! The monitor has *caught up* when it has handled all events so far. Only then does it declare silent workers lost. A *gap* is a
+//! time in which it was not caught up, so that events may be missing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,15 +72,16 @@ async fn listen(
     reconnect.reset();
     monitor.live().disconnected = None;
     tracing::info!("Connected to {}", transport.display_url());
-    // However short the interruption was, events may be missing.
-    let mut tolerance = 0.0;
+    let mut has_reconnected = true;
     loop {
         let batch = Batch::gather(&mut inbox).await?;
         let is_caught_up = !batch.is_full;
         let is_stored = batch.store(monitor, &*session).await?;
-        let is_due = tolerance == 0.0 || now() - monitor.live().caught_up >= 0.9 * TICK.as_secs_f64();
+        let is_due = has_reconnected || now() - monitor.live().caught_up >= 0.9 * TICK.as_secs_f64();
         if is_caught_up && is_stored && is_due {
-            catch_up(monitor, std::mem::replace(&mut tolerance, TOLERANCE)).await;
+            // However short an interruption was, it is a gap.
+            catch_up(monitor, if has_reconnected { 0.0 } else { TOLERANCE }).await;
+            has_reconnected = false;
         }
     }
 }
@@ -210,7 +214,7 @@ async fn record(monitor: &Arc<Monitor>, events: Vec<Event>) -> bool {
     error.is_none()
 }
 
-/// All events up to now are handled, so a worker that was not heard is lost.
+/// Notes that all events up to now are handled, and a gap if the last such time is more than `tolerance` seconds ago.
 async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
     let (now, keep) = (now(), monitor.options.purge_offline_workers.as_secs_f64());
     let has_news = {

@@ -107,7 +107,7 @@ fn count_by_queue(db: &Connection, waiting: Vec<Reserved>) -> rusqlite::Result<B
 }
 
 impl Seen {
-    /// Remembers an answer, and returns the tasks whose wait is no longer brief.
+    /// Remembers an answer, and returns the tasks that have waited for at least [`BRIEF`].
     fn lasting(&mut self, mut waiting: Vec<Reserved>, now: f64) -> Vec<Reserved> {
         let before = std::mem::take(&mut self.tasks);
         let since = |task: &Reserved| before.get(&task.id).copied().unwrap_or(now);

@@ -53,7 +53,8 @@ pub(crate) async fn refresh(monitor: &Monitor) {
     monitor.live().schedule = Schedule { is_read: true, outcomes, ..schedule };
 }
 
-/// Where an entry's own last task has not ended or is not known, any of its name stands for it, unless entries share that.
+/// By entry, the id and the state of its last task. If that has not ended or is unknown, the newest ended task of the same
+/// name is shown instead, unless several entries send that name.
 fn outcomes(
     db: &rusqlite::Connection,
     entries: &[Listed],

@@ -1,4 +1,12 @@
 //! Finds out how tasks have ended whose last event is missing, so that none stays started for ever.
+//!
+//! Each round takes the tasks whose check is due, and asks their workers and then the result store:
+//!
+//! | the store | the worker | the task |
+//! |---|---|---|
+//! | has a final state | | ends in that state |
+//! | has none | answers that it lacks the task | becomes unknown, or replaced |
+//! | has none | holds it, or does not answer | is checked again later |
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,6 +24,17 @@ use crate::monitor::Monitor;
 /// The most tasks in one round.
 const AT_ONCE: u32 = 200;
 const PAUSE: Duration = Duration::from_secs(3);
+
+/// What a round has learnt about a task.
+struct Finding {
+    /// The task as the round has read it.
+    seen: Task,
+    /// Whether its worker has it. `None` if the worker cannot tell.
+    is_held: Option<bool>,
+    stored: Option<StoredResult>,
+    /// Whether the result store has failed to answer.
+    asks_again: bool,
+}
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     loop {
@@ -50,24 +69,10 @@ async fn check(monitor: &Monitor) -> Result<(), Error> {
         let asks_again = needs_result && stored.is_none() && monitor.client.app.has_results();
         // The failure of a chain is stored for its later tasks too, and is old when a retry gets to them.
         stored.take_if(|stored| is_held == Some(true) && stored.state == State::Failed.in_celery());
-        findings.push((task, is_held, stored, asks_again));
+        findings.push(Finding { seen: task, is_held, stored, asks_again });
     }
     let update = move |writer: &mut crate::history::Writer| {
-        findings.iter().try_for_each(|(seen, is_held, stored, asks_again)| {
-            // `replace` sends a task with the same id, and then ends without an event and without a result.
-            let is_replaced = *is_held == Some(false)
-                && seen.state() == State::Started
-                && seen.replaced_at > seen.last(|attempt| attempt.started)
-                && !asks_again;
-            writer.update(&seen.id, |task| {
-                if task.attempts == seen.attempts {
-                    settle(task, *is_held, stored.as_ref(), *asks_again);
-                    let last =
-                        task.attempts.last_mut().filter(|last| is_replaced && last.state == State::Unknown);
-                    last.into_iter().for_each(|attempt| attempt.note_replaced());
-                }
-            })
-        })
+        findings.iter().try_for_each(|finding| writer.update(&finding.seen.id, |task| settle(task, finding)))
     };
     Ok(monitor.history.write(update).await?)
 }
@@ -101,16 +106,29 @@ async fn held(monitor: &Monitor, due: &[Task]) -> Result<HashMap<String, BTreeSe
     Ok(held)
 }
 
-fn settle(task: &mut Task, is_held: Option<bool>, stored: Option<&StoredResult>, asks_again: bool) {
-    let end = stored
-        .and_then(|stored| Some((State::from_name(&stored.state).filter(|state| state.is_final())?, stored)));
-    if let Some((state, stored)) = end.filter(|_| !task.state().is_final()) {
+fn settle(task: &mut Task, Finding { seen, is_held, stored, asks_again }: &Finding) {
+    if task.attempts != seen.attempts {
+        return; // an event has arrived meanwhile
+    }
+    if let Some(stored) = stored
+        && let Some(state) = State::from_name(&stored.state).filter(|state| state.is_final())
+        && !task.state().is_final()
+    {
         task.end(state, &stored.repr, stored.traceback.as_deref());
         task.is_from_store = true;
-    } else if is_held == Some(false) {
+    } else if *is_held == Some(false) {
         let worker = task.worker().unwrap_or_default().to_owned();
         task.abandon(&worker, f64::MAX, false, f64::MAX);
+        // `replace` sends a task with the same id, and then ends without an event and without a result.
+        let has_replaced =
+            seen.state() == State::Started && seen.replaced_at > seen.last(|attempt| attempt.started);
+        if has_replaced
+            && !asks_again
+            && let Some(last) = task.attempts.last_mut().filter(|last| last.state == State::Unknown)
+        {
+            last.note_replaced();
+        }
     }
-    let is_open = asks_again || matches!(task.state(), State::Received | State::Started);
+    let is_open = *asks_again || matches!(task.state(), State::Received | State::Started);
     task.check_at = is_open.then(|| now() + (now() - task.at).clamp(10.0, 600.0));
 }

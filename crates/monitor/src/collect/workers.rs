@@ -1,4 +1,10 @@
 //! Asks workers for what their heartbeats lack: once when they join, and a few at a time while somebody watches.
+//!
+//! | loop | asks |
+//! |---|---|
+//! | [`follow`] | new and outdated workers for their queues and statistics, one for the leader, and all for a ping |
+//! | [`follow_joins`] | new workers of a large cluster, without the rate limit, if a pause or `--enable-events` needs them |
+//! | [`follow_opened`] | workers whose own pages are open, for their registered tasks and settings |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +60,6 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
-/// An operator who has paused a queue, or wants events, needs a new worker at once.
 pub(super) async fn follow_joins(monitor: Arc<Monitor>) {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -67,7 +72,7 @@ pub(super) async fn follow_joins(monitor: Arc<Monitor>) {
     }
 }
 
-/// In a small cluster, no question waits for its turn.
+/// A new worker must learn of a pause or of `--enable-events` at once. Only a large cluster has a rate limit to bypass.
 fn are_joins_urgent(monitor: &Monitor) -> bool {
     let live = monitor.live();
     live.cluster.is_large() && (monitor.options.enable_events || !live.paused.is_empty())
@@ -116,6 +121,7 @@ fn choose(monitor: &Monitor, is_due: impl Fn(&Worker) -> bool) -> Due {
     due
 }
 
+/// Asks workers for their queues and statistics, and applies `--enable-events` and the pauses to them.
 async fn describe(monitor: &Monitor, due: Due) -> Result<(), Error> {
     if due.names.is_empty() {
         return Ok(());
@@ -133,7 +139,6 @@ async fn describe(monitor: &Monitor, due: Due) -> Result<(), Error> {
     follow_pauses(monitor).await
 }
 
-/// Asks for the tasks and settings of workers whose own pages are open.
 pub(super) async fn follow_opened(monitor: Arc<Monitor>) {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -146,14 +151,8 @@ pub(super) async fn follow_opened(monitor: Arc<Monitor>) {
 
 async fn describe_opened(monitor: &Monitor) -> Result<(), Error> {
     let is_due = |worker: &Worker| now() - worker.opened < 3.0 && !worker.answers.contains_key("registered");
-    let names: Vec<_> = monitor
-        .live()
-        .cluster
-        .online()
-        .filter(|(_, worker)| is_due(worker))
-        .map(|(name, _)| name.clone())
-        .take(AT_ONCE)
-        .collect();
+    let due = |(name, worker): (&String, &Worker)| is_due(worker).then(|| name.clone());
+    let names: Vec<_> = monitor.live().cluster.online().filter_map(due).take(AT_ONCE).collect();
     if !names.is_empty() && monitor.lets_page_ask(2, names.len()) {
         tokio::try_join!(monitor.inspect(&names, "registered"), monitor.inspect(&names, "conf"))?;
     }

@@ -1,4 +1,6 @@
-//! Sums up by queue what the workers have said, in one pass over them.
+//! Sums up by queue which tasks the workers hold, for the count of due tasks (`due.rs`).
+//!
+//! A worker states that in its heartbeats, or in answers to remote control (`cluster/held.rs`).
 
 use std::collections::BTreeMap;
 
@@ -53,7 +55,7 @@ impl<'a> Holdings<'a> {
                 queues.entry(name).or_default().add(Holding { due, countdowns, ..standing });
                 listed += due;
             }
-            // Heartbeats are newer than answers.
+            // Heartbeats are newer than answers, so active tasks beyond the listed ones count too.
             if let Some(name) =
                 worker.only_queue().filter(|_| held.is_none_or(|held| !held.is_from_heartbeat))
             {
@@ -72,6 +74,7 @@ impl<'a> Holdings<'a> {
 }
 
 impl Holding {
+    /// What a worker adds to each of its queues besides tasks: whether it is there, and how well it is known.
     fn without_tasks(worker: &Worker, answered_since: f64) -> Self {
         if !worker.is_online() {
             return Holding {

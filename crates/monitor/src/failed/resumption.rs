@@ -1,6 +1,6 @@
-//! Keeps a retry from repeating the work of a resumable task unasked.
+//! Checks that a resumable task still has its checkpoints, because a retry would otherwise repeat its finished work.
 //!
-//! Every run stores a record, and only that shows its progress. So a task that has finished no step is no exception.
+//! Every run stores a record, even before its first step. So a missing record always means that the checkpoints are gone.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use celeriac_worker::failed::FailedTask;
 use crate::answers::running::Checkpoint;
 use crate::app::Client;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Looks for the checkpoints of the tasks of one retry.
 pub(crate) struct Resumptions<'a> {
@@ -30,20 +30,23 @@ impl<'a> Resumptions<'a> {
             Some(stated) => stated,
             None => self.client.app.is_resumable(&headers.task).await,
         };
-        // Scripts that name only the broker have to keep working.
-        if had_checkpoints && !self.client.app.has_results() {
+        if !had_checkpoints {
+            return None;
+        }
+        // A command that names only the broker cannot look for them.
+        if !self.client.app.has_results() {
             let advice = "with -A or --result-backend, they are looked for first";
             tracing::warn!("Task {:?} starts over if its checkpoints are gone; {advice}.", headers.id);
             return None;
         }
-        if had_checkpoints { self.find(&headers.id).await.err() } else { None }
+        self.find(&headers.id).await.err()
     }
 
     /// Succeeds if the store has the task's checkpoints.
     pub(crate) async fn find(&mut self, id: &str) -> Result<(), String> {
         let reason = match &self.outage {
             Some(reason) => reason,
-            None => match tokio::time::timeout(PATIENCE, Checkpoint::read(self.client, id)).await {
+            None => match tokio::time::timeout(READ_TIMEOUT, Checkpoint::read(self.client, id)).await {
                 Ok(Ok(Some(_))) => return Ok(()),
                 Ok(Ok(None)) => return Err("its checkpoints are gone, so it would start over".to_owned()),
                 Ok(Err(reason)) => return Err(unreadable(&reason)),

@@ -64,6 +64,7 @@ impl<'a> Selection<'a> {
         }
     }
 
+    /// Whether the task matches, and belongs to the app.
     pub(super) fn takes(&mut self, task: &FailedTask) -> bool {
         let (Filter { name, queue, since }, headers) = (self.filter, &task.message.headers);
         self.has_seen = true;

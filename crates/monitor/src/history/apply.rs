@@ -88,6 +88,7 @@ impl Task {
         Step::Other
     }
 
+    /// Keeps the fields of an event that the app has defined as the task's progress.
     fn on_own_kind(&mut self, event: &Event) -> Step {
         let mut fields = event.fields.clone();
         fields.remove("uuid");
@@ -114,11 +115,8 @@ impl Task {
 
     fn on_received(&mut self, event: &Event) -> Step {
         let received = Some(event.timestamp);
-        if self
-            .attempts
-            .iter()
-            .any(|attempt| attempt.worker == event.hostname && attempt.received == received)
-        {
+        let is_same = |attempt: &Attempt| attempt.worker == event.hostname && attempt.received == received;
+        if self.attempts.iter().any(is_same) {
             return Step::Repeated;
         }
         let text = |name| event.fields.get(name).and_then(Value::as_str);
@@ -127,6 +125,7 @@ impl Task {
             && !self.attempts.is_empty()
             && self.name.is_some()
             && text("name") != self.name.as_deref();
+        // `replace` sends another task under the same id.
         let replaces = retries(event) == 0 && (text("parent_id") == Some(&self.id) || has_other_name);
         if is_newest || !self.attempts.iter().any(|attempt| attempt.replaces) {
             self.describe(&event.fields);
@@ -193,6 +192,7 @@ impl Task {
             .find(|attempt| attempt.worker == event.hostname && attempt.state == State::Started);
         let retried = oldest.filter(|_| state == State::Retrying).and_then(|attempt| attempt.started);
         let newest = self.attempts.last().map_or(0, |attempt| attempt.retries);
+        // The event ends a running attempt if there is one, and otherwise the one that has come furthest.
         let attempt = self.attempt(event, |attempt| match attempt.state {
             State::Started => Some(if attempt.started == retried { 4 } else { 3 }),
             _ if attempt.ended.is_none() => Some(if attempt.started.is_some() { 2 } else { 1 }),
@@ -245,7 +245,8 @@ impl Task {
         last.started.map(|_| &*last.worker)
     }
 
-    /// The last attempt of the event's worker with the highest rank, or a new one.
+    /// The attempt to which an event belongs: that of its worker with the highest rank, and the last of equal ones. `rank`
+    /// returns `None` for one that does not fit. If none fits, a new one is added.
     fn attempt(&mut self, event: &Event, rank: impl Fn(&Attempt) -> Option<u8>) -> &mut Attempt {
         let of_worker =
             self.attempts.iter().enumerate().filter(|(_, attempt)| attempt.worker == event.hostname);

@@ -1,3 +1,5 @@
+//! An attempt: one delivery of a task to a worker. A task stores its attempts as JSON.
+
 use serde::{Deserialize, Serialize};
 
 use super::state::State;

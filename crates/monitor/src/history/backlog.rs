@@ -21,7 +21,9 @@ pub(crate) fn depths(
     let (mut select, mut periods) = (db.prepare_cached(sql)?, vec![0; count]);
     for row in select.query_map(params![queue, first, minutes], |row| Ok((row.get(0)?, row.get(1)?)))? {
         let (period, depth): (i64, i64) = row?;
-        periods.get_mut(period as usize).into_iter().for_each(|slot| *slot = depth.unsigned_abs());
+        if let Some(slot) = periods.get_mut(period as usize) {
+            *slot = depth.unsigned_abs();
+        }
     }
     Ok(periods)
 }

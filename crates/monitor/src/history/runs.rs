@@ -1,4 +1,7 @@
-//! How each run has ended, and on which worker. The table follows from the attempts of the tasks, and has only numbers.
+//! The table `run`, which comparisons of workers read. A *run* is an attempt that has succeeded or had a [`Trouble`].
+//!
+//! The table follows from the attempts of the tasks, and has only numbers: a *label* stands for each text, and `marks` has a bit
+//! for each trouble.
 
 use std::collections::{HashMap, HashSet};
 
@@ -61,6 +64,7 @@ pub(super) fn of(task: &Task) -> impl Iterator<Item = Run<&str, Option<&str>, Op
     })
 }
 
+/// Whether the task has started again after this attempt, and not as a retry or a replacement.
 fn is_repeated(attempt: &Attempt, later: &[Attempt]) -> bool {
     let is_final =
         matches!(attempt.state, State::Succeeded | State::Failed | State::Rejected | State::Unknown);

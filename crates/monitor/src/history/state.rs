@@ -1,3 +1,5 @@
+//! The states of a task, with their stored numbers and their names.
+
 use serde::{Deserialize, Serialize};
 
 /// The state of a task. The numbers are stored.

@@ -1,4 +1,7 @@
-//! Reads tasks.
+//! Queries on the tasks of the history (`schema.rs`).
+//!
+//! A task's `seq` is its row number, which grows with time. In SQL, the state 4 is succeeded and 5 is failed, and `retried` is
+//! 0 until an operator retries (1) or dismisses (2) a failure.
 
 use std::time::{Duration, Instant};
 
@@ -79,12 +82,12 @@ pub(crate) fn kept(db: &Connection) -> Result<Vec<String>> {
     db.prepare(sql)?.query_map([], |row| row.get(0))?.collect()
 }
 
-/// Their number.
+/// The number of tasks whose messages the broker keeps.
 pub(crate) fn all_kept(db: &Connection) -> Result<u64> {
     db.query_row("SELECT count(*) FROM task WHERE kept = 1", [], |row| row.get(0)).map(i64::unsigned_abs)
 }
 
-/// Leaves the mark only to so many of the newest.
+/// Clears `kept` of all tasks but the newest that have it.
 pub(crate) fn unmark_oldest(db: &Connection, newest: u32) -> Result<()> {
     let sql = "UPDATE task SET kept = 0
         WHERE seq IN (SELECT seq FROM task WHERE kept = 1 ORDER BY seq DESC LIMIT -1 OFFSET ?1)";
@@ -104,13 +107,14 @@ pub(crate) struct Found {
     pub is_partial: bool,
 }
 
-/// Finds at most `limit` tasks that are older than `before`.
+/// Finds at most `limit` tasks that are older than `before`. Text is slow to search, so it is tested task by task, and
+/// only until `timeout`.
 pub(crate) fn find(
     db: &Connection,
     filter: &Filter,
     before: i64,
     limit: usize,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Found> {
     let (mut values, mut texts) = (vec![Sql::from(before)], vec![Sql::Null]);
     let sql =
@@ -125,7 +129,7 @@ pub(crate) fn find(
         candidates.query_map(params_from_iter(values), |row| row.get::<_, i64>(0))?.enumerate()
     {
         let seq = seq?;
-        found.is_partial = text.is_some() && index % 2048 == 2047 && start.elapsed() > patience;
+        found.is_partial = text.is_some() && index % 2048 == 2047 && start.elapsed() > timeout;
         if found.seqs.len() >= limit || found.is_partial {
             break;
         }

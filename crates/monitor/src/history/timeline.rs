@@ -85,7 +85,9 @@ pub(crate) fn totals(db: &Connection, first: i64, minutes: i64, count: usize) ->
     let mut periods = vec![Totals::default(); count];
     for row in db.prepare_cached(sql)?.query_map([first, minutes], read)? {
         let (period, totals) = row?;
-        periods.get_mut(period as usize).into_iter().for_each(|slot| *slot = totals);
+        if let Some(slot) = periods.get_mut(period as usize) {
+            *slot = totals;
+        }
     }
     Ok(periods)
 }
@@ -160,10 +162,8 @@ pub(crate) type Paused = BTreeMap<String, BTreeSet<String>>;
 
 pub(crate) fn paused(db: &Connection) -> Result<Paused> {
     let mut paused = Paused::new();
-    for row in db
-        .prepare_cached("SELECT queue, worker FROM paused")?
-        .query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?
-    {
+    let mut select = db.prepare_cached("SELECT queue, worker FROM paused")?;
+    for row in select.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))? {
         let (queue, worker): (String, String) = row?;
         paused.entry(queue).or_default().extend(Some(worker).filter(|worker| !worker.is_empty()));
     }
@@ -173,11 +173,8 @@ pub(crate) fn paused(db: &Connection) -> Result<Paused> {
 /// A row without a worker keeps the pause of a queue that nobody consumes.
 pub(crate) fn pause(db: &Connection, queue: &str, workers: &[String]) -> Result<()> {
     let mut insert = db.prepare("INSERT OR IGNORE INTO paused VALUES (?1, ?2)")?;
-    workers
-        .iter()
-        .map(String::as_str)
-        .chain([""])
-        .try_for_each(|worker| insert.execute([queue, worker]).map(drop))
+    let mut workers = workers.iter().map(String::as_str).chain([""]);
+    workers.try_for_each(|worker| insert.execute([queue, worker]).map(drop))
 }
 
 pub(crate) fn resume(db: &Connection, queue: &str) -> Result<()> {

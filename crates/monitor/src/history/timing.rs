@@ -142,13 +142,8 @@ pub(super) fn store(db: &Connection, start: i64, timings: &Timings) -> Result<()
             }
             let mut sum = sum.unwrap_or_default();
             sum.merge(timing);
-            insert.execute(params![
-                seconds,
-                start,
-                name,
-                queue,
-                serde_json::to_string(&sum).unwrap_or_default()
-            ])?;
+            let json = serde_json::to_string(&sum).unwrap_or_default();
+            insert.execute(params![seconds, start, name, queue, json])?;
         }
     }
     Ok(())

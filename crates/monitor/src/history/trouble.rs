@@ -1,3 +1,5 @@
+//! The kinds of trouble that a comparison of workers counts, and that the filter finds.
+
 /// What can go wrong with a run. Its number is a bit in the column `marks`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]

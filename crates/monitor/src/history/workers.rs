@@ -1,4 +1,4 @@
-//! The software and the queues of each worker, as it has last stated them. Its runs show neither if it has none.
+//! The software and the queues of each worker, as it has last stated them. A comparison needs them for workers without runs.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 

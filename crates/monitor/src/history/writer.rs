@@ -1,4 +1,7 @@
 //! Changes tasks, and deletes those beyond the limits.
+//!
+//! A task has a row in `task` and one in `detail`, and may have rows in `run`, `scheduled` and `warned` (`schema.rs`).
+//! [`Writer::save`] keeps all of them in line. Throughout, `was` is the task's stored state, or `None` for a new task.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -57,7 +60,9 @@ impl Writer {
         let mut counts = Counts::default();
         for row in db.prepare("SELECT state, count(*) FROM task GROUP BY state")?.query_map([], pair)? {
             let (state, count) = row?;
-            counts.get_mut(state as usize).into_iter().for_each(|slot| *slot = count.unsigned_abs());
+            if let Some(slot) = counts.get_mut(state as usize) {
+                *slot = count.unsigned_abs();
+            }
         }
         Ok(Writer {
             db,
@@ -130,10 +135,11 @@ impl Writer {
     /// Changes a task, if the history has it.
     pub(crate) fn update(&mut self, id: &str, change: impl FnOnce(&mut Task)) -> Result<()> {
         let (mut task, was) = self.load(id)?;
-        was.map_or(Ok(()), |_| {
-            change(&mut task);
-            self.save(&mut task, was)
-        })
+        if was.is_none() {
+            return Ok(());
+        }
+        change(&mut task);
+        self.save(&mut task, was)
     }
 
     /// Changes a task, which may be new.
@@ -202,6 +208,7 @@ impl Writer {
         Ok(deleted == AT_ONCE)
     }
 
+    /// Deletes the oldest tasks until their number and the size of the file are within the limits.
     fn enforce_size(&mut self) -> Result<()> {
         let used = "SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
         loop {
@@ -231,10 +238,9 @@ impl Writer {
             from_run.execute([seq])?;
             from_task.execute([seq])?;
             from_detail.execute([seq])?;
-            self.counts
-                .get_mut(*state as usize)
-                .into_iter()
-                .for_each(|count| *count = count.saturating_sub(1));
+            if let Some(count) = self.counts.get_mut(*state as usize) {
+                *count = count.saturating_sub(1);
+            }
         }
         Ok(oldest.len() as i64)
     }
@@ -251,20 +257,10 @@ impl Writer {
         let (worker, error) = (self.label(task.worker())?, self.label(task.exception_type().as_deref())?);
         let retried = if task.retried_as.is_some() { 1 } else { 2 * u8::from(task.is_dismissed) };
         let (state, seq) = (task.state(), was.map(|_| task.seq));
-        self.db
-            .prepare_cached("INSERT OR REPLACE INTO task VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)")?
-            .execute(params![
-                seq,
-                state as u8,
-                name,
-                queue,
-                worker,
-                error,
-                task.at,
-                task.is_kept,
-                retried,
-                task.check_at
-            ])?;
+        let sql = "INSERT OR REPLACE INTO task VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)";
+        let Task { at, is_kept, check_at, .. } = *task;
+        let values = params![seq, state as u8, name, queue, worker, error, at, is_kept, retried, check_at];
+        self.db.prepare_cached(sql)?.execute(values)?;
         task.seq = self.db.last_insert_rowid();
         self.save_runs(task, name, was)?;
         if let Some(eta) = task.scheduled_for(0.0) {
@@ -307,23 +303,15 @@ impl Writer {
         for (number, run) in (0..).zip(runs::of(task)) {
             let (worker, software) = (self.label(Some(run.worker))?, self.label(run.software)?);
             let error = self.label(run.error.as_deref())?;
-            self.db
-                .prepare_cached("INSERT OR REPLACE INTO run VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)")?
-                .execute(params![
-                    task.seq,
-                    number,
-                    run.at,
-                    name,
-                    worker,
-                    software,
-                    run.marks,
-                    error,
-                    run.seconds
-                ])?;
+            let sql = "INSERT OR REPLACE INTO run VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)";
+            let values =
+                params![task.seq, number, run.at, name, worker, software, run.marks, error, run.seconds];
+            self.db.prepare_cached(sql)?.execute(values)?;
         }
         Ok(())
     }
 
+    /// The number that stands for a text. A missing text is the empty one.
     fn label(&mut self, text: Option<&str>) -> Result<i64> {
         let text = text.unwrap_or_default();
         if let Some(id) = self.labels.get(text) {

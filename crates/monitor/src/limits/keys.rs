@@ -74,15 +74,8 @@ impl Keys {
         key: &str,
         entries: u32,
     ) -> Result<Self, Error> {
-        Ok(store
-            .list(Query {
-                named: client.lanes_of(key).await?,
-                task_id: Some(key.to_owned()),
-                entries,
-                ..Query::default()
-            })
-            .await?
-            .into())
+        let (named, task_id) = (client.lanes_of(key).await?, Some(key.to_owned()));
+        Ok(store.list(Query { named, task_id, entries, ..Query::default() }).await?.into())
     }
 
     /// Where the task is whose id was asked for.

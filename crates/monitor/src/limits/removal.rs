@@ -20,8 +20,8 @@ use crate::text::counted;
 /// How many tasks it holds at a time.
 const PAGE: u32 = 100;
 /// How long it sends before it renews its lease, and how long the broker may take for one task.
-const SENDING: Duration = Duration::from_secs(2);
-const CONFIRMATION: Duration = Duration::from_secs(7);
+const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(7);
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct Filter {
@@ -117,6 +117,7 @@ impl<'a> Removal<'a> {
         lines
     }
 
+    /// Pages through each *lane*, the waiting tasks of one key, and removes those that the filter chooses.
     async fn remove_all(&mut self, is_stopping: impl Fn() -> bool) -> Result<(), Error> {
         if self.fate == (Fate::Return { is_forced: false }) {
             self.wait_for_workers().await?;
@@ -160,7 +161,8 @@ impl<'a> Removal<'a> {
         Ok(())
     }
 
-    /// The tasks of a worker or a command that was killed wait again when its lease has ended. Leases age only with exchanges.
+    /// Waits until the store has no other client, and fails if one outlives a lease. The tasks of a killed client wait again
+    /// when its lease ends, and leases age only with exchanges.
     async fn wait_for_workers(&mut self) -> Result<(), Error> {
         let (mut aged, mut last) = (0.0, Instant::now());
         loop {
@@ -181,6 +183,7 @@ impl<'a> Removal<'a> {
         }
     }
 
+    /// Whether to remove an entry. It counts those that match but belong to another broker or app.
     fn chooses(&mut self, Entry { source, .. }: &Entry, own: &[Backlog]) -> bool {
         let Filter { name, queue, .. } = self.filter;
         if name.as_ref().is_some_and(|name| *name != source.task)
@@ -199,13 +202,14 @@ impl<'a> Removal<'a> {
         !is_foreign
     }
 
+    /// Takes these entries, sends them unless they are to be deleted, and confirms their removal in batches.
     async fn remove(&mut self, seizes: Vec<String>) -> Result<(), Error> {
         let mut taken =
             self.holder.exchange(Exchange { seizes, ..Exchange::default() }).await?.taken.into_iter();
         let mut outcome = Ok(());
         while taken.len() > 0 && outcome.is_ok() {
             let (begun, mut holds) = (Instant::now(), Vec::new());
-            while begun.elapsed() < SENDING
+            while begun.elapsed() < RENEW_INTERVAL
                 && outcome.is_ok()
                 && let Some(one) = taken.next()
             {
@@ -230,13 +234,18 @@ impl<'a> Removal<'a> {
             envelope.message.headers.insert("expires", "2000-01-01T00:00:00+00:00");
             envelope.message.headers.insert(celeriac_limits::CANCELLED, true);
         }
-        match timeout(CONFIRMATION, publisher.publish(&Address::queue(queue).mandatory(), envelope.message))
-            .await
+        match timeout(
+            CONFIRM_TIMEOUT,
+            publisher.publish(&Address::queue(queue).mandatory(), envelope.message),
+        )
+        .await
         {
             Ok(Ok(Published::Accepted)) => Ok(()),
             Ok(Ok(_)) => Err(Error::Refused(format!("the broker has no queue {queue:?}"))),
             Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(Error::Refused(format!("the broker has not confirmed a task in {CONFIRMATION:?}"))),
+            Err(_) => {
+                Err(Error::Refused(format!("the broker has not confirmed a task in {CONFIRM_TIMEOUT:?}")))
+            }
         }
     }
 }

@@ -48,6 +48,7 @@ pub(super) fn comparison(found: &Comparison, out: &mut Vec<u8>) -> Result<(), Er
     let rows = found.tasks.iter().flat_map(|row| {
         [line([&row.name, row.finding.text(), "new"], &row.new), line(["", "", "old"], &row.old)]
     });
+    writeln!(out)?;
     let head = [
         "name",
         "finding",
@@ -60,8 +61,7 @@ pub(super) fn comparison(found: &Comparison, out: &mut Vec<u8>) -> Result<(), Er
         "run-p95",
         "only here",
     ];
-    writeln!(out)?;
-    table([head.map(str::to_owned).into()].into_iter().chain(rows).collect(), out)
+    titled_table(head, rows, out)
 }
 
 pub(super) fn overdue(tasks: &[OverdueAnswer], out: &mut Vec<u8>) -> Result<(), Error> {
@@ -70,13 +70,7 @@ pub(super) fn overdue(tasks: &[OverdueAnswer], out: &mut Vec<u8>) -> Result<(), 
         let cells = [Some(task.id.clone()), task.name.clone(), task.worker.clone()].into_iter().chain(times);
         cells.map(|cell| cell.unwrap_or_else(|| NONE.to_owned())).collect()
     });
-    table(
-        [["id", "name", "worker", "running", "usual"].map(str::to_owned).into()]
-            .into_iter()
-            .chain(rows)
-            .collect(),
-        out,
-    )
+    titled_table(["id", "name", "worker", "running", "usual"], rows, out)
 }
 
 pub(super) fn queues(all: &BTreeMap<String, QueueAnswer>, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -87,17 +81,17 @@ pub(super) fn queues(all: &BTreeMap<String, QueueAnswer>, out: &mut Vec<u8>) -> 
             .collect()
     });
     let scheduled = all.values().any(|queue| queue.waiting.countdowns.is_some()).then_some("scheduled");
-    let head = ["queue", "waiting", "oldest"].into_iter().chain(scheduled).map(str::to_owned).collect();
-    table([head].into_iter().chain(rows).collect(), out)
+    titled_table(["queue", "waiting", "oldest"].into_iter().chain(scheduled), rows, out)
 }
 
 pub(super) fn queue(waiting: &Waiting, out: &mut Vec<u8>) -> Result<(), Error> {
     writeln!(out, "waiting  {}\noldest   {}", depth(waiting), waiting.oldest())?;
-    waiting
-        .countdowns
-        .iter()
-        .try_for_each(|number| writeln!(out, "later    {} scheduled", count(*number)))?;
-    waiting.note.iter().try_for_each(|note| writeln!(out, "\n{}", printable(note, false)))?;
+    if let Some(number) = waiting.countdowns {
+        writeln!(out, "later    {} scheduled", count(number))?;
+    }
+    if let Some(note) = &waiting.note {
+        writeln!(out, "\n{}", printable(note, false))?;
+    }
     list(&waiting.next, "sent", |task| task.sent, out)?;
     list(&waiting.scheduled, "scheduled", |task| task.eta, out)
 }
@@ -111,21 +105,19 @@ fn list(tasks: &[Next], title: &str, time: fn(&Next) -> Option<f64>, out: &mut V
         return Ok(());
     }
     let row = |task: &Next| {
-        vec![
-            time(task).map_or("unknown".to_owned(), iso),
-            task.id.clone(),
-            task.name.clone(),
-            task.arguments.clone(),
-        ]
+        let time = time(task).map_or("unknown".to_owned(), iso);
+        vec![time, task.id.clone(), task.name.clone(), task.arguments.clone()]
     };
     writeln!(out)?;
-    table(
-        [[title, "id", "name", "arguments"].map(str::to_owned).into()]
-            .into_iter()
-            .chain(tasks.iter().map(row))
-            .collect(),
-        out,
-    )
+    titled_table([title, "id", "name", "arguments"], tasks.iter().map(row), out)
+}
+
+fn titled_table<'a>(
+    head: impl IntoIterator<Item = &'a str>,
+    rows: impl Iterator<Item = Vec<String>>,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
+    table([head.into_iter().map(str::to_owned).collect()].into_iter().chain(rows).collect(), out)
 }
 
 pub(super) fn task(task: &TaskAnswer, out: &mut Vec<u8>) -> Result<(), Error> {

@@ -52,11 +52,9 @@ pub(super) async fn guard(
         Ok(user) => {
             let caller = Caller { user, address };
             // The pages log their actions by name.
-            if is_action
-                && path
-                    .strip_prefix(site.monitor.options.base())
-                    .is_some_and(|path| path.starts_with("/api/"))
-            {
+            let is_api =
+                path.strip_prefix(site.monitor.options.base()).is_some_and(|path| path.starts_with("/api/"));
+            if is_action && is_api {
                 tracing::info!("{caller}: POST {:?}", request.uri().to_string());
             }
             request.extensions_mut().insert(caller);
@@ -82,7 +80,7 @@ pub(super) async fn guard(
     response
 }
 
-/// Returns the user, if there is a login.
+/// Checks the host name, the login or the token, and for an action its origin. Returns the user, if there is a login.
 fn admit(
     site: &Site,
     address: IpAddr,
@@ -95,7 +93,7 @@ fn admit(
     if path == "/healthcheck" && !is_action {
         return Ok(None);
     }
-    // A page that has pointed its own name at this address does not have the password.
+    // The host check stops DNS rebinding. A public monitor with a password needs none, since the attacker lacks that.
     let is_any_host_safe =
         site.is_public && options.auth_header.is_none() && options.allowed_hosts.is_empty();
     if !is_any_host_safe && !is_own_host(options, text(headers, "host").unwrap_or_default()) {

@@ -25,8 +25,9 @@ use crate::text::{count, counted};
 /// The most tasks in one action. Workers remember no more revoked ids.
 const MAX_TASKS: usize = 50_000;
 /// How long the answer waits for an action. One that takes longer goes on, and its notice changes at its end.
-const PATIENCE: Duration = Duration::from_secs(5);
+const MAX_WAIT: Duration = Duration::from_secs(5);
 
+/// Handles a button: runs its action, or redirects to the question that confirms it.
 pub(super) async fn start(
     State(site): State<Arc<Site>>,
     Extension(caller): Extension<Caller>,
@@ -35,6 +36,10 @@ pub(super) async fn start(
     let back = form.get("back").filter(|path| is_own_path(path)).unwrap_or("/").to_owned();
     let target = || form.required("target").map(str::to_owned);
     let refuse = |text| Ok(go_back(&site, &back, &site.notices.add(Notice { text, is_error: true })));
+    let confirm = |action, title, detail: &str, button: &str| {
+        let (details, button) = (vec![detail.to_owned()], button.to_owned());
+        Ok(pose(&site, Question { action, title, details, button, back: back.clone() }))
+    };
     let action = match form.required("do")? {
         verb @ ("retry" | "retry-all" | "revoke" | "revoke-all" | "dismiss" | "dismiss-all") => {
             return match about_tasks(&site.monitor, verb, &form, back.clone()).await? {
@@ -43,14 +48,17 @@ pub(super) async fn start(
             };
         }
         "revoke-countdown" => {
-            let id = form.required("id")?.to_owned();
+            let id = form.required("id")?;
             if let Err(error) = check_queue(&site.monitor, form.required("queue")?) {
                 return refuse(format!("Cannot revoke {id}: {error}."));
             }
-            let details = vec!["Workers discard it instead of running it. This cannot be undone.".to_owned()];
-            let (title, button) = (format!("Revoke {id}?"), "Revoke".to_owned());
-            let action = Action::RevokeCountdown(id);
-            return Ok(pose(&site, Question { action, title, details, button, back }));
+            let detail = "Workers discard it instead of running it. This cannot be undone.";
+            return confirm(
+                Action::RevokeCountdown(id.to_owned()),
+                format!("Revoke {id}?"),
+                detail,
+                "Revoke",
+            );
         }
         "purge" => {
             let queue = target()?;
@@ -64,41 +72,27 @@ pub(super) async fn start(
                 }
                 _ => "all messages".to_owned(),
             };
-            let details = vec![
-                "This deletes all messages that are waiting in the queue. It cannot be undone.".to_owned(),
-            ];
-            let (title, button) = (format!("Delete {messages} from {queue}?"), "Purge".to_owned());
-            return Ok(pose(&site, Question { action: Action::Purge(queue), title, details, button, back }));
+            let title = format!("Delete {messages} from {queue}?");
+            let detail = "This deletes all messages that are waiting in the queue. It cannot be undone.";
+            return confirm(Action::Purge(queue), title, detail, "Purge");
         }
         "shutdown" => {
             let worker = target()?;
             if let Err(error) = check_worker(&site.monitor, &worker).await {
                 return refuse(format!("Cannot shut down {worker}: {error}."));
             }
-            let details =
-                vec!["It finishes its running tasks first. The monitor cannot start it again.".to_owned()];
-            let (title, button) = (format!("Shut down {worker}?"), "Shut down".to_owned());
-            return Ok(pose(
-                &site,
-                Question { action: Action::Shutdown(worker), title, details, button, back },
-            ));
+            let title = format!("Shut down {worker}?");
+            let detail = "It finishes its running tasks first. The monitor cannot start it again.";
+            return confirm(Action::Shutdown(worker), title, detail, "Shut down");
         }
         "free-key" => {
-            let key = target()?;
-            let details =
-                vec!["Its next call runs, even if the task that has the key still does.".to_owned()];
-            let (title, button) = (format!("Free {key}?"), "Free".to_owned());
-            return Ok(pose(&site, Question { action: Action::FreeKey(key), title, details, button, back }));
+            let detail = "Its next call runs, even if the task that has the key still does.";
+            return confirm(Action::FreeKey(target()?), format!("Free {}?", target()?), detail, "Free");
         }
         "cancel-key" => {
-            let key = target()?;
-            let details = vec!["They are revoked, and running ones go on. This cannot be undone.".to_owned()];
-            let (title, button) =
-                (format!("Cancel all tasks that wait for {key}?"), "Revoke them".to_owned());
-            return Ok(pose(
-                &site,
-                Question { action: Action::CancelKey(key), title, details, button, back },
-            ));
+            let title = format!("Cancel all tasks that wait for {}?", target()?);
+            let detail = "They are revoked, and running ones go on. This cannot be undone.";
+            return confirm(Action::CancelKey(target()?), title, detail, "Revoke them");
         }
         "pause" => Action::Pause(target()?),
         "resume" => Action::Resume(target()?),
@@ -113,10 +107,9 @@ pub(super) async fn start(
             let Some(record) = entry.map(|entry| entry.record) else {
                 return refuse("Cannot run the entry: it is no longer in the schedule.".to_owned());
             };
-            let details = vec![format!("This sends {} once. Its next run stays as it is.", record.task)];
-            let (title, button) = (format!("Run {} now?", record.name), "Run now".to_owned());
-            let action = Action::Schedule(Operation::Run, id);
-            return Ok(pose(&site, Question { action, title, details, button, back }));
+            let title = format!("Run {} now?", record.name);
+            let detail = format!("This sends {} once. Its next run stays as it is.", record.task);
+            return confirm(Action::Schedule(Operation::Run, id), title, &detail, "Run now");
         }
         _ => return Err(Refusal::new(StatusCode::BAD_REQUEST, "There is no such action")),
     };
@@ -153,15 +146,12 @@ pub(super) async fn confirm(
 }
 
 fn expired(frame: Frame) -> Page {
-    message(
-        frame,
-        StatusCode::GONE,
-        "Nothing to confirm",
-        "This action has already been carried out, or has expired.",
-    )
+    let text = "This action has already been carried out, or has expired.";
+    message(frame, StatusCode::GONE, "Nothing to confirm", text)
 }
 
-/// The question about the selected or the matching tasks, or why there is none.
+/// The question about the selected tasks, or with `-all` about those that match the filter. The inner error says why
+/// there is nothing to do.
 async fn about_tasks(
     monitor: &Monitor,
     verb: &str,
@@ -174,12 +164,13 @@ async fn about_tasks(
         false => Ok(form.all("id").map(|id| Filter(vec![Term::Id("id", id.to_owned())])).collect()),
     };
     let filters = filters.map_err(|reason| Refusal(StatusCode::BAD_REQUEST, reason))?;
-    let states = TaskState::ALL.map(|(state, ..)| state).into_iter();
-    let states =
-        states.filter(
-            |state| if is_retry || is_dismissal { *state == TaskState::Failed } else { !state.is_final() },
-        );
-    let mut fitting = vec![Term::State(states.collect()), Term::Retried(false)];
+    let states = match is_retry || is_dismissal {
+        true => vec![TaskState::Failed],
+        false => {
+            TaskState::ALL.into_iter().map(|(state, ..)| state).filter(|state| !state.is_final()).collect()
+        }
+    };
+    let mut fitting = vec![Term::State(states), Term::Retried(false)];
     fitting.extend(is_dismissal.then_some(Term::Dismissed(false)));
     // A dismissal changes only this history.
     let scope = monitor.client.deployment.as_ref().filter(|_| !is_dismissal).map(|_| Scope::of(monitor));
@@ -213,54 +204,51 @@ async fn about_tasks(
         Vec::from_iter(is_partial.then(|| "More tasks may match. These are the newest.".to_owned()));
     let left_out = format!("Left out {} whose queue {FOREIGN}.", counted(foreign, "task"));
     details.extend((foreign > 0).then(|| left_out.clone()));
-    let (action, verb) = match (is_retry, total) {
-        (_, 0) if foreign > 0 => return Ok(Err(left_out)),
-        (_, 0) if is_dismissal => {
-            return Ok(Err("Nothing to dismiss: choose tasks that have failed.".to_owned()));
-        }
-        _ if is_dismissal => {
-            details.push("They leave the failures and the overview. The tasks stay in the history, and can still be retried.".to_owned());
-            (Action::Dismiss(seqs), "Dismiss")
-        }
-        (true, 0) => {
-            return Ok(Err(
-                "Nothing to retry: choose tasks that have failed and were not retried yet.".to_owned()
-            ));
-        }
-        (false, 0) => return Ok(Err("Nothing to revoke: choose tasks that have not finished.".to_owned())),
-        (true, _) => {
-            let share = |part| match (part == total, total) {
-                (true, 1) => "this task".to_owned(),
-                (true, _) => "these tasks".to_owned(),
-                _ => format!("{} of them", count(part)),
-            };
-            details.push(
-                "A retried task runs under a new id. A chord that failed because of it stays failed."
-                    .to_owned(),
-            );
-            details.extend((kept > 0).then(|| format!("The original message is kept for {}.", share(kept))));
-            details.extend((kept < total).then(|| {
-                let fallback = match monitor.client.app.has_results() {
-                    true => "Such a task is sent only if its result has the arguments (result_extended), and without its chain, callbacks, priority and headers.",
-                    false => "Such a task cannot be sent, because events hold only a shortened form of its \
-                         arguments.",
-                };
-                format!("No original message is known for {}. {fallback}", share(total - kept))
-            }));
-            (Action::Retry(seqs), "Retry")
-        }
-        (false, _) => {
-            details.push("Workers discard them instead of running them. This cannot be undone.".to_owned());
-            (Action::Revoke { tasks: seqs, terminate: false }, "Revoke")
-        }
+    if total == 0 {
+        return Ok(Err(match verb.trim_end_matches("-all") {
+            _ if foreign > 0 => left_out,
+            "dismiss" => "Nothing to dismiss: choose tasks that have failed.".to_owned(),
+            "retry" => "Nothing to retry: choose tasks that have failed and were not retried yet.".to_owned(),
+            _ => "Nothing to revoke: choose tasks that have not finished.".to_owned(),
+        }));
+    }
+    let (action, verb) = if is_dismissal {
+        details.push("They leave the failures and the overview. The tasks stay in the history, and can still be retried.".to_owned());
+        (Action::Dismiss(seqs), "Dismiss")
+    } else if is_retry {
+        details.extend(retry_details(monitor, kept, total));
+        (Action::Retry(seqs), "Retry")
+    } else {
+        details.push("Workers discard them instead of running them. This cannot be undone.".to_owned());
+        (Action::Revoke { tasks: seqs, terminate: false }, "Revoke")
     };
-    Ok(Ok(Question {
-        action,
-        title: format!("{verb} {tasks}?"),
-        details,
-        button: format!("{verb} {tasks}"),
-        back,
-    }))
+    let button = format!("{verb} {tasks}");
+    Ok(Ok(Question { action, title: format!("{button}?"), details, button, back }))
+}
+
+/// What a retry sends for `total` tasks, of which `kept` have their original messages.
+fn retry_details(monitor: &Monitor, kept: u64, total: u64) -> Vec<String> {
+    let share = |part| match (part == total, total) {
+        (true, 1) => "this task".to_owned(),
+        (true, _) => "these tasks".to_owned(),
+        _ => format!("{} of them", count(part)),
+    };
+    let mut details = vec![
+        "A retried task runs under a new id. A chord that failed because of it stays failed.".to_owned(),
+    ];
+    if kept > 0 {
+        details.push(format!("The original message is kept for {}.", share(kept)));
+    }
+    if kept < total {
+        let fallback = if monitor.client.app.has_results() {
+            "Such a task is sent only if its result has the arguments (result_extended), and without its chain, \
+             callbacks, priority and headers."
+        } else {
+            "Such a task cannot be sent, because events hold only a shortened form of its arguments."
+        };
+        details.push(format!("No original message is known for {}. {fallback}", share(total - kept)));
+    }
+    details
 }
 
 fn pose(site: &Site, question: Question) -> Response {
@@ -284,7 +272,7 @@ async fn run(site: Arc<Site>, caller: Caller, action: Action, back: &str) -> Res
         };
         shared.notices.set(&key, notice);
     });
-    let _ = tokio::time::timeout(PATIENCE, running).await;
+    let _ = tokio::time::timeout(MAX_WAIT, running).await;
     go_back(&site, back, &token)
 }
 

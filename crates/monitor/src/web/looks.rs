@@ -1,5 +1,7 @@
-//! What a page needs from a worker, the broker or the result store. No page waits long for these, and many viewers of one
-//! page cause no more questions than one.
+//! A cache for what pages ask of a worker, the broker or the result store. A *look* is one cached answer.
+//!
+//! A page gets the last answer at once, and starts a refresh in the background if one is due. So no page waits long, and many
+//! viewers of one page cause no more questions than one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// How long a page waits for a first value.
-const PATIENCE: Duration = Duration::from_millis(100);
+const MAX_WAIT: Duration = Duration::from_millis(100);
 /// The least pause between two questions. A slow one takes a sixth of the time at most.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long a question may take, and how long its answer is kept after the next one was due.
@@ -25,18 +27,18 @@ struct Look<T> {
 
 pub(super) struct Looks<T> {
     all: Mutex<BTreeMap<String, Arc<watch::Sender<Look<T>>>>>,
-    patience: Duration,
+    max_wait: Duration,
 }
 
 impl<T> Default for Looks<T> {
     fn default() -> Self {
-        Looks::with_patience(PATIENCE)
+        Looks::with_max_wait(MAX_WAIT)
     }
 }
 
 impl<T> Looks<T> {
-    pub(super) fn with_patience(patience: Duration) -> Self {
-        Looks { all: Mutex::default(), patience }
+    pub(super) fn with_max_wait(max_wait: Duration) -> Self {
+        Looks { all: Mutex::default(), max_wait }
     }
 }
 
@@ -68,10 +70,11 @@ impl<T: Clone + Send + Sync + 'static> Looks<T> {
                 look.send_replace(Look { value, due: Some(Instant::now() + PAUSE.max(5 * now.elapsed())) });
             });
         }
-        let found = timeout(self.patience, seen.wait_for(|look| look.value.is_some())).await;
+        let found = timeout(self.max_wait, seen.wait_for(|look| look.value.is_some())).await;
         found.ok()?.ok()?.value.clone()
     }
 
+    /// Finds or adds the entry of a key. `None` if the cache is full of open questions.
     fn look(&self, key: &str) -> Option<Arc<watch::Sender<Look<T>>>> {
         let mut looks = lock(&self.all);
         looks.retain(|_, look| look.borrow().due.is_none_or(|due| due.elapsed() < LIFETIME));

@@ -26,11 +26,12 @@ pub(super) struct Site {
     pub token: Option<String>,
     pub questions: Recent<Question>,
     pub notices: Recent<Notice>,
-    /// By the ids of tasks, and by the names of queues.
+    /// Cached answers for pages. These four are by the id of a task.
     pub processes: Looks<Process>,
     pub reasons: Looks<Option<String>>,
     pub checkpoints: Looks<Option<Checkpoint>>,
     pub progress: Looks<Option<Progress>>,
+    /// By the name of a queue.
     pub next_tasks: Looks<Browsed>,
     /// By a key, or by none for the longest.
     pub limits: Looks<Result<Keys, String>>,
@@ -52,7 +53,7 @@ impl Site {
             progress: Looks::default(),
             next_tasks: Looks::default(),
             limits: Looks::default(),
-            comparisons: Looks::with_patience(Duration::from_millis(900)),
+            comparisons: Looks::with_max_wait(Duration::from_millis(900)),
         }
     }
 }
@@ -75,7 +76,7 @@ pub(super) struct Notice {
     pub is_error: bool,
 }
 
-/// Values by random tokens.
+/// The latest values, by random tokens that links can carry.
 pub(super) struct Recent<T>(Mutex<VecDeque<(String, Instant, T)>>);
 
 impl<T: Clone> Recent<T> {

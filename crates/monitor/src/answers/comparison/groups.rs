@@ -1,4 +1,14 @@
 //! Which runs are new and which old, and when both groups ran.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | software | what a worker runs, such as `Celery 5.6.2`. It lacks the version until the worker's first heartbeat. |
+//! | label | the number that stands for a text in the history |
+//! | member | one worker name with one software |
+//! | canary | a worker of the new group |
+//!
+//! A member is new if it matches the pattern `new`, or without that has the newest software. The others are old, unless they
+//! fail the pattern `old`, have an unknown software, or share no queue with the canaries.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -49,8 +59,8 @@ impl Group {
     }
 }
 
-/// A worker with one software. A deploy may keep its name.
 struct Member {
+    /// [`NEW`], [`OLD`], or neither.
     group: Option<usize>,
     first_run: f64,
     last_run: f64,
@@ -92,7 +102,7 @@ impl Groups {
         let text = |label: &i32| labels.get(label).map_or("", String::as_str);
         let stated = roster.present_since(choice.since).filter_map(|name| roster.software(name));
         let software = members.keys().map(|(_, software)| text(software)).chain(stated);
-        let newest = software.max_by_key(|text| age(text)).unwrap_or_default();
+        let newest = software.max_by_key(|text| recency(text)).unwrap_or_default();
         let [new, old] =
             [&choice.new, &choice.old].map(|list| list.as_ref().map(|list| runs::matching(db, list)));
         let (new, old) = (new.transpose()?, old.transpose()?);
@@ -117,6 +127,7 @@ impl Groups {
             });
         let canaries = canaries(&members, labels, present);
         let queues = narrow(&mut members, &canaries, labels, roster);
+        // The old group is named by its kinds of software, if these are few.
         let old_members = members.iter().filter(|(_, member)| member.group == Some(OLD));
         let mut others: BTreeSet<_> = old_members.map(|((_, software), _)| text(software)).collect();
         let versioned: BTreeSet<_> =
@@ -154,7 +165,9 @@ impl Groups {
         let spans = |(worker, member): (i32, &Member)| {
             let mut lives = Vec::<Span>::new();
             for change in labels.get(&worker).map_or(&[][..], |name| roster.changes(name)) {
-                lives.last_mut().into_iter().for_each(|last| last.1 = last.1.min(change.at));
+                if let Some((_, end)) = lives.last_mut() {
+                    *end = end.min(change.at);
+                }
                 lives.extend((change.kind == Change::JOINED).then_some((change.at, now)));
             }
             member.spans(&lives)
@@ -171,7 +184,7 @@ impl Groups {
 }
 
 impl Member {
-    /// The lives of its worker in which it may have run. Between rare runs, it was there too.
+    /// When it was there: the lives of its worker, from a join to the next change, that overlap its runs.
     fn spans(&self, lives: &[Span]) -> Vec<Span> {
         let (first, last) = (self.first_run, self.last_run);
         let own: Vec<_> = lives.iter().copied().filter(|life| life.0 <= last && first <= life.1).collect();
@@ -244,8 +257,8 @@ fn kind(software: &str) -> &str {
     software.split(' ').next().unwrap_or_default()
 }
 
-/// Greater for a newer software. celeriac replaces Celery.
-fn age(software: &str) -> (bool, bool, Vec<u64>) {
+/// Greater for a newer software. Any celeriac is newer than any Celery.
+fn recency(software: &str) -> (bool, bool, Vec<u64>) {
     let numbers =
         software.split(|letter: char| !letter.is_ascii_digit()).filter_map(|part| part.parse().ok());
     (kind(software) == "celeriac", !software.is_empty(), numbers.collect())

@@ -1,4 +1,6 @@
-//! Why the new workers cannot pass, however their runs have ended.
+//! Finds the signs that new workers (*canaries*) are unhealthy, which the outcomes of their runs cannot show.
+//!
+//! A canary may be lost or keep restarting, hang in a task, or take no tasks while the old workers do.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -66,7 +68,7 @@ impl Health<'_> {
         Ok(doubts)
     }
 
-    /// One restart may be the deploy itself, so it only has to be followed by a run.
+    /// How a canary has stopped, if that is a doubt. One clean restart may be the deploy itself, so a later run excuses it.
     fn interruption(&self, canary: &Canary) -> Option<String> {
         let changes = self.roster.changes(&canary.name);
         let last = changes.last().filter(|last| last.at >= self.since)?;
@@ -99,7 +101,7 @@ impl Health<'_> {
         }
     }
 
-    /// A task that never ends is no run. Tasks that are overdue as often in the old group are the app's habit.
+    /// Finds task names that are overdue more often, for the number of runs, on the canaries than in the old group.
     fn hanging(
         &self,
         db: &Connection,
@@ -127,7 +129,7 @@ impl Health<'_> {
         Ok(doubts.collect())
     }
 
-    /// Finds workers whose share of the tasks does not explain how many in a row have gone to the old ones.
+    /// Finds idle canaries for which it is too unlikely, by their share of the runs, that all tasks since went to old workers.
     ///
     /// It counts tasks by their receipt, because the old workers may still finish those that they had prefetched.
     fn passed_over(

@@ -22,6 +22,7 @@ pub(super) fn retain_own(
     let those = |has: &dyn Fn(&str) -> bool| -> FxHashSet<i32> {
         labels.iter().filter(|(_, text)| has(text)).map(|(label, _)| *label).collect()
     };
+    // The old workers that also consume other queues.
     let mut with_others =
         those(&|name| roster.queues(name).is_some_and(|own| !own.is_subset(&groups.queues)));
     let canaries: FxHashSet<_> = groups.canaries.iter().filter_map(|canary| canary.label).collect();

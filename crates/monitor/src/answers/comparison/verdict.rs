@@ -2,6 +2,9 @@
 //!
 //! Each trouble of each name gets a test for a rise. Bonferroni's correction divides the level by the number of tests, so
 //! many names raise no more false alarms than one. A pass needs no correction, because each name must earn it.
+//!
+//! A name is *open* while its runs do not rule out a [`CLEAR_RISE`]. The new group passes if no name is worse or suspicious, and
+//! the open names are rare: each alone, those with few runs together, and all together unless their sum rules out that rise.
 
 use serde::Serialize;
 
@@ -14,12 +17,12 @@ use crate::text::counted;
 const LEVEL: f64 = 0.01;
 /// The rise in the share of failed runs that a pass rules out.
 const CLEAR_RISE: f64 = 0.1;
-/// A trouble that is so many times as frequent keeps the verdict open, if its own chance is this low, without the correction.
-const SUSPICIOUS: (u64, f64) = (3, 0.005);
+/// A trouble is suspicious if it is this many times as frequent, and its chance without the correction is this low.
+const SUSPICIOUS_RATIO: u64 = 3;
+const SUSPICIOUS_CHANCE: f64 = 0.005;
 /// A name with fewer runs in either group is untested, unless they rule out a clear rise.
 const FEW_RUNS: u64 = 20;
-/// A name with this share of a group's runs is frequent, and untested names may have it together. A nightly task must
-/// not hold up each deploy.
+/// Below this share of a group's runs, a name is rare. A nightly task must not hold up each deploy.
 const RARE: f64 = 0.05;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -136,20 +139,27 @@ fn finding(row: &Row, tests: f64) -> (Finding, Vec<Trouble>) {
     // A rare task needs no evidence of its own, so its failures must not wait for a test.
     let has_risen = is_open && (has_few_runs(row) || share(new.failed()) - share(old.failed()) >= CLEAR_RISE);
     let suspicious = those(&|trouble| {
-        let is_frequent =
-            new.of(trouble) > 0 && new.of(trouble) * old.runs >= SUSPICIOUS.0 * old.of(trouble) * new.runs;
+        let is_frequent = new.of(trouble) > 0
+            && new.of(trouble) * old.runs >= SUSPICIOUS_RATIO * old.of(trouble) * new.runs;
         is_frequent
-            && (has_risen && trouble == Trouble::Failures || chance(new, old, trouble) <= SUSPICIOUS.1)
+            && (has_risen && trouble == Trouble::Failures || chance(new, old, trouble) <= SUSPICIOUS_CHANCE)
     });
-    match () {
-        () if !worse.is_empty() => (Finding::Worse, worse),
-        () if !suspicious.is_empty() => (Finding::MaybeWorse, suspicious),
-        () if new.unawaited + old.unawaited > 0 => (Finding::NotAwaited, Vec::new()),
-        () if new.runs == 0 => (Finding::NotRunYet, Vec::new()),
-        () if is_open => (Finding::TooFewRuns, Vec::new()),
-        () if !those(&|trouble| chance(old, new, trouble) * tests <= LEVEL).is_empty() => {
-            (Finding::Better, Vec::new())
-        }
-        () => (Finding::NoDifference, Vec::new()),
+    if !worse.is_empty() {
+        return (Finding::Worse, worse);
     }
+    if !suspicious.is_empty() {
+        return (Finding::MaybeWorse, suspicious);
+    }
+    let finding = if new.unawaited + old.unawaited > 0 {
+        Finding::NotAwaited
+    } else if new.runs == 0 {
+        Finding::NotRunYet
+    } else if is_open {
+        Finding::TooFewRuns
+    } else if Trouble::ALL.into_iter().any(|trouble| chance(old, new, trouble) * tests <= LEVEL) {
+        Finding::Better
+    } else {
+        Finding::NoDifference
+    };
+    (finding, Vec::new())
 }

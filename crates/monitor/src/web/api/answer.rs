@@ -1,3 +1,5 @@
+//! What the endpoints of Flower's API share: their types, and their answers in JSON.
+
 use std::sync::Arc;
 
 use axum::extract::State;

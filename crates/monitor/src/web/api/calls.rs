@@ -1,3 +1,5 @@
+//! The endpoints of Flower's API that send tasks, wait for their results, and abort them.
+
 use std::time::Duration;
 
 use axum::extract::{Path, State};
@@ -124,12 +126,14 @@ async fn wait(monitor: &Monitor, id: &str, seconds: f64) -> Answer {
             monitor.client.app.result(id).await.map_err(unavailable)?;
         let end = TaskState::from_name(&state).filter(|state| state.is_final());
         if end.is_some() || Instant::now() >= deadline {
-            let fields = [("task-id", Value::from(id)), ("state", state.into())]
-                .into_iter()
-                .chain(end.map(|_| ("result", value)));
-            return json(&Map::from_iter(
-                fields.chain((end == Some(TaskState::Failed)).then(|| ("traceback", traceback.into()))),
-            ));
+            let mut answer = Map::from_iter([("task-id", Value::from(id)), ("state", state.into())]);
+            if end.is_some() {
+                answer.insert("result", value);
+            }
+            if end == Some(TaskState::Failed) {
+                answer.insert("traceback", traceback);
+            }
+            return json(&answer);
         }
         sleep(pause).await;
         pause = (pause * 2).min(Duration::from_millis(250));

@@ -1,3 +1,5 @@
+//! The endpoints of Flower's API that list and describe the tasks of the history.
+
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -34,7 +36,7 @@ pub(super) async fn list(State(site): Shared, query: Parameters) -> Answer {
         limit: query.parsed("limit", "int")?.unwrap_or(-1),
     };
     let seqs = site.monitor.history.read(move |db| tasks::list(db, &listing)).await?;
-    // A million tasks would not fit into memory.
+    // A million tasks would not fit into memory, so the object is streamed. Each entry but the first begins with a comma.
     let mut is_first = true;
     let entries = stream::iter(seqs).chunks(AT_ONCE).then(move |seqs| {
         let site = site.clone();

@@ -1,3 +1,5 @@
+//! `/metrics`: Flower's metrics and the monitor's own, in Prometheus's text format.
+
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;

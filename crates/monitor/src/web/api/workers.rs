@@ -1,3 +1,5 @@
+//! The endpoints of Flower's API that describe workers and queues, and send remote control commands.
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::{Path, State};
@@ -56,24 +58,14 @@ pub(super) async fn list(State(site): Shared, query: Parameters) -> Answer {
     }
     let entries = described.iter().map(|(name, worker, time)| {
         let answers = worker.answers.iter().map(|(command, answer)| (*command, &**answer));
-        (
-            name,
-            answers
-                .chain(time.as_deref().map(|time| ("timestamp", time)))
-                .collect::<BTreeMap<&str, &RawValue>>(),
-        )
+        let timestamp = time.as_deref().map(|time| ("timestamp", time));
+        (name, answers.chain(timestamp).collect::<BTreeMap<&str, &RawValue>>())
     });
     json(&entries.collect::<BTreeMap<_, _>>())
 }
 
 pub(super) async fn queue_lengths(State(site): Shared) -> Answer {
-    let mut names: BTreeSet<_> = site
-        .monitor
-        .live()
-        .cluster
-        .online()
-        .flat_map(|(_, worker)| worker.queues.clone().unwrap_or_default())
-        .collect();
+    let mut names: BTreeSet<_> = site.monitor.live().cluster.consumers().into_keys().cloned().collect();
     // Flower leaves out a queue that nobody consumes, although it matters most.
     names.extend(site.monitor.live().queues.0.keys().cloned());
     let (mut queues, limited) = (Vec::new(), limited(&site.monitor.client).await);
@@ -106,7 +98,9 @@ async fn control<const N: usize>(
     known(monitor, worker)?;
     let outcome = command(monitor, worker, method, Map::from_iter(arguments)).await;
     // Its pool or its queues may have changed.
-    monitor.live().cluster.workers.get_mut(worker).into_iter().for_each(|worker| worker.asked = None);
+    if let Some(worker) = monitor.live().cluster.workers.get_mut(worker) {
+        worker.asked = None;
+    }
     outcome.map_err(|error| refusal(failure, error))
 }
 
@@ -155,13 +149,8 @@ pub(super) async fn autoscale(
     };
     let (min, max, failure) =
         (number("min")?, number("max")?, format!("Failed to autoscale '{worker}' worker"));
-    control(
-        &site.monitor,
-        (&worker, "autoscale"),
-        [("min", Value::Int(min)), ("max", Value::Int(max))],
-        &failure,
-    )
-    .await?;
+    let arguments = [("min", Value::Int(min)), ("max", Value::Int(max))];
+    control(&site.monitor, (&worker, "autoscale"), arguments, &failure).await?;
     message(&format!("Autoscaling '{worker}' worker (min={min}, max={max})"))
 }
 

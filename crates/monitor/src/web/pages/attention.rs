@@ -1,4 +1,4 @@
-//! What needs an operator's attention, in words.
+//! The findings at the top of the overview: sentences about what needs an operator's attention, errors first.
 
 use celeriac_beat::operations::Listed;
 use celeriac_worker::wall::now;
@@ -10,7 +10,7 @@ use crate::answers::uneven::Uneven;
 use crate::history::Task;
 use crate::history::timeline::Change;
 use crate::limits::keys::Keys;
-use crate::monitor::{Foreign, Live};
+use crate::monitor::{Foreign, Live, Schedule};
 use crate::text::{count, counted, cut, rate, seconds};
 
 /// The most findings of one kind.
@@ -47,12 +47,8 @@ pub(super) struct Recent {
 }
 
 fn finding(level: &'static str, [before, name, after]: [&str; 3], path: &str) -> Finding {
-    Finding {
-        level,
-        text: (before.into(), name.into(), after.into()),
-        path: path.into(),
-        offers_events: false,
-    }
+    let text = (before.into(), name.into(), after.into());
+    Finding { level, text, path: path.into(), offers_events: false }
 }
 
 pub(super) fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
@@ -64,38 +60,7 @@ pub(super) fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         all.extend(live.uneven.iter().take(OF_A_KIND).map(of_uneven));
     }
     all.extend(of_limits(live));
-    for entry in live
-        .schedule
-        .entries
-        .iter()
-        .filter(|entry| matches!(entry.state(), "failing" | "overdue"))
-        .take(OF_A_KIND)
-    {
-        all.push(finding(
-            "error",
-            ["The periodic task ", &entry.record.name, &format!(" is {}.", entry.state())],
-            "/schedule",
-        ));
-    }
-    let has_failed =
-        |entry: &&Listed| live.schedule.outcomes.get(&entry.id).is_some_and(|(_, end)| *end == "failed");
-    for entry in
-        live.schedule.entries.iter().filter(has_failed).filter(|entry| !entry.record.paused).take(OF_A_KIND)
-    {
-        all.push(finding(
-            "warning",
-            ["The last run of the periodic task ", &entry.record.task, " has failed."],
-            "/schedule",
-        ));
-    }
-    let records = live.schedule.entries.iter().map(|entry| &entry.record);
-    if let Some(note) = celeriac_beat::operations::disagreement(records) {
-        all.push(finding("warning", [&note, "", ""], "/schedule"));
-    }
-    let has_stopped = live.schedule.foreign.iter().any(Foreign::has_stopped);
-    if has_stopped || live.schedule.entries.iter().any(|entry| entry.state() == "stopped") {
-        all.push(finding("warning", ["No scheduler is sending the periodic tasks.", "", ""], "/schedule"));
-    }
+    all.extend(of_schedule(&live.schedule));
     // A count would contradict the tile "Failed", which includes what was retried, dismissed or deleted.
     if let Some(age) = recent.failure_age {
         let text = format!("There are failures to retry or dismiss. The newest was {} ago.", seconds(age));
@@ -114,11 +79,8 @@ pub(super) fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
         all.push(finding("info", [&text, "", ""], ""));
     }
     if let (skipped @ 1.., reason) = &live.skipped {
-        all.push(finding(
-            "info",
-            [&format!("Skipped {}. The last: ", counted(*skipped, "invalid event")), reason, ""],
-            "",
-        ));
+        let text = format!("Skipped {}. The last: ", counted(*skipped, "invalid event"));
+        all.push(finding("info", [&text, reason, ""], ""));
     }
     all.sort_by_key(|finding| {
         ["error", "warning"].iter().position(|level| *level == finding.level).unwrap_or(2)
@@ -126,33 +88,46 @@ pub(super) fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
     all
 }
 
+fn of_schedule(schedule: &Schedule) -> Vec<Finding> {
+    let (entries, mut all) = (&schedule.entries, Vec::new());
+    for entry in entries.iter().filter(|entry| matches!(entry.state(), "failing" | "overdue")).take(OF_A_KIND)
+    {
+        let state = format!(" is {}.", entry.state());
+        all.push(finding("error", ["The periodic task ", &entry.record.name, &state], "/schedule"));
+    }
+    let has_failed =
+        |entry: &Listed| schedule.outcomes.get(&entry.id).is_some_and(|(_, end)| *end == "failed");
+    for entry in entries.iter().filter(|entry| has_failed(entry) && !entry.record.paused).take(OF_A_KIND) {
+        let text = ["The last run of the periodic task ", &entry.record.task, " has failed."];
+        all.push(finding("warning", text, "/schedule"));
+    }
+    if let Some(note) = celeriac_beat::operations::disagreement(entries.iter().map(|entry| &entry.record)) {
+        all.push(finding("warning", [&note, "", ""], "/schedule"));
+    }
+    if schedule.foreign.iter().any(Foreign::has_stopped)
+        || entries.iter().any(|entry| entry.state() == "stopped")
+    {
+        all.push(finding("warning", ["No scheduler is sending the periodic tasks.", "", ""], "/schedule"));
+    }
+    all
+}
+
 fn of_limits(live: &Live) -> Vec<Finding> {
     if let Some(reason) = &live.limits_error {
-        return vec![finding(
-            "error",
-            ["The limit store is down, so limited tasks wait: ", reason, ""],
-            "/limits",
-        )];
+        let text = ["The limit store is down, so limited tasks wait: ", reason, ""];
+        return vec![finding("error", text, "/limits")];
     }
-    let loss =
-        live.limited.lost_at.map(|at| (now() - at).max(0.0)).filter(|age| *age < LOSS_SHOWN).map(|age| {
-            let text = format!(
-                "The limit store lost data {} ago. Tasks that waited there may never run.",
-                seconds(age)
-            );
-            finding("error", [&text, "", ""], "/limits")
-        });
-    let unserved =
-        live.limited.backlogs.iter().filter(|backlog| backlog.is_unserved && backlog.waiting > 0).map(
-            |backlog| {
-                let text = format!(
-                    " from {}; the limit store has {}.",
-                    backlog.source.queue,
-                    counted(backlog.waiting, "call")
-                );
-                finding("error", ["No worker runs ", &backlog.source.task, &text], "/limits")
-            },
-        );
+    let loss_age = live.limited.lost_at.map(|at| (now() - at).max(0.0));
+    let loss = loss_age.filter(|age| *age < LOSS_SHOWN).map(seconds).map(|age| {
+        let text = format!("The limit store lost data {age} ago. Tasks that waited there may never run.");
+        finding("error", [&text, "", ""], "/limits")
+    });
+    let unserved = live.limited.backlogs.iter().filter(|backlog| backlog.is_unserved && backlog.waiting > 0);
+    let unserved = unserved.map(|backlog| {
+        let calls = counted(backlog.waiting, "call");
+        let text = format!(" from {}; the limit store has {calls}.", backlog.source.queue);
+        finding("error", ["No worker runs ", &backlog.source.task, &text], "/limits")
+    });
     let stuck = Keys::from(live.limited.clone()).keys.into_iter().filter_map(|key| {
         let interval = key.starts_per_second.map_or(0.0, f64::recip);
         let still = key.still_seconds.filter(|still| *still >= LONG_WAIT + interval)?;
@@ -165,11 +140,8 @@ fn of_limits(live: &Live) -> Vec<Finding> {
 
 fn of_tasks(recent: &Recent) -> impl Iterator<Item = Finding> {
     let about = |task: &Task, rest: String| {
-        finding(
-            "warning",
-            ["The task ", task.name.as_deref().unwrap_or(&task.id), &rest],
-            &path_of("task", &task.id),
-        )
+        let name = task.name.as_deref().unwrap_or(&task.id);
+        finding("warning", ["The task ", name, &rest], &path_of("task", &task.id))
     };
     let overdue = recent.overdue.iter().take(OF_A_KIND).map(move |Overdue { task, seconds: time, usual }| {
         let usual = usual.map(|usual| format!("; it usually takes under {}", seconds(usual)));
@@ -186,7 +158,7 @@ fn of_tasks(recent: &Recent) -> impl Iterator<Item = Finding> {
         let text = format!(" makes its processes grow: {} in the last hour.", row.text(Column::Growth));
         finding("warning", ["The task ", &row.name, &text], "/timing?sort=growth")
     });
-    // Each call of such a task has the same warning.
+    // All unawaited calls of a task have the same warning, so only the first is shown.
     let is_first = |(index, task): &(usize, &Task)| {
         let is_same = |other: &Task| other.is_unawaited() && other.name == task.name;
         !(task.is_unawaited() && *index < OF_A_KIND && recent.warned[..*index].iter().any(is_same))
@@ -207,48 +179,30 @@ fn of_workers(live: &Live, recent: &Recent) -> Vec<Finding> {
     let (cluster, mut all) = (&live.cluster, Vec::new());
     let silent: Vec<_> =
         cluster.online().filter(|(_, worker)| worker.silent_since.is_some()).map(|(name, _)| name).collect();
-    let offer = |level, text| Finding { offers_events: true, ..finding(level, text, "") };
+    let offer_events = |text: [&str; 3]| Finding { offers_events: true, ..finding("warning", text, "") };
     match silent[..] {
         _ if cluster.online().next().is_none() => {
             all.push(finding("error", ["No worker is online.", "", ""], "/cluster"))
         }
         [] if !recent.has_tasks && !cluster.online().any(|(_, worker)| worker.has_events_on) => {
-            all.push(offer(
-                "warning",
-                [
-                    "No task events have arrived. Workers send them only with ",
-                    "-E",
-                    ", or when they are enabled here.",
-                ],
-            ));
+            let before = "No task events have arrived. Workers send them only with ";
+            all.push(offer_events([before, "-E", ", or when they are enabled here."]));
         }
         [] => {}
-        [name] => all.push(offer("warning", ["", name, " runs tasks but sends no task events."])),
+        [name] => all.push(offer_events(["", name, " runs tasks but sends no task events."])),
         [name, ..] => {
-            let rest = format!(
-                " and {} more workers run tasks but send no task events.",
-                count(silent.len() as u64 - 1)
-            );
-            all.push(Finding { offers_events: true, ..finding("warning", ["", name, &rest], "") });
+            let more = count(silent.len() as u64 - 1);
+            let rest = format!(" and {more} more workers run tasks but send no task events.");
+            all.push(offer_events(["", name, &rest]));
         }
     }
-    let lost: Vec<_> = cluster
-        .workers
-        .iter()
-        .filter(|(_, worker)| worker.status == Change::LOST)
-        .map(|(name, _)| name)
-        .collect();
-    if let Some(name) = lost.first() {
-        let rest = if lost.len() == 1 {
-            " is".to_owned()
-        } else {
-            format!(" and {} more workers are", count(lost.len() as u64 - 1))
+    let mut lost = cluster.workers.iter().filter(|(_, worker)| worker.status == Change::LOST);
+    if let Some((name, _)) = lost.next() {
+        let rest = match lost.count() as u64 {
+            0 => " is lost: gone without a shutdown.".to_owned(),
+            more => format!(" and {} more workers are lost: gone without a shutdown.", count(more)),
         };
-        all.push(finding(
-            "error",
-            ["", name, &format!("{rest} lost: gone without a shutdown.")],
-            "/cluster?q=lost",
-        ));
+        all.push(finding("error", ["", name, &rest], "/cluster?q=lost"));
     }
     all
 }

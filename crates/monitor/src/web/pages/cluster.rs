@@ -120,10 +120,9 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     let mut periods = vec![[0.0; 3]; range.bars];
     for change in &changes {
         let kind = [Change::JOINED, Change::LEFT].iter().position(|kind| *kind == change.kind).unwrap_or(2);
-        periods
-            .get_mut(range.place(change.at, now) as usize)
-            .into_iter()
-            .for_each(|period| period[kind] += 1.0);
+        if let Some(period) = periods.get_mut(range.place(change.at, now) as usize) {
+            period[kind] += 1.0;
+        }
     }
     // The first of each pair is the class of its colour.
     let series = [("succeeded", "joined"), ("pending", "left"), ("failed", "lost")];
@@ -151,8 +150,11 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     let has_more = rows.len() > (usize::from(page) + 1) * ROWS;
     let rows: Vec<_> = rows.into_iter().skip(usize::from(page) * ROWS).take(ROWS).collect();
     // The monitor asks a worker for its details only while a page shows it.
-    rows.iter()
-        .for_each(|row| cluster.workers.get_mut(&row.name).into_iter().for_each(|worker| worker.shown = now));
+    for row in &rows {
+        if let Some(worker) = cluster.workers.get_mut(&row.name) {
+            worker.shown = now;
+        }
+    }
     let path = |page: u16| {
         let pairs = [("q", search), ("range", range.name), ("page", &page.to_string())];
         format!("/cluster?{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish())

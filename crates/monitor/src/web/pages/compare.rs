@@ -1,3 +1,5 @@
+//! The page that compares the runs of new workers with those of old ones (`answers/comparison.rs`).
+
 use std::sync::Arc;
 
 use askama::Template;

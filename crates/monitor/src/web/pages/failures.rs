@@ -1,3 +1,5 @@
+//! The page of the failures that nobody has retried or dismissed, grouped by task name and exception.
+
 use std::sync::Arc;
 
 use askama::Template;

@@ -57,6 +57,7 @@ impl Frame {
         self.here.split('?').next().unwrap_or_default()
     }
 
+    /// Keeps the browser from reloading the page.
     pub(crate) fn still(self) -> Self {
         Frame { is_live: false, ..self }
     }
@@ -81,15 +82,14 @@ impl FromRequestParts<Arc<Site>> for Frame {
         let path = uri.path().strip_prefix(base).unwrap_or("/");
         let live = monitor.live();
         let behind = Some(now() - live.caught_up).filter(|behind| *behind > 10.0);
-        let trouble = None
-            .or(live
-                .disconnected
-                .as_ref()
-                .map(|reason| format!("Events are not arriving, so this page may be out of date: {reason}")))
-            .or(live.unwritable.as_ref().map(|reason| format!("Cannot store events: {reason}")))
-            .or(behind.map(|behind| {
-                format!("The monitor has not caught up with the events for {}.", seconds(behind))
-            }));
+        let trouble = match (&live.disconnected, &live.unwritable) {
+            (Some(reason), _) => {
+                Some(format!("Events are not arriving, so this page may be out of date: {reason}"))
+            }
+            (None, Some(reason)) => Some(format!("Cannot store events: {reason}")),
+            (None, None) => behind
+                .map(|time| format!("The monitor has not caught up with the events for {}.", seconds(time))),
+        };
         Ok(Frame {
             title: String::new(),
             section: "",

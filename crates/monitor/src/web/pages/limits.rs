@@ -1,3 +1,5 @@
+//! The page of the keys in the limit store, or of the tasks of one key.
+
 use std::sync::Arc;
 
 use askama::Template;

@@ -1,3 +1,5 @@
+//! The first page: what needs attention, tiles with the main figures, and charts of the last hour, day or week.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +69,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     let live = monitor.live();
     let sum = |part: fn(&Totals) -> i64| periods.iter().map(part).sum::<i64>();
     let (succeeded, failed) = (sum(|totals| totals.succeeded), sum(|totals| totals.failed));
+    // The value and the remark of a tile with a mean duration.
     let overall = |part: fn(&Totals) -> Times| {
         let add = |all: Times, one: Times| Times {
             count: all.count + one.count,
@@ -85,41 +88,24 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
             (mean, _) => (seconds(mean), longest),
         }
     };
-    let (waiting, running) = (
-        live.queues.0.values().filter_map(|queue| queue.depth()).sum::<u64>(),
-        live.cluster.online().filter_map(|(_, worker)| worker.reported.active),
-    );
-    let running = running.fold(0, u64::saturating_add);
+    let waiting: u64 = live.queues.0.values().filter_map(|queue| queue.depth()).sum();
+    let running =
+        live.cluster.online().filter_map(|(_, worker)| worker.reported.active).fold(0, u64::saturating_add);
     let since = format!("since:{}m", range.minutes * range.bars as i64);
     let share =
         format!("{:.1} % of all finished tasks", failed as f64 * 100.0 / (succeeded + failed).max(1) as f64);
     let tile = |name, (value, remark), path: &str| Tile { name, value, remark, path: path.to_owned() };
+    let succeeded_path = tasks_path(&format!("state:succeeded {since}"));
+    let timing_path = format!("/timing?range={}", range.name);
+    let queues = format!("in {}", text::counted(live.queues.0.len() as u64, "queue"));
+    let online = number(Some(live.cluster.online().count()));
     let tiles = vec![
-        tile(
-            "Succeeded",
-            (number(Some(succeeded)), format!("in the last {}", range.name)),
-            &tasks_path(&format!("state:succeeded {since}")),
-        ),
+        tile("Succeeded", (number(Some(succeeded)), format!("in the last {}", range.name)), &succeeded_path),
         tile("Failed", (number(Some(failed)), share), "/failures"),
-        tile(
-            "Mean wait",
-            overall(|totals| totals.wait),
-            &format!("/timing?range={}&sort=wait-p95", range.name),
-        ),
-        tile("Mean run time", overall(|totals| totals.run), &format!("/timing?range={}", range.name)),
-        tile(
-            "Queued now",
-            (text::count(waiting), format!("in {}", text::counted(live.queues.0.len() as u64, "queue"))),
-            "/queues",
-        ),
-        tile(
-            "Workers online",
-            (
-                number(Some(live.cluster.online().count())),
-                format!("running {}", text::counted(running, "task")),
-            ),
-            "/cluster",
-        ),
+        tile("Mean wait", overall(|totals| totals.wait), &format!("{timing_path}&sort=wait-p95")),
+        tile("Mean run time", overall(|totals| totals.run), &timing_path),
+        tile("Queued now", (text::count(waiting), queues), "/queues"),
+        tile("Workers online", (online, format!("running {}", text::counted(running, "task"))), "/cluster"),
     ];
     let findings = findings(&live, &recent);
     drop(live);
@@ -129,19 +115,11 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
         |part: fn(&Totals) -> Times| periods.iter().map(move |totals| [part(totals).mean().unwrap_or(0.0)]);
     let ended =
         periods.iter().map(|totals| [totals.succeeded, totals.retried, totals.failed].map(per_minute));
+    let ends = [("succeeded", "succeeded"), ("retrying", "retried"), ("failed", "failed")];
+    let failures = periods.iter().map(|totals| [per_minute(totals.failed)]);
     let charts = [
-        axis.chart(
-            "Tasks per minute",
-            [("succeeded", "succeeded"), ("retrying", "retried"), ("failed", "failed")],
-            ended,
-            text::rate,
-        ),
-        axis.chart(
-            "Failures per minute",
-            [("failed", "failed")],
-            periods.iter().map(|totals| [per_minute(totals.failed)]),
-            text::rate,
-        ),
+        axis.chart("Tasks per minute", ends, ended, text::rate),
+        axis.chart("Failures per minute", [("failed", "failed")], failures, text::rate),
         axis.chart("Waiting time", [("received", "mean")], mean(|totals| totals.wait), text::seconds),
         axis.chart("Run time", [("started", "mean")], mean(|totals| totals.run), text::seconds),
     ];

@@ -1,3 +1,5 @@
+//! The page of one queue: its depth over time, its next tasks, and the timing of its task names.
+
 use std::sync::Arc;
 
 use askama::Template;
@@ -45,12 +47,8 @@ pub(crate) async fn show(
         queue.map(|queue| (Row::new(&name, queue, consumers, &live), (queue.depth(), queue.least_age())))
     };
     let Some((row, known)) = found else {
-        return message(
-            frame,
-            StatusCode::NOT_FOUND,
-            "No such queue",
-            "No setting, worker or task has named this queue.",
-        );
+        let text = "No setting, worker or task has named this queue.";
+        return message(frame, StatusCode::NOT_FOUND, "No such queue", text);
     };
     let (client, queue) = (monitor.client.clone(), name.clone());
     let browsing = site.next_tasks.get(&name, async move { browse(&client, &queue).await });

@@ -1,3 +1,5 @@
+//! The page of all queues, with their depths, rates and consumers.
+
 use std::sync::Arc;
 
 use askama::Template;

@@ -1,3 +1,5 @@
+//! The page of the periodic tasks, as `collect/schedule.rs` has last read them.
+
 use std::sync::Arc;
 
 use askama::Template;

@@ -1,3 +1,7 @@
+//! The page of one task: what it does or waits for, a timeline of its attempts, and the tree of its workflow.
+//!
+//! The history has most of that. Workers and stores are asked through the caches of `web/looks.rs`.
+
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -162,13 +166,11 @@ async fn reason(site: &Site, id: &str) -> Option<String> {
 }
 
 async fn stored_progress(site: &Site, task: &Task) -> Option<Progress> {
-    let (client, id) = (site.monitor.client.clone(), task.id.clone());
-    let is_open = matches!(task.state(), TaskState::Started | TaskState::Unknown);
-    if is_open {
-        site.progress.get(&task.id, async move { Progress::stored(&client, &id).await }).await?
-    } else {
-        None
+    if !matches!(task.state(), TaskState::Started | TaskState::Unknown) {
+        return None;
     }
+    let (client, id) = (site.monitor.client.clone(), task.id.clone());
+    site.progress.get(&task.id, async move { Progress::stored(&client, &id).await }).await?
 }
 
 async fn checkpoint(site: &Site, task: &Task) -> Option<Checkpoint> {
@@ -179,6 +181,7 @@ async fn checkpoint(site: &Site, task: &Task) -> Option<Checkpoint> {
     site.checkpoints.get(&task.id, async move { Checkpoint::stored(&client, &id).await }).await?
 }
 
+/// A line for each attempt, and the seconds that all of them span.
 fn timeline(task: &Task) -> (Vec<Line>, f64) {
     let end = |attempt: &Attempt| match attempt.state {
         TaskState::Received | TaskState::Started => now(),
@@ -196,33 +199,29 @@ fn timeline(task: &Task) -> (Vec<Line>, f64) {
     let line = |(index, attempt): (usize, &Attempt)| {
         let (begin, end) = (begin((index, attempt)), end(attempt));
         let started = attempt.started.unwrap_or(end);
+        let is_end_known = attempt.ended.is_some() || attempt.state == TaskState::Started;
         Line {
             attempt: attempt.clone(),
             begin: When(begin),
             bars: [bar(begin, started), bar(started, end)],
             waited: seconds(attempt.received.map(|_| started - begin)),
-            ran: seconds(
-                attempt
-                    .started
-                    .filter(|_| attempt.ended.is_some() || attempt.state == TaskState::Started)
-                    .map(|_| end - started),
-            ),
+            ran: seconds(attempt.started.filter(|_| is_end_known).map(|_| end - started)),
         }
     };
     (task.attempts.iter().enumerate().map(line).collect(), span)
 }
 
-/// The tasks of its workflow, each before those that it has sent. It always contains the way to this task.
+/// The tasks of its workflow, each before those that it has sent. It always has the ancestors of this task.
 fn tree(db: &Connection, current: &Task) -> rusqlite::Result<Vec<Node>> {
-    let mut way = vec![current.clone()];
+    let mut lineage = vec![current.clone()];
     while let Some(parent) =
-        way.last().and_then(|task| task.parent_id.as_deref()).filter(|_| way.len() < MAX_ANCESTORS)
+        lineage.last().and_then(|task| task.parent_id.as_deref()).filter(|_| lineage.len() < MAX_ANCESTORS)
     {
         let Some(parent) = tasks::by_id(db, parent)? else { break };
-        way.push(parent);
+        lineage.push(parent);
     }
     let (mut nodes, mut seen, mut stack) =
-        (Vec::new(), HashSet::new(), Vec::from_iter(way.last().map(|root| (root.clone(), 0))));
+        (Vec::new(), HashSet::new(), Vec::from_iter(lineage.last().map(|root| (root.clone(), 0))));
     while let Some((task, depth)) = stack.pop() {
         if !seen.insert(task.seq) {
             continue;
@@ -231,7 +230,7 @@ fn tree(db: &Connection, current: &Task) -> rusqlite::Result<Vec<Node>> {
         let mut children = tasks::children(db, &task.id, room as u32 + 1)?;
         let more = (children.len() > room).then(|| tasks_path(&filter([("parent", &task.id)])));
         children.truncate(room);
-        children.extend(way.iter().find(|child| child.parent_id.as_ref() == Some(&task.id)).cloned());
+        children.extend(lineage.iter().find(|child| child.parent_id.as_ref() == Some(&task.id)).cloned());
         stack.extend(children.into_iter().rev().map(|child| (child, depth + 1)));
         let (is_current, is_retry) = (task.seq == current.seq, task.retry_of.is_some());
         nodes.push(Node { row: Row::from(&task), indent: MAX_INDENT.min(depth), is_current, is_retry, more });

@@ -1,3 +1,5 @@
+//! The page that lists the tasks which match a filter (`history/filter.rs`), the newest first.
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,15 +107,13 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
         _ => None,
     });
     // The history knows the number of tasks in each state.
-    let exact = filter
-        .as_ref()
-        .filter(|filter| before.is_none() && filter.0.len() == usize::from(chosen.is_some()))
-        .map(|_| {
-            let states = TaskState::ALL
-                .iter()
-                .filter(|(state, ..)| chosen.as_ref().is_none_or(|chosen| chosen.contains(state)));
-            states.map(|(state, ..)| counts[*state as usize]).sum::<u64>()
-        });
+    let is_only_by_state =
+        filter.as_ref().is_some_and(|filter| filter.0.len() == usize::from(chosen.is_some()));
+    let exact = (is_only_by_state && before.is_none()).then(|| {
+        let is_chosen = |state: &TaskState| chosen.as_ref().is_none_or(|chosen| chosen.contains(state));
+        let states = TaskState::ALL.into_iter().map(|(state, ..)| state).filter(is_chosen);
+        states.map(|state| counts[state as usize]).sum::<u64>()
+    });
     let read = move |db: &rusqlite::Connection| {
         let Some(mut filter) = filter else { return Ok((0, false, Vec::new())) };
         // A pasted id is found at once, however old its task is.
@@ -123,18 +123,10 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
             filter = Filter(vec![Term::Id("id", word.clone())]);
         }
         let limit = if exact.is_some() { ROWS + 1 } else { COUNTED + 1 };
-        let found = tasks::find(
-            db,
-            &filter,
-            before.unwrap_or(i64::MAX),
-            limit,
-            if is_thorough { THOROUGH } else { QUICK },
-        )?;
-        Ok((
-            found.seqs.len(),
-            found.is_partial,
-            tasks::by_seq(db, &found.seqs[..found.seqs.len().min(ROWS)])?,
-        ))
+        let timeout = if is_thorough { THOROUGH } else { QUICK };
+        let found = tasks::find(db, &filter, before.unwrap_or(i64::MAX), limit, timeout)?;
+        let shown = tasks::by_seq(db, &found.seqs[..found.seqs.len().min(ROWS)])?;
+        Ok((found.seqs.len(), found.is_partial, shown))
     };
     let ((found, is_partial, tasks), scheduled) =
         tokio::try_join!(history.read(read), history.read(|db| unfinished::count_scheduled(db, now())))?;

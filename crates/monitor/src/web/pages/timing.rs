@@ -1,3 +1,5 @@
+//! The page of the counts and durations of each task name.
+
 use std::sync::Arc;
 
 use askama::Template;
@@ -60,9 +62,6 @@ impl Table {
 
 pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters) -> Page {
     let table = Table::read(&site.monitor.history, None, &query).await?;
-    render(&TimingPage {
-        frame: frame.titled("Timing", "/timing"),
-        range: Range::named(query.get("range")),
-        table,
-    })
+    let range = Range::named(query.get("range"));
+    render(&TimingPage { frame: frame.titled("Timing", "/timing"), range, table })
 }

@@ -1,3 +1,5 @@
+//! The page of one worker: its figures, the tasks that it holds, its registered tasks and its settings.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -27,42 +29,23 @@ struct WorkerPage {
 }
 
 pub(crate) async fn show(State(site): State<Arc<Site>>, Path(name): Path<String>, frame: Frame) -> Page {
-    let found = {
+    let (worker, registered, settings) = {
         let cluster = &mut site.monitor.live().cluster;
-        cluster
-            .workers
-            .get_mut(&name)
-            .into_iter()
-            .for_each(|worker| (worker.shown, worker.opened) = (now(), now()));
-        cluster.workers.get(&name).map(|worker| {
-            let answer = |command| worker.answers.get(command).map_or("", |json| json.get());
-            let (registered, settings) =
-                (serde_json::from_str(answer("registered")), serde_json::from_str(answer("conf")));
-            (
-                cluster::Row::new(&name, worker, cluster),
-                registered.unwrap_or_default(),
-                settings.unwrap_or_default(),
-            )
-        })
-    };
-    let Some((worker, registered, settings)) = found else {
-        return message(
-            frame,
-            StatusCode::NOT_FOUND,
-            "No such worker",
-            "No worker with this name has been seen recently.",
-        );
+        let Some(worker) = cluster.workers.get_mut(&name) else {
+            let text = "No worker with this name has been seen recently.";
+            return message(frame, StatusCode::NOT_FOUND, "No such worker", text);
+        };
+        // The monitor asks a worker for its details only while a page shows it.
+        (worker.shown, worker.opened) = (now(), now());
+        let answer = |command| worker.answers.get(command).map_or("", |json| json.get());
+        let registered = serde_json::from_str(answer("registered")).unwrap_or_default();
+        let settings = serde_json::from_str(answer("conf")).unwrap_or_default();
+        (cluster::Row::new(&name, &cluster.workers[&name], cluster), registered, settings)
     };
     let worker_name = name.clone();
     let held = site.monitor.history.read(move |db| unfinished::of_worker(db, &worker_name, ROWS)).await?;
     let rows = held.iter().map(tasks::Row::from).collect();
     let all_tasks = tasks_path(&filter([("worker", &name)]));
-    render(&WorkerPage {
-        frame: frame.titled(&name, "/cluster"),
-        worker,
-        rows,
-        all_tasks,
-        registered,
-        settings,
-    })
+    let frame = frame.titled(&name, "/cluster");
+    render(&WorkerPage { frame, worker, rows, all_tasks, registered, settings })
 }
