@@ -118,7 +118,7 @@ impl Writer {
     }
 
     /// A value that is marshalled already, see [`finish`](Writer::finish).
-    pub fn raw(&mut self, bytes: &[u8]) -> &mut Self {
+    pub(crate) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
         self.buffer.extend_from_slice(bytes);
         self
     }
