@@ -121,7 +121,7 @@ fn the_guarantees_hold_for_100_more() {
 /// Those of the tier `long` that have found a fault.
 #[test]
 fn the_guarantees_hold_for_telling_seeds() {
-    check([423, 856, 877].into_iter());
+    check([420, 423, 856, 877].into_iter());
 }
 
 mod long {

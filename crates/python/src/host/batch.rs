@@ -84,7 +84,7 @@ impl Kind {
             Kind::State | Kind::Failure | Kind::Deferred => ("result", None),
             Kind::Probe | Kind::BlockingProbe => ("calls", Some("")),
         };
-        celeriac_worker::Write { what, name, id, queue, is_patient: true }
+        celeriac_worker::Write { what, name, id, queue, retries_forever: true }
     }
 
     pub(super) fn name(self) -> &'static str {

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use celeriac_broker::lock::lock;
-use celeriac_protocol::{TaskHeaders, Value};
+use celeriac_protocol::{TaskHeaders, Value, repr};
 use celeriac_worker::{Obstacle, Outbox, Shutdown, ShutdownHandle, WriteError};
 use tokio::net::UnixStream;
 use tokio::sync::oneshot;
@@ -154,14 +154,21 @@ impl Writer {
                 rest.into_iter().rev().for_each(|write| left().push_front(write));
                 answer
             };
-            if let Err(Error::Failed(failure)) = outbox.insist(kind.of_task(&name, &id), attempt).await {
-                tracing::error!("Cannot write {}: {}", kind.of_task(&name, &id), failure.0);
-                // The task fails now, so its next step must not run. One that had failed still needs all its writes.
-                if !has_failed {
-                    left().clear();
+            let failure = match outbox.insist(kind.of_task(&name, &id), attempt).await {
+                Ok(()) => continue,
+                Err(Error::Failed(failure)) => failure,
+                // A shutdown has ended its wait.
+                Err(Error::Waits(_, reason)) => {
+                    left().pop_front();
+                    (format!("OperationalError({})", repr::value(&reason.into())), String::new())
                 }
-                outcome = outcome.and(Err(failure));
+            };
+            tracing::error!("Cannot write {}: {}", kind.of_task(&name, &id), failure.0);
+            // The task fails now, so its next step must not run. One that had failed still needs all its writes.
+            if !has_failed {
+                left().clear();
             }
+            outcome = outcome.and(Err(failure));
         }
     }
 

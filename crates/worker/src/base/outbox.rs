@@ -14,6 +14,7 @@ mod lane;
 mod write;
 mod writes;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
 use std::time::Duration;
@@ -36,6 +37,8 @@ const OVERHEAD: usize = 4 << 10;
 const GRACE: Duration = Duration::from_secs(15);
 /// The same for a cold shutdown.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
+/// How long tasks have for the last attempt at their messages, and for storing their failures.
+const FAILING: Duration = Duration::from_secs(5);
 const CHECK: Duration = Duration::from_millis(500);
 
 /// The ends of tasks whose writes wait.
@@ -167,11 +170,11 @@ impl Outbox {
     ///
     /// Celery's shutdown waits for all `retries` of a message, so each counts for a second here. `load` is the
     /// executor's number of tasks, and `before` runs before the ends are dropped.
-    pub(crate) async fn give_up_when_stuck(
+    pub(crate) async fn give_up_when_stuck<F: Future>(
         &self,
         retries: u32,
         load: impl Fn() -> usize,
-        before: impl Fn(),
+        before: impl Fn() -> F,
     ) -> ! {
         self.writes.advance();
         let (mut progress, mut since) = (0, Instant::now());
@@ -183,10 +186,18 @@ impl Outbox {
             if progress != before_check || waiting.total() == 0 || load() > self.in_slots.load(Relaxed) {
                 since = Instant::now();
             } else if since.elapsed() >= GRACE.max(retry_time) {
-                before();
+                before().await;
                 self.give_up();
                 since = Instant::now();
             }
+        }
+    }
+
+    /// Lets the messages of these tasks fail, and gives the tasks a moment to store that failure.
+    pub(crate) async fn fail_messages(&self, ids: HashSet<String>) {
+        if !ids.is_empty() {
+            self.writes.out_of_time.send_replace(ids);
+            sleep(FAILING).await;
         }
     }
 

@@ -15,7 +15,7 @@ use crate::base::reconnect::{self, Reconnect};
 use crate::base::shutdown::Shutdown;
 use crate::error::WorkerError;
 use crate::execute::Executor;
-use crate::request::Stage;
+use crate::request::{RequestInfo, Stage};
 use crate::shared::Consumer;
 use crate::shared::lifecycle::State;
 
@@ -209,12 +209,6 @@ async fn drain_and_stop(
     blueprint.quiet().await;
     executor.discard_waiting();
     returned.log();
-    // An executor for Python tasks abandons its stuck ones by itself.
-    let abandon_stuck = || {
-        if consumer.pool.is_native {
-            abandon_early(consumer);
-        }
-    };
     let retries =
         if consumer.installed.retries_forever { u32::MAX } else { consumer.producer.settings().max_retries };
     let may_end_early = async {
@@ -226,7 +220,7 @@ async fn drain_and_stop(
         biased;
         true = may_end_early => {}
         () = deadline(consumer, waits_on_idle) => {}
-        never = outbox.give_up_when_stuck(retries, || executor.load(), abandon_stuck) => never,
+        never = outbox.give_up_when_stuck(retries, || executor.load(), || end_stuck_tasks(consumer)) => never,
     }
     outbox.last_chance().await;
     if executor.load() > 0 || !outbox.is_empty() {
@@ -248,10 +242,27 @@ async fn drain_and_stop(
     wait_for_revoked_results(consumer).await;
 }
 
-/// Leaves it to other workers to fail the tasks that have started and never return to their queues.
+/// Ends the early tasks whose writes a shutdown is about to give up.
+async fn end_stuck_tasks(consumer: &Consumer) {
+    // Without a connection, no other worker learns of them. They fail here, as Celery's do at their first attempt.
+    if !consumer.broker.current().is_ok_and(|connection| connection.closed().now_or_never().is_none()) {
+        let ids = early_tasks(consumer).map(|info| info.headers.id.clone());
+        consumer.pool.outbox.fail_messages(ids.collect()).await;
+    }
+    // An executor for Python tasks abandons its stuck ones by itself.
+    if consumer.pool.is_native {
+        abandon_early(consumer);
+    }
+}
+
+/// Leaves it to other workers to fail the early tasks.
 fn abandon_early(consumer: &Consumer) {
-    let early = consumer.requests.at(Stage::Active).into_iter().filter(|info| !info.policy.acks_late);
-    early.for_each(|info| info.progress.abandon());
+    early_tasks(consumer).for_each(|info| info.progress.abandon());
+}
+
+/// The tasks that have started and never return to their queues.
+fn early_tasks(consumer: &Consumer) -> impl Iterator<Item = Arc<RequestInfo>> {
+    consumer.requests.at(Stage::Active).into_iter().filter(|info| !info.policy.acks_late)
 }
 
 async fn wait_for_revoked_results(consumer: &Consumer) {

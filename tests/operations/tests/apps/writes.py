@@ -31,6 +31,7 @@ def note(name, text):
 def first(self, way):
     if self.request.retries:
         return note("sent", way)
+    note("began", way)
     while not Path("go").exists():
         time.sleep(0.02)
     note("ended", way)

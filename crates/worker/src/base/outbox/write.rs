@@ -1,5 +1,6 @@
 //! What a write is, and why it has failed.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use celeriac_protocol::TaskHeaders;
@@ -16,16 +17,20 @@ pub struct Write<'a> {
     /// The name of a message's queue, or of what chooses that. `None` for the result store.
     pub queue: Option<&'a str>,
     /// Whether it waits whatever the settings say.
-    pub is_patient: bool,
+    pub retries_forever: bool,
 }
 
 impl<'a> Write<'a> {
     pub(crate) fn to_store(what: &'static str, task: &'a TaskHeaders) -> Self {
-        Write { what, name: task.name(), id: &task.id, queue: None, is_patient: false }
+        Write { what, name: task.name(), id: &task.id, queue: None, retries_forever: false }
     }
 
     pub(crate) fn to_queue(queue: &'a str, what: &'static str, task: &'a TaskHeaders) -> Self {
         Write { queue: Some(queue), ..Write::to_store(what, task) }
+    }
+
+    pub(super) fn is_message_of(&self, ids: &HashSet<String>) -> bool {
+        self.queue.is_some() && ids.contains(self.id)
     }
 }
 

@@ -8,7 +8,7 @@
 //!
 //! Any answer of a server ends its outage, and lets all lanes advance.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
@@ -74,6 +74,8 @@ pub(crate) struct Writes {
     pub(super) progress: AtomicU64,
     /// Whether a shutdown is the reason why writes are dropped.
     pub(super) is_giving_up: AtomicBool,
+    /// The ids of the tasks whose messages wait no longer. Their next failed attempt is the last.
+    pub(super) out_of_time: watch::Sender<HashSet<String>>,
 }
 
 /// A write from its first attempt to its end.
@@ -95,6 +97,7 @@ impl Writes {
             waiting: watch::Sender::default(),
             progress: AtomicU64::new(0),
             is_giving_up: AtomicBool::new(false),
+            out_of_time: watch::Sender::default(),
         }
     }
 
@@ -109,12 +112,12 @@ impl Writes {
     ) -> Result<T, E> {
         let server = if write.queue.is_some() { Server::Broker } else { Server::Store };
         let has_outage = &self.has_outage[server as usize];
-        let max_retries = if write.is_patient { None } else { self.max_retries(server) };
+        let max_retries = if write.retries_forever { None } else { self.max_retries(server) };
         let mut pending = Pending { writes: self, write, counted_as: None, has_ended: false };
         let (mut lane, mut retries, mut deadline) = (None, 0u32, None);
         if self.holds && has_outage.load(Relaxed) {
             pending.count_as(Some(Obstacle::Outage));
-            lane.insert(self.lane(Kind::Untried(server))).turn().await;
+            self.turn(lane.insert(self.lane(Kind::Untried(server))), write).await;
         }
         let answer = loop {
             let mut asking = pin!(attempt(lane.is_some()));
@@ -136,7 +139,7 @@ impl Writes {
             let retry_time = if server == Server::Store { CELERY_RETRIES } else { Duration::ZERO };
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + retry_time);
             let is_last = max_retries.is_some_and(|max| retries >= max);
-            if is_last && Instant::now() >= deadline {
+            if (is_last && Instant::now() >= deadline) || write.is_message_of(&self.out_of_time.borrow()) {
                 break answer;
             }
             pending.count_as(Some(obstacle));
@@ -160,7 +163,7 @@ impl Writes {
             }
             match is_last {
                 true => drop(timeout_at(deadline, joined.turn()).await),
-                false => joined.turn().await,
+                false => self.turn(&joined, write).await,
             }
         };
         if let Some(lane) = lane
@@ -183,6 +186,16 @@ impl Writes {
     /// Lets some writes of each lane go at once.
     pub(super) fn advance(&self) {
         lock(&self.lanes).values().filter_map(Weak::upgrade).for_each(|lane| lane.advance());
+    }
+
+    /// Waits for the write's turn, or until it is out of time.
+    async fn turn(&self, lane: &Lane, write: Write<'_>) {
+        let mut out_of_time = self.out_of_time.subscribe();
+        tokio::select! {
+            biased;
+            () = lane.turn() => {}
+            _ = out_of_time.wait_for(|ids| write.is_message_of(ids)) => {}
+        }
     }
 
     /// `None` for no limit. A producer makes Celery's retries by itself.
