@@ -2,7 +2,6 @@
 
 import mmap
 import os
-import signal
 import sys
 
 from billiard import pool as billiard_pool
@@ -55,7 +54,6 @@ class Worker(billiard_pool.Worker):
         super().after_fork()
         process.die_with(self.parent)
         limits.guard(self.jobs.page, shields=policy.of(self.app).shields_tasks)
-        signal.signal(signal.SIGURG, self.jobs.flush)
         os.register_at_fork(after_in_child=self.jobs.disown)
 
     def on_loop_start(self, pid):

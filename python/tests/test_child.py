@@ -183,17 +183,6 @@ class Batches(unittest.TestCase):
             open(host_note, "w").close()
             self.assertEqual(child.answers(1)[2][1], "ok")
 
-    def test_the_parent_can_ask_for_what_is_done(self):
-        with Host() as host:
-            child = host.fork()
-            child.run(job(1, "basic.noop"), job(2, "basic.wait_for", "two"))
-            host.note("waiting")
-            self.assertEqual(child.page[0], 2)
-            os.kill(child.pid, signal.SIGURG)
-            self.assertEqual(child.receive()[1][0][:2], (1, "ok"))
-            open(os.path.join(host.folder.name, "two"), "w").close()
-            self.assertEqual(list(child.answers(1)), [2])
-
     def test_what_is_recalled_is_given_back_and_may_come_again(self):
         with Host() as host:
             child = host.fork()

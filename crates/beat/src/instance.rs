@@ -71,7 +71,7 @@ pub(crate) trait Duty: Send {
     }
 }
 
-/// An instance of an app's scheduler, on a broker with [ledgers](Transport::has_ledgers).
+/// An instance of an app's scheduler, on a broker with [ledgers](celeriac_broker::Capabilities::ledgers).
 pub struct Instance {
     transport: Arc<dyn Transport>,
     pub(crate) app: String,

@@ -54,4 +54,4 @@ pub use schedule::Schedule;
 pub use scheduler::{Prepared, Run, Scheduler, Sender};
 pub use status::{EntryStatus, Role, Status};
 pub use term::{Outgoing, Term};
-pub use timetable::{Answer, Policy};
+pub use timetable::{Answer, Rules};

@@ -107,7 +107,6 @@ fn has_other_destination(one: &Record, other: &Record) -> bool {
 
 /// A change of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Operation {
     /// Skip its runs.
     Pause,

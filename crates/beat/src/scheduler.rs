@@ -23,7 +23,7 @@ use crate::standby;
 use crate::status::Status;
 use crate::term::{Outgoing, Term, store};
 use crate::time::{Time, now, until};
-use crate::timetable::{Action, Answer, Policy, Step, Timetable};
+use crate::timetable::{Action, Answer, Rules, Step, Timetable};
 
 /// The most runs in one commit, and so the most that a leader repeats if it dies on RabbitMQ.
 const BATCH: usize = 50;
@@ -46,7 +46,6 @@ pub struct Run {
 }
 
 /// What a [`Sender`] has made of a run.
-#[non_exhaustive]
 pub enum Prepared {
     /// The message, unless the sender has published it by itself; and what to do once the broker has it.
     Ready(Option<Box<Outgoing>>, Option<BoxFuture<'static, ()>>),
@@ -98,8 +97,8 @@ impl Ready {
 
 impl Scheduler {
     /// A scheduler that has started now.
-    pub fn new(instance: &Instance, entries: Vec<Entry>, policy: Policy, sender: Arc<dyn Sender>) -> Self {
-        let timetable = Timetable::new(&instance.app, entries, policy, now());
+    pub fn new(instance: &Instance, entries: Vec<Entry>, rules: Rules, sender: Arc<dyn Sender>) -> Self {
+        let timetable = Timetable::new(&instance.app, entries, rules, now());
         let (ledger, status) = (ledger_name(&instance.app, ""), instance.status.clone());
         let (postponed, ready) = (HashMap::new(), HashMap::new());
         Scheduler { timetable, sender, ledger, status, postponed, ready, disagreement: None }

@@ -25,7 +25,7 @@ use celeriac_broker::ledger::Change;
 use self::backup::Backup;
 use self::decide::Decision;
 pub(crate) use self::decide::{Action, Step};
-pub use self::decide::{Answer, Policy};
+pub use self::decide::{Answer, Rules};
 use crate::entry::{Entry, digest};
 use crate::rows::{ALIVE, Record, Version};
 use crate::schedule::Schedule;
@@ -40,7 +40,7 @@ const MAX_ERROR: usize = 500;
 pub(crate) struct Timetable {
     pub backup: Backup,
     slots: Vec<Slot>,
-    policy: Policy,
+    rules: Rules,
     started: Time,
     version: String,
     /// When each entry needs a step, except those that have one.
@@ -70,7 +70,7 @@ struct Slot {
 }
 
 impl Timetable {
-    pub(crate) fn new(app: &str, entries: Vec<Entry>, policy: Policy, started: Time) -> Self {
+    pub(crate) fn new(app: &str, entries: Vec<Entry>, rules: Rules, started: Time) -> Self {
         let slot = |entry: Entry| Slot {
             id: entry.id(app),
             identity: entry.identity(),
@@ -85,7 +85,7 @@ impl Timetable {
         Timetable {
             backup: Backup::default(),
             slots,
-            policy,
+            rules,
             started,
             version,
             waiting: BTreeSet::new(),
@@ -167,7 +167,7 @@ impl Timetable {
     /// Goes on after [`Action::Ask`].
     pub(crate) fn answer(&self, entry: usize, answer: Result<Answer, String>, now: Time) -> Step {
         let pause = answer.as_ref().map_or(i64::MAX, |answer| answer.next_in);
-        let ask_at = Some(now.saturating_add(pause.min(self.policy.max_interval).max(SECOND / 100)));
+        let ask_at = Some(now.saturating_add(pause.min(self.rules.max_interval).max(SECOND / 100)));
         let decision = self.decision(entry, now);
         let step = match answer {
             Ok(answer) => decision.when_answered(answer),
@@ -214,7 +214,7 @@ impl Timetable {
             schedule,
             record,
             has_rival: *has_rival,
-            policy: &self.policy,
+            rules: &self.rules,
             started: self.started,
             now,
         }

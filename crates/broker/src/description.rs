@@ -26,11 +26,6 @@ pub struct Description {
     pub quirks: Quirks,
 }
 
-/// A question for [`Description::has`].
-pub enum Extra {
-    QuorumQueues,
-}
-
 /// How `celeriac check` examines a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
@@ -53,9 +48,5 @@ impl Description {
     pub fn serves(&self, url: &str) -> bool {
         let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
         self.schemes.iter().any(|own| own.eq_ignore_ascii_case(scheme))
-    }
-
-    pub fn has(&self, Extra::QuorumQueues: Extra) -> bool {
-        self.capabilities.quorum_queues
     }
 }

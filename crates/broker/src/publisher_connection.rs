@@ -74,7 +74,7 @@ impl PublisherConnection {
     pub async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let connection = self.connection().await?;
         let published = connection.publish(address, message).await;
-        self.notice(&connection, &published).await;
+        self.note_outcome(&connection, &published);
         published
     }
 
@@ -98,7 +98,7 @@ impl PublisherConnection {
             connection.publish(address, message).await
         }
         .await;
-        self.notice(&connection, &published).await;
+        self.note_outcome(&connection, &published);
         published
     }
 
@@ -134,7 +134,7 @@ impl PublisherConnection {
             Some(kind) => connection.declare_delayed(kind, needs).await,
             None => connection.declare(needs).await,
         };
-        self.notice(&connection, &declared).await;
+        self.note_outcome(&connection, &declared);
         declared?;
         self.slot.note_declared(&connection, key);
         Ok(())
@@ -143,7 +143,7 @@ impl PublisherConnection {
     /// Takes note of the outcome of a call that the caller made on [`connection`](Self::connection) itself. A
     /// lost connection is forgotten, unless another one has been opened since. After any other error
     /// everything is declared again, since something may have been deleted.
-    pub async fn notice<T: Sync>(&self, connection: &Arc<dyn Connection>, outcome: &Result<T, Error>) {
+    pub fn note_outcome<T>(&self, connection: &Arc<dyn Connection>, outcome: &Result<T, Error>) {
         if let Err(error) = outcome {
             self.slot.note_error(connection, error);
         }

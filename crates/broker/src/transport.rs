@@ -107,16 +107,6 @@ pub trait Transport: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Whether its connections can [`hold`](Connection::hold) ledgers.
-    fn has_ledgers(&self) -> bool {
-        self.capabilities().ledgers
-    }
-
-    /// Whether a queue with the argument `x-max-length-bytes` drops its oldest messages.
-    fn limits_queues(&self) -> bool {
-        self.capabilities().queue_limits
-    }
-
     /// Opens a connection whose ledgers are free within [`TAKEOVER`](crate::ledger::TAKEOVER) when this process stops
     /// responding. By default, that is any connection.
     async fn connect_for_ledgers(&self) -> Result<Arc<dyn Connection>, Error> {

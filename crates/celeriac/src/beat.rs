@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use celeriac_beat::time::on_tokio_clock;
-use celeriac_beat::{Instance, Outgoing, Policy, Prepared, Run, Scheduler, Sender, Status, app_id};
+use celeriac_beat::{Instance, Outgoing, Prepared, Rules, Run, Scheduler, Sender, Status, app_id};
 use celeriac_broker::{MemoryTransport, Transport};
 use celeriac_worker::{Call, SendError};
 use futures_util::FutureExt;
@@ -81,12 +81,11 @@ impl Beat {
     ) -> Result<(), celeriac_broker::Error> {
         let instance = Instance::new(broker, self.app.schedule_id(), self.status.clone());
         let entries = self.app.periodic().iter().map(|periodic| periodic.entry.clone()).collect();
-        let mut policy = Policy::default();
-        policy.catches_up = self.app.config().celeriac_beat_catch_up;
+        let rules = Rules { catches_up: self.app.config().celeriac_beat_catch_up, ..Rules::default() };
         // A test records only what its producer sends.
         let publishes = is_second || self.app.producer().is_for_tests();
         let sender = Arc::new(AppSender { app: self.app.clone(), publishes });
-        Scheduler::new(&instance, entries, policy, sender).run(&instance, stop).await
+        Scheduler::new(&instance, entries, rules, sender).run(&instance, stop).await
     }
 }
 
@@ -99,8 +98,8 @@ pub fn ledger_broker(
     tasks: &Arc<dyn Transport>,
     second: Option<&Arc<dyn Transport>>,
 ) -> Result<(Arc<dyn Transport>, bool), String> {
-    match second.filter(|second| second.has_ledgers()) {
-        _ if tasks.has_ledgers() => Ok((tasks.clone(), false)),
+    match second.filter(|second| second.capabilities().ledgers) {
+        _ if tasks.capabilities().ledgers => Ok((tasks.clone(), false)),
         Some(second) => Ok((second.clone(), true)),
         None => Err(format!(
             "the {} transport cannot keep a schedule; set celeriac_control_url to a broker that can",

@@ -108,7 +108,7 @@ impl Cluster {
         let mut mailbox = Mailbox::open(publisher, &topology).await?;
         let asked = self.ask(&exchange, &mut mailbox, node).await;
         mailbox.close().await;
-        publisher.notice(&mailbox.connection, &asked).await;
+        publisher.note_outcome(&mailbox.connection, &asked);
         match asked? {
             Answer::Roster(roster) => Ok(Some(roster)),
             Answer::NoLeader => Ok(None),

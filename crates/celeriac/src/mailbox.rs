@@ -39,7 +39,7 @@ impl Mailbox {
             Ok((session, inbox))
         }
         .await;
-        publisher.notice(&connection, &opened).await;
+        publisher.note_outcome(&connection, &opened);
         let (session, inbox) = opened?;
         Ok(Mailbox { connection, session, inbox, queue: queue.to_owned() })
     }

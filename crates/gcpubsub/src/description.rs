@@ -29,6 +29,7 @@ pub static DESCRIPTION: Description = Description {
     read_settings,
     check: Check::Queues,
     quirks: Quirks {
+        bills_requests: true,
         only_counts_to_dead_letters: true,
         prefetch_only_grows: true,
         kombu_sends_in_background: true,

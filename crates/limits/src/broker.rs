@@ -138,7 +138,7 @@ impl Broker {
         let (first, others) = self.labels();
         for name in [&first].into_iter().chain(&others) {
             let outcome = connection.labels().ok_or(celeriac_broker::parts::NO_LABELS)?.set_label(name).await;
-            publisher.notice(&connection, &outcome).await;
+            publisher.note_outcome(&connection, &outcome);
             outcome?;
         }
         self.found().labelled = Some(first);
@@ -164,7 +164,7 @@ impl Broker {
                     Some(labels) => labels.has_label(name).await,
                     None => Ok(false),
                 };
-                publisher.notice(&connection, &answer).await;
+                publisher.note_outcome(&connection, &answer);
                 match answer {
                     Ok(true) => self.found().own.push(name.clone()),
                     Err(error) if error.is_recoverable() => return Err(error),

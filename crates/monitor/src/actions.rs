@@ -203,6 +203,6 @@ async fn change_entry(monitor: &Monitor, operation: Operation, id: String) -> Re
     Ok(match operation {
         Operation::Pause => format!("Paused {name}."),
         Operation::Resume => format!("Resumed {name}."),
-        _ => format!("{name} runs now."),
+        Operation::Run => format!("{name} runs now."),
     })
 }

@@ -79,7 +79,7 @@ pub struct PoolSettings {
     /// `worker_max_tasks_per_child`, for `inspect stats`. The children count by themselves.
     pub max_tasks_per_child: Option<u64>,
     /// Whether the prefetch count follows the durations of tasks, because the app does not set `worker_prefetch_multiplier`.
-    pub stocks: bool,
+    pub prefetches_by_time: bool,
     /// Whether the parent may decode JSON for the children, as kombu does.
     pub reads_json: bool,
     /// How time limits are shown.
@@ -162,7 +162,7 @@ impl Pool {
             executor: Arc::new(Pool {
                 kind,
                 max_tasks_per_child,
-                prefetches_by_time: settings.stocks,
+                prefetches_by_time: settings.prefetches_by_time,
                 state,
                 driver,
                 interrupts,

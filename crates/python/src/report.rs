@@ -17,6 +17,5 @@ pub use broker::Broker;
 pub use command::Command;
 pub use error::ReportError;
 pub use float_limits::FloatLimits;
-pub use settings::Features;
 pub(crate) use tasks::added_tasks;
 pub use worker_options::{Identity, WorkerOptions};

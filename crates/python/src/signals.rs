@@ -84,8 +84,6 @@ impl Signals {
 
 #[async_trait]
 impl Observer for Signals {
-    async fn ready(&self) {}
-
     /// A main process that is blocked gets one signal for all heartbeats that it has missed.
     async fn heartbeat(&self) {
         if self.wants("heartbeat_sent") && !self.is_heartbeat_queued.swap(true, Ordering::Relaxed) {

@@ -38,7 +38,7 @@ impl Host {
     }
 
     fn main(&self) -> &MainProcess {
-        &self.started.zygote
+        &self.started.main
     }
 
     /// A child that can take jobs.

@@ -69,7 +69,7 @@ impl Rig {
     ) -> Self {
         let (dir, transport) = (Arc::new(TempDir::new()), MemoryTransport::new());
         let options: Map = options.into_iter().chain([("pool", pool.into())]).collect();
-        let Started { zygote: main, events, .. } = start_main(dir.path(), options).await.unwrap();
+        let Started { main, events, .. } = start_main(dir.path(), options).await.unwrap();
         let main = Arc::new(main);
         let connection = transport.connect().await.unwrap();
         let monitor = Monitor::open(&*connection).await;
@@ -79,7 +79,7 @@ impl Rig {
             kind: Kind::from_name(pool).unwrap(),
             proc_alive_timeout: TIMEOUT,
             max_tasks_per_child: None,
-            stocks: false,
+            prefetches_by_time: false,
             reads_json: true,
             floats: FloatLimits::default(),
             spares_running: false,

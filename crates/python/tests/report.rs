@@ -6,8 +6,9 @@ use std::time::Duration;
 use celeriac_broker::{ExchangeKind, QueueKind};
 use celeriac_protocol::codec::{self, Accept};
 use celeriac_protocol::{EncodedBody, Value};
-use celeriac_python::report::{Features, Report, ReportError};
+use celeriac_python::report::{Report, ReportError};
 use celeriac_testkit::{Python, TempDir, workspace_root};
+use celeriac_worker::settings::GossipMode;
 use celeriac_worker::settings::celery::{NEW_IN_5_7, OTHERS};
 use celeriac_worker::settings::{Config, HonouredBy};
 
@@ -41,10 +42,14 @@ fn report(app: &str, options: &str) -> Result<Report, ReportError> {
 
 #[test]
 fn the_app_s_settings_become_the_worker_s() {
-    let report = report(APP, r#"{"concurrency": 3, "queues": ["video"], "task_events": true}"#).unwrap();
-    let features =
-        Features { mingle: false, heartbeat_interval: Some(Duration::from_secs(7)), ..Features::default() };
-    let settings = report.settings(&features).unwrap();
+    let mut fields = value(APP, r#"{"concurrency": 3, "queues": ["video"], "task_events": true}"#)
+        .as_map()
+        .unwrap()
+        .clone();
+    let main = [("without_mingle", Value::from(true)), ("heartbeat_interval", 7.into())];
+    fields.insert("main", celeriac_protocol::Map::from_iter(main));
+    let report = Report::read(&fields.into()).unwrap();
+    let settings = report.settings(GossipMode::default()).unwrap();
     assert!(settings.hostname.starts_with("celery@"));
     assert_eq!((settings.concurrency, settings.prefetch_multiplier), (3, 9));
     assert_eq!(settings.consume_from, ["video"]);
@@ -73,7 +78,7 @@ fn the_app_s_settings_become_the_worker_s() {
 fn all_queues_can_be_excluded() {
     let consumed = |excluded: &str| {
         let options = format!(r#"{{"exclude_queues": [{excluded}]}}"#);
-        report(APP, &options).unwrap().settings(&Features::default()).unwrap().consumed()
+        report(APP, &options).unwrap().settings(GossipMode::default()).unwrap().consumed()
     };
     assert_eq!(consumed(r#""video""#), ["audio", "plain"]);
     assert!(consumed(r#""video", "audio", "plain""#).is_empty());
@@ -209,7 +214,7 @@ fn invalid_settings_are_named() {
         ),
     ] {
         let app = format!("{APP}\napp.conf.update({line})\n");
-        let error_of = |report: Report| report.settings(&Features::default()).unwrap_err();
+        let error_of = |report: Report| report.settings(GossipMode::default()).unwrap_err();
         let told = report(&app, "{}").map_or_else(|error| error, error_of).to_string();
         assert_eq!(told, error, "{line}");
     }

@@ -110,14 +110,6 @@ impl Urls {
     }
 }
 
-impl TryFrom<BrokerUrl> for Urls {
-    type Error = UrlError;
-
-    fn try_from(url: BrokerUrl) -> Result<Self, UrlError> {
-        Self::new(vec![url])
-    }
-}
-
 /// One URL for each host of a URL whose hosts are separated by commas.
 fn hosts(url: &str) -> Vec<String> {
     let Some((scheme, rest)) = url.split_once("://") else { return vec![url.to_owned()] };

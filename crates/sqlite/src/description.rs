@@ -20,5 +20,5 @@ pub static DESCRIPTION: Description = Description {
     lacks: &[],
     read_settings: |_, _| Ok(()),
     check: Check::File,
-    quirks: Quirks { is_file: true, suits_disabled_prefetch: true, ..Quirks::NONE },
+    quirks: Quirks { is_file: true, limits_countdowns: true, suits_disabled_prefetch: true, ..Quirks::NONE },
 };

@@ -15,7 +15,12 @@ pub static DESCRIPTION: Description = Description {
     lacks: &[Broadcast, ConsumerTracking, ArgumentChecks, Order, SelectivePurge, StoredBindings],
     read_settings,
     check: Check::Queues,
-    quirks: Quirks { prefetch_only_grows: true, celery_has_event_loop: true, ..Quirks::NONE },
+    quirks: Quirks {
+        bills_requests: true,
+        prefetch_only_grows: true,
+        celery_has_event_loop: true,
+        ..Quirks::NONE
+    },
 };
 
 /// The `broker_transport_options` that the transport takes, each with all that is nested in it.

@@ -22,7 +22,6 @@ mod withheld;
 pub(crate) use self::acknowledgement::Acknowledgement;
 pub(crate) use self::handle::{AckHandle, Receipt};
 pub(crate) use self::history::AckHistory;
-pub(crate) use self::journal::acknowledgement_line;
 pub(crate) use self::message_key::MessageKey;
 pub(crate) use self::probe::AckProbe;
 pub(crate) use self::redelivered::Redelivered;

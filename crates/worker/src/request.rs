@@ -40,7 +40,7 @@ pub(crate) use self::held::{HeldRequests, Listing, Recognized, Unregistered};
 pub use self::info::{Origin, RequestInfo};
 pub(crate) use self::info::{SendEvent, label, reply_to};
 pub(crate) use self::invalid::{log_invalid, log_unregistered};
-pub(crate) use self::policy::Policy;
+pub(crate) use self::policy::CallPolicy;
 pub(crate) use self::progress::{End, Termination};
 pub use self::progress::{Progress, Stage};
 pub use self::start::Start;

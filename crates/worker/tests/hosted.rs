@@ -121,18 +121,14 @@ impl Backend for Notes {
         self.note(&origin.queue, &message.headers.id);
     }
 
-    async fn mark_revoked(&self, id: &str) -> Result<(), String> {
-        self.note("revoked", id);
-        Ok(())
+    async fn mark_revoked(&self, ids: Vec<String>, _is_late: bool) -> Vec<String> {
+        ids.iter().for_each(|id| self.note("revoked", id));
+        Vec::new()
     }
 }
 
 #[async_trait]
 impl Observer for Notes {
-    async fn ready(&self) {
-        self.note("ready", "");
-    }
-
     async fn heartbeat(&self) {}
 
     async fn received(&self, info: &RequestInfo) {
@@ -194,20 +190,19 @@ async fn an_observer_is_notified() {
     let worker = worker.executor(move |_| hosted).observer(notes.clone());
     let handle = worker.shutdown_handle();
     let worker = tokio::spawn(worker.run());
-    assert_eq!(notes.noted(1).await, ["ready "]);
     rig.send("one", Call::new("elsewhere", Vec::new())).await;
-    assert_eq!(notes.noted(3).await[1..], ["received one", "ran one"]);
+    assert_eq!(notes.noted(2).await, ["received one", "ran one"]);
     let mut late = Call::new("elsewhere", Vec::new());
     late.options.expires = Some(Expires::At(Utc::now() - chrono::TimeDelta::seconds(9)));
     rig.send("late", late).await;
-    assert_eq!(notes.noted(4).await[3], "expired late", "what is revoked is not told as received");
+    assert_eq!(notes.noted(3).await[2], "expired late", "what is revoked is not told as received");
     let properties =
         Properties { content_type: Some("application/json".to_owned()), ..Properties::default() };
     rig.publish(Message { properties: properties.clone(), body: "{}".into(), ..Message::default() }).await;
-    assert_eq!(notes.noted(5).await[4], "rejected {} celery ");
+    assert_eq!(notes.noted(4).await[3], "rejected {} celery ");
     let headers = Map::from_iter([("task", Value::Int(3)), ("id", "odd".into())]);
     rig.publish(Message { headers, properties, body: "[]".into() }).await;
-    assert_eq!(notes.noted(6).await[5], "rejected [] celery task must be str, not int");
+    assert_eq!(notes.noted(5).await[4], "rejected [] celery task must be str, not int");
     handle.request(Shutdown::Warm);
     worker.await.unwrap().unwrap();
 }

@@ -15,7 +15,7 @@ The task itself is a *scope*, and so is each begun item that has steps or loops.
 An item's scope also has `item`, which identifies it, `before`, the states at its start, and `rows`, the cursors of its
 rows in a query.
 
-A record with `orders`, `states` or `inner` has version 2, because a reader of version 1 would misread it.
+Records are written as version 2. One of version 1 has no `orders`, `states` or `inner`.
 """
 
 from __future__ import annotations
@@ -26,12 +26,11 @@ from uuid import uuid4
 Record = dict[str, Any]
 
 VERSIONS = (1, 2)
-TABLES_OF_VERSION_2 = ("orders", "states", "inner")
-TABLES = ("steps", "cursors", "loops", "handlers", "ends", *TABLES_OF_VERSION_2)
+TABLES = ("steps", "cursors", "loops", "handlers", "ends", "orders", "states", "inner")
 
 
 def new_record(call: str = "", key: str | None = None) -> Record:
-    head = {"version": 1, "call": call, "key": key or str(uuid4()), "handovers": 0}
+    head = {"version": 2, "call": call, "key": key or str(uuid4()), "handovers": 0}
     return {**head, "step": None, "cursor": None, "steps": {}, "cursors": {}, "loops": {}}
 
 
@@ -40,4 +39,4 @@ def scope_of(record: Record) -> Record:
 
 
 def with_scope(record: Record, scope: Record) -> Record:
-    return {**record, **scope, "version": 2 if any(scope[name] for name in TABLES_OF_VERSION_2) else 1}
+    return {**record, **scope, "version": 2}

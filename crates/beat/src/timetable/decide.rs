@@ -19,8 +19,7 @@ const GRACE: i64 = 60 * SECOND;
 
 /// The settings of a scheduler. Durations are in microseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Policy {
+pub struct Rules {
     /// Whether missed runs are sent once, or not at all.
     pub catches_up: bool,
     /// How late the run of a crontab may be (`beat_cron_starting_deadline`).
@@ -29,15 +28,14 @@ pub struct Policy {
     pub max_interval: i64,
 }
 
-impl Default for Policy {
+impl Default for Rules {
     fn default() -> Self {
-        Policy { catches_up: true, cron_deadline: None, max_interval: 300 * SECOND }
+        Rules { catches_up: true, cron_deadline: None, max_interval: 300 * SECOND }
     }
 }
 
 /// The answer of an external schedule. Durations are in microseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Answer {
     /// Since how long it is due, if it is.
     pub overdue: Option<i64>,
@@ -75,7 +73,7 @@ pub(super) struct Decision<'a> {
     pub schedule: &'a Schedule,
     pub record: Record,
     pub has_rival: bool,
-    pub policy: &'a Policy,
+    pub rules: &'a Rules,
     pub started: Time,
     pub now: Time,
 }
@@ -90,7 +88,7 @@ impl Decision<'_> {
         let Some(due) = self.schedule.next_after(after) else {
             return Step { action: Action::Ask(after), ..self.unchanged() };
         };
-        let deadline = self.policy.cron_deadline.filter(|_| matches!(self.schedule, Schedule::Cron(_)));
+        let deadline = self.rules.cron_deadline.filter(|_| matches!(self.schedule, Schedule::Cron(_)));
         let oldest = deadline.map_or(Time::MIN, |deadline| now.saturating_sub(deadline.max(SECOND)));
         let timely = self.first_timely().max(oldest);
         let has_run_within_deadline = || due >= oldest || self.schedule.pass(oldest - 1, now).0 > 0;
@@ -102,7 +100,7 @@ impl Decision<'_> {
             self.advance(after).unchanged()
         } else if due >= timely {
             self.advance(due).send(task_id, due, 0)
-        } else if self.policy.catches_up && has_run_within_deadline() {
+        } else if self.rules.catches_up && has_run_within_deadline() {
             // As in Celery, an interval starts anew.
             let (count, _) = self.schedule.pass(after, now);
             self.advance(now).send(task_id, due, count.saturating_sub(1))
@@ -124,7 +122,7 @@ impl Decision<'_> {
         self.record.after = self.now;
         match self.record.paused {
             true => self.unchanged(),
-            false if self.policy.catches_up || due >= self.first_timely() => self.send(task_id, due, 0),
+            false if self.rules.catches_up || due >= self.first_timely() => self.send(task_id, due, 0),
             false => self.skip(1),
         }
     }

@@ -19,8 +19,8 @@ fn hourly() -> Entry {
     Entry { schedule: Schedule::Cron(Cron::parse("0 * * * *", Zone::UTC).unwrap()), ..every("hourly", 1) }
 }
 
-fn skipping() -> Policy {
-    Policy { catches_up: false, ..Policy::default() }
+fn skipping() -> Rules {
+    Rules { catches_up: false, ..Rules::default() }
 }
 
 /// A ledger, and all that was sent with it: the entry's name, the due time after `T0`, the task's id.
@@ -31,8 +31,8 @@ struct Broker {
 }
 
 impl Broker {
-    fn start(&mut self, entries: &[Entry], policy: Policy, at: i64) -> Timetable {
-        let mut timetable = Timetable::new("app", entries.to_vec(), policy, T0 + at);
+    fn start(&mut self, entries: &[Entry], rules: Rules, at: i64) -> Timetable {
+        let mut timetable = Timetable::new("app", entries.to_vec(), rules, T0 + at);
         self.turn(&mut timetable, at);
         timetable
     }
@@ -98,23 +98,23 @@ fn a_standby_sends_every_run_of_a_takeover_and_intervals_do_not_drift() {
 #[test]
 fn a_run_that_was_not_stored_is_repeated_with_its_id() {
     let mut broker = Broker::default();
-    let mut leader = broker.start(&[hourly()], Policy::default(), MINUTE);
+    let mut leader = broker.start(&[hourly()], Rules::default(), MINUTE);
     let Action::Send { task_id, .. } = leader.take_due(T0 + HOUR, 9).remove(0).action else { panic!() };
-    broker.start(&[hourly()], Policy::default(), 3 * HOUR + MINUTE);
+    broker.start(&[hourly()], Rules::default(), 3 * HOUR + MINUTE);
     assert_eq!(broker.sent, [("hourly".to_owned(), HOUR, task_id)]);
 }
 
 /// django-celery-beat's report 537: beat is down from 00:55 to 01:55.
 #[test]
 fn after_downtime_a_missed_run_is_sent_once_or_skipped() {
-    let strict = Policy { cron_deadline: Some(10 * MINUTE), ..Policy::default() };
-    let lenient = Policy { cron_deadline: Some(HOUR), ..Policy::default() };
-    for (policy, hours, missed) in
-        [(Policy::default(), &[1, 2][..], 0), (lenient, &[1, 2], 0), (skipping(), &[2], 1), (strict, &[2], 1)]
+    let strict = Rules { cron_deadline: Some(10 * MINUTE), ..Rules::default() };
+    let lenient = Rules { cron_deadline: Some(HOUR), ..Rules::default() };
+    for (rules, hours, missed) in
+        [(Rules::default(), &[1, 2][..], 0), (lenient, &[1, 2], 0), (skipping(), &[2], 1), (strict, &[2], 1)]
     {
         let mut broker = Broker::default();
-        broker.start(&[hourly()], policy.clone(), 55 * MINUTE);
-        let mut again = broker.start(&[hourly()], policy, HOUR + 55 * MINUTE);
+        broker.start(&[hourly()], rules.clone(), 55 * MINUTE);
+        let mut again = broker.start(&[hourly()], rules, HOUR + 55 * MINUTE);
         broker.turn(&mut again, 2 * HOUR);
         assert_eq!(broker.dues("hourly"), hours.iter().map(|hour| hour * HOUR).collect::<Vec<_>>());
         assert_eq!(broker.record(&hourly()).missed, missed);
@@ -123,10 +123,10 @@ fn after_downtime_a_missed_run_is_sent_once_or_skipped() {
 
 #[test]
 fn after_downtime_an_interval_starts_anew_or_keeps_its_phase() {
-    for (policy, sent, next, missed) in [(Policy::default(), 1, 45, 2), (skipping(), 0, 40, 3)] {
+    for (rules, sent, next, missed) in [(Rules::default(), 1, 45, 2), (skipping(), 0, 40, 3)] {
         let (mut broker, entries) = (Broker::default(), [every("a", 10 * SECOND)]);
-        broker.start(&entries, policy.clone(), 0);
-        broker.start(&entries, policy, 35 * SECOND);
+        broker.start(&entries, rules.clone(), 0);
+        broker.start(&entries, rules, 35 * SECOND);
         let record = broker.record(&entries[0]);
         assert_eq!((broker.sent.len(), record.next, record.missed), (sent, Some(T0 + next * SECOND), missed));
     }
@@ -135,7 +135,7 @@ fn after_downtime_an_interval_starts_anew_or_keeps_its_phase() {
 #[test]
 fn a_long_outage_sends_no_burst() {
     let (mut broker, entries) = (Broker::default(), [every("a", SECOND)]);
-    let mut leader = broker.start(&entries, Policy::default(), 0);
+    let mut leader = broker.start(&entries, Rules::default(), 0);
     broker.turn(&mut leader, HOUR);
     assert_eq!((broker.sent.len(), broker.record(&entries[0]).missed), (1, 3599));
 }
@@ -145,9 +145,9 @@ fn versions_share_their_common_entries_and_silence_no_other() {
     let mut broker = Broker::default();
     let other_arguments = Entry { details: "[2]".to_owned(), ..every("changed", SECOND) };
     let old = [every("common", SECOND), every("changed", SECOND), every("removed", SECOND)];
-    let mut old = broker.start(&old, Policy::default(), 0);
+    let mut old = broker.start(&old, Rules::default(), 0);
     let new = [every("added", SECOND), other_arguments, every("common", SECOND)];
-    let mut new = broker.start(&new, Policy::default(), 0);
+    let mut new = broker.start(&new, Rules::default(), 0);
     for second in 1..=4 {
         let order = if second % 2 == 0 { [&mut old, &mut new] } else { [&mut new, &mut old] };
         order.into_iter().for_each(|timetable| broker.turn(timetable, second * SECOND));
@@ -159,9 +159,9 @@ fn versions_share_their_common_entries_and_silence_no_other() {
 #[test]
 fn a_changed_entry_keeps_its_last_run_and_its_pause() {
     let (mut broker, before, after) = (Broker::default(), every("a", 24 * HOUR), every("a", 23 * HOUR));
-    broker.start(std::slice::from_ref(&before), Policy::default(), 0);
+    broker.start(std::slice::from_ref(&before), Rules::default(), 0);
     broker.edit(&before, |record| record.paused = true);
-    broker.start(std::slice::from_ref(&after), Policy::default(), 20 * HOUR);
+    broker.start(std::slice::from_ref(&after), Rules::default(), 20 * HOUR);
     let record = broker.record(&after);
     assert_eq!((record.next, record.paused), (Some(T0 + 23 * HOUR), true));
 }
@@ -170,25 +170,25 @@ fn a_changed_entry_keeps_its_last_run_and_its_pause() {
 fn a_rollback_repeats_nothing_and_a_second_schedule_keeps_its_missed_run() {
     let form = |details: &str| [Entry { details: details.to_owned(), ..hourly() }];
     let mut broker = Broker::default();
-    broker.start(&form("old"), Policy::default(), 0);
-    let mut new = broker.start(&form("new"), Policy::default(), 10 * MINUTE);
+    broker.start(&form("old"), Rules::default(), 0);
+    let mut new = broker.start(&form("new"), Rules::default(), 10 * MINUTE);
     broker.turn(&mut new, HOUR);
-    broker.start(&form("old"), Policy::default(), HOUR + 10 * MINUTE);
+    broker.start(&form("old"), Rules::default(), HOUR + 10 * MINUTE);
     assert_eq!(broker.dues("hourly"), [HOUR]);
 
     let mut broker = Broker::default();
-    let [mut one, mut two] = ["one", "two"].map(|details| broker.start(&form(details), Policy::default(), 0));
+    let [mut one, mut two] = ["one", "two"].map(|details| broker.start(&form(details), Rules::default(), 0));
     broker.turn(&mut one, HOUR);
     broker.turn(&mut two, HOUR);
     broker.turn(&mut one, 2 * HOUR);
-    broker.start(&form("two"), Policy::default(), 2 * HOUR + 10 * MINUTE);
+    broker.start(&form("two"), Rules::default(), 2 * HOUR + 10 * MINUTE);
     assert_eq!(broker.dues("hourly"), [HOUR, HOUR, 2 * HOUR, 2 * HOUR]);
 }
 
 #[test]
 fn a_pause_skips_runs_and_a_requested_run_moves_none() {
     let (mut broker, entry) = (Broker::default(), every("a", 10 * SECOND));
-    let mut leader = broker.start(std::slice::from_ref(&entry), Policy::default(), 0);
+    let mut leader = broker.start(std::slice::from_ref(&entry), Rules::default(), 0);
     broker.edit(&entry, |record| (record.paused, record.requested) = (true, Some(T0 + 3 * SECOND)));
     broker.turn(&mut leader, 25 * SECOND);
     broker.edit(&entry, |record| record.paused = false);
@@ -201,7 +201,7 @@ fn an_imported_last_run_counts_unless_the_broker_has_a_later_one() {
     let mut broker = Broker::default();
     let imported = |ago| Entry { imported: Some((T0 - ago, 7)), ..every("a", HOUR) };
     for (ago, next) in [(50, 10), (55, 10), (20, 40)] {
-        broker.start(&[imported(ago * MINUTE)], Policy::default(), 0);
+        broker.start(&[imported(ago * MINUTE)], Rules::default(), 0);
         let record = broker.record(&every("a", HOUR));
         assert_eq!((record.next, record.runs), (Some(T0 + next * MINUTE), 7));
     }
@@ -213,7 +213,7 @@ fn a_ledger_that_is_lost_or_damaged_repeats_and_silences_nothing() {
     let key = format!("entry.{}", entries[0].id("app"));
     for damage in [None, Some("{"), Some("{}"), Some(r#"{"after": -9223372036854775808}"#)] {
         let mut broker = Broker::default();
-        let mut leader = broker.start(&entries, Policy::default(), 0);
+        let mut leader = broker.start(&entries, Rules::default(), 0);
         broker.turn(&mut leader, 10 * SECOND);
         Change::new(&key, damage.map(str::to_owned)).apply(&mut broker.rows);
         broker.turn(&mut leader, 20 * SECOND);
@@ -222,14 +222,14 @@ fn a_ledger_that_is_lost_or_damaged_repeats_and_silences_nothing() {
     for (after, next) in [(i64::MAX, 10), (i64::MIN, 10)] {
         let mut broker = Broker::default();
         Record { after, ..Record::default() }.change(&entries[0].id("app")).apply(&mut broker.rows);
-        assert_eq!(broker.start(&entries, Policy::default(), 0).next_wake(), T0 + next * SECOND);
+        assert_eq!(broker.start(&entries, Rules::default(), 0).next_wake(), T0 + next * SECOND);
     }
 }
 
 #[test]
 fn a_failed_run_is_missed_and_a_postponed_one_is_not() {
     let (mut broker, entry) = (Broker::default(), every("a", 10 * SECOND));
-    let mut leader = broker.start(std::slice::from_ref(&entry), Policy::default(), 0);
+    let mut leader = broker.start(std::slice::from_ref(&entry), Rules::default(), 0);
     let step = leader.take_due(T0 + 10 * SECOND, 9).remove(0);
     leader.postpone(&step, T0 + 10 * SECOND);
     let again = leader.take_due(leader.next_wake(), 9).remove(0);
@@ -247,7 +247,7 @@ fn a_failed_run_is_missed_and_a_postponed_one_is_not() {
 fn an_external_schedule_is_asked_with_its_last_run() {
     let entry = Entry { schedule: Schedule::External("solar".to_owned()), ..every("a", 1) };
     let (mut broker, mut leader) =
-        (Broker::default(), Timetable::new("app", vec![entry], Policy::default(), T0));
+        (Broker::default(), Timetable::new("app", vec![entry], Rules::default(), T0));
     leader.load(T0);
     let not_due = Ok(Answer { overdue: None, next_in: HOUR });
     let due = Ok(Answer { overdue: Some(SECOND), next_in: MINUTE });
@@ -270,9 +270,9 @@ fn an_external_schedule_is_asked_with_its_last_run() {
 #[test]
 fn the_records_of_old_versions_go_after_five_weeks() {
     let mut broker = Broker::default();
-    broker.start(&[every("old", HOUR), every("kept", HOUR)], Policy::default(), 0);
+    broker.start(&[every("old", HOUR), every("kept", HOUR)], Rules::default(), 0);
     for (days, names) in [(34, &["kept", "old"][..]), (36, &["kept"])] {
-        broker.start(&[every("kept", HOUR)], Policy::default(), days * 24 * HOUR);
+        broker.start(&[every("kept", HOUR)], Rules::default(), days * 24 * HOUR);
         assert_eq!(
             Record::all(&broker.rows, |_| true)
                 .map(|(_, record)| record.name)

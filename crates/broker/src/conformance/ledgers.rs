@@ -13,7 +13,7 @@ use crate::{Address, Connection, Error, Prefetch};
 /// `None` if the broker has no ledgers.
 async fn open(fixture: &impl Fixture) -> Option<Arc<dyn Connection>> {
     let transport = fixture.transport();
-    if !transport.has_ledgers() {
+    if !transport.capabilities().ledgers {
         assert_unsupported(connect(fixture).await.hold("none", Purpose::Storage).await.map(drop));
         return None;
     }

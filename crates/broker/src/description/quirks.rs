@@ -7,6 +7,10 @@ pub struct Quirks {
     pub speaks_amqp: bool,
     /// It is a file, which only celeriac can read.
     pub is_file: bool,
+    /// Each request is slow, and is billed.
+    pub bills_requests: bool,
+    /// It delivers no further countdowns to a worker that holds 65,535.
+    pub limits_countdowns: bool,
     /// An operator's policy can drop messages, or delete a queue.
     pub has_policies: bool,
     /// It logs an error for each question about a queue that does not exist.
@@ -60,6 +64,8 @@ impl Quirks {
     pub const NONE: Quirks = Quirks {
         speaks_amqp: false,
         is_file: false,
+        bills_requests: false,
+        limits_countdowns: false,
         has_policies: false,
         logs_missing_queues: false,
         may_lack_stamps: false,

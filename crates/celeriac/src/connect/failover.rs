@@ -84,14 +84,6 @@ impl Transport for Failover {
         self.current().capabilities()
     }
 
-    fn has_ledgers(&self) -> bool {
-        self.current().has_ledgers()
-    }
-
-    fn limits_queues(&self) -> bool {
-        self.current().limits_queues()
-    }
-
     fn supports(&self, capability: StandardFeature) -> bool {
         self.current().supports(capability)
     }

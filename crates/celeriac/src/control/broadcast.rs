@@ -69,7 +69,7 @@ pub(super) async fn broadcast(
     let mut mailbox = Mailbox::open(publisher, &topology).await?;
     let replies = ask(&mut mailbox, app, &ticket, (&address, message), options, heard).await;
     mailbox.close().await;
-    publisher.notice(&mailbox.connection, &replies).await;
+    publisher.note_outcome(&mailbox.connection, &replies);
     Ok(stored.and(replies)?)
 }
 

@@ -176,7 +176,7 @@ impl Control {
     pub async fn purge(&self) -> Result<u64, ControlError> {
         let connection = self.app.producer.publisher().connection().await?;
         let purged = purge(&*connection, self.app.settings.consumed()).await;
-        self.app.producer.publisher().notice(&connection, &purged).await;
+        self.app.producer.publisher().note_outcome(&connection, &purged);
         Ok(purged?)
     }
 

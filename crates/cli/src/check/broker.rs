@@ -113,7 +113,7 @@ fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<
     (read.queues, read.uses) = (uses::queues(worker), uses::consuming(worker, &*transport));
     write.as_mut().unwrap_or(&mut read).uses.extend(uses::sending(worker));
 
-    let keeper = control.as_mut().filter(|_| !transport.has_ledgers()).or(write.as_mut());
+    let keeper = control.as_mut().filter(|_| !transport.capabilities().ledgers).or(write.as_mut());
     keeper.unwrap_or(&mut read).uses.extend(uses::keeping(worker));
 
     if let Some(recovering) = uses::recovering(worker, &*transport) {

@@ -40,7 +40,7 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
         about.ok("price", "adaptive delivery enforces time limits that Celery ignores in this pool");
     }
     cures(worker, &policy, &*broker, &mut about);
-    let rules = policy.with_max_deliveries(worker.settings.max_deliveries).names();
+    let rules = policy.names();
     about.ok("policy", if rules.is_empty() { "Celery's rules only".to_owned() } else { rules.join(", ") });
     about.ok("known defects", "the manual's page on guarantees lists them");
 }
@@ -111,7 +111,7 @@ fn cures(worker: &Worker, policy: &Policy, broker: &dyn Transport, about: &mut A
     let applies = |scope| match scope {
         Scope::All => true,
         Scope::RecoveryLog => recovers,
-        Scope::Ledgers => broker.has_ledgers() || worker.control_url.is_some(),
+        Scope::Ledgers => broker.capabilities().ledgers || worker.control_url.is_some(),
         Scope::Leases => broker.visibility_timeout().is_some(),
         Scope::RabbitMq => broker.quirks().speaks_amqp,
         Scope::Sentinel => [&*report.write.url, report.text("result_backend").unwrap_or_default()]

@@ -81,8 +81,8 @@ impl AppProcess {
             MainProcess::attach(link, pid.as_raw_nonzero().get().unsigned_abs(), message),
         );
         let text = match attached.await {
-            Ok(Ok(Started { zygote, report, .. })) => {
-                let (main, is_stuck) = (Arc::new(zygote), Cell::new(false));
+            Ok(Ok(Started { main, report, .. })) => {
+                let (main, is_stuck) = (Arc::new(main), Cell::new(false));
                 return Ok(AppProcess { report, timeout: options.timeout, main, is_stuck, _child: child });
             }
             Ok(Err(StartError::Ended { text, .. })) => text,

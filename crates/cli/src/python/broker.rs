@@ -33,7 +33,7 @@ pub fn of(globals: &[String]) -> Result<Urls, Stop> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the async runtime")?.block_on(async {
-        let Started { zygote: main, report, .. } =
+        let Started { main, report, .. } =
             MainProcess::start(&python, &start_message(&given, globals).into(), &[]).await?;
         main.stop().await;
         let report = Report::read(&report).map_err(anyhow::Error::from)?;

@@ -71,7 +71,7 @@ async fn serve(link: UnixStream, words: &[String]) -> Result<(), Stop> {
         started = MainProcess::attach(link, main_pid::get(), options) => started,
         never = signals.forward() => never,
     };
-    let Started { zygote: main, events, report } = match started {
+    let Started { main, events, report } = match started {
         Err(StartError::Ended { .. }) => return Ok(()),
         started => started?,
     };

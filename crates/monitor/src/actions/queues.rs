@@ -139,7 +139,7 @@ pub(super) async fn purge(monitor: &Monitor, queue: &str) -> Result<String, Erro
     let publisher = monitor.client.producer().publisher();
     let connection = publisher.connection().await?;
     let purged = celeriac::cli::parts::purge(&*connection, [queue]).await;
-    publisher.notice(&connection, &purged).await;
+    publisher.note_outcome(&connection, &purged);
     let mut purged = purged?;
     if let Some(store) = &monitor.client.limits {
         let filter = Filter { queue: vec![queue.to_owned()], ..Filter::default() };

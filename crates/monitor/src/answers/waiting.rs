@@ -75,7 +75,7 @@ pub(crate) async fn browse(client: &Client, queue: &str) -> Browsed {
     let messages = async {
         let connection = publisher.connection().await?;
         let messages = connection.browse(queue, LISTED).await;
-        publisher.notice(&connection, &messages).await;
+        publisher.note_outcome(&connection, &messages);
         messages
     };
     match messages.await {
@@ -109,7 +109,7 @@ impl Scheduled {
             Some(rows) => rows.countdowns(queue, limit).await,
             None => Ok(Countdowns::default()),
         };
-        publisher.notice(&connection, &countdowns).await;
+        publisher.note_outcome(&connection, &countdowns);
         let Countdowns { count, first, .. } = countdowns?;
         Ok(Some(Scheduled { count, first: first.into_iter().map(Next::from).collect() }))
     }

@@ -183,7 +183,7 @@ async fn load(client: &Client, queue: &str) -> Result<Option<QueueLoad>, Error> 
     match load {
         Err(Error::NotFound(_)) => Ok(None),
         load => {
-            publisher.notice(&connection, &load).await;
+            publisher.note_outcome(&connection, &load);
             load.map(Some)
         }
     }

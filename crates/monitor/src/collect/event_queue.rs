@@ -13,7 +13,7 @@ const TIME: Duration = Duration::from_secs(900);
 /// A queue that waits for the monitor's restart where the broker can bound it, else Celery's temporary one.
 pub(super) fn topology(monitor: &Monitor, transport: &dyn Transport) -> Topology {
     let settings = monitor.client.parts.settings.events.clone().suited(transport.capabilities());
-    if !transport.limits_queues() {
+    if !transport.capabilities().queue_limits {
         return settings.listener(&uuid::Uuid::new_v4().to_string(), "#");
     }
     // Other arguments need another name.

@@ -62,7 +62,7 @@ async fn listen(
 ) -> Result<!, Error> {
     let topology = event_queue::topology(monitor, transport).exclusive_where_needed(connection);
     connection.declare(&topology).await?;
-    if transport.limits_queues() {
+    if transport.capabilities().queue_limits {
         drain(monitor, connection, &event_queue::former_name(monitor)).await?;
     }
     let (session, mut inbox) = connection.open_session(Prefetch::Session(PREFETCH)).await?;

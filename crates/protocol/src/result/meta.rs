@@ -127,18 +127,6 @@ impl TaskMeta {
         fields.into_iter().collect::<Map>().into()
     }
 
-    /// The dict in an rpc reply of Celery before 5.7, with the keys in its order (`celery/backends/rpc.py`,
-    /// `_to_result`). It has no date, no group and no extended fields.
-    pub fn to_reply(&self) -> Value {
-        let mut fields = Map::with_capacity(5);
-        fields.insert("task_id", self.id.clone());
-        fields.insert("status", self.state.name());
-        fields.insert("result", self.result.clone());
-        fields.insert("traceback", self.traceback.clone());
-        fields.insert("children", self.children.clone());
-        fields.into()
-    }
-
     /// Reads the dict that a store keeps.
     ///
     /// # Errors
@@ -239,9 +227,6 @@ mod tests {
         let Value::Map(fields) = TaskMeta::success("i", 5).to_value() else { panic!("no dict") };
         let keys: Vec<_> = fields.iter().map(|(key, _)| key).collect();
         assert_eq!(keys.join(" "), "status result traceback children date_done task_id");
-        let Value::Map(fields) = TaskMeta::success("i", 5).to_reply() else { panic!("no dict") };
-        let keys: Vec<_> = fields.iter().map(|(key, _)| key).collect();
-        assert_eq!(keys.join(" "), "task_id status result traceback children");
     }
 
     #[test]

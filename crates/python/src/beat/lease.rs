@@ -100,7 +100,6 @@ impl Server<'_> {
         let (outgoing, afterwards) = match self.publishing.prepare(messages).await {
             Prepared::Ready(outgoing, afterwards) => (outgoing.map(|boxed| *boxed), afterwards),
             Prepared::Postponed(reason) | Prepared::Failed(reason) => return Err(("failed", reason)),
-            _ => (None, None),
         };
         let time = now();
         term.send(Change::new(name, Some(time.to_string())), outgoing).await.map_err(refusal)?;

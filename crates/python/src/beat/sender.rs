@@ -50,8 +50,6 @@ impl Sender for PythonSender {
     async fn ask(&self, entry: usize, last: Time) -> Result<Answer, String> {
         let said = self.link.ask("is_due", Value::List(vec![(entry as u64).into(), last.into()])).await?;
         let part = |index: usize| said.as_list()?.get(index)?.as_i64();
-        let mut answer = Answer::default();
-        (answer.overdue, answer.next_in) = (part(0), part(1).unwrap_or(i64::MAX));
-        Ok(answer)
+        Ok(Answer { overdue: part(0), next_in: part(1).unwrap_or(i64::MAX) })
     }
 }

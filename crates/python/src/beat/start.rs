@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use celeriac_beat::time::micros;
-use celeriac_beat::{Cron, Entry, Policy, Schedule, Zone, app_id};
+use celeriac_beat::{Cron, Entry, Rules, Schedule, Zone, app_id};
 use celeriac_protocol::Value;
 
 use crate::report::fields::Fields;
@@ -14,7 +14,7 @@ use crate::report::{Broker, ReportError};
 #[non_exhaustive]
 pub enum Mode {
     /// It schedules these entries.
-    Shared(Vec<Entry>, Policy),
+    Shared(Vec<Entry>, Rules),
     /// It holds a lease for a scheduler of this class and version.
     Leased(String, String),
     /// It only serves health checks.
@@ -63,7 +63,7 @@ impl Start {
             "shared" => {
                 let separate = start.texts("celeriac_beat_separate");
                 let entries = start.list("entries").iter().map(|one| entry(one, &separate));
-                Mode::Shared(entries.collect(), policy(&start)?)
+                Mode::Shared(entries.collect(), rules(&start)?)
             }
             "leased" => Mode::Leased(text("class"), text("version")),
             "command" => Mode::Command(start.texts("words")),
@@ -88,12 +88,12 @@ impl Start {
     }
 }
 
-fn policy(start: &Fields<'_>) -> Result<Policy, ReportError> {
-    let mut policy = Policy::default();
-    policy.catches_up = start.truth("celeriac_beat_catch_up");
-    policy.cron_deadline = start.seconds("beat_cron_starting_deadline")?.map(micros);
-    policy.max_interval = start.seconds("beat_max_loop_interval")?.map_or(policy.max_interval, micros);
-    Ok(policy)
+fn rules(start: &Fields<'_>) -> Result<Rules, ReportError> {
+    Ok(Rules {
+        catches_up: start.truth("celeriac_beat_catch_up"),
+        cron_deadline: start.seconds("beat_cron_starting_deadline")?.map(micros),
+        max_interval: start.seconds("beat_max_loop_interval")?.map_or(Rules::default().max_interval, micros),
+    })
 }
 
 /// Reads `(name, task, details, kind, schedule, zone, destination, queue, start, last run, runs)`.

@@ -30,7 +30,7 @@ use crate::report::settings::policy;
 #[derive(Debug)]
 pub struct Started {
     /// The main process.
-    pub zygote: MainProcess,
+    pub main: MainProcess,
     pub events: Events,
     /// The app's settings, tasks and queues: `python/celeriac/report`.
     pub report: Value,
@@ -141,8 +141,8 @@ async fn greet(
         Some((_, Some(("ready", [report])))) => {
             let side = SideChannels { stacks, checkpoints, writer, page, _lifeline: lifeline };
             let connection = Connection { process, child, sender, receiver, calls, side };
-            let (zygote, events) = MainProcess::connected(connection, report);
-            return Ok(Started { zygote, events, report: report.clone() });
+            let (main, events) = MainProcess::connected(connection, report);
+            return Ok(Started { main, events, report: report.clone() });
         }
         Some((_, Some(("failed", [_, text])))) => text.as_str().unwrap_or_default().to_owned(),
         Some((answer, _)) => return Err(unexpected(answer).into()),

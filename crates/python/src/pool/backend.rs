@@ -103,12 +103,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         }
     }
 
-    async fn mark_revoked(&self, id: &str) -> Result<(), String> {
-        let left = self.mark_all_revoked(vec![id.to_owned()], false).await;
-        if left.is_empty() { Ok(()) } else { Err("the result store is unreachable".to_owned()) }
-    }
-
-    async fn mark_all_revoked(&self, mut ids: Vec<String>, is_late: bool) -> Vec<String> {
+    async fn mark_revoked(&self, mut ids: Vec<String>, is_late: bool) -> Vec<String> {
         if self.spares_running {
             self.requests.with_requests(|requests| ids.retain(|id| !requests.is_running(id)));
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use celeriac::connect::description;
 use celeriac_broker::BrokerUrl;
-use celeriac_broker::description::{AppSettings, Extra, InvalidSetting, Parameters, kombu};
+use celeriac_broker::description::{AppSettings, InvalidSetting, Parameters, kombu};
 use celeriac_protocol::Value;
 
 use super::error::ReportError;
@@ -50,7 +50,7 @@ impl Broker {
 
     /// Whether a queue without a type may differ from a classic one.
     pub(crate) fn has_queue_types(&self) -> bool {
-        description(&self.url).is_some_and(|broker| broker.has(Extra::QuorumQueues))
+        description(&self.url).is_some_and(|broker| broker.capabilities.quorum_queues)
     }
 
     /// The name of the app's credential provider for one of the [`urls`](Self::urls), if it has one. The main process

@@ -19,47 +19,9 @@ use super::error::ReportError;
 use super::fields::Fields;
 use super::tasks::rate;
 
-/// The options of a worker for which Celery has no setting.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Features {
-    /// Not `--without-gossip`.
-    pub gossip: bool,
-    /// `--gossip`, which Celery does not have.
-    pub gossip_mode: GossipMode,
-    /// Not `--without-mingle`.
-    pub mingle: bool,
-    /// Not `--without-heartbeat`.
-    pub heartbeat: bool,
-    /// `--heartbeat-interval`.
-    pub heartbeat_interval: Option<Duration>,
-}
-
-impl Default for Features {
-    fn default() -> Self {
-        Features {
-            gossip: true,
-            gossip_mode: GossipMode::default(),
-            mingle: true,
-            heartbeat: true,
-            heartbeat_interval: None,
-        }
-    }
-}
-
 impl Report {
-    /// The features that the options of Celery's worker turn on or off.
-    pub fn features(&self, gossip_mode: GossipMode) -> Features {
-        Features {
-            gossip: !self.main.without_gossip,
-            gossip_mode,
-            mingle: !self.main.without_mingle,
-            heartbeat: !self.main.without_heartbeat,
-            heartbeat_interval: self.main.heartbeat_interval,
-        }
-    }
-
     /// The worker's settings, without the statedb: the caller expands its name.
-    pub fn settings(&self, features: &Features) -> Result<Settings, ReportError> {
+    pub fn settings(&self, gossip_mode: GossipMode) -> Result<Settings, ReportError> {
         let conf = Fields::new("conf", &self.conf);
         let options = &self.worker;
         let config = self.config()?;
@@ -80,13 +42,13 @@ impl Report {
             // In Python's settings, zero is no limit either.
             connection_max_retries: settings.connection_max_retries.filter(|retries| *retries > 0),
             max_deliveries: settings.max_deliveries.filter(|most| *most > 0),
-            gossip: features.gossip,
-            gossip_mode: features.gossip_mode,
+            gossip: !self.main.without_gossip,
+            gossip_mode,
             gossip_watchers,
             gossip_beat,
-            mingle: features.mingle,
-            heartbeat: features.heartbeat,
-            heartbeat_interval: features.heartbeat_interval.unwrap_or(settings.heartbeat_interval),
+            mingle: !self.main.without_mingle,
+            heartbeat: !self.main.without_heartbeat,
+            heartbeat_interval: self.main.heartbeat_interval.unwrap_or(settings.heartbeat_interval),
             task_events: options.task_events,
             task_default_rate_limit: rate(&conf, "task_default_rate_limit")?,
             disable_rate_limits: options.disable_rate_limits,

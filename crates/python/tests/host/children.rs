@@ -4,7 +4,6 @@ use celeriac_protocol::Value;
 use celeriac_python::host::marshal::Writer;
 use celeriac_python::host::{AnswerState, Body, Bye, Call, Cancel, Event, HostError, Job, Received, Signal};
 use celeriac_testkit::eventually;
-use rustix::process::{Pid, kill_process};
 
 use super::{Host, TIMEOUT, Task, answer, answers, request, send, soon};
 
@@ -125,20 +124,6 @@ async fn a_soft_limit_interrupts_only_its_own_job() {
     assert_eq!((answer.token, answer.state), (7, AnswerState::Failure));
     assert_eq!(answer.text, "SoftTimeLimitExceeded()");
     assert_eq!(child.running().unwrap(), None);
-}
-
-#[tokio::test]
-async fn a_flush_sends_the_answers_that_wait_for_a_long_job() {
-    let host = Host::start("basic", &[]).await;
-    let child = host.child().await;
-    let (short, long) =
-        (Task::new("id", "basic.add", "[1, 1]"), Task::new("id", "basic.wait_for", "[\"go\"]"));
-    assert_eq!(child.send(&[short.job(1), long.job(2)]).unwrap(), 2);
-    host.note("waiting");
-    kill_process(Pid::from_raw(child.pid()).unwrap(), Signal::URG).unwrap();
-    assert_eq!(answer(&child).await.token, 1);
-    host.dir.write("go", "");
-    assert_eq!(answer(&child).await.token, 2);
 }
 
 #[tokio::test]

@@ -71,7 +71,7 @@ async fn a_dropped_main_process_leaves_no_process() {
     let host = Host::start("basic", &[]).await;
     let child = host.child().await;
     let mut events = host.started.events;
-    drop(host.started.zygote);
+    drop(host.started.main);
     assert_eq!(soon(events.next()).await, Some(Event::Gone { status: -9 }));
     assert!(!is_alive(child.pid()));
 }

@@ -1,7 +1,8 @@
 //! Writing out a default that the manual shows changes nothing.
 
-use celeriac_python::report::{Features, Report};
+use celeriac_python::report::Report;
 use celeriac_worker::RecoverySettings;
+use celeriac_worker::settings::GossipMode;
 
 use super::report;
 
@@ -31,7 +32,7 @@ fn assignment(row: &str) -> Option<String> {
 
 /// All that a worker makes of its settings, in lines.
 fn effects(report: &Report) -> Vec<String> {
-    let (mut settings, extra) = (report.settings(&Features::default()).unwrap(), report.config().unwrap());
+    let (mut settings, extra) = (report.settings(GossipMode::default()).unwrap(), report.config().unwrap());
     // They only show what the app has set.
     (settings.conf, settings.conf_defaults) = Default::default();
     let recovery = RecoverySettings::new("proj", None, &extra, report.policy().unwrap());

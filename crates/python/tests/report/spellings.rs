@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use celeriac_protocol::codec::Serializer;
-use celeriac_python::report::{Features, Report};
+use celeriac_python::report::Report;
+use celeriac_worker::settings::GossipMode;
 
 use super::report;
 
@@ -24,7 +25,7 @@ fn no_limit_has_many_spellings() {
         let report = with(&format!(
             "dict.fromkeys('{limits}'.split(), {none}), task_annotations={{'proj.add': {options}}}"
         ));
-        let (settings, task) = (report.settings(&Features::default()).unwrap(), &report.tasks["proj.add"]);
+        let (settings, task) = (report.settings(GossipMode::default()).unwrap(), &report.tasks["proj.add"]);
         let counts = [settings.connection_max_retries, settings.max_deliveries, task.max_retries];
         assert_eq!(counts, [None; 3], "{none}");
         let queues = [settings.control.queue.message_ttl, settings.events.queue.expires];
@@ -47,7 +48,7 @@ fn numbers_and_paths_are_read_as_python_reads_them() {
          worker_state_db=Path('/nowhere/state'), broker_use_ssl={'ca_certs': Path('/ca.pem'), 'server_hostname': None}, \
          control_exchange=''",
     );
-    let (settings, worker) = (report.settings(&Features::default()).unwrap(), &report.worker);
+    let (settings, worker) = (report.settings(GossipMode::default()).unwrap(), &report.worker);
     assert_eq!((worker.max_tasks_per_child, worker.max_memory_per_child), (Some(200_000), Some(419_431)));
     assert_eq!((settings.concurrency, settings.prefetch_multiplier), (3, 0));
     assert!(settings.eta_task_limit > 1_000_000_000 && !settings.task_acks_late);
@@ -116,7 +117,7 @@ fn what_only_python_uses_is_not_checked() {
          task_queues=[Queue('mine'), Queue('theirs', Exchange('e', 'x-consistent-hash'))])"
     );
     let report = report(&app, r#"{"queues": ["mine"]}"#).unwrap();
-    assert!(report.settings(&Features::default()).is_ok() && report.producer_settings().is_ok());
+    assert!(report.settings(GossipMode::default()).is_ok() && report.producer_settings().is_ok());
     let known: Vec<_> = report.known.iter().map(|queue| (queue.name(), queue.no_declare)).collect();
     assert_eq!(known, [("mine", false), ("theirs", true)]);
 }
@@ -128,7 +129,7 @@ fn what_the_worker_does_not_take_as_written_has_one_note() {
          broker_transport_options={'priority_steps': (9, 0), 'queue_order_strategy': 'my:cycle'}, \
          task_queues=[Queue('q', consumer_arguments={'x-priority': 1})]",
     );
-    let events = report.settings(&Features::default()).unwrap().events;
+    let events = report.settings(GossipMode::default()).unwrap().events;
     assert!(events.serializer == Serializer::Json && events.accept.allows("application/x-python-serialize"));
     let expected = [
         "queue q: consumer_arguments is ignored",

@@ -14,7 +14,7 @@ use crate::queue::SqsQueue;
 /// As in kombu, a new redrive policy is noticed within this time.
 const MAX_AGE: Duration = Duration::from_secs(300);
 
-pub(super) struct Policy {
+pub(super) struct QueueRules {
     /// Whether the queue has a redrive policy, or its attributes are unknown.
     may_redrive: AtomicBool,
     /// False while SQS refuses `ChangeMessageVisibility`.
@@ -28,9 +28,9 @@ pub(super) struct Attributes {
     pub visibility_timeout: u32,
 }
 
-impl Policy {
+impl QueueRules {
     pub(super) fn new() -> Self {
-        Policy {
+        QueueRules {
             may_redrive: true.into(),
             may_change_visibility: true.into(),
             next_reading: Instant::now().into(),

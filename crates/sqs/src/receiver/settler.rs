@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::outage::retry;
-use super::policy::Policy;
+use super::policy::QueueRules;
 use super::receipt::{Backoff, Receipt};
 use crate::error::RequestError;
 use crate::queue::{Outcomes, SqsQueue};
@@ -21,13 +21,13 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Settler {
     /// Its timeout leaves time for a second attempt within a lease.
     queue: SqsQueue,
-    pub policy: Policy,
+    pub policy: QueueRules,
 }
 
 impl Settler {
     /// Finds out what the worker may do with the queue, and sets its lease.
     pub(super) async fn open(queue: &mut SqsQueue) -> Result<Self, Error> {
-        let policy = Policy::new();
+        let policy = QueueRules::new();
         let queue_timeout = match policy.read(queue).await {
             Ok(found) => found.visibility_timeout,
             // The URL of a predefined queue may be wrong.

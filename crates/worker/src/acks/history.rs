@@ -6,7 +6,6 @@
 //! A message is only taken for such a one if it has the same [`MessageKey`], the acknowledgement may be lost, and no
 //! twin was seen: a second message with that key. In any doubt, its task runs.
 
-use std::fs::File;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -105,10 +104,6 @@ impl AckHistory {
         lock(&self.log).find(key) == Some(Known::Twins)
     }
 
-    pub(crate) fn file(&self) -> Option<Arc<File>> {
-        self.journal.as_ref().map(|journal| journal.file().clone())
-    }
-
     /// Limits the size of the file, and completes it after a stall. This blocks.
     #[cfg(feature = "statedb")]
     pub(crate) fn trim(&self) {
@@ -187,6 +182,10 @@ mod tests {
         assert!(!history.redelivered(together) && !history.redelivered(in_turn));
     }
 
+    fn append(path: &std::path::Path, bytes: &[u8]) {
+        std::fs::File::options().append(true).open(path).unwrap().write_all(bytes).unwrap();
+    }
+
     #[test]
     fn the_next_worker_continues_the_file() {
         let (path, [old, twins, begun, cut, last]) = (new_path(), keys());
@@ -196,7 +195,7 @@ mod tests {
         SPOOL.flush();
         // Lines of another process, and one that a crash has cut.
         let lines = format!("{twins}\n{begun}\n{cut}");
-        first.file().unwrap().write_all(&lines.as_bytes()[..lines.len() - 1]).unwrap();
+        append(&path, &lines.as_bytes()[..lines.len() - 1]);
         AckHistory::open(&path).unwrap().add(last, false);
         SPOOL.flush();
         let next = AckHistory::open(&path).unwrap();
@@ -222,7 +221,7 @@ mod tests {
     fn the_size_of_the_file_is_limited() {
         let (path, [key, twins]) = (new_path(), keys());
         let history = AckHistory::open(&path).unwrap();
-        history.file().unwrap().write_all(&vec![b'\n'; 9 << 20]).unwrap();
+        append(&path, &vec![b'\n'; 9 << 20]);
         history.add(key, false);
         history.add_twins(twins);
         history.add(twins, false);

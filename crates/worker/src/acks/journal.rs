@@ -3,8 +3,7 @@
 //!
 //! A line is the key of a message whose run is beyond doubt, or a minus and a key that several messages have.
 //!
-//! Up to version 0.1.4, a line was the id of a task and two counts. These lines are ignored, because they do not
-//! identify a message. Those versions ignore the present lines.
+//! An old file may have lines with the id of a task and two counts. They are ignored, because they identify no message.
 
 #![cfg_attr(not(feature = "statedb"), allow(dead_code, reason = "only a state file has a journal"))]
 
@@ -33,7 +32,7 @@ pub(super) enum Line {
 }
 
 pub(super) struct Journal {
-    file: Arc<File>,
+    file: File,
     rewriting: Mutex<()>,
     /// Whether lines were dropped while the disk stalled.
     has_gap: AtomicBool,
@@ -53,11 +52,7 @@ impl Journal {
             let _ = file.write_all(b"\n");
         }
         let lines = text.split(|byte| *byte == b'\n').filter_map(Line::parse).collect();
-        Ok((Journal { file: Arc::new(file), rewriting: Mutex::default(), has_gap: false.into() }, lines))
-    }
-
-    pub(super) fn file(&self) -> &Arc<File> {
-        &self.file
+        Ok((Journal { file, rewriting: Mutex::default(), has_gap: false.into() }, lines))
     }
 
     /// Appends a line. The order of the lines does not matter.
@@ -86,7 +81,7 @@ impl Journal {
 impl Destination for Journal {
     /// A single write, so that the lines of several threads do not mix.
     fn write(&self, text: &str) {
-        if let Err(error) = (&*self.file).write_all(text.as_bytes()) {
+        if let Err(error) = (&self.file).write_all(text.as_bytes()) {
             tracing::debug!("an acknowledgement is not noted: {error}");
         }
     }
@@ -113,8 +108,4 @@ impl Line {
             None => MessageKey::parse(line).map(Line::Acknowledged),
         }
     }
-}
-
-pub(crate) fn acknowledgement_line(key: MessageKey) -> String {
-    Line::Acknowledged(key).text()
 }

@@ -102,7 +102,7 @@ pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &
 impl Dispatcher {
     pub(super) fn new(consumer: &Arc<Consumer>, earlier: Option<Dispatch>, rules: Rules) -> Self {
         let mut facts = Facts::new(Instant::now());
-        if !consumer.broker.transport.supports(StandardFeature::Order) {
+        if consumer.broker.transport.quirks().bills_requests {
             facts.round_trip = CLOUD_ROUND_TRIP;
         }
         let (machine, reports, rescue) = earlier

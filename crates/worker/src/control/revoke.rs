@@ -47,7 +47,7 @@ fn revoke_ids(consumer: &Arc<Consumer>, ids: Vec<String>, signal: Option<Value>)
     let backend = consumer.pool.backend.clone();
     consumer.revoked_results.store(unreported, move |ids, is_late| {
         let backend = backend.clone();
-        async move { backend.mark_all_revoked(ids, is_late).await }
+        async move { backend.mark_revoked(ids, is_late).await }
     });
 
     let Some(signal) = signal? else {

@@ -3,7 +3,6 @@
 use async_trait::async_trait;
 use celeriac_protocol::TaskMessage;
 
-use crate::base::log_target::REVOKED_RESULTS;
 use crate::metrics::counters::{Counters, TaskState};
 use crate::request::revokes::Revocation;
 use crate::request::{Origin, Request, RequestInfo};
@@ -63,21 +62,9 @@ pub trait Backend: Send + Sync {
     /// Reports and stores the failure of a task whose message is invalid. The caller logs and rejects it.
     async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str);
 
-    /// Stores a task as revoked that no worker reports as such. Fails when the store does.
-    async fn mark_revoked(&self, id: &str) -> Result<(), String>;
-
-    /// The same for many. Returns those for which it wants another call. `is_late` says that they have waited for an outage.
-    async fn mark_all_revoked(&self, mut ids: Vec<String>, _is_late: bool) -> Vec<String> {
-        const AT_ONCE: usize = 64;
-        let rest = ids.split_off(ids.len().min(AT_ONCE));
-        let marks = ids.into_iter().map(|id| async move {
-            if let Err(error) = self.mark_revoked(&id).await {
-                tracing::warn!(target: REVOKED_RESULTS, "Failed to mark task {id:.1024} as revoked in backend: {error}");
-            }
-        });
-        futures_util::future::join_all(marks).await;
-        rest
-    }
+    /// Stores tasks as revoked that no worker reports as such. Returns those for which it wants another call. `is_late`
+    /// says that they have waited for an outage.
+    async fn mark_revoked(&self, ids: Vec<String>, is_late: bool) -> Vec<String>;
 
     /// Fails a task of a dead worker with `WorkerLostError`. Returns false if it had a final state, and an error if
     /// another attempt may succeed.

@@ -1,6 +1,5 @@
 //! The interface of executors, which run requests.
 
-use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -152,8 +151,6 @@ pub struct ExecutorContext {
     pub revokes: Arc<Revokes>,
     pub counters: Arc<Counters>,
     pub producer: Arc<Producer>,
-    /// With a state file: the file of acknowledged messages. The worker writes it when their tasks end.
-    pub acknowledged: Option<Arc<File>>,
     /// Says whether the worker shuts down.
     pub shutdown: ShutdownHandle,
     /// Keeps the writes that a server has not taken.
@@ -184,7 +181,7 @@ impl ExecutorContext {
         let keep = async move {
             if let Some(keeper) = keeper.filter(|keeper| keeper.keeps_failed) {
                 let failed = Failed::of(&kept, &worker, &exception, &traceback);
-                keeper.keep_patiently(&outbox, kept.message(), failed).await;
+                keeper.keep_with_retries(&outbox, kept.message(), failed).await;
             }
         };
         if !info.is_settled() {

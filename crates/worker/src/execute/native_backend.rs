@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::backend::{Backend, Dismissal, Loss};
 use super::tracer::{Tracer, ended};
 use super::unreadable;
+use crate::base::log_target::REVOKED_RESULTS;
 use crate::base::offload;
 use crate::base::outbox::Finish;
 use crate::publish::canvas::Ended;
@@ -92,8 +93,16 @@ impl Backend for Arc<Tracer> {
         Some(self.stored(id).await.ok()?.is_some_and(|meta| meta.state.is_ready()))
     }
 
-    async fn mark_revoked(&self, id: &str) -> Result<(), String> {
-        mark_revoked(&self.store, id).await.map_err(|error| error.to_string())
+    async fn mark_revoked(&self, mut ids: Vec<String>, _is_late: bool) -> Vec<String> {
+        const AT_ONCE: usize = 64;
+        let rest = ids.split_off(ids.len().min(AT_ONCE));
+        let marks = ids.into_iter().map(|id| async move {
+            if let Err(error) = mark_revoked(&self.store, &id).await {
+                tracing::warn!(target: REVOKED_RESULTS, "Failed to mark task {id:.1024} as revoked in backend: {error}");
+            }
+        });
+        futures_util::future::join_all(marks).await;
+        rest
     }
 
     async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {

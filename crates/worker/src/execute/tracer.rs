@@ -196,7 +196,7 @@ impl Tracer {
         if let Some(keeper) = self.keeper.as_ref().filter(|keeper| keeper.keeps_failed) {
             let failed = Failed::of(info, &self.hostname, exception, traceback);
             // Boxed, so that the futures of all other tasks stay small.
-            Box::pin(keeper.keep_patiently(&self.outbox, info.message(), failed)).await;
+            Box::pin(keeper.keep_with_retries(&self.outbox, info.message(), failed)).await;
         }
     }
 

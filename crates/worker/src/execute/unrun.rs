@@ -45,7 +45,7 @@ impl Unrun {
         };
         let is_dead_lettered = || is_rejected && self.has_dead_letters(&origin.queue);
         if keeper.keeps_failed {
-            keeper.keep_patiently(&self.outbox, message, failed).await;
+            keeper.keep_with_retries(&self.outbox, message, failed).await;
         } else if self.is_final && keeper.may_keep() && !is_dead_lettered() {
             keeper.keep(message, failed).await;
         }

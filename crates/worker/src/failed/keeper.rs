@@ -119,7 +119,7 @@ impl Keeper {
     }
 
     /// Returns when the broker has the copy, or it is logged why it never will.
-    pub(crate) async fn keep_patiently(&self, outbox: &Outbox, message: TaskMessage, failed: Failed<'_>) {
+    pub(crate) async fn keep_with_retries(&self, outbox: &Outbox, message: TaskMessage, failed: Failed<'_>) {
         if !outbox.writes.holds {
             self.keep(message, failed).await;
         } else if let Some(task) = self.record(message, failed) {

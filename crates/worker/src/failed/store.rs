@@ -25,7 +25,7 @@ impl FailedStore {
     /// [`Error::Unsupported`] if neither has ledgers.
     pub(crate) fn on(brokers: [&Arc<PublisherConnection>; 2]) -> Result<Self, Error> {
         let what = "keep failed tasks; set celeriac_control_url to a broker that can";
-        let broker = brokers.into_iter().find(|broker| broker.transport().has_ledgers());
+        let broker = brokers.into_iter().find(|broker| broker.transport().capabilities().ledgers);
         let unsupported = Error::Unsupported { transport: brokers[0].transport().name(), what };
         broker.cloned().map(FailedStore).ok_or(unsupported)
     }
@@ -35,7 +35,7 @@ impl FailedStore {
     pub async fn count(&self) -> Result<Option<u64>, Error> {
         let connection = self.0.connection().await?;
         let count = count(&*connection).await;
-        self.0.notice(&connection, &count).await;
+        self.0.note_outcome(&connection, &count);
         count
     }
 
@@ -84,7 +84,7 @@ impl FailedStore {
                 )),
                 Err(error) => Err(error),
             };
-            self.0.notice(&self.0.connection().await?, &outcome).await;
+            self.0.note_outcome(&self.0.connection().await?, &outcome);
         }
         outcome
     }

@@ -133,7 +133,7 @@ async fn stamp(
         }
         (outcome, _) => outcome,
     };
-    publisher.notice(&connection, &outcome).await;
+    publisher.note_outcome(&connection, &outcome);
     outcome
 }
 

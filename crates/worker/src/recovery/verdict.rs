@@ -9,7 +9,7 @@ use super::other_runs::{OtherRun, Search};
 use crate::base::{offload, wall};
 use crate::execute::Loss;
 use crate::failed::Failed;
-use crate::request::{Policy, label};
+use crate::request::{CallPolicy, label};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::{Case, Early, Entry};
@@ -132,7 +132,7 @@ fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders, task:
     let ignores_result = match consumer.tasks.get(&headers.task) {
         // In Celery 5.7, a call can also ask for the result of a task that ignores it.
         _ if consumer.installed.is_5_7 && !headers.ignore_result_unsaid => headers.ignore_result,
-        Some(task) => Policy::new(headers, &task, &consumer.settings).ignore_result,
+        Some(task) => CallPolicy::new(headers, &task, &consumer.settings).ignore_result,
         None => headers.ignore_result,
     };
     let shows_end = log.settings.shares_results && !ignores_result;
@@ -160,7 +160,7 @@ pub(crate) async fn fail_lost(
                     (origin.queue.clone(), worker.to_owned(), message.body.data.len());
                 let keep = async move {
                     let failed = Failed::new(&queue, &worker, &exception, had_checkpoints);
-                    keeper.keep_patiently(&outbox, message, failed).await;
+                    keeper.keep_with_retries(&outbox, message, failed).await;
                 };
                 consumer.pool.outbox.finish(size, keep).await;
             }

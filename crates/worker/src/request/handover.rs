@@ -14,7 +14,7 @@ use chrono::DateTime;
 
 use super::headers::{HANDOVERS, RETRY_OF, forget_deliveries};
 use super::info::RequestInfo;
-use super::policy::Policy;
+use super::policy::CallPolicy;
 use super::revokes::Revokes;
 use super::task_entry::TaskEntry;
 use crate::base::shutdown::{Shutdown, ShutdownHandle};
@@ -91,7 +91,7 @@ impl Handovers {
             Some("would let the later tasks of its group pass it")
         } else if task_queue.has_ttl() && self.transport.capabilities().expiry {
             Some("could drop it for its TTL")
-        } else if task_queue.has_max_length() && self.transport.limits_queues() {
+        } else if task_queue.has_max_length() && self.transport.capabilities().queue_limits {
             Some("could drop a task for its maximum length")
         } else {
             None
@@ -106,9 +106,9 @@ impl RequestInfo {
     }
 
     /// Its options without the changes of remote control.
-    pub fn declared_policy(&self, settings: &Settings) -> Policy {
+    pub fn declared_policy(&self, settings: &Settings) -> CallPolicy {
         let declared = TaskEntry::new(&self.task.name, self.task.task.clone(), settings);
-        Policy::new(&self.headers, &declared, settings)
+        CallPolicy::new(&self.headers, &declared, settings)
     }
 
     pub(crate) fn past(&self) -> Past {

@@ -12,10 +12,10 @@ use celeriac_results::ReplyTo;
 use chrono::{DateTime, Utc};
 
 use super::announcement::Announced;
-use super::policy::Policy;
+use super::policy::CallPolicy;
 use super::progress::{Progress, Termination};
 use super::task_entry::TaskEntry;
-use crate::acks::{MessageKey, Redelivered, acknowledgement_line};
+use crate::acks::{MessageKey, Redelivered};
 use crate::metrics::counters::{Counters, TaskState};
 use crate::metrics::{Measurement, TaskMetrics};
 use crate::settings::Settings;
@@ -34,7 +34,7 @@ pub struct RequestInfo {
     /// The task with limits whose function it calls, if it is a map.
     pub(crate) called: OnceLock<Arc<TaskEntry>>,
     /// The options of this call: from the message, else the task, else the settings.
-    pub policy: Policy,
+    pub policy: CallPolicy,
     pub progress: Progress,
     pub(crate) termination: Termination,
     /// Identifies its message, if it can be recognized when it is delivered again.
@@ -79,7 +79,7 @@ impl RequestInfo {
     ) -> Self {
         let measurement = metrics.map(|metrics| Box::new(metrics.measure(&message)));
         let TaskMessage { headers, properties, body } = message;
-        let policy = Policy::new(&headers, &task, settings);
+        let policy = CallPolicy::new(&headers, &task, settings);
         RequestInfo {
             headers: Arc::new(headers),
             properties,
@@ -177,12 +177,6 @@ impl RequestInfo {
         if let Some(measurement) = &self.measurement {
             measurement.record_runtime(seconds);
         }
-    }
-
-    /// The line that another process appends to [`ExecutorContext::acknowledged`](crate::ExecutorContext) when the task
-    /// must not run again; `None` if the message is not remembered.
-    pub fn acknowledgement_line(&self) -> Option<String> {
-        self.key.map(acknowledgement_line)
     }
 
     /// Its body, without the compression if that was undone on receipt.

@@ -10,7 +10,7 @@ use crate::settings::Settings;
 use crate::task::TaskOptions;
 
 #[derive(Debug, Clone)]
-pub struct Policy {
+pub struct CallPolicy {
     /// Acknowledge after it has run instead of just before.
     pub acks_late: bool,
     /// With `acks_late`, acknowledge also when it failed or timed out.
@@ -26,7 +26,7 @@ pub struct Policy {
     pub soft_time_limit: Option<Duration>,
 }
 
-impl Policy {
+impl CallPolicy {
     pub(crate) fn new(headers: &TaskHeaders, task: &TaskEntry, settings: &Settings) -> Self {
         let options: &TaskOptions = &task.task.options;
         let seconds = |limit: Option<f64>| limit.and_then(|limit| Duration::try_from_secs_f64(limit).ok());
@@ -35,7 +35,7 @@ impl Policy {
         let store_errors =
             options.store_errors_even_if_ignored.unwrap_or(settings.task_store_errors_even_if_ignored);
         let (time_limit, soft_time_limit) = task.time_limits();
-        Policy {
+        CallPolicy {
             acks_late: options.acks_late.unwrap_or(settings.task_acks_late),
             acks_on_failure_or_timeout: options
                 .acks_on_failure_or_timeout
@@ -57,10 +57,10 @@ impl Policy {
 
     pub(super) fn ack_mode(&self) -> AckMode {
         match self {
-            Policy { acks_late: false, .. } => AckMode::Early,
-            Policy { is_ack_postponed: true, .. } => AckMode::Postponed,
-            Policy { acks_on_failure_or_timeout: true, .. } => AckMode::Late,
-            Policy { acks_on_failure_or_timeout: false, .. } => AckMode::LateUnlessFailed,
+            CallPolicy { acks_late: false, .. } => AckMode::Early,
+            CallPolicy { is_ack_postponed: true, .. } => AckMode::Postponed,
+            CallPolicy { acks_on_failure_or_timeout: true, .. } => AckMode::Late,
+            CallPolicy { acks_on_failure_or_timeout: false, .. } => AckMode::LateUnlessFailed,
         }
     }
 

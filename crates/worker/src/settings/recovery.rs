@@ -83,7 +83,7 @@ impl RecoverySettings {
 
     /// Whether the log is on, and a broker can have it: it has exclusive consumers, and outlasts a worker.
     pub fn suits(&self, transport: &dyn Transport) -> bool {
-        self.policy.recovers && transport.has_ledgers() && transport.capabilities().durable
+        self.policy.recovers && transport.capabilities().ledgers && transport.capabilities().durable
     }
 
     /// The log and the queue of referrals.

@@ -251,7 +251,7 @@ impl RecoveryLog {
             let connection = self.publisher.connection().await?;
             let Some(marks) = connection.marks() else { return Ok(None) };
             let mark = marks.mark().await;
-            self.publisher.notice(&connection, &mark).await;
+            self.publisher.note_outcome(&connection, &mark);
             mark
         };
         self.in_time(again_if_lost(mark)).await

@@ -100,7 +100,6 @@ impl Assembly {
             app: app.clone(),
             keeper: keeper.clone(),
             producer: parts.producer.clone(),
-            acknowledged: requests.acknowledged.file(),
             shutdown: self.shutdown.clone(),
             outbox,
             unrun: unrun.clone(),

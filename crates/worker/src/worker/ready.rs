@@ -26,9 +26,6 @@ impl Step for Ready {
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
-        if let Some(observer) = &consumer.observer {
-            observer.ready().await;
-        }
         tracing::info!("{} ready.", consumer.hostname());
         let traffic = consumer.traffic.clone();
         let interval = consumer.settings.chatter_interval;

@@ -39,16 +39,11 @@ impl Transport for Link {
     }
 
     fn capabilities(&self) -> Capabilities {
-        Capabilities { durable: true, ..self.broker.state().memory.capabilities() }
+        Capabilities { durable: true, ledgers: true, ..self.broker.state().memory.capabilities() }
     }
 
     fn quirks(&self) -> Quirks {
         Quirks { logs_missing_queues: self.meter.is_some(), ..Quirks::NONE }
-    }
-
-    /// Recovery takes this as the sign of exclusive consumers.
-    fn has_ledgers(&self) -> bool {
-        true
     }
 
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error> {

@@ -20,7 +20,7 @@ impl Broker {
     }
 
     fn deploy(&mut self, entries: &[Entry], at: i64) -> Timetable {
-        self.start(entries, Policy::default(), at)
+        self.start(entries, Rules::default(), at)
     }
 
     fn sent_by(&self, entry: &Entry) -> Vec<i64> {
@@ -147,7 +147,7 @@ fn the_standby_of_a_moved_crontab_sends_the_run_of_its_takeover() {
     let (mut broker, new) = (Broker::default(), daily("a", "2", ""));
     let mut old = broker.deploy(&[daily("a", "1", "")], 90 * MINUTE);
     let mut killed = broker.deploy(std::slice::from_ref(&new), 91 * MINUTE);
-    let mut standby = Timetable::new("app", vec![new], Policy::default(), T0 + 92 * MINUTE);
+    let mut standby = Timetable::new("app", vec![new], Rules::default(), T0 + 92 * MINUTE);
     broker.run(&mut [&mut old, &mut killed], 91 * MINUTE, 2 * HOUR - 1);
     broker.turn(&mut old, 2 * HOUR + 5 * SECOND);
     broker.turn(&mut standby, 2 * HOUR + 6 * SECOND);

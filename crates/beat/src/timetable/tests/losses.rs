@@ -7,15 +7,15 @@ fn a_standby_restores_the_whole_ledger_whoever_leads() {
     let entries = [hourly(), every("paused", HOUR), every("daily", 24 * HOUR)];
     for has_new_leader in [false, true] {
         let mut broker = Broker::default();
-        broker.start(&[every("of another version", HOUR)], Policy::default(), 0);
-        let mut leader = broker.start(&entries, Policy::default(), 0);
-        let mut standby = Timetable::new("app", entries.to_vec(), Policy::default(), T0);
+        broker.start(&[every("of another version", HOUR)], Rules::default(), 0);
+        let mut leader = broker.start(&entries, Rules::default(), 0);
+        let mut standby = Timetable::new("app", entries.to_vec(), Rules::default(), T0);
         broker.edit(&entries[1], |record| record.paused = true);
         broker.turn(&mut leader, HOUR);
         broker.follow(&mut standby, HOUR + SECOND);
         let before = std::mem::take(&mut broker.rows);
         if has_new_leader {
-            broker.start(&entries, Policy::default(), HOUR + MINUTE);
+            broker.start(&entries, Rules::default(), HOUR + MINUTE);
         }
         broker.follow(&mut standby, HOUR + MINUTE);
         let records = |rows| Record::all(rows, |_| true).collect::<Vec<_>>();
@@ -30,11 +30,11 @@ fn a_standby_restores_the_whole_ledger_whoever_leads() {
 #[test]
 fn an_old_copy_undoes_nothing() {
     let (mut broker, entries) = (Broker::default(), [hourly()]);
-    let mut former = broker.start(&entries, Policy::default(), 0);
+    let mut former = broker.start(&entries, Rules::default(), 0);
     broker.edit(&entries[0], |record| record.paused = true);
     broker.turn(&mut former, MINUTE);
     broker.edit(&entries[0], |record| record.paused = false);
-    broker.start(&entries, Policy::default(), HOUR);
+    broker.start(&entries, Rules::default(), HOUR);
     assert_eq!(former.backup.restore(&broker.rows, T0 + HOUR), []);
     // Not after a loss either, from which another instance has restored the ledger.
     broker.edit(&entries[0], |record| record.switched = Some(T0 + 2 * MINUTE));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use celeriac::cli::parts::{self, BeatHealth, Health, Level, Lines, ScheduleOptions, ledger_broker};
-use celeriac_beat::{Entry, Instance, Policy, Record, Role, Schedule, Scheduler, Status};
+use celeriac_beat::{Entry, Instance, Record, Role, Rules, Schedule, Scheduler, Status};
 use celeriac_broker::{Error, Transport};
 use celeriac_protocol::Value;
 use celeriac_python::beat::{Mode, Publishing, PythonSender, Start, serve_lease};
@@ -71,7 +71,7 @@ async fn work(link: &Arc<AppLink>, start: Value) -> Result<Value, Stop> {
     let app = App { link, health: &health, status: &status, id: start.app };
     // Why this instance runs standalone, unless the app has asked for that.
     let reason = match (start.mode, brokers) {
-        (Mode::Shared(entries, policy), Ok(brokers)) => match app.share(brokers, entries, policy).await {
+        (Mode::Shared(entries, rules), Ok(brokers)) => match app.share(brokers, entries, rules).await {
             Ok(last_runs) => return Ok(last_runs),
             Err(error) => Some(error.to_string()),
         },
@@ -127,7 +127,7 @@ struct App<'a> {
 
 impl App<'_> {
     /// Schedules the app's entries whenever this instance is the leader. Returns their last runs.
-    async fn share(&self, brokers: Brokers, entries: Vec<Entry>, policy: Policy) -> Result<Value, Error> {
+    async fn share(&self, brokers: Brokers, entries: Vec<Entry>, rules: Rules) -> Result<Value, Error> {
         for entry in &entries {
             if let Schedule::Broken(reason) = &entry.schedule {
                 tracing::error!("beat: The entry {:?} is invalid and does not run: {reason}", entry.name);
@@ -136,7 +136,7 @@ impl App<'_> {
         self.link.tell("publishes", brokers.is_second.into()).await;
         let instance = Instance::new(brokers.ledger, self.id.clone(), self.status.clone());
         let sender = Arc::new(PythonSender::new(self.link.clone(), brokers.publishing));
-        let mut scheduler = Scheduler::new(&instance, entries, policy, sender);
+        let mut scheduler = Scheduler::new(&instance, entries, rules, sender);
         let scheduling = async {
             while self.responds().await {
                 scheduler.run(&instance, self.link.interrupted()).await?;

@@ -49,7 +49,7 @@ impl Setup {
         }
         let gossip_mode = given.text("gossip").or(report.text("celeriac_gossip"));
         let gossip_mode = gossip_mode.and_then(GossipMode::from_name).unwrap_or_default();
-        let mut settings = report.settings(&report.features(gossip_mode)).map_err(anyhow::Error::from)?;
+        let mut settings = report.settings(gossip_mode).map_err(anyhow::Error::from)?;
         parts::revokes(&mut settings)?;
         parts::heartbeat(&settings)?;
         if let Some((max, min)) = autoscale(report) {

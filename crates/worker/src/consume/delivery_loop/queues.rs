@@ -212,8 +212,8 @@ impl DeliveryLoop {
     pub(super) async fn check_queues(&mut self) -> Result<(), Error> {
         let machine = &self.dispatcher.machine;
         let scheduled = machine.prefetching().scheduled;
-        // SQLite leaves further countdowns in their queue.
-        let limits_countdowns = !machine.facts.exempts || self.consumer.broker.transport.quirks().is_file;
+        let limits_countdowns =
+            !machine.facts.exempts || self.consumer.broker.transport.quirks().limits_countdowns;
         let is_full = limits_countdowns && scheduled >= usize::from(u16::MAX);
         if self.open.stuck.has_left || !machine.is_idle() || is_full {
             return Ok(());

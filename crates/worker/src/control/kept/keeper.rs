@@ -72,7 +72,7 @@ pub(super) fn weight(bytes: usize) -> usize {
 
 /// Why this worker cannot keep revokes.
 pub(super) fn why_unsupported(consumer: &Consumer) -> Option<&'static str> {
-    if !consumer.control_broker().transport.has_ledgers() {
+    if !consumer.control_broker().transport.capabilities().ledgers {
         Some("it needs RabbitMQ, Redis, PostgreSQL or SQLite, also as celeriac_control_url")
     } else {
         (!consumer.settings.enable_remote_control).then_some("remote control is off")

@@ -54,6 +54,6 @@ pub(super) async fn store(
     let left = notes::notes_of(&*connection)?
         .leave_note(&ledger_name(control), &notes::note(time, message), when)
         .await;
-    publisher.notice(&connection, &left).await;
+    publisher.note_outcome(&connection, &left);
     left
 }

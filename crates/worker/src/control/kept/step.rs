@@ -165,7 +165,7 @@ async fn read(consumer: &Consumer, keeper: &Keeper) -> Result<(), Error> {
         true => inbox::ask(consumer, keeper, &*connection).await,
         false => notes::read(consumer, keeper, &*connection).await,
     };
-    publisher.notice(&connection, &read).await;
+    publisher.note_outcome(&connection, &read);
     read.inspect_err(|error| {
         if is_outage(error) && !matches!(error, Error::Lost(_)) {
             keeper.read_stalled.notify_waiters();

@@ -9,9 +9,6 @@ use crate::request::{Origin, RequestInfo};
 /// instead of filling a queue.
 #[async_trait]
 pub trait Observer: Send + Sync {
-    /// All steps run, at the start or after a reconnect.
-    async fn ready(&self);
-
     /// A heartbeat is about to be sent, including `worker-online` and `worker-offline`.
     async fn heartbeat(&self);
 

@@ -57,7 +57,7 @@ impl Rows {
         let Some(rows) = connection.rows() else { return Ok(()) };
         let written =
             rows.revoke(ids, stamps, if lifetime.is_zero() { Duration::MAX } else { lifetime }).await;
-        publisher.notice(&connection, &written).await;
+        publisher.note_outcome(&connection, &written);
         written
     }
 
@@ -133,6 +133,6 @@ async fn store(publisher: &PublisherConnection, change: &Change, lifetime: Durat
     let connection = publisher.connection().await?;
     let Some(rows) = connection.rows() else { return Ok(()) };
     let undone = rows.undo_revoke(keys).await;
-    publisher.notice(&connection, &undone).await;
+    publisher.note_outcome(&connection, &undone);
     undone
 }

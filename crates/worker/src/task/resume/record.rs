@@ -19,7 +19,7 @@ pub fn checkpoint_id(task: &str) -> String {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Record {
-    /// 2 if a reader of version 1 would misread it.
+    /// Version 1 lacks the scope's `orders`, `states` and `inner`.
     version: u32,
     /// Tells it from other calls with its id.
     pub call: String,
@@ -58,8 +58,7 @@ impl Record {
     }
 
     fn encode(mut self) -> Result<Value, ValueError> {
-        let Scope { orders, states, inner, .. } = &self.scope;
-        self.version = if orders.is_empty() && states.is_empty() && inner.is_empty() { 1 } else { 2 };
+        self.version = 2;
         if let Some(key) = &self.newer_cursor {
             self.cursor = Some(repr::value(key).chars().take(200).collect());
         }
