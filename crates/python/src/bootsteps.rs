@@ -5,7 +5,7 @@
 //! |---|---|---|---|
 //! | is about to connect for the first time | `start` | `start` | |
 //! | is connected, and about to receive tasks | `connected` | | `start` |
-//! | is there for the first time | `ready`: the signal `worker_ready` | | |
+//! | has reached that point for the first time | `ready`: the signal `worker_ready` | | |
 //! | has lost its connection | `disconnected` | | `stop` |
 //! | begins to shut down | `close` | `close` | `close`, `stop` |
 //! | has no running tasks any more | `stop` | `stop` or `terminate` | `shutdown` |
@@ -32,12 +32,14 @@ use crate::report::Report;
 /// The bootsteps of an app.
 pub struct Bootsteps {
     calls: Arc<Calls>,
-    /// Receivers of `worker_shutdown` still read the state of a worker that has ended.
+    /// Keeps the consumer alive after the worker has ended, because receivers of `worker_shutdown` still read its
+    /// state.
     consumer: Arc<OnceLock<Arc<Consumer>>>,
 }
 
 impl Bootsteps {
     /// Adds the app's steps to a worker, and lets the main process call that worker. Needs a runtime.
+    /// `ignores_unsupported` is `--ignore-unsupported`: the worker starts without the steps that it cannot run.
     pub fn attach(
         mut worker: Worker,
         report: &Report,
@@ -46,6 +48,9 @@ impl Bootsteps {
     ) -> (Worker, Self) {
         let calls = Arc::new(Calls::new(worker.shutdown_handle()));
         main.set_call_handler(calls.clone());
+        // A part of the app that is left out may be what handles unregistered tasks, so their messages are not
+        // discarded. The report lists such parts, and Python calls `left_out` for a step that turns out to be
+        // unsupported later.
         main.keeps_unknown_tasks().store(!report.unsupported.is_empty(), Ordering::Relaxed);
         let weak = Arc::downgrade(main);
         main.on_call("left_out", move |_| {
@@ -53,11 +58,13 @@ impl Bootsteps {
             Ok(Value::Null)
         });
         let consumer = Arc::<OnceLock<_>>::default();
+        // The app's consumer steps and receivers of `worker_ready` expect the task queues to be declared.
         let needs_queues = report.steps.contains("consumer") || report.signals.contains("worker_ready");
         worker = worker
             .step(WorkerSteps::new(main.clone(), calls.clone(), consumer.clone(), ignores_unsupported))
             .step(ConsumerSteps::new(main.clone(), needs_queues));
         worker = gossip::relay(worker, main);
+        // The app may have replaced this command.
         if !report.controls.contains_key("stats") {
             let stats = Arc::new(Stats::new(report, main.clone()));
             let command = move |consumer: Arc<Consumer>, _: Arguments| stats.clone().of(consumer);

@@ -7,8 +7,9 @@
 //!            settles the message ◀─ task_started, task_ack, task_reject, task_finished
 //! ```
 //!
-//! A request that waits here can be revoked and returned as usual. One that Python has got stays until Python has settled
-//! it, or the worker ends. A task with a strategy of its own takes no slot until it starts: the strategy may collect many.
+//! A *token* is the number of a request in this pool. A request that waits here can be revoked or returned to its queue
+//! as usual. Once Python has a request, it stays until Python has settled it, or the worker ends. A task with a
+//! strategy of its own takes no slot until it starts, because the strategy may collect many messages first.
 
 mod calls;
 mod executor;
@@ -29,17 +30,20 @@ use crate::report::Report;
 pub struct CeleryPool {
     main: Arc<MainProcess>,
     parts: Arc<ExecutorContext>,
+    /// Has the main process store the outcomes of tasks that were revoked, invalid or otherwise unfinished.
     settler: Arc<MainSettler>,
     state: Mutex<State>,
     /// How many requests wait for a slot or have one.
     load: watch::Sender<usize>,
-    /// How many tasks have left their slots, and are still on their way to the broker or the store.
+    /// How many tasks have left their slots, but are not settled yet because their results or messages are still
+    /// written.
     settling: watch::Sender<usize>,
 }
 
 struct State {
     requests: Requests,
     waiting: VecDeque<Token>,
+    /// The requests that occupy a slot.
     slots: HashSet<Token>,
     /// Requests whose messages are back in their queues. Their failures are not final.
     requeued: HashSet<Token>,
@@ -77,6 +81,7 @@ impl CeleryPool {
         pool.answer_calls();
         main.set_pool(Arc::downgrade(&pool));
         tokio::spawn(close_with_main_process(main.clone(), Arc::downgrade(&pool)));
+        // Since Celery 5.7, a revoke does not store `REVOKED` for a task that is running.
         let spares_running = report.is_celery_5_7();
         let backend = AppBackend { parts, requests: pool.clone(), settler, main, spares_running };
         HostedExecutor { executor: pool, backend: Arc::new(backend) }
@@ -97,6 +102,8 @@ impl CeleryPool {
     }
 }
 
+/// Closes the pool when the main process has ended. Its running tasks are abandoned: another worker treats them as
+/// lost.
 async fn close_with_main_process(main: Arc<MainProcess>, pool: Weak<CeleryPool>) {
     main.ended().await;
     if let Some(pool) = pool.upgrade() {

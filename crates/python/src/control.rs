@@ -22,6 +22,8 @@ pub struct AppCodec {
     /// The setting that names the serializer for encoding, and its value.
     setting: &'static str,
     name: String,
+    /// Whether the app has replaced kombu's JSON serializer by one that cannot read plain JSON, such as an encrypting
+    /// one.
     replaces_json: bool,
 }
 
@@ -48,7 +50,8 @@ impl AppCodec {
             && !["", "json", "msgpack", "yaml"].contains(&control.name.as_str());
         let accepts_only_own = !builtin.iter().any(|one| settings.accept.allows(one.content_type()));
         if has_own_events || has_own_commands || accepts_only_own || replaces_json {
-            // This starts the serializer's process now, because a task or its log may block the main process later.
+            // Encoding a dummy body makes the main process fork the serializer's process now. Later, a task or its
+            // logging may block the main process.
             let _ = control.encode(EncodedBody { data: "{}".into(), ..EncodedBody::default() }).await;
         }
         worker.control_codec(control)
@@ -105,6 +108,7 @@ impl Codec for AppCodec {
         self.replaces_json
     }
 
+    /// Decompresses by a method that the app has registered. `Ok(false)` requeues the task: Python could not be asked.
     async fn decompress_task(&self, message: &mut Message) -> Result<bool, String> {
         let body = message.encoded_body();
         self.accept.check(&body.content_type).map_err(|error| error.to_string())?;
@@ -117,6 +121,7 @@ impl Codec for AppCodec {
         Ok(true)
     }
 
+    /// The arguments of a task as JSON, for the keys of its limits. `Ok(None)` means that Python could not be asked.
     async fn task_as_json(&self, body: EncodedBody) -> Result<Option<EncodedBody>, String> {
         if !self.accept.names(&body.content_type) {
             return Err(format!("accept_content refuses {:?}", body.content_type));
@@ -127,11 +132,13 @@ impl Codec for AppCodec {
         }
     }
 
+    /// Checks the signature of a task, and converts a message of protocol 1 to protocol 2. An error discards the
+    /// message.
     async fn check_task(&self, message: &mut Message) -> Result<(), String> {
         let (body, is_protocol_1) = (message.encoded_body(), message.headers.get("task").is_none());
         let content_type = body.content_type.as_str();
         if !self.accept.names(content_type) {
-            // Without a task's header, reading the message says what is wrong with it.
+            // A message without the header `task` may be no task at all. The worker reports its fault when it reads it.
             return if is_protocol_1 {
                 Ok(())
             } else {

@@ -80,9 +80,9 @@ pub struct PoolSettings {
     pub max_tasks_per_child: Option<u64>,
     /// Whether the prefetch count follows the durations of tasks, because the app does not set `worker_prefetch_multiplier`.
     pub prefetches_by_time: bool,
-    /// Whether the parent may decode JSON for the children, as kombu does.
+    /// Whether the messenger may decode JSON for the children, because the app has not replaced kombu's decoder.
     pub reads_json: bool,
-    /// How time limits are shown.
+    /// Which time limits are floats in the app, so that logs and errors print `1.0` or `1` as Celery does.
     pub floats: FloatLimits,
     /// Whether a revoke stores nothing about a running task, as in Celery 5.7.
     pub spares_running: bool,
@@ -115,9 +115,10 @@ impl Pool {
         let (kind, parts) = (settings.kind, Arc::new(parts));
         let (concurrency, timeout) = (parts.settings.concurrency, settings.proc_alive_timeout);
         let mut scheduler = Scheduler::new(kind, concurrency, timeout, Instant::now());
+        // Standard delivery behaves like Celery's pool: a child gets no job ahead of the one that it runs.
         if !parts.app.policy.is_adaptive {
             scheduler.sends_ahead = false;
-            // An app may have tasks that exceed the limits which Celery ignores.
+            // It also ignores the time limits that Celery's pool ignores, since the app's tasks may exceed them.
             let (has_soft, has_hard) = enforced_limits(main.pool_name());
             scheduler.has_soft_limits &= has_soft;
             scheduler.has_hard_limits &= has_hard;
@@ -188,12 +189,14 @@ impl Executor for Pool {
         let mut state = self.state.lock();
         let held = state.requests.hold(request);
         if self.driver.main.has_task_receivers().load(Ordering::Relaxed) {
+            // It waits until the receivers of `task_received` have run.
             state.announced.push(held);
         } else {
             state.submit(held);
         }
     }
 
+    /// Starts the submitted requests. The result `false` says that no second call is needed.
     fn wake(&self) -> bool {
         self.driver.wait_for_receivers();
         self.driver.turn();
@@ -287,7 +290,7 @@ pub(crate) fn enforced_limits(pool_name: &str) -> (bool, bool) {
     }
 }
 
-/// When Celery's pool of this name blocks its consumer.
+/// When Celery's pool of this name keeps its consumer from talking to the broker.
 pub(crate) fn blocking(pool_name: &str) -> Blocking {
     match pool_name {
         "solo" => Blocking::WhileRunning,

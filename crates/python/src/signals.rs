@@ -19,6 +19,7 @@ use crate::task_call::TaskCall;
 /// Sends the signals that have receivers.
 pub struct Signals {
     main: Arc<MainProcess>,
+    /// The names of the signals that have receivers.
     wanted: RwLock<HashSet<String>>,
     hostname: String,
     accept: Accept,
@@ -53,13 +54,13 @@ impl Signals {
         signals
     }
 
-    /// The worker has shut down properly.
+    /// Sends `worker_shutdown`, after an orderly shutdown.
     pub async fn shut_down(&self) {
-        // Receivers may have been connected at any time.
+        // This ignores `wanted`, because a receiver may have been connected at any time.
         let _ = self.main.signal("worker_shutdown", &Map::new(), None).await;
     }
 
-    /// Returns when everything sent before has been received.
+    /// Returns when the receivers of all earlier signals have run.
     pub async fn settled(&self) {
         let _ = self.main.ping().await; // a main process that has ended receives nothing any more
     }
@@ -90,7 +91,7 @@ impl Observer for Signals {
             let (main, is_queued) = (self.main.clone(), self.is_heartbeat_queued.clone());
             tokio::spawn(async move {
                 let _ = main.signal("heartbeat_sent", &Map::new(), None).await;
-                let _ = main.ping().await;
+                let _ = main.ping().await; // is answered after the receivers have run
                 is_queued.store(false, Ordering::Relaxed);
             });
         }
@@ -102,7 +103,7 @@ impl Observer for Signals {
         }
         match TaskCall::new(info, &self.hostname, &self.accept) {
             Ok(call) => self.send("task_received", &Map::new(), Some(About::Task(&call.as_call()))).await,
-            // The task fails for the same reason.
+            // The pool builds the same call, and fails the task for this error.
             Err(error) => tracing::debug!("no task_received for {}: {error}", info.label()),
         }
     }

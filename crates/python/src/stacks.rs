@@ -24,7 +24,7 @@ pub async fn inspect(
         return Ok(Value::Null);
     };
     let pid_of = |task: &Value| u32::try_from(task.as_map()?.get("pid")?.as_i64()?).ok();
-    // By process, the task to ask for. `None` asks for all, if it has several.
+    // For each pid, the task to ask for. If a process runs several of them, `None` asks for all its tasks.
     let mut wanted = HashMap::new();
     for (id, task) in tasks.iter() {
         wanted.entry(pid_of(task).unwrap_or(0)).and_modify(|only| *only = None).or_insert(Some(id));
@@ -43,7 +43,8 @@ pub async fn inspect(
     Ok(completed.collect::<Map>().into())
 }
 
-/// Prints the tasks that run in the main process. Its own dump lacks the greenlets and coroutines that wait.
+/// Prints the stacks of the tasks that run in the main process. The dump of threads that Python prints at `SIGUSR1`
+/// lacks the greenlets and coroutines that wait.
 pub async fn print_those_of_main_process(main: &MainProcess) {
     if let Found::Tasks(tasks) = main.stacks().ask(main.pid(), None, TIMEOUT).await {
         let print = move || {

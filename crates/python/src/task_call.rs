@@ -37,7 +37,8 @@ impl TaskCall {
         TaskCall::of_bytes(&info.headers, &info.properties, &info.body, &info.origin, hostname, bytes)
     }
 
-    /// The call of a request for storing its outcome. If its body is refused or past a limit, it is [bare](Self::bare).
+    /// The call with which the main process stores the outcome of a request. If the body is refused or cannot be
+    /// decompressed, the call is [bare](Self::bare), so that the outcome is still stored.
     pub(crate) fn for_outcome(
         info: &RequestInfo,
         hostname: &str,
@@ -48,7 +49,8 @@ impl TaskCall {
         })
     }
 
-    /// The same for a task message that is not a request. Messages of protocol 1 have been converted to protocol 2.
+    /// Like [`for_outcome`](Self::for_outcome), for a task message that never became a request, such as one of an
+    /// unknown task. Messages of protocol 1 have been converted to protocol 2.
     pub(crate) async fn of(
         message: &TaskMessage,
         origin: &Origin,
@@ -71,7 +73,7 @@ impl TaskCall {
         }
     }
 
-    /// The same call without arguments and without the calls that follow it.
+    /// The same call with the empty body `([], {}, {})`: no arguments, and no callbacks or chain.
     pub(crate) fn bare(self) -> Self {
         let mut body = Writer::new();
         body.tuple(3).list(0).dict().end().dict().end();
@@ -94,7 +96,7 @@ impl TaskCall {
         Ok(TaskCall::with(&headers.task, &headers.id, request, body, bytes))
     }
 
-    /// The same form of a message that is not a task.
+    /// A message that is not a task in the form of a call, without name and id, for the signal `task_rejected`.
     pub(crate) async fn raw(
         message: &Message,
         origin: &Origin,

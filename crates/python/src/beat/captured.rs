@@ -1,4 +1,5 @@
-//! The messages of one run, as `python/celeriac/beat/producer.py` has captured them.
+//! The messages of one run of a periodic task. Python builds them, but `python/celeriac/beat/producer.py` captures them
+//! before kombu publishes them, and passes them to the messenger.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,12 @@ use crate::report::queues::{exchange, task_queue};
 /// How long an event may wait for the broker.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Reads captured messages, and publishes those that the scheduler does not commit itself.
+/// Reads captured messages. The scheduler publishes the last task of a run itself, together with its record of that
+/// run. This type publishes any other tasks, and the `task-sent` events.
 pub struct Publishing {
-    /// For all but the last task of a run. It connects when there is such a message.
+    /// Connects only when there is something to publish.
     publisher: Arc<PublisherConnection>,
+    /// Whether the broker has types of queues, so that a declaration keeps an explicit `classic`.
     has_queue_types: bool,
 }
 
@@ -29,7 +32,8 @@ impl Publishing {
         Publishing { publisher, has_queue_types: broker.has_queue_types() }
     }
 
-    /// The last task is committed with the run. A task class that sends several has the others published now.
+    /// Returns the last task of a run for the scheduler to publish, and a future that sends the events afterwards. If
+    /// the task's class has sent several tasks, the earlier ones are published now.
     pub(super) async fn prepare(&self, messages: &[Value]) -> Prepared {
         let (mut tasks, mut events) = (Vec::new(), Vec::new());
         for message in messages {
@@ -51,7 +55,7 @@ impl Publishing {
         Prepared::Ready(last.map(Box::new), announce)
     }
 
-    /// Also returns whether it is an event.
+    /// Converts a captured message, and returns whether it is an event.
     fn read(&self, message: &Value) -> Result<(Outgoing, bool), String> {
         let fields = Fields::of("message", message).map_err(|error| error.to_string())?;
         let (Value::String(envelope), Value::Bytes(body)) = (fields.value("envelope"), fields.value("body"))
@@ -63,6 +67,7 @@ impl Publishing {
         message.body = body.clone().into();
         let mut needs = Topology::default();
         for declared in fields.list("declare") {
+            // kombu declares queues and exchanges. Only the description of a queue has a `name` at its top level.
             let add = |declared: Fields<'_>| match declared.text("name") {
                 Some(_) => {
                     task_queue(&declared, self.has_queue_types).map(|queue| needs.merge(queue.topology()))

@@ -1,5 +1,6 @@
 //! Tells a scheduler class when it holds the lease, and publishes its messages only then
-//! (`python/celeriac/beat/leased.py`). The lease's rows have the time of each entry's last run.
+//! (`python/celeriac/beat/leased.py`). The lease is the hold on a ledger, whose rows map the name of each schedule
+//! entry to the time of its last run.
 //!
 //! A *term* is one period in which this instance holds the lease. Each request names its term, and fails after that.
 
@@ -19,7 +20,7 @@ use crate::client::AppLink;
 /// The most last runs that are kept: a scheduler may create any number of entries that run once.
 const MAX_ROWS: usize = 20_000;
 
-/// Why a request has failed: `lost` or `failed`, and the reason.
+/// Why a request has failed: `lost` if its term is over and otherwise `failed`, and the reason.
 type Refusal = (&'static str, String);
 
 /// Answers the requests of the scheduler, for the terms in `current`.
@@ -68,7 +69,8 @@ impl Server<'_> {
         Value::List(vec![self.number.into(), Value::List(last_runs.collect())])
     }
 
-    /// Handles `("confirm", term)` and `("send", term, entry, lateness, messages)`.
+    /// Handles `("confirm", term)`, which checks that the lease is still held, and `("send", term, entry, lateness,
+    /// messages)`, which publishes a run and updates the entry's status.
     async fn handle(&mut self, request: &[Value]) -> Result<(), Refusal> {
         let is_current = request.get(1).and_then(Value::as_i64) == Some(self.number);
         let term = self.term.clone().filter(|_| is_current).ok_or(("lost", String::new()))?;
@@ -86,6 +88,7 @@ impl Server<'_> {
         sent
     }
 
+    /// Publishes the messages of a run, and stores its time. If the ledger is full, its oldest row is deleted first.
     async fn send(&mut self, term: &Term, name: &str, messages: &[Value]) -> Result<(), Refusal> {
         let refusal = |error: Error| {
             (if matches!(error, Error::Lost(_)) { "lost" } else { "failed" }, error.to_string())

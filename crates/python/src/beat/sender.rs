@@ -1,4 +1,5 @@
-//! Has Python make the messages of runs, and ask the schedules that only it knows (`python/celeriac/beat/shared.py`).
+//! Asks Python to build the messages of due periodic tasks, and to evaluate the schedules that Rust cannot, such as the
+//! app's own schedule classes (`python/celeriac/beat/shared.py`).
 
 use std::sync::Arc;
 
@@ -33,6 +34,7 @@ impl Sender for PythonSender {
             Err(reason) => return (0..count).map(|_| Prepared::Postponed(reason.clone())).collect(),
         };
         let mut prepared = Vec::with_capacity(count);
+        // Each outcome is `("ready", messages)`, `("postponed", reason)` or `("failed", reason)`.
         for outcome in outcomes.as_list().unwrap_or_default() {
             prepared.push(match outcome.as_list().unwrap_or_default() {
                 [_, Value::List(messages)] => self.publishing.prepare(messages).await,
@@ -47,6 +49,8 @@ impl Sender for PythonSender {
         prepared
     }
 
+    /// Asks whether the schedule entry with this index is due, given its last run. Python answers with how long it is
+    /// overdue, if it is due, and how soon to ask again.
     async fn ask(&self, entry: usize, last: Time) -> Result<Answer, String> {
         let said = self.link.ask("is_due", Value::List(vec![(entry as u64).into(), last.into()])).await?;
         let part = |index: usize| said.as_list()?.get(index)?.as_i64();

@@ -13,17 +13,17 @@ use crate::report::{Broker, ReportError};
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Mode {
-    /// It schedules these entries.
+    /// It decides when these entries are due, in place of Celery's own scheduler classes.
     Shared(Vec<Entry>, Rules),
-    /// It holds a lease for a scheduler of this class and version.
+    /// The app's scheduler class decides, and the messenger holds the leader's lease. Has that class and its version.
     Leased(String, String),
-    /// It only serves health checks.
+    /// Python schedules without a leader, and the messenger only serves health checks.
     Standalone,
-    /// It runs `celeriac schedule` with these words.
+    /// It runs `celeriac schedule` with these arguments.
     Command(Vec<String>),
 }
 
-/// A scheduler's app.
+/// What the messenger of a scheduler learns about the app.
 #[derive(Debug)]
 pub struct Start {
     pub mode: Mode,
@@ -37,7 +37,8 @@ pub struct Start {
     pub control_url: Option<String>,
     /// Python's number of the lowest level that is logged.
     pub loglevel: i64,
-    /// Whether this scheduler is part of a worker, to which the options of health checks belong.
+    /// Whether this scheduler is embedded in a worker (`--beat`). The options of health checks then apply to that
+    /// worker.
     pub is_embedded: bool,
     /// The name of the abstract socket from which that worker reads the metrics.
     pub metrics_socket: Option<String>,
@@ -69,6 +70,7 @@ impl Start {
             "command" => Mode::Command(start.texts("words")),
             _ => Mode::Standalone,
         };
+        // In place of a connection that it cannot describe, Python sends the reason as text.
         let broker = match start.part("connection") {
             Ok(connection) => Broker::read(&connection, &start).map_err(|error| error.to_string()),
             Err(_) => Err(text("connection")),
@@ -96,7 +98,9 @@ fn rules(start: &Fields<'_>) -> Result<Rules, ReportError> {
     })
 }
 
-/// Reads `(name, task, details, kind, schedule, zone, destination, queue, start, last run, runs)`.
+/// Reads `(name, task, details, kind, schedule, zone, destination, queue, start, last run, runs)`. The last two come
+/// from Celery's schedule file. Of the entries with the same name and destination only one runs, so those that
+/// `celeriac_beat_separate` names (`separate`) get no destination.
 fn entry(entry: &Value, separate: &[String]) -> Entry {
     let part = |index: usize| entry.as_list().and_then(|parts| parts.get(index)).unwrap_or(&Value::Null);
     let text = |index| part(index).as_str().unwrap_or_default().to_owned();
@@ -106,6 +110,7 @@ fn entry(entry: &Value, separate: &[String]) -> Entry {
         }
         "cron" => match Zone::named(&text(5)) {
             Ok(zone) => Cron::parse(&text(4), zone).map(Schedule::Cron),
+            // Rust does not know the zone, so Python evaluates this schedule.
             Err(_) => Ok(Schedule::External(format!("{} {}", text(4), text(5)))),
         },
         "external" => Ok(Schedule::External(text(4))),

@@ -12,7 +12,7 @@ use super::gossip;
 use crate::host::CallHandler;
 use crate::report::added_tasks;
 
-/// How long the app waits for a broker that has to forget revokes.
+/// How long `discard_revoked` waits until the broker has removed the revokes that it keeps.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Answers with the built-in remote control commands, and with calls that remote control lacks.
@@ -27,7 +27,7 @@ impl Calls {
         Calls { shutdown, consumer: OnceLock::new(), exit_code: OnceLock::new() }
     }
 
-    /// The worker has started.
+    /// Supplies the consumer once the worker has started. Calls that need it fail until then.
     pub(super) fn bind(&self, consumer: &Arc<Consumer>) {
         self.consumer.get_or_init(|| Arc::downgrade(consumer));
     }
@@ -69,12 +69,14 @@ impl CallHandler for Calls {
             "members_with_load" => {
                 return Ok(members_with_load(&*consumer()?).await.as_deref().map(gossip::list).into());
             }
+            // Makes this worker a candidate in an election.
             "election" => gossip::stand(&*consumer()?, arguments)?,
             "clock_value" => return Ok(consumer()?.clock().value().into()),
             "clock_adjust" => {
                 let other = argument("other").as_i64().and_then(|other| u64::try_from(other).ok());
                 return Ok(consumer()?.clock().adjust(other.unwrap_or_default()).into());
             }
+            // The app has added or changed tasks while the worker runs.
             "tasks" => {
                 consumer()?.declare_tasks(&added_tasks(argument("tasks")).map_err(|error| error.to_string())?)
             }
@@ -106,7 +108,7 @@ impl CallHandler for Calls {
     }
 }
 
-/// Lists and dicts match no task.
+/// The task ids in a list. Items that are lists or dicts are skipped, since they cannot be ids.
 fn ids(list: &Value) -> Vec<String> {
     list.as_list().unwrap_or_default().iter().filter_map(Value::to_name).collect()
 }

@@ -44,7 +44,7 @@ pub(super) fn relay(worker: Worker, main: &Arc<MainProcess>) -> Worker {
     })
 }
 
-/// Has this worker stand in an election.
+/// Makes this worker a candidate in an election, for the app's call of `gossip.election`.
 pub(super) fn stand(consumer: &Consumer, arguments: &Map) -> Result<(), String> {
     let text =
         |name| arguments.get(name).and_then(Value::as_str).ok_or(format!("the {name} is not a string"));

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-/// The kernel walks through all pages of a process for this figure, so it is reused.
+/// How long a measurement is reused. It is costly, because the kernel walks through all pages of each process.
 const REUSED: Duration = Duration::from_secs(10);
-/// Clients wait a second for the statistics.
+/// How long a caller waits for the lock, and then for the measurement. `inspect stats` waits only a second in all.
 const TIMEOUT: Duration = Duration::from_millis(250);
 const MAX_PROCESSES: usize = 2000;
 
@@ -20,7 +20,8 @@ type Measurement = (Instant, Option<u64>);
 pub(super) struct Memory(Arc<Mutex<Option<Measurement>>>);
 
 impl Memory {
-    /// The bytes of this process and its descendants. A measurement that takes long serves the next call.
+    /// The bytes of the process `main` and its descendants. If the measurement takes too long, this returns the earlier
+    /// figure, and the measurement continues for the next call.
     pub(super) async fn of(&self, main: u32) -> Option<u64> {
         let mut last = timeout(TIMEOUT, self.0.clone().lock_owned()).await.ok()?;
         let earlier = last.and_then(|(_, bytes)| bytes);

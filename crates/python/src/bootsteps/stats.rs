@@ -17,6 +17,7 @@ const INFO_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Stats {
     main: Arc<MainProcess>,
+    /// Whether Python adds to the statistics: by the `info` methods of the app's bootsteps, or of Celery's pool.
     has_info: bool,
     uses_celery_pool: bool,
     memory: Memory,
@@ -55,7 +56,8 @@ impl Stats {
         Map::new()
     }
 
-    /// A path is on if it is on in every child.
+    /// The state of each fast path, a shortcut around Celery's code in the children: `on`, or `off` with the reason. A
+    /// path counts as on only if it is on in every child.
     fn fast_paths(&self) -> Map {
         let mut states = Map::new();
         if self.uses_celery_pool {

@@ -1,4 +1,5 @@
-//! The two steps of the worker that stand for the app's blueprints.
+//! Two steps of the Rust worker, which ask the main process to start and stop the app's worker and consumer bootsteps.
+//! Each request names a *phase*, such as `start` or `connected`.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,7 +17,9 @@ use crate::host::{HostError, MainProcess};
 pub(super) struct WorkerSteps {
     main: Arc<MainProcess>,
     calls: Arc<Calls>,
+    /// Set at the start, so that `Bootsteps` can still read the consumer after the worker has ended.
     consumer: Arc<OnceLock<Arc<Consumer>>>,
+    /// `--ignore-unsupported`: Python leaves out the steps that it cannot run.
     ignores_unsupported: bool,
     state: State,
 }
@@ -32,7 +35,7 @@ enum State {
 /// first task is received.
 pub(super) struct ConsumerSteps {
     main: Arc<MainProcess>,
-    /// Whether the app's code runs here. It finds the task queues declared, as with Celery.
+    /// Whether the app has such steps or receivers. As with Celery, the task queues are declared before these run.
     needs_queues: bool,
     is_connected: bool,
     was_ready: bool,
@@ -79,7 +82,7 @@ impl Step for WorkerSteps {
     async fn quiet(&mut self) {
         if self.state == State::Running {
             self.state = State::Closing;
-            // Waiting here would let prefetched tasks start.
+            // The request is queued but not awaited, because prefetched tasks could start meanwhile.
             drop(self.main.steps("close", &Map::new()));
         }
     }
@@ -109,10 +112,12 @@ impl Step for ConsumerSteps {
             consumer.declare_task_queues().await?;
         }
         self.is_connected = true;
-        // The broker may have failed over, or was still doing so while the app started.
+        // The broker may have failed over, so the app's Redis connections have to check that their server is still the
+        // primary.
         self.main.page().doubt_connections();
         if self.was_ready {
-            // A task of the pool `solo` may block the main process, but must not delay the heartbeats.
+            // After a reconnect, the request is not awaited: a task of the pool `solo` may block the main process, but
+            // must not delay the heartbeats.
             drop(self.main.steps("connected", &Map::new()));
         } else {
             until_tasks_can_send(&self.main).await;
@@ -130,7 +135,8 @@ impl Step for ConsumerSteps {
     }
 }
 
-/// Waits until the app's own client connects to the broker. It may refuse what this process accepts, such as a certificate.
+/// Waits until the app's own client connects to the broker. That client may refuse what the messenger accepts, such as
+/// a certificate.
 async fn until_tasks_can_send(main: &MainProcess) {
     let mut pauses = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
     main.set_starting(true);
@@ -144,8 +150,8 @@ async fn until_tasks_can_send(main: &MainProcess) {
     }
 }
 
-/// Carries out a phase of the start, which may take any time. If the app or the end of the main process has ended the
-/// worker meanwhile, this keeps later steps from starting until the worker cancels its start.
+/// Has the main process carry out a phase of the start, which may take any time. If a shutdown has begun meanwhile,
+/// this never returns, so that no later step starts before the worker cancels its start.
 async fn start(main: &MainProcess, consumer: &Consumer, phase: &str, arguments: &Map) {
     main.set_starting(true);
     if let Err(error) = main.steps(phase, arguments).await {

@@ -28,6 +28,7 @@ impl CeleryPool {
                 pool.upgrade().ok_or("the worker has ended")?.call(change, arguments)
             });
         }
+        // The app has added a task with a strategy of its own while the worker runs.
         let weak = Arc::downgrade(self);
         self.main.on_call("own_strategy", move |arguments| {
             let task = arguments.get("task").and_then(Value::to_name);
@@ -51,7 +52,8 @@ impl CeleryPool {
         state.slots.insert(token);
     }
 
-    /// Celery acknowledges a task. While it runs, that is postponed if its end may still write or keep something.
+    /// Celery acknowledges a task. For a running task, the acknowledgement is postponed until `finished` if the
+    /// worker's policy says so, or if it is a late task whose failure may have to be kept, or whose writes still wait.
     fn acknowledged(&self, state: &mut State, token: Token, _: &Map) {
         let info = state.requests.info(token);
         let waits = |info: &RequestInfo| {
@@ -74,6 +76,7 @@ impl CeleryPool {
         }
     }
 
+    /// The strategy could not decode the message, or has refused it.
     fn unreadable(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
         if let Some(held) = state.requests.remove(token) {
@@ -82,13 +85,15 @@ impl CeleryPool {
         }
     }
 
-    /// Frees the slot. After the writes of the task, it keeps a final failure, and sends a postponed acknowledgement.
+    /// Frees the slot of a task that has ended. The rest happens in the background: it waits for the task's *writes*
+    /// (results and messages that a server could not take yet), counts the outcome, keeps the message of a final
+    /// failure for `celeriac failed`, and sends a postponed acknowledgement.
     fn finished(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
         let (is_acknowledged, is_final) = (state.postponed.remove(&token), !state.requeued.remove(&token));
         let Some(held) = state.requests.remove(token) else { return };
         if held.request.info.progress.stage() != Stage::Active {
-            return; // it goes back to its queue
+            return; // it has not started, and dropping it returns it to its queue
         }
         let counted_as = match arguments.get("outcome").and_then(Value::as_str) {
             Some("succeeded") => TaskState::Succeeded,
@@ -107,21 +112,23 @@ impl CeleryPool {
                 None => held,
             };
             let info = held.request.info.clone();
-            // Celery rejects a task whose retry it cannot send.
+            // Celery rejects a task whose retry it cannot send. So the run counts as doubtful, and a redelivery runs
+            // again.
             if matches!(counted_as, TaskState::Rejected) {
                 info.progress.doubt();
             }
             info.count(counted_as, &parts.counters);
-            let is_kept = !(has_failed && is_final) || parts.keep_failed(&info, &exception, "").await;
-            if is_acknowledged && is_kept {
+            let may_acknowledge = !(has_failed && is_final) || parts.keep_failed(&info, &exception, "").await;
+            if is_acknowledged && may_acknowledge {
                 held.request.end(Outcome::DecidedByCelery(Settlement::AckNow), &parts.events);
             }
             Some(())
         });
     }
 
-    /// The tracer has raised. Celery frees the slot, and holds the message of a late task until the worker ends. With
-    /// `solo` it reconnects or exits instead, so the message returns.
+    /// Celery's tracer has raised. As in Celery, the slot is freed, and the message of a late task stays unacknowledged
+    /// until the worker ends. With `solo`, Celery reconnects or exits instead, so here a late task's message is
+    /// requeued, but only at its first delivery.
     fn tracer_failed(&self, state: &mut State, token: Token, arguments: &Map) {
         let Some(held) = state.requests.get_mut(token) else { return };
         if held.request.needs_broker() && self.main.pool_name() != "solo" {
@@ -137,7 +144,7 @@ impl CeleryPool {
         self.finished(state, token, arguments);
     }
 
-    /// A resumable task has stopped at a checkpoint.
+    /// A resumable task has stopped at a checkpoint, for a handover or because it is revoked.
     fn stopped(&self, state: &mut State, token: Token, arguments: &Map) {
         state.slots.remove(&token);
         state.postponed.remove(&token);
@@ -150,7 +157,8 @@ impl CeleryPool {
         self.before_idle(async move { settler.settle(held, Unfinished::Revoked(Revocation::Id)).await });
     }
 
-    /// A request that is settled before it has started never runs, or runs as a part of a strategy's own call.
+    /// Settles the message as Celery has decided. A request that has not started is then forgotten: it either never
+    /// runs, or runs inside a call that its strategy makes for several messages.
     fn settle(&self, state: &mut State, token: Token, settlement: Settlement) {
         let Some(held) = state.requests.get_mut(token) else { return };
         held.request.end(Outcome::DecidedByCelery(settlement), &self.parts.events);

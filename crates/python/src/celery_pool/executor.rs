@@ -1,4 +1,4 @@
-//! What the worker asks of the pool.
+//! Implements the worker's `Executor` for the pool in which Celery's own classes run the tasks in Python.
 
 use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};
@@ -39,17 +39,20 @@ impl Executor for CeleryPool {
         self.load.send_replace(state.waiting.len() + state.slots.len());
     }
 
+    /// Starts waiting requests. The result `false` says that no second call is needed.
     fn wake(&self) -> bool {
         self.fill_slots(&mut self.lock());
         false
     }
 
-    /// A strategy of the app may have to collect many messages.
+    /// When a busy pool stops the worker from receiving, as it would stop Celery's consumer. Never if the app has its
+    /// own strategies, because these may have to collect many messages.
     fn blocking(&self) -> Blocking {
         if self.lock().own_strategies.is_empty() { blocking(self.main.pool_name()) } else { Blocking::Never }
     }
 
-    /// Celery's requests keep the limits with which their strategy has started.
+    /// The earliest time limit that may hit this request. Celery's strategy keeps the limits with which it has started,
+    /// so the declared limits count too, even if remote control has changed them.
     fn time_limit(&self, info: &RequestInfo) -> Option<std::time::Duration> {
         let (has_soft, has_hard) = enforced_limits(self.main.pool_name());
         let policies = [&info.policy, &info.declared_policy(&self.parts.settings)];
@@ -112,7 +115,8 @@ impl Executor for CeleryPool {
 }
 
 impl CeleryPool {
-    /// Has the pool do something. Nobody waits for it: a pool like `solo` blocks the main process.
+    /// Calls a method of the pool in Python. The answer is not awaited, because a pool like `solo` blocks the main
+    /// process.
     fn tell<const N: usize>(&self, method: &'static str, arguments: [(&'static str, Value); N]) {
         let answer = self.main.pool(method, &Map::from_iter(arguments));
         tokio::spawn(async move {

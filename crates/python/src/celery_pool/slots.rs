@@ -27,6 +27,7 @@ impl CeleryPool {
                 let info = held.request.info.clone();
                 return self.send(state, token, &info);
             }
+            // Another worker may have the message by now.
             Start::Unclaimed => drop(state.requests.remove(token)),
             Start::Revoked(revocation) => {
                 if let Some(held) = state.requests.remove(token) {
@@ -53,7 +54,9 @@ impl CeleryPool {
             state.requests.remove(token); // it goes back to its queue
             return false;
         }
-        // Celery's pool does not say what a task has sent. Redis confirms each message, or the task gets an error.
+        // Celery's pool does not report whether the messages that a task sends have arrived. So the run counts as
+        // doubtful, and a redelivery runs again. The exception is a broker like Redis, where a failed send raises in
+        // the task.
         if !self.parts.producer.publisher().transport().quirks().celery_confirms_sends {
             info.progress.doubt();
         }

@@ -17,7 +17,8 @@ use crate::host::marshal::Writer;
 use crate::host::process::Process;
 use crate::host::stream::{Receiver, split};
 
-/// Python sends a pulse every second. After this long without one, another instance should take over.
+/// Python sends the message `pulse` every second. After this long without any message it counts as silent, so that
+/// another scheduler can take over.
 const PULSE_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long Python may take to close the link after the last message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,7 +39,7 @@ pub struct AppLink {
     link: Link,
     dropped_lines: AtomicU64,
     state: watch::Sender<State>,
-    /// What a scheduler class asks for. Python waits for the answer to each.
+    /// The requests of the app's own scheduler class, which `beat/lease.rs` answers. Python sends one at a time.
     pub(crate) requests: Mutex<mpsc::Receiver<Vec<Value>>>,
 }
 
@@ -97,6 +98,7 @@ impl AppLink {
         }
     }
 
+    /// Sets the state to `to` if it is `from`.
     fn change(&self, from: State, to: State) {
         self.state.send_if_modified(|state| *state == from && std::mem::replace(state, to) != to);
     }
@@ -158,7 +160,7 @@ impl AppLink {
         state.wait_for(|state| *state != State::Silent).await.is_ok_and(|state| *state == State::Responding)
     }
 
-    /// Sends the last message, and waits until Python has read it.
+    /// Sends the last message, and waits up to `CLOSE_TIMEOUT` for Python to close the link.
     pub async fn finish(&self, kind: &str, content: Value) {
         let mut state = self.state.subscribe();
         let closing = async {

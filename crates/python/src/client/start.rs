@@ -1,4 +1,5 @@
-//! The first message of `python/celeriac/client/monitor.py`.
+//! What the messenger of the monitor, or of a command like `failed`, learns about the app. It is the first message from
+//! `python/celeriac/client/monitor.py`.
 
 use std::collections::HashSet;
 
@@ -21,7 +22,7 @@ pub struct MonitorStart {
     pub control_url: Option<String>,
     /// `celeriac_limits_url`.
     pub limits_url: Option<String>,
-    /// Whether it has tasks with limits, or the command is about limits.
+    /// Whether the app has tasks with limits, or the command is about limits.
     pub needs_limits: bool,
     /// The settings of events and remote control.
     pub settings: Settings,
@@ -31,17 +32,18 @@ pub struct MonitorStart {
     pub schedule_id: String,
     /// Identifies the app, as its workers do.
     pub app_id: String,
-    /// The queues that it defines, or routes its tasks to.
+    /// The queues that the app defines, or routes its tasks to.
     pub own_queues: Vec<String>,
     /// The queues that its routes name.
     pub routed_queues: Vec<String>,
-    /// Whether it has routes, or other queues than its default one.
+    /// Whether the app has routes, or other queues than its default one.
     pub names_queues: bool,
     /// The names of its tasks.
     pub tasks: HashSet<String>,
-    /// Whether any client can read its results.
+    /// Whether the monitor can read results: the app has a result backend, and that is not `rpc://`.
     pub has_results: bool,
-    /// Whether it has put a serializer in JSON's place that does not read JSON.
+    /// Whether the app has replaced kombu's JSON serializer by one that cannot read plain JSON, such as an encrypting
+    /// one.
     pub replaces_json: bool,
 }
 
@@ -62,9 +64,11 @@ impl MonitorStart {
         let broker = Broker::read(&start.part("connection")?, &conf)?;
         let accept =
             Accept::new(start.texts("accept")).map_err(|error| conf.wrong("accept_content", error))?;
+        // The content type of events, if only the app has their serializer, such as the signing serializer `auth`.
         let own = start.text("event_content_type");
         let mut events = events(&conf, own.as_deref(), &accept)?;
-        // As at the workers, nobody without a key can add events to those that are signed.
+        // If the app refuses JSON, only its own format is accepted, as at the workers. So unsigned events cannot get
+        // in.
         if let Some(own) = own.filter(|_| !accept.allows(Serializer::Json.content_type())) {
             events.accept = Accept::new([own]).map_err(|error| conf.wrong("event_serializer", error))?;
         }

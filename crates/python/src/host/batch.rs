@@ -1,6 +1,7 @@
 //! A batch: the messages and states that one task could not write at its end, in their order.
 //!
-//! Python hands it over (`python/celeriac/messenger/writes.py`), and `writer.rs` repeats it.
+//! Python passes the batch to the messenger (`python/celeriac/messenger/writes.py`), and `writer.rs` retries each write
+//! until the broker or the result store takes it.
 
 use std::collections::VecDeque;
 
@@ -15,7 +16,7 @@ pub(super) struct Batch {
 
 pub(super) struct Write {
     pub kind: Kind,
-    /// Only Python reads it.
+    /// The content, which Rust passes back to Python unread.
     pub data: Vec<u8>,
 }
 
@@ -27,9 +28,9 @@ pub(super) enum Kind {
     Failure,
     /// The encoded result of a child that has died before Redis has confirmed it.
     Deferred,
-    /// Asks whether the broker takes messages again, after a task has got its refusal.
+    /// No write, but a check whether the broker takes messages again, after it has refused one of a task.
     Probe,
-    /// The same, and no task starts meanwhile.
+    /// A probe for a broker that is full. No task starts until it succeeds.
     BlockingProbe,
 }
 
@@ -77,7 +78,9 @@ impl Kind {
         matches!(self, Kind::State | Kind::Failure | Kind::Deferred)
     }
 
-    /// Python has decided that it waits, so no setting limits its attempts.
+    /// Describes a write of this task to the worker's outbox, which logs and retries it. `what` is its name in the log.
+    /// `queue` is `None` for the result store, and empty for the broker, since only Python knows the queue. Python has
+    /// already decided that the write is retried, so no setting limits its attempts.
     pub(super) fn of_task<'a>(self, name: &'a str, id: &'a str) -> celeriac_worker::Write<'a> {
         let (what, queue) = match self {
             Kind::Message => ("message", Some("")),

@@ -39,7 +39,7 @@ const MAX_FRAME: usize = 48 << 10;
 /// Most jobs have fewer bytes.
 const USUAL_FRAME: usize = 2 << 10;
 
-/// A job as it is sent.
+/// A job as it is sent to a child: a part of a packet on its socket, and memfds for what is too large for that.
 pub(super) struct Frame<'a> {
     pub in_packet: Vec<u8>,
     /// The contents of its memfds.
@@ -47,6 +47,9 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Job<'a> {
+    /// Marshals `(token, name, id, request, body, content_type, content_encoding)`. A large body moves to a memfd, and
+    /// its length takes its place. If the tuple is still too large, it moves too, and `(token, length)` takes its
+    /// place.
     pub(super) fn frame(&self) -> Result<Frame<'a>, HostError> {
         let mut writer = Writer::with_capacity(USUAL_FRAME);
         let call = &self.call;
@@ -76,7 +79,7 @@ impl<'a> Job<'a> {
 }
 
 impl Call<'_> {
-    /// `request, body, content_type, content_encoding`.
+    /// Writes four values: `request, body, content_type, content_encoding`.
     pub(super) fn write_message(&self, writer: &mut Writer) {
         writer.raw(self.request);
         self.body.write(writer);

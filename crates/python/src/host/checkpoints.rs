@@ -1,8 +1,9 @@
 //! Tells resumable tasks whether they should stop (`python/celeriac/resumable/workers.py`).
 //!
-//! Each question has a connection of its own, so that any thread or greenlet can ask. It is a line of JSON: the task's id,
-//! the seconds of its run, and whether that has stored progress. The answer is `handover`, `revoked` or nothing.
-//! A line with the id and a text is a warning for monitors.
+//! Each question has a connection of its own, so that any thread or greenlet can ask. It is a line of JSON: the task's
+//! id, how many seconds it has run, and whether this run has stored progress. The answer is `handover`, `revoked`, or
+//! nothing if the task may continue. A line with only an id and a text is no question, but a warning that is sent to
+//! monitors.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -22,7 +23,8 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Returns the address for the start message too. Without one, tasks stop as they do on Celery's worker.
+    /// Opens the socket, and also returns its address, which Python gets at its start. If that fails, the address is
+    /// null, and tasks stop as they do on Celery's worker.
     pub(super) fn listen() -> (Self, Value) {
         let consumer = Arc::<OnceLock<Weak<Consumer>>>::default();
         let asked = consumer.clone();
@@ -31,7 +33,7 @@ impl Checkpoints {
         (Checkpoints { consumer, _listener: listener }, address)
     }
 
-    /// The worker has started.
+    /// Supplies the consumer once the worker has started. Questions get no answer until then.
     pub(crate) fn bind(&self, consumer: &Arc<Consumer>) {
         self.consumer.get_or_init(|| Arc::downgrade(consumer));
     }

@@ -1,4 +1,5 @@
-//! A child: a process that runs tasks. The parent talks to it by packets, signals and the page.
+//! A child: a process that runs tasks. The messenger, called its *parent* here, talks to it by packets, signals and the
+//! page. A *job* is a task as the child gets it, a *token* is the job's number, and an *answer* is its outcome.
 
 mod event_loop;
 mod packets;
@@ -136,7 +137,7 @@ impl Child {
         lock(&self.reported)
     }
 
-    /// Sets whether it reports by how much each job grows its memory.
+    /// Sets whether the child reports by how much each job grows its memory, for the task's events.
     pub(crate) fn set_measuring(&self, is_on: bool) {
         if std::mem::replace(&mut self.reported().is_measuring, is_on) != is_on {
             let _ = self.page.set(Field::Measures, is_on.into()); // the events then lack the figure
@@ -170,13 +171,14 @@ impl Child {
         Ok(self.page.progress()?)
     }
 
-    /// Asks it to give back this job and those behind it, unless it is just beginning the job. It answers with
-    /// [`Received::Left`].
+    /// Asks the child to give back this job and those behind it, which it has read but not begun. It may be too late
+    /// for this job. The child answers with [`Received::Left`].
     pub(crate) fn recall(&self, token: u64) -> Result<(), HostError> {
         Ok(self.page.set(Field::Recalled, token)?)
     }
 
-    /// Has it send [`Received::Began`] for this job, and wait until the next call with `None`.
+    /// Marks an early task that is not acknowledged yet. The child sends [`Received::Began`] when it reaches that job,
+    /// and then waits with the task's code until a call with `None` says that the acknowledgement is sent.
     pub(crate) fn set_unacknowledged(&self, token: Option<u64>) {
         let _ = self.page.set(Field::Unacknowledged, token.unwrap_or(0)); // the child waits for a limited time
         if token.is_none() {
@@ -184,7 +186,8 @@ impl Child {
         }
     }
 
-    /// Lets it answer twice for a job whose result is on its way to the store (`python/celeriac/fast/deferred.py`).
+    /// Lets the child continue without waiting for the result store. It then answers twice for a job: when it has sent
+    /// the result, and when the store has replied (`python/celeriac/fast/deferred.py`).
     pub(crate) fn allow_deferring(&self) {
         let _ = self.page.set(Field::MayDefer, 1); // otherwise it waits for the store
     }
@@ -210,7 +213,7 @@ impl Child {
     pub(crate) fn signal_group(&self, signal: Signal, token: u64) -> bool {
         let leader =
             Pid::from_raw(self.pid()).filter(|pid| !self.is_main_process && getpgid(Some(*pid)) == Ok(*pid));
-        // A signal without effect shows that the id is still that of the child.
+        // The harmless `CONT` fails if the child has ended, in which case its id may belong to another process.
         leader.is_some_and(|pid| {
             self.page.signal_is_for(token, signal.as_raw()).is_ok()
                 && self.signal_process(Signal::CONT).is_ok()
@@ -223,8 +226,9 @@ impl Child {
         self.is_main_process
     }
 
-    /// The answers that it holds back while it runs a job, even if that job is in C code or has crashed. They may arrive
-    /// as a message as well, before or after this call.
+    /// The answers that the child has collected to send them together. It copies them to the page before each job, so
+    /// they can be read even if that job is in C code or has crashed. They may arrive as a message as well, before or
+    /// after this call.
     pub(crate) fn held_replies(&self) -> Vec<Reply> {
         match self.page.held_packet().ok().flatten().map(|packet| self.read(&packet)) {
             Some(Ok(Some(Received::Done(replies)))) => replies,
@@ -296,8 +300,8 @@ impl Child {
         for frame in &frames {
             writer.raw(frame);
         }
-        let memory = beside.iter().map(|bytes| memory(bytes)).collect::<io::Result<Vec<_>>>()?;
-        let fds: Vec<_> = memory.iter().map(AsFd::as_fd).collect();
+        let memfds = beside.iter().map(|bytes| memfd_with(bytes)).collect::<io::Result<Vec<_>>>()?;
+        let fds: Vec<_> = memfds.iter().map(AsFd::as_fd).collect();
         Ok(if self.packets.send(&writer.finish()?, &fds)? { frames.len() } else { 0 })
     }
 
@@ -315,7 +319,7 @@ impl Child {
 }
 
 /// A memfd with these bytes.
-fn memory(bytes: &[u8]) -> io::Result<OwnedFd> {
+fn memfd_with(bytes: &[u8]) -> io::Result<OwnedFd> {
     let mut file = File::from(memfd_create("celeriac-body", MemfdFlags::CLOEXEC)?);
     file.write_all(bytes)?;
     Ok(file.into())

@@ -26,13 +26,14 @@ const LONGEST_LINE: u64 = 256;
 /// # Errors
 /// [`StartError::NoPython`], which says what is missing.
 pub fn find_python(given: Option<&Path>) -> Result<PathBuf, StartError> {
-    // The first has its links resolved, which may lead into the cache of an installer.
+    // Both paths of this program count: `current_exe` has its links resolved, which may lead out of the virtual
+    // environment into the cache of an installer, while `argv[0]` has not.
     let names: Vec<_> =
         env::current_exe().into_iter().chain(env::args_os().next().map(PathBuf::from)).collect();
     find_by(given, &names, |name| env::var_os(name).filter(|value| !value.is_empty()), lacks_celery)
 }
 
-/// `names` are those of this program.
+/// [`find_python`] with its environment as arguments. `names` are the paths of this program.
 fn find_by(
     given: Option<&Path>,
     names: &[PathBuf],
@@ -66,6 +67,7 @@ fn find_by(
     found.extend(["python3", "python"].into_iter().find_map(|name| locate(Path::new(name))));
     found.extend(programs.iter().find_map(|program| interpreter_of(&program.with_file_name("celery"))));
     found.dedup();
+    // A single candidate is taken without the costly check.
     let with_celery = found.iter().find(|python| found.len() == 1 || !lacks_celery(python));
     with_celery.or(found.first()).cloned().ok_or_else(|| {
         StartError::NoPython(

@@ -20,7 +20,8 @@ use super::message::{parts, unexpected, unsigned};
 use super::process::Process;
 use super::stream::{Receiver, Sender, framed};
 
-/// Senders wait while this many bytes are not written. That is about 10,000 log lines.
+/// The limit of the *backlog*, the messages that are queued but not yet written to the socket. Senders wait while it
+/// has this many bytes, which is about 10,000 log lines.
 const BACKLOG: usize = 4 << 20;
 
 pub(crate) type Answer = Result<Value, HostError>;
@@ -41,7 +42,9 @@ struct State {
     outbox: VecDeque<Outgoing>,
     queued_bytes: usize,
     last_seq: u64,
+    /// The requests that wait for their answers, by their numbers.
     open: HashMap<u64, oneshot::Sender<Answer>>,
+    /// The requests for a child that wait. They have no numbers, and are answered in order.
     forks: VecDeque<oneshot::Sender<Forked>>,
     is_closed: bool,
 }
@@ -191,7 +194,7 @@ impl Link {
         if state.is_closed {
             return Err(HostError::Gone);
         }
-        // What Python logs for this message follows the lines so far.
+        // Flushes the messenger's log first, so that its lines precede what Python logs for this message.
         OUTPUT.catch_up();
         let bytes = framed(message.finish()?)?;
         state.queued_bytes += bytes.len();
@@ -199,7 +202,7 @@ impl Link {
         if state.outbox.len() > 1 {
             self.note_backlog(state);
         } else if self.write(state).is_err() {
-            self.has_backlog.notify_one(); // that task gets a lasting error again
+            self.has_backlog.notify_one(); // `write_backlog` tries again, and ends if the error lasts
         }
         Ok(())
     }
@@ -216,7 +219,7 @@ impl Link {
             if next.written == next.bytes.len() {
                 state.outbox.pop_front();
             } else if next.written > 0 {
-                next.fds.clear();
+                next.fds.clear(); // they have left with the first byte
             }
         }
         self.note_backlog(state);

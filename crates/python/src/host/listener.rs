@@ -1,4 +1,5 @@
-//! An abstract socket for the processes that run tasks. The children of Celery's own pool have no other link.
+//! Listens on an abstract Unix socket, which any process that runs tasks can reach by its name. That includes the
+//! children of Celery's own pool, which inherit no socket from the messenger.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -31,7 +32,7 @@ impl Listener {
                     tokio::time::sleep(Duration::from_secs(1)).await;
                     continue;
                 };
-                // An abstract socket has no permissions.
+                // An abstract socket has no file permissions, so this admits only root and the same user.
                 if socket.peer_cred().is_ok_and(|peer| [0, geteuid().as_raw()].contains(&peer.uid())) {
                     tokio::spawn(serve(socket));
                 }

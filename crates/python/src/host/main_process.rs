@@ -56,15 +56,17 @@ pub struct MainProcess(Arc<Shared>);
 /// A main process that has reported its app.
 pub(super) struct Connection {
     pub process: Process,
-    /// Set if this process has started it.
+    /// Set if the messenger has spawned the main process, and so has to reap it.
     pub child: Option<Owned>,
     pub sender: Sender,
     pub receiver: Receiver,
+    /// The second socket, on which the main process calls the messenger.
     pub calls: UnixStream,
     pub side: SideChannels,
 }
 
-/// The ways besides the link by which the app's processes reach this one.
+/// The channels besides the main socket, by which the app's processes report stacks, ask at checkpoints, pass on writes
+/// that have failed, and share the worker's page.
 pub(super) struct SideChannels {
     pub stacks: Stacks,
     pub checkpoints: Checkpoints,
@@ -91,6 +93,7 @@ pub(crate) trait PoolView: Send + Sync {
 struct Shared {
     link: Arc<Link>,
     serializer: Subprocess,
+    /// A second serializer process, for large or compressed tasks, so that these do not delay remote control.
     bulk_serializer: Subprocess,
     process: Arc<Process>,
     handlers: Arc<Handlers>,
@@ -117,6 +120,7 @@ impl MainProcess {
             driver.run(receiver, child, calls).await;
             ends.send_replace(true);
         });
+        // Reads `report["worker"]["pool"]`.
         let pool = ["worker", "pool"].into_iter().try_fold(report, |value, key| value.as_map()?.get(key));
         let shared = Shared {
             serializer: Subprocess::new(link.clone(), "serializer"),
@@ -236,7 +240,7 @@ impl MainProcess {
         self.0.link.request(|seq| messages::named("pool", seq, method, arguments))
     }
 
-    /// Hands a task over to its strategy.
+    /// Passes a task to its Celery strategy in the main process, for `CeleryPool`.
     pub(crate) fn task(&self, token: u64, call: &Call<'_>) -> Result<(), HostError> {
         self.0.link.post(messages::task(token, call))
     }
@@ -245,22 +249,24 @@ impl MainProcess {
         &self.0.pool_name
     }
 
-    /// There is only one pool.
+    /// Registers the pool for the health checks. Only the first call counts.
     pub(crate) fn set_pool(&self, pool: impl PoolView + 'static) {
         let _ = self.0.pool.set(Box::new(pool));
     }
 
-    /// Set while steps start or receivers of `worker_ready` run, which may take long.
+    /// Set while bootsteps start or receivers of `worker_ready` run. That may take long, so health checks send no ping.
     pub(crate) fn set_starting(&self, is_starting: bool) {
         self.0.is_starting.store(is_starting, Ordering::Relaxed);
     }
 
-    /// Whether a task has to wait for the receivers of `task_received`.
+    /// Whether `task_received` has receivers. `signals.rs` sets it, and the pool then holds each task until they have
+    /// run.
     pub(crate) fn has_task_receivers(&self) -> &AtomicBool {
         &self.0.has_task_receivers
     }
 
-    /// Whether a part of the app is left out that may handle tasks which are not registered.
+    /// Set by `bootsteps.rs` if an unsupported part of the app is left out. That part may be what handles unregistered
+    /// tasks, so the pool keeps their messages unacknowledged instead of rejecting them.
     pub(crate) fn keeps_unknown_tasks(&self) -> &AtomicBool {
         &self.0.keeps_unknown_tasks
     }

@@ -17,19 +17,21 @@ use zip::write::SimpleFileOptions;
 /// The script of every interpreter. Its arguments are the path of the package, and either the descriptor of a worker's
 /// socket, or a module of the package and its arguments.
 pub const BOOTSTRAP: &str = include_str!("../../package/bootstrap.py");
-/// What installs the hook in every interpreter that has the package in its path.
+/// The script that makes an interpreter run Celery's workers by celeriac, if the package is in its path.
 const SITE: &[u8] = include_bytes!("../../package/start/sitecustomize.py");
 
-/// What makes pytest find its plugin. The name `celeriac` would hide an installed distribution.
+/// The metadata by which pytest finds celeriac's plugin. The name `celeriac` would hide an installed distribution.
 const PLUGIN: &[(&str, &[u8])] = &[
     ("celeriac_run-0.dist-info/METADATA", b"Metadata-Version: 2.1\nName: celeriac-run\nVersion: 0\n"),
     ("celeriac_run-0.dist-info/entry_points.txt", b"[pytest11]\nceleriac = celeriac.pytest_plugin\n"),
 ];
 
+/// The path and the content of each file of the package, as `build.rs` lists them.
 const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
-/// Writes the package to the folder for temporary files, and returns its entry for `PYTHONPATH`. An interpreter with that
-/// entry runs Celery's workers by celeriac. It is a file, because commands close descriptors and change their user.
+/// Writes the package to the folder for temporary files, and returns its entry for `PYTHONPATH`. An interpreter with
+/// that entry runs Celery's workers by celeriac. A memfd would not do, because commands close descriptors and change
+/// their user.
 ///
 /// # Errors
 /// When it cannot be written, or other users could change it.
@@ -42,7 +44,8 @@ pub fn package_file() -> io::Result<PathBuf> {
         Err(error) => return Err(error),
     }
     let found = folder.symlink_metadata()?;
-    if !found.is_dir() || found.uid() != uid || found.mode() & 0o022 != 0 {
+    let others_can_write = found.mode() & 0o022 != 0;
+    if !found.is_dir() || found.uid() != uid || others_can_write {
         return Err(io::Error::other(format!(
             "{} is not a private directory of this user; remove it or set TMPDIR",
             folder.display()
@@ -82,7 +85,7 @@ pub(super) fn inherit(command: &mut Command, fd: OwnedFd) {
     unsafe { command.pre_exec(move || Ok(fcntl_setfd(&fd, FdFlags::empty())?)) };
 }
 
-/// Its files are not compressed, and have a fixed date, so equal files give an equal zip.
+/// Builds a zip. Its files are not compressed, and have a fixed date, so equal files give an equal zip.
 fn zip(files: &[(&str, &[u8])]) -> io::Result<Vec<u8>> {
     let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
     for (name, content) in files {

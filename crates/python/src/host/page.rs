@@ -1,4 +1,5 @@
-//! The page: a few numbers that parent and child share, so that no messages are needed for them.
+//! The page: a few numbers that the messenger (the *parent*) and one child share, so that no messages are needed for
+//! them. A *job* is a task as the child gets it, and a *token* is the job's number.
 //!
 //! Each has 8 bytes, little-endian. The child writes the first three: the token of the running job or 0, when that began or
 //! 2⁶³ while it waits for the result store, and the number of jobs that it has begun.
@@ -13,10 +14,12 @@ use rustix::time::{ClockId, clock_gettime};
 
 const SIZE: u64 = 4096;
 
-/// A child writes once for each job, which takes longer than this many reads.
+/// How often the child's fields are read again until two reads agree. The child changes them only once for each job,
+/// and a job takes longer than this many reads.
 const MAX_READS: usize = 8;
 
-/// The offsets of the length and the start of a copy of the answers that the child has not sent yet.
+/// The child collects the outcomes of short jobs to send them together, and keeps a copy of this *held* packet on the
+/// page. These are the offsets of its length and of its first byte.
 const HELD_LENGTH: u64 = 40;
 const HELD_START: u64 = 80;
 
@@ -28,11 +31,11 @@ pub(super) enum Field {
     Recalled = 32,
     /// The number of the signal that the job is meant to get.
     Signal = 48,
-    /// Whether the child may answer before a result is confirmed.
+    /// Whether the child may report a success before the result store has confirmed the result.
     MayDefer = 56,
     /// Whether the child measures the growth of its memory.
     Measures = 64,
-    /// The job that waits until its acknowledgement has left.
+    /// The early task whose code must not start until the parent has sent its acknowledgement.
     Unacknowledged = 72,
 }
 

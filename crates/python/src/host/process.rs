@@ -52,6 +52,8 @@ impl Process {
         match &self.handle {
             Handle::Pidfd(id, pidfd) => match pidfd_send_signal(pidfd, signal) {
                 Err(error) if is_unavailable(error) => {
+                    // Only signals by pidfd are denied. A readable pidfd shows that the id may be another process's by
+                    // now.
                     let mut ended = [PollFd::new(pidfd, PollFlags::IN)];
                     match poll(&mut ended, Some(&Timespec::default())) {
                         Ok(1..) => Err(Errno::SRCH),

@@ -1,4 +1,5 @@
-//! The messages of a child.
+//! Reads the messages of a child, a process that runs tasks. A *job* is a task as the child gets it, and a *token* is
+//! the job's number.
 
 use celeriac_protocol::{Value, time};
 use chrono::{DateTime, Utc};
@@ -29,22 +30,22 @@ pub struct Reply {
     pub answer: Answer,
     pub(crate) stage: Stage,
     pub(crate) sends: Sends,
-    /// The encoded result, while that is on its way to the store.
+    /// The encoded result, while that is on its way to the store. If the child dies, the messenger stores it again.
     pub(crate) value: Option<Vec<u8>>,
 }
 
 /// A child replies twice if it does not wait for the result store (`python/celeriac/fast/deferred.py`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// This answer stands, also against an earlier one.
+    /// This is the outcome. If it is a second reply, it replaces the first one.
     Final,
     /// The result is on its way to the store, so another reply follows.
     ResultSent,
-    /// The result has arrived, so the earlier answer stands. This one has only its token.
+    /// The store has confirmed the result, so the first reply is the outcome. Only the token of this one counts.
     ResultStored,
 }
 
-/// The messages that a job has sent (`python/celeriac/messenger/sends.py`).
+/// Whether a job has sent messages, and whether the broker has confirmed all (`python/celeriac/messenger/sends.py`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sends {
     Nothing,

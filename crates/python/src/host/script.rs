@@ -1,8 +1,9 @@
-//! Starts Python on a script `bin/celery` with the user's arguments, which instrumentation reads before any code of ours
-//! runs.
+//! Starts Python so that its command line looks like that of `celery`: a script `bin/celery` with the user's arguments.
+//! Instrumentation reads the command line before any code of celeriac runs.
 //!
-//! The script is a folder of the package's zip. Celery's own may be missing, and could only be taken over through
-//! `PYTHONPATH`, which `python -I` ignores and other programs inherit.
+//! The script is a folder with a `__main__.py` in the package's zip. Celery's own script is not used: it may be
+//! missing, and celeriac could only hook into it through `PYTHONPATH`, which `python -I` ignores and other programs
+//! inherit.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -21,9 +22,10 @@ import marshal, sys, _frozen_importlib_external as imports
 code = compile(sys.argv[1], '<celeriac>', 'exec')
 sys.stdout.buffer.write(imports.MAGIC_NUMBER + bytes([1] + 11 * [0]) + marshal.dumps(code))";
 const LONGEST_BYTECODE: u64 = 1 << 16;
-/// Bytes for the path of Celery's script, and for a title without its arguments. A command line cannot grow later.
+/// Spare bytes in the command line, which cannot grow later. Python overwrites them with the path of Celery's script,
+/// or with the fixed part of a process title.
 const ROOM: usize = 512;
-/// A title repeats the arguments, and is cut beyond this.
+/// The most bytes that are reserved for a process title, which repeats the arguments.
 const LONGEST_TITLE: usize = 4096;
 
 /// The command for an interpreter that imports the app, and that sees itself as `celery WORDS`. `entry` has the
@@ -45,7 +47,8 @@ pub fn python_as_celery(python: &Path, entry: &[&OsStr], words: &[impl AsRef<OsS
     Ok(command)
 }
 
-/// What `pgrep -f` may search for. It stays in the command line (`python/celeriac/system/identity.py`).
+/// The command as the user has typed it, such as `celeriac -A proj worker`. It stays in the command line, so that
+/// `pgrep -f` finds the process (`python/celeriac/system/identity.py`).
 fn typed_command(words: &[impl AsRef<OsStr>]) -> OsString {
     let program = env::args_os().next().filter(|program| Path::new(program).ends_with("celeriac"));
     let mut typed = program.unwrap_or_else(|| "celeriac".into());
@@ -63,7 +66,7 @@ fn typed_command(words: &[impl AsRef<OsStr>]) -> OsString {
 /// It would otherwise name the script's code by a path that ends with the process, and the report of coverage.py would fail
 /// for lack of that file. If the result is no bytecode, Python takes the source.
 fn bytecode(python: &Path) -> io::Result<Vec<u8>> {
-    // A process that a wrapper leaves behind would keep a pipe open.
+    // Not a pipe: if `python` is a wrapper script that leaves a process behind, a pipe would never reach its end.
     let mut output = File::from(memfd_create("celeriac", MemfdFlags::CLOEXEC)?);
     let mut compiler = Command::new(python);
     compiler.args(["-S", "-c", COMPILE, BOOTSTRAP]).stdin(Stdio::null()).stderr(Stdio::null());

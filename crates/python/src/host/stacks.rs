@@ -1,6 +1,7 @@
-//! Asks the processes that run tasks where these are (`python/celeriac/messenger/live_stacks.py`).
+//! Asks the processes that run tasks for the current stacks of these tasks
+//! (`python/celeriac/messenger/live_stacks.py`).
 //!
-//! Each process connects, and says its id. A question and its answer are a line of JSON each, with the same number.
+//! Each process connects, and sends its pid. A question and its answer are a line of JSON each, with the same number.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -17,9 +18,9 @@ use super::listener::Listener;
 
 /// The most bytes of an answer.
 const MAX_ANSWER: u64 = 16 << 20;
-/// How long a question may take. With the sample of the CPU, it stays below the second for which `inspect` waits.
+/// How long a question may take. `inspect` waits one second, which also has to cover a sample of the CPU usage.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(700);
-/// The same if the process is killed next. A task that ends meanwhile has exceeded its time limit.
+/// The shorter timeout for a task at its hard time limit, which runs on until the answer arrives.
 pub(crate) const TIMEOUT_BEFORE_KILL: Duration = Duration::from_millis(300);
 
 /// Where the tasks of a process are. Each stack has the outermost frame first.
@@ -33,7 +34,7 @@ pub(crate) enum Found {
 }
 
 impl Found {
-    /// The stack of a task, and what a reader has to know about it.
+    /// The stack of a task, or an empty one and a note for the user that says why.
     pub(crate) fn of(&self, id: &str) -> (&[String], Option<&'static str>) {
         match self {
             Found::Tasks(tasks) => match tasks.get(id) {
@@ -56,7 +57,8 @@ pub(crate) struct Stacks {
 }
 
 impl Stacks {
-    /// Returns the address for the start message too. Where that is `None`, no process answers.
+    /// Opens the socket, and also returns its address, which Python gets at its start. If that fails, the address is
+    /// null, and no process answers.
     pub(super) fn listen() -> (Self, Value) {
         let reporters = Arc::<Reporters>::default();
         let weak = Arc::downgrade(&reporters);
@@ -75,6 +77,8 @@ impl Stacks {
     }
 }
 
+/// Adds a process that has connected, and forgets those that have disconnected. A locked one is being asked, so it
+/// stays.
 async fn register(socket: UnixStream, reporters: Weak<Reporters>) -> Option<()> {
     let (pid, reporter) = Reporter::greet(socket).await?;
     let reporters = reporters.upgrade()?;
@@ -127,7 +131,7 @@ impl Reporter {
         }
     }
 
-    /// Cancelling it loses nothing.
+    /// Reads a line. If the future is dropped, the next call continues with the same line.
     async fn read_line(&mut self) -> io::Result<String> {
         let room = MAX_ANSWER.saturating_sub(self.line.len() as u64);
         (&mut self.socket).take(room).read_until(b'\n', &mut self.line).await?;

@@ -98,13 +98,17 @@ impl MainProcess {
     }
 }
 
-/// Sends `start`, answers `settings` with the `policy`, and waits for `ready` with the report, or for `failed`.
+/// The handshake with a main process. Sends `start` with the options and the addresses of the side channels. Python
+/// sends the app's `settings`, and gets the `policy`: which cures and which mode of delivery apply. Then it sends
+/// `ready` with its report, or `failed`. `child` is set if the messenger has spawned the process.
 async fn greet(
     link: StdStream,
     pid: u32,
     mut child: Option<Owned>,
     mut options: Map,
 ) -> Result<Started, StartError> {
+    // Python calls the messenger on `calls`. The *lifeline* is a pipe whose closing makes the kernel kill the main
+    // process.
     let prepare = || -> io::Result<_> {
         let process = Process::watch(pid.try_into().map_err(|_| io::ErrorKind::InvalidInput)?)?;
         let (calls, their_calls) = StdStream::pair()?;
@@ -130,7 +134,7 @@ async fn greet(
 
     let mut answer = next_message(&mut receiver, &process).await?;
     if let Some(("settings", [Value::Map(conf)])) = answer.as_ref().and_then(parts) {
-        // The report repeats an invalid setting, and is refused for it.
+        // An invalid setting is ignored here. The report has it too, and reading that fails with a proper error.
         let policy = policy(conf).unwrap_or_default();
         let mut message = Writer::new();
         message.tuple(2).str("policy").value(&policy.to_value());
@@ -148,8 +152,9 @@ async fn greet(
         Some((answer, _)) => return Err(unexpected(answer).into()),
         None => String::new(),
     };
-    // The lifeline would kill a process that still prints why it has failed. One that has closed the link has let go of
-    // the lifeline, and may wait for this process.
+    // Returning closes the lifeline, which would kill a process that still prints why it has failed. So this waits
+    // until it ends or closes the link. With the link it lets go of the lifeline, and may then wait for the messenger
+    // to exit.
     while next_message(&mut receiver, &process).await?.is_some() {}
     if child.is_some() {
         process.ended().await;

@@ -16,10 +16,11 @@ use super::marshal::loads;
 
 /// The largest valid message: the body of a task, which has up to 1 GiB (`python/celeriac/messenger/bodies.py`), and its headers.
 const MAX_SIZE: usize = (1 << 30) + (64 << 20);
-/// The most bytes that a sender copies, and that an inbox keeps allocated.
+/// The most bytes that a sender copies to put the length in front, and that a receiver's buffer keeps allocated.
 const BUFFER: usize = 1 << 20;
 
-/// The most descriptors with one write. Linux allows 253, but each uses one in both processes.
+/// The most descriptors with one write. Linux allows 253, but each counts against the limit of open files in both
+/// processes.
 pub(super) const MAX_FDS: usize = 32;
 
 /// Splits a stream into its two directions.
@@ -79,6 +80,7 @@ pub(super) fn send_with_fds(socket: impl AsFd, bytes: &[u8], fds: &[BorrowedFd<'
 
 pub(crate) struct Receiver {
     stream: Arc<UnixStream>,
+    /// The bytes that were read from the socket, and not yet returned as messages.
     inbox: Vec<u8>,
 }
 

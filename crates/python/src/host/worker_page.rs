@@ -23,13 +23,15 @@ impl WorkerPage {
         Page::new().map(WorkerPage)
     }
 
-    /// Has each of the app's connections to Redis ask for its server's role before its next command.
+    /// Notes a possible failover. Each of the app's Redis connections then checks before its next command that its
+    /// server is still the primary.
     pub(crate) fn doubt_connections(&self) {
-        // Without it, they still notice a replica by its first refusal.
+        // If this write fails, a connection still notices a replica when that refuses a command.
         let _ = pwrite(&self.0, &monotonic_ns().to_ne_bytes(), 0);
     }
 
-    /// See [`ChildProcesses::dropping_results`](celeriac_worker::ChildProcesses::dropping_results).
+    /// For the health checks: `Some` while the app keeps dropping results, with the time for which the store has
+    /// refused them. That time is zero if a restart would not help, for example because the store is away.
     pub(super) fn dropping_results(&self) -> Option<Duration> {
         let mut bytes = [[0; 8]; 5];
         pread(&self.0, bytes.as_flattened_mut(), 0).ok()?;

@@ -1,5 +1,5 @@
-//! Takes the writes that the end of a task could not make (`python/celeriac/guards/ending.py`), and has the worker's outbox
-//! repeat them.
+//! Retries the *writes* that failed at the end of a task: its result, and messages such as the next step of a chain.
+//! Python passes them on as a *batch* (`python/celeriac/guards/ending.py`), and the worker's outbox times the attempts.
 //!
 //! A process of the app makes each attempt (`python/celeriac/main/writer.py`). The broker and the result store have one
 //! each, so that a silent store delays no message.
@@ -24,7 +24,7 @@ use super::marshal::{self, dumps};
 use super::message::parts;
 use super::stream::split;
 
-/// The outcome of a task follows its writes within this time, unless the task was settled before.
+/// How long a finished batch waits to be claimed. After that, its task must have been settled before the batch came.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The exception and the traceback of a write that can never succeed.
@@ -33,7 +33,7 @@ pub(crate) type Failure = (String, String);
 /// The writes of one task.
 pub(crate) struct Writes {
     pub has_messages: bool,
-    /// Its sender is dropped if a shutdown gives them up.
+    /// Whether all writes have succeeded. The channel closes without a value if a shutdown gives them up.
     pub outcome: oneshot::Receiver<Result<(), Failure>>,
 }
 
@@ -47,21 +47,23 @@ pub(crate) struct Writer {
 
 #[derive(Default)]
 struct State {
-    /// By the ids of their tasks, until the pool learns that these have ended.
+    /// The writes that the pool has not claimed yet, with the ids of their tasks.
     unclaimed: Vec<(String, Writes)>,
-    /// Those for the broker and for the store. Each ends with the last batch that needs it.
+    /// The processes that write to the broker and to the store. Each ends with the last batch that needs it.
     processes: [Weak<Subprocess>; 2],
-    /// The kinds of the probes that run.
+    /// The kinds of the running *probes*: batches without data, which only check whether the broker takes messages
+    /// again.
     probes: Vec<Kind>,
 }
 
 enum Error {
+    /// The server is away or full, so the write is tried again. Has the text of the error.
     Waits(Obstacle, String),
     Failed(Failure),
 }
 
 impl Writer {
-    /// Returns the address for the start message too.
+    /// Opens the socket for batches, and also returns its address, which Python gets at its start.
     pub(super) fn listen() -> std::io::Result<(Arc<Self>, Value)> {
         let writer = Arc::<Writer>::default();
         let weak = Arc::downgrade(&writer);
@@ -83,7 +85,8 @@ impl Writer {
     /// The writes of a task that has just ended, if it has left any.
     pub(crate) fn claim(&self, id: &str) -> Option<Writes> {
         let unclaimed = &mut self.lock().unclaimed;
-        // An older batch with this id is that of an earlier run, which was settled before its confirm failed.
+        // Takes the newest batch. An older one with this id belongs to an earlier run, which was already settled when
+        // one of its messages turned out to be unconfirmed.
         let place = unclaimed.iter().rposition(|(task, _)| task == id)?;
         Some(unclaimed.remove(place).1)
     }
@@ -105,17 +108,19 @@ impl Writer {
             self.probe(batch, kind, outbox, &shutdown);
             return Some(());
         }
-        // A process takes a moment to start, and a task's result should follow its messages closely.
+        // Starts all needed processes now, since a start takes a moment, and a result should follow its messages
+        // closely.
         let processes = Vec::from_iter(batch.writes.iter().filter_map(|write| self.process_for(write.kind)));
         let (sender, outcome) = oneshot::channel();
         let has_messages = batch.writes.iter().any(|write| write.kind == Kind::Message);
         self.lock().unclaimed.push((batch.id.clone(), Writes { has_messages, outcome }));
         outbox.clone().detach(batch.bytes(), async move {
             let id = batch.id.clone();
-            let _ = sender.send(self.make(batch, &outbox).await); // its task may be settled
+            let _ = sender.send(self.make(batch, &outbox).await); // nobody listens if the task is settled
             drop(processes);
             tokio::spawn(async move {
                 tokio::time::sleep(CLAIM_TIMEOUT).await;
+                // A batch with the same id that has no outcome yet belongs to a later run, and stays.
                 self.lock().unclaimed.retain(|(task, writes)| *task != id || writes.outcome.is_empty());
             });
         });
@@ -147,7 +152,7 @@ impl Writer {
         let left = || lock(&writes);
         loop {
             let Some(kind) = left().front().map(|write| write.kind) else { return outcome };
-            let _process = self.process_for(kind);
+            let _process = self.process_for(kind); // keeps the process alive between attempts
             let attempt = |_| async {
                 let Some(write) = left().pop_front() else { return Ok(()) };
                 let (rest, answer) = self.attempt(write).await;
@@ -164,7 +169,8 @@ impl Writer {
                 }
             };
             tracing::error!("Cannot write {}: {}", kind.of_task(&name, &id), failure.0);
-            // The task fails now, so its next step must not run. One that had failed still needs all its writes.
+            // The task fails now, so the remaining writes are dropped: they would start its next step. A task that had
+            // failed already still needs all its writes.
             if !has_failed {
                 left().clear();
             }
@@ -172,7 +178,9 @@ impl Writer {
         }
     }
 
-    /// Also returns the writes that are left of it. The count of a chord's last part can leave the body, for example.
+    /// Has Python try a write once. Also returns the writes that remain to be made in its place: the write itself, or
+    /// what follows from it. Counting the last part of a chord, for example, can succeed and leave the chord's body to
+    /// send.
     async fn attempt(&self, write: Write) -> (Vec<Write>, Result<(), Error>) {
         let mut request = marshal::Writer::new();
         request.tuple(2).str(write.kind.name()).bytes(&write.data);
@@ -183,6 +191,7 @@ impl Writer {
         match answer.as_ref().ok().and_then(parts) {
             Some(("left", [Value::String(reason), is_full, rest])) => {
                 let rest = Write::read_all(rest).unwrap_or_default();
+                // If what remains is for the other server, this write has succeeded.
                 let waits =
                     rest.first().is_some_and(|next| next.kind.is_for_store() == write.kind.is_for_store());
                 let obstacle = if is_full.is_true() { Obstacle::Full } else { Obstacle::Outage };

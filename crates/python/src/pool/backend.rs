@@ -41,7 +41,8 @@ fn events(actions: Vec<Action>) -> impl Iterator<Item = (String, Map)> {
 }
 
 impl<R: HoldsRequests> AppBackend<R> {
-    /// Stores and reports the failure of a message that is no request.
+    /// Stores and reports the failure of an invalid or unregistered task, whose message never became a request. With
+    /// `is_last`, the message is not delivered again.
     async fn fail(
         &self,
         message: &TaskMessage,
@@ -66,6 +67,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         self.settler.settle(held, Unfinished::Revoked(revocation)).await;
     }
 
+    /// Ends a task that its limits exclude: another task holds its unique key, or its arguments do not fit its keys.
     async fn dismiss(&self, request: Box<Request>, why: Dismissal) {
         let text = why.tell(&request.info, &self.parts.counters);
         let mut held = self.requests.with_requests(|requests| requests.hold(request));
@@ -103,6 +105,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         }
     }
 
+    /// Returns the ids that need another call. `is_late` says that they have waited for an outage of the store.
     async fn mark_revoked(&self, mut ids: Vec<String>, is_late: bool) -> Vec<String> {
         if self.spares_running {
             self.requests.with_requests(|requests| ids.retain(|id| !requests.is_running(id)));
@@ -113,6 +116,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         })
     }
 
+    /// Fails a task of a dead worker. Returns false if it had ended before.
     async fn lost(&self, message: &TaskMessage, loss: Loss<'_>) -> Result<bool, String> {
         let call = TaskCall::of(message, loss.origin, loss.worker, &self.parts.settings.accept).await;
         let call = call.map_err(|error| error.to_string())?;
@@ -123,8 +127,11 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
         Ok(has_failed)
     }
 
+    /// Whether the store has a final state of this task, or `None` if that cannot be found out now.
     async fn has_ended(&self, task: &str, id: &str) -> Option<bool> {
-        // The pool `solo` answers only after its task, when a holder that runs now would seem to have ended.
+        // With the pool `solo`, the main process answers only after its current task. If that is the task in question,
+        // it would seem to have ended before the question. So while a task blocks it, the answer comes from the pool's
+        // state.
         let runs_task = |child: &Child| child.is_main_process() && matches!(child.running(), Ok(Some(_)));
         let mut asked = pin!(self.main.has_ended(task, id));
         loop {

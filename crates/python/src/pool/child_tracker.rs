@@ -1,4 +1,5 @@
-//! Follows what the children do: which jobs have started, how they ended, and what is lost with a child.
+//! Follows what the children do: which jobs have started, how they ended, and what is lost with a child. A *job* is a
+//! request as a child gets it, a *token* is its number, and an *answer* is the outcome that the child reports.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,7 +40,7 @@ impl ChildTracker {
                 state.take_back(id);
                 state.scheduler.says_goodbye(id);
             }
-            // The child waits until the early acknowledgement of this job has left.
+            // The child waits with this early task until its acknowledgement is sent, and is then told to continue.
             Received::Began { token, .. } if !self.kind.is_shared() => {
                 state.started(id, token, true);
                 if !state.scheduler.may_await_ack(id, token) {
@@ -54,10 +55,12 @@ impl ChildTracker {
                     child.inspect(|child| child.set_unacknowledged(None));
                 });
             }
+            // Threads and coroutines report each start, because the page can show only one job.
             Received::Began { token, since } => {
                 state.processes.began(id, token, since);
                 state.started(id, token, true);
             }
+            // The task is about to send its retry, so it needs no verdict if this worker dies.
             Received::Retries(task_id, eta) => {
                 let own = state.scheduler.assigned(id).filter_map(|token| state.requests.get(token));
                 let infos = own.map(|held| &held.request.info);
@@ -72,8 +75,9 @@ impl ChildTracker {
         }
     }
 
-    /// Reads the page of a child: which jobs have started or ended, and whether others wait behind a long one. These are
-    /// taken back.
+    /// Reads the page of a child, to learn which jobs have started or ended. Jobs that wait behind a long one are taken
+    /// back: from the socket if the child has not read them, and otherwise by a *recall*, which asks the child for
+    /// them.
     pub(super) fn check_progress(&self, state: &mut State, id: ChildId) {
         let Some(child) = state.processes.get(id).cloned() else { return };
         let Ok((running, begun)) = child.progress() else { return };
@@ -89,12 +93,14 @@ impl ChildTracker {
                 tracing::error!("Cannot take back the jobs of child pid:{}: {error}", child.pid());
             }
         }
+        // The child is past its first unanswered job, so it holds answers back. Its page has a copy of them.
         if running.is_some() && running != state.scheduler.assigned(id).next() {
             self.message(state, id, Received::Done(child.held_replies()));
         }
     }
 
-    /// A child has ended, and all of its messages have been handled.
+    /// Cleans up after a child has ended and all of its messages are handled. Jobs that it has not begun wait again,
+    /// those that it ran are settled as lost, and results that the store has not confirmed are stored again.
     pub(super) fn ended(&self, state: &mut State, id: ChildId, child: &Child, status: i32) {
         state.take_back(id);
         self.message(state, id, Received::Done(child.held_replies()));
@@ -140,7 +146,8 @@ impl ChildTracker {
         }
     }
 
-    /// A child has answered a job. A success may get two answers: see [`Stage`].
+    /// A child has answered a job. A success may get two answers: when its result is sent, and when the store has
+    /// replied. In between, the request waits in `state.unconfirmed`.
     fn answered(&self, state: &mut State, id: ChildId, reply: Reply) {
         let Reply { answer, stage, sends, value } = reply;
         if stage != Stage::ResultSent && !state.unconfirmed.values.is_empty() {
@@ -160,7 +167,8 @@ impl ChildTracker {
         let token = answer.token;
         state.processes.answered(id, token);
         if state.scheduler.child_of(token) == Some(id) {
-            // While the child has other jobs, its next answer follows soon.
+            // An early acknowledgement waits to be batched while the child has other jobs, since their answers follow
+            // soon.
             let is_last = state.scheduler.assigned(id).nth(1).is_none();
             state.started(id, token, is_last);
         }
@@ -174,6 +182,7 @@ impl ChildTracker {
         if let Some(bytes) = state.processes.get(id).and_then(|child| child.reported().take_growth(token)) {
             held.findings.insert("growth", bytes);
         }
+        // Notes whether the task's messages are safe. A doubtful run is repeated if its message is redelivered.
         match sends {
             Sends::Unconfirmed => held.request.info.progress.doubt(),
             Sends::Confirmed => {}
@@ -188,7 +197,8 @@ impl ChildTracker {
         }
     }
 
-    /// Settles a request by the last answer of its child.
+    /// Settles a request by the last answer of its child. It first waits for the task's *writes*, if there are any: a
+    /// result or messages that a server could not take yet.
     pub(super) fn settle(&self, held: HeldRequest, answer: Answer) {
         let Some(writes) = self.settler.writes_of(&held) else { return self.settle_written(held, answer) };
         let tracker = self.clone();
@@ -214,7 +224,7 @@ impl ChildTracker {
             None if answer.state == AnswerState::Failure && self.parts.app.config.celeriac_keep_failed => {
                 let parts = self.parts.clone();
                 tokio::spawn(async move {
-                    // All of it moves here, so that a shutdown waits for it.
+                    // Moves the whole `HeldRequest` into this future, since a shutdown waits until that is dropped.
                     let mut held = held;
                     if parts.keep_failed(&held.request.info, &answer.text, &answer.traceback).await {
                         settle::answered(&parts, &mut held.request, answer, held.findings);

@@ -1,4 +1,5 @@
-//! Runs the pool: carries out what the scheduler decides, and waits for timers, children and the main process.
+//! Runs the pool: carries out what the scheduler decides, and waits for timers, children and the main process. A *job*
+//! is a request as a child gets it, and a *token* is its number.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -40,7 +41,7 @@ impl Driver {
     /// Does everything that has to be done now. To be called after each change of the state.
     pub(super) fn turn(self: &Arc<Self>) {
         let mut state = self.state.lock();
-        // Time stands still here. Otherwise retries on a full socket could be due again before the loop ends, and
+        // The whole loop uses one time. Otherwise a retry on a full socket could be due again before the loop ends, and
         // the child, which waits for its messages to be read, would never make room.
         let now = Instant::now();
         loop {
@@ -52,6 +53,7 @@ impl Driver {
                 self.perform(&mut state, action);
             }
         }
+        // Some results are not confirmed by the store yet, and no task checks on them so far.
         if state.unconfirmed.needs_watcher() {
             let (driver, tracker) = (self.clone(), self.tracker.clone());
             tokio::spawn(look_up_overdue(self.state.clone(), self.main.clone(), tracker, move || {
@@ -64,7 +66,8 @@ impl Driver {
         }
     }
 
-    /// Submits the announced requests when the main process has handled the signals before this call.
+    /// Submits the requests that wait for the receivers of `task_received`. The main process handles its messages in
+    /// order, so the answer to a ping shows that these receivers have run.
     pub(super) fn wait_for_receivers(self: &Arc<Self>) {
         let Some(batch) = self.state.lock().announced.end_batch() else { return };
         let (driver, handled) = (self.clone(), self.main.ping());
@@ -158,7 +161,7 @@ impl Driver {
         match self.main.fork(slot).await {
             Ok(child) => {
                 let child = Arc::new(child);
-                child.allow_deferring();
+                child.allow_deferring(); // it need not wait until the store confirms a result
                 let exited = self.register(id, child.clone());
                 self.turn();
                 self.follow(id, child, exited).await;
@@ -185,12 +188,13 @@ impl Driver {
 
     /// Handles the messages of a child until it has ended, and then those that it has left behind.
     async fn follow(self: &Arc<Self>, id: ChildId, child: Arc<Child>, mut exited: oneshot::Receiver<i32>) {
+        // Only adaptive delivery sends jobs ahead, and only it batches acknowledgements.
         let acks_at_once = !self.state.lock().scheduler.sends_ahead;
         let status = loop {
             let mut next = std::pin::pin!(child.receive());
             let message = match poll_immediate(&mut next).await {
                 Some(message) => {
-                    // A quick child always has another message, which must not keep its acknowledgements from leaving.
+                    // A quick child always has another message. Yielding lets the task that sends acknowledgements run.
                     if acks_at_once {
                         tokio::task::yield_now().await;
                     }

@@ -29,7 +29,7 @@ impl FatalDelivery {
         Some(FatalDelivery { count, reason, is_last: count >= limit })
     }
 
-    /// Whether the message would come again without the limit.
+    /// Whether the limit applies: this is the last delivery, or the main process has decided to requeue the message.
     pub(super) fn is_counted(&self, actions: &[Action]) -> bool {
         self.is_last || actions.contains(&Action::Reject { requeue: true })
     }

@@ -1,4 +1,4 @@
-//! Everything that interrupts a running task.
+//! Everything that interrupts a running task. A *job* is a task as a child gets it, and a *token* is its number.
 //!
 //! | interrupt | comes from | what the task sees | what is stored |
 //! |---|---|---|---|
@@ -89,9 +89,10 @@ use crate::report::FloatLimits;
 
 /// When to try again to interrupt a job that has not begun, or whose process takes no message.
 const RETRY: Duration = Duration::from_millis(5);
-/// How long a greenlet has to answer before each signal. An exception where it waits is safer than one at any line.
+/// How long a greenlet has to answer before each signal. The message raises an exception where the greenlet waits,
+/// which is safer than a signal, which raises at any line.
 const GRACE: Duration = Duration::from_millis(500);
-/// The finding that says where a job was.
+/// The key of a job's stack at its hard limit in `findings`, the details that are added to the event of its end.
 const STACK: &str = "stack";
 
 /// Interrupts one job at a time, for its time limits or a revoke.
@@ -114,7 +115,8 @@ impl Interrupts {
 
     /// Interrupts a job of a child. If it has not begun, or has not run for long enough, the scheduler asks again later.
     ///
-    /// Returns a request that is at its hard limit. The caller finds out where it is, and calls [`located`](Self::located).
+    /// At the hard limit, the first call only returns the request. The caller fetches its stack, and calls
+    /// [`located`](Self::located), which schedules the interrupt again.
     pub(super) fn carry_out(
         &self,
         state: &mut State,
@@ -149,6 +151,7 @@ impl Interrupts {
             return None;
         }
         state.started(id, token, true);
+        // A greenlet that has ignored the message of an earlier call gets a signal.
         if self.is_green && interrupt != Interrupt::SoftLimit {
             let held = state.requests.get(token)?;
             let has_ignored_message = if interrupt == Interrupt::HardLimit {
@@ -173,7 +176,8 @@ impl Interrupts {
         None
     }
 
-    /// Repeats an interrupt until a greenlet answers. The page names one job at a time, so each job gets its own period.
+    /// Repeats an interrupt until a greenlet answers. The page can name only one job for a signal, so an offset of up
+    /// to 500 ms, derived from the token, keeps the signals of different jobs apart.
     fn repeat_for_greenlet(&self, state: &mut State, token: Token, interrupt: Interrupt) {
         if self.is_green {
             let at = Instant::now() + GRACE + Duration::from_millis(token * 7 % 500);
@@ -218,7 +222,8 @@ impl Interrupts {
             let frames: Vec<_> = stack.iter().filter_map(Value::as_str).collect();
             tracing::warn!("{} was at:\n  {}", info.label(), frames.join("\n  "));
         } else if let Some(child) = state.processes.get(id).filter(|child| !child.is_main_process()) {
-            // C code holds the GIL. The outcome is decided, so the process may print its own stack, whatever the risk.
+            // The process has not told its stack, probably because C code holds the GIL. Making it print the stack may
+            // crash it, but the task fails anyway.
             let _ = child.show_stacks();
         }
         if !self.kind.is_shared() {
@@ -226,7 +231,8 @@ impl Interrupts {
             self.settle(state, token, Unfinished::TimedOut(limit));
         } else if let Some(held) = state.requests.get_mut(token) {
             held.timed_out = Some(Box::new(limit)); // settled by its answer, see `interrupted`
-            // In Celery, a greenlet that does not yield can still succeed.
+            // In Celery, a greenlet that does not yield can still succeed, so only adaptive delivery follows up with
+            // signals.
             if self.parts.app.policy.is_adaptive {
                 self.repeat_for_greenlet(state, token, Interrupt::HardLimit);
             }

@@ -1,4 +1,5 @@
-//! Sends jobs to a child, after a last check whether they are still to run.
+//! Sends jobs to a child, after a last check whether they are still to run. A *job* is a request as a child gets it,
+//! and a *token* is its number.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,13 +14,14 @@ use super::state::State;
 use crate::host::{HostError, Job};
 use crate::task_call::TaskCall;
 
-/// Marks a job that reports its start, as in Celery, but does not wait for its acknowledgement.
+/// A bit that is added to a token on the child's page. The child then reports the start of that job, as in Celery, but
+/// does not wait for its acknowledgement.
 const NO_WAIT: Token = 1 << 63;
 
 pub(super) struct JobSender {
     pub parts: Arc<ExecutorContext>,
     pub settler: Arc<MainSettler>,
-    /// The parent may decode JSON for the children, since the app has no decoder of its own.
+    /// The messenger may decode JSON for the children, since the app has no decoder of its own.
     pub decodes_json: bool,
 }
 
@@ -32,6 +34,7 @@ impl JobSender {
             calls.iter().map(|(token, call)| Job { token: *token, call: call.as_call() }).collect();
         let Some(child) = state.processes.get(id).cloned() else { return };
         let now = Instant::now();
+        // The child measures the memory growth of each job only if task events can report it.
         child.set_measuring(self.parts.events.wants_tasks());
         let is_early = |token: &Token| {
             state.requests.get(*token).is_some_and(|held| !held.request.info.policy.acks_late)
@@ -44,6 +47,7 @@ impl JobSender {
                 child.set_unacknowledged(Some(first | NO_WAIT));
             }
         }
+        // A pool of one process sends one packet at a time, so that taking jobs back cannot change their order.
         let keeps_order = state.scheduler.keeps_order() && !jobs.is_empty();
         let sent = if keeps_order { child.send_packet(&jobs) } else { child.send(&jobs) };
         let count = sent.as_ref().map_or(0, |count| *count).min(jobs.len());
@@ -58,6 +62,7 @@ impl JobSender {
                 let _ = child.kill();
             }
         }
+        // In that pool, jobs that did not fit into the packet wait again, although the socket is not full.
         if keeps_order && count > 0 {
             state.scheduler.requeue(id, &rest);
         } else if !rest.is_empty() {
@@ -72,11 +77,12 @@ impl JobSender {
             forget(state); // it was cancelled
             return None;
         };
-        // The line `received` precedes those of the child.
+        // Flushes the log up to the line `Task ... received`, so that it precedes the child's lines.
         OUTPUT.catch_up_to(held.logged);
         let info = held.request.info.clone();
         match held.request.check_start(&self.parts.revokes, Utc::now()) {
             Start::Allowed => {}
+            // Another worker may have the message by now.
             Start::Unclaimed => {
                 state.requests.remove(token);
                 forget(state);

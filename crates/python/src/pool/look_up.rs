@@ -1,4 +1,6 @@
-//! Has the main process look up results that their child cannot confirm.
+//! Has the main process look up results that their child cannot confirm. A child that does not wait for the result
+//! store answers twice: when it has sent the result, and when the store has replied. It reads that reply only between
+//! jobs.
 //!
 //! | the child | what settles the task |
 //! |---|---|
@@ -20,7 +22,8 @@ use crate::host::{HostError, MainProcess};
 
 /// How often the pause between two attempts doubles.
 const MAX_DOUBLINGS: u32 = 7;
-/// After so many attempts, a missing result counts as forgotten. They end before recovery would record the task as running.
+/// After so many attempts, a missing result counts as forgotten by its caller. The attempts are over before the worker
+/// would record the task as running in the recovery log.
 const MISSES: u32 = 2;
 
 /// Asks the main process about overdue results, until all are confirmed.
@@ -58,6 +61,8 @@ fn next_overdue(state: &mut State) -> Option<(Token, HeldRequest)> {
     Some((*token, task.held.take()?))
 }
 
+/// Settles a request after a look-up, or schedules another one. The request is also settled if the child's second
+/// answer has arrived meanwhile (`is_final`). If the main process has ended, no confirmation is possible any more.
 fn conclude(
     tracker: &ChildTracker,
     state: &mut State,

@@ -35,7 +35,8 @@ pub(crate) struct MainSettler {
 struct Stored {
     why: Unfinished,
     actions: Result<Vec<Action>, HostError>,
-    /// The exception, if the task's code has never run.
+    /// The exception, if the task's code has never run. The message is then kept as one that was rejected without a
+    /// run.
     unrun: Option<String>,
 }
 
@@ -71,7 +72,9 @@ impl MainSettler {
         self.settle_soon(held, Unfinished::PastLimit(invalid_task(&error.to_string())));
     }
 
-    /// Rejects a request whose body is refused or broken. Its failure is stored only if the policy makes that final.
+    /// Rejects a request whose body is refused or broken. Its failure is stored only if `parts.unrun.is_final` says
+    /// that a rejection ends a task for good. That is not so if the worker imitates Celery, or the broker delivers it
+    /// again.
     pub(crate) fn refuse_unreadable(self: &Arc<Self>, held: HeldRequest, error: &dyn Display) {
         settle::note_invalid(&self.parts, &held.request.info, error);
         self.settle_soon(held, Unfinished::Unreadable(error.to_string()));
@@ -81,7 +84,7 @@ impl MainSettler {
     pub(crate) fn hand_over_soon(&self, held: HeldRequest) -> tokio::task::JoinHandle<()> {
         let parts = self.parts.clone();
         tokio::spawn(async move {
-            // All of it moves here, so that a shutdown waits for it.
+            // Moves the whole `HeldRequest` into this future, since a shutdown waits until that is dropped.
             let mut held = held;
             held.request.hand_over(&parts.producer, &parts.events).await;
         })
@@ -97,7 +100,8 @@ impl MainSettler {
         self.main.writer().claim(&held.request.info.headers.id)
     }
 
-    /// Returns the request when its writes are made. One that can never succeed fails it instead, unless it `has_failed`.
+    /// Waits for the writes of a task, and returns its request for the caller to settle. Returns `None` if a shutdown
+    /// gives the writes up, or if one can never succeed: this then fails the task, unless it `has_failed` already.
     pub(crate) async fn after_writes(
         &self,
         mut held: HeldRequest,
@@ -131,6 +135,7 @@ impl MainSettler {
         let fatal = self.fatal_delivery(&request.info, &why);
         let call =
             match TaskCall::for_outcome(&request.info, &parts.settings.hostname, &parts.settings.accept) {
+                // A body past a limit cannot be decoded, so the call goes without its arguments.
                 Ok(call) if matches!(why, Unfinished::PastLimit(_)) => call.bare(),
                 Ok(call) => call,
                 Err(error) => {
@@ -178,7 +183,7 @@ impl MainSettler {
         )
     }
 
-    /// Has the main process store the outcome. If that cannot decode the body, a second request may do without it.
+    /// Has the main process store the outcome. If Python cannot decode the body, it may be asked a second time.
     async fn store(&self, call: TaskCall, mut why: Unfinished, is_last: bool) -> Stored {
         let mut actions = self.main.lost(&call.as_call(), why.as_lost(), is_last).await;
         let mut unrun = match &why {
@@ -195,9 +200,11 @@ impl MainSettler {
                 unrun = Some(exception.clone());
             }
             let is_final = self.parts.unrun.is_final;
-            if is_too_deep(exception) || is_final && !has_tracer_failed {
+            // Stores the same outcome without the body, if that is only too deep, or if the task has to end for good.
+            if is_too_deep(exception) || (is_final && !has_tracer_failed) {
                 actions = self.main.lost(&call.bare().as_call(), why.as_lost(), is_last).await;
             } else if is_final {
+                // The tracer has failed on the broken body, so that is the failure to store.
                 why = Unfinished::Unreadable(exception.clone());
                 actions = self.main.lost(&call.as_call(), why.as_lost(), is_last).await;
             }
@@ -231,14 +238,16 @@ impl MainSettler {
     ) {
         tracing::error!("Cannot store the outcome of {}: {error}", request.info.label());
         let has_raised = matches!(error, HostError::Refused(_));
-        // Another worker fails an early task then. For a late one, only the death of this worker counts.
+        // An abandoned task counts as lost for other workers, which fail it if it is early. A late task is not
+        // abandoned if Python has merely raised, because only the death of this worker counts as its loss.
         if matches!(why, Unfinished::Lost(_) | Unfinished::TimedOut(_))
             && !(has_raised && request.info.policy.acks_late)
         {
             request.info.progress.abandon();
         }
-        // A message that Celery cannot handle would fail again. After any other error it comes again, if it can.
-        // So does a duplicate, whose caller would wait for ever. It runs if its holder has ended by then.
+        // If Python has raised, the message is rejected, since it would fail again. After any other error it stays
+        // unsettled, and is redelivered unless it is acknowledged. The same goes for the duplicate of a unique task,
+        // whose caller would otherwise wait for ever. It runs if the task that holds its key has ended by then.
         if has_raised && !matches!(why, Unfinished::Duplicate(_)) {
             request.end(Outcome::Invalid, &self.parts.events);
         } else if let Some(fatal) = fatal.filter(|_| self.kind == Some(Kind::Solo)) {
@@ -260,7 +269,7 @@ impl MainSettler {
     pub(crate) async fn cancelled_at_shutdown(&self, cancelled: impl IntoIterator<Item = HeldRequest>) {
         for held in cancelled {
             if held.request.info.policy.is_ack_postponed {
-                // With Celery it fails too, and is acknowledged.
+                // The app takes this task for an early one. With Celery, such a task fails, and is acknowledged.
                 self.settle(held, Unfinished::Lost("Worker exited prematurely: cold shutdown.".to_owned()))
                     .await;
             } else if held.request.info.policy.acks_late {
@@ -271,8 +280,9 @@ impl MainSettler {
         }
     }
 
-    /// The worker ends before the store has confirmed a success. A late task is delivered again. Another worker looks up
-    /// the part of a group, whose chord may wait for it.
+    /// Handles a success that the store has not confirmed when the worker ends. A late task is delivered again. An
+    /// early task of a group is abandoned, so that another worker looks up its result, for which a chord may wait. Any
+    /// other task counts as succeeded.
     pub(crate) fn give_up_confirming(&self, mut held: HeldRequest, answer: Answer) {
         let info = held.request.info.clone();
         match (info.policy.acks_late, &info.headers.group) {
@@ -302,8 +312,8 @@ impl MainSettler {
     }
 }
 
-/// Returns `None` if a shutdown has given the writes up. A late task then returns to its queue, and another worker fails an
-/// early one whose workflow would hang.
+/// Frees the task's slot, and waits for its writes. Returns `None` if a shutdown has given them up. A late task then
+/// returns to its queue, and another worker fails an early one whose workflow would hang.
 async fn wait(parts: &ExecutorContext, request: &mut Request, writes: Writes) -> Option<Result<(), Failure>> {
     request.leave_slot();
     let outcome = parts.outbox.in_slot(writes.outcome).await.and_then(Result::ok);
@@ -324,11 +334,11 @@ fn act(
 ) {
     match why {
         _ if why.is_invalid() => request.end(Outcome::Unreadable, &parts.events),
-        // Celery takes an early task for acknowledged once it has started.
+        // Celery believes that a started early task is acknowledged, so it sends no settlement for the postponed one.
         _ if is_started && request.info.policy.is_ack_postponed => {
             request.end(Outcome::Failed, &parts.events)
         }
-        // It would come again, and be as unfit.
+        // Its arguments do not fit the keys of its limits, and would not at a redelivery either.
         Unfinished::Unfit(_) => actions.retain(|action| *action != Action::Reject { requeue: true }),
         _ => {}
     }
@@ -362,7 +372,8 @@ fn final_failure<'a>(
         }
         _ => None,
     });
-    // A task with `send_events=False` has no event.
+    // A task with `send_events=False` has no event, so its failure is inferred from the cause. That holds only if the
+    // message is settled: it was acknowledged early, or an action settles it now.
     let is_settled =
         !info.policy.acks_late || actions.iter().any(|action| !matches!(action, Action::Event { .. }));
     let by_cause = match why {

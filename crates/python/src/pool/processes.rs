@@ -1,4 +1,5 @@
-//! The processes of the children: their handles, what they report to run, and how they end.
+//! The processes of the children: their handles, what they report to run, and how they end. A *job* is a request as a
+//! child gets it, and a *token* is its number.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,10 +25,12 @@ pub(super) struct Process {
     pub child: Arc<Child>,
     /// An interrupt ends it together with what it runs, so its exit is expected.
     pub is_interrupted: bool,
-    /// The permits of interrupted jobs, whose code may run until it answers or ends.
+    /// The permits of interrupted jobs. Their code may still run, so each is released only when the child answers or
+    /// ends.
     pub permits: HashMap<Token, Arc<dyn Send + Sync>>,
     /// Gets the exit code.
     exit: Option<oneshot::Sender<i32>>,
+    /// How many jobs were sent to it.
     sent: u64,
     /// The most jobs that have run in it at once.
     most_running: usize,
@@ -160,7 +163,7 @@ impl Processes {
         self.by_id.values().map(|process| u32::try_from(process.child.pid()).unwrap_or_default()).collect()
     }
 
-    /// How many threads there are where each job has one: as many as have run at once.
+    /// The number of threads of the pool `threads`, for `inspect stats`: the most jobs that have run at once.
     pub(super) fn threads(&self) -> usize {
         self.by_id.values().map(|process| process.most_running).sum()
     }

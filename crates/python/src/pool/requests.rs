@@ -1,4 +1,5 @@
-//! The requests that the pool has and has not settled.
+//! The requests that the pool holds until they are settled. A *job* is a request as a child gets it, and a *token* is
+//! its number.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,15 +25,17 @@ pub(crate) struct HeldRequest {
     pub request: Box<Request>,
     /// A child has started it.
     pub is_started: bool,
-    /// A cold shutdown has interrupted it, and waits whether it reaches an outcome.
+    /// A cold shutdown has interrupted it, and gives it time to reach an outcome, such as a retry.
     pub is_unwinding: bool,
     /// It runs as a coroutine and was revoked with this signal.
     pub revoked_by: Option<i32>,
-    /// It runs as a coroutine and was interrupted at this hard time limit, as Python shows it.
+    /// It runs as a coroutine and was interrupted at this hard time limit, which is an int or a float as in the app.
     pub timed_out: Option<Box<Value>>,
-    /// What the event of its end has under `celeriac`: its `growth` of memory, and its `stack` at the hard limit.
+    /// Details for the field `celeriac` of its last event, such as its `growth` of memory and its `stack` at the hard
+    /// limit.
     pub findings: Map,
-    /// The end of the log when the pool got it. That includes its line `received`.
+    /// The position of the log when the pool got it. The log is flushed up to there before a child gets the job, so
+    /// that `Task ... received` precedes the child's lines.
     pub logged: Position,
     _load: LoadGuard,
 }

@@ -1,6 +1,8 @@
 //! Decides which child runs which job, and when something has to be checked. It does no I/O and reads no clock: events and
 //! the time go in, [`Action`]s come out, and the driver carries them out.
 //!
+//! A *job* is a request as a child gets it, a *token* is its number, and an *answer* is the outcome that the child reports.
+//!
 //! - An idle child gets the job that has waited longest.
 //! - With adaptive delivery, jobs of tasks that were measured short are sent ahead, so that a child always has something
 //!   to do, but no more than it is expected to finish within [`LOOKAHEAD`].
@@ -80,12 +82,13 @@ impl Scheduler {
         self.jobs.submit(token, job);
     }
 
-    /// Whether a child may have only one packet at a time.
+    /// Whether the pool has one process that runs jobs in order, and so may have only one packet at a time.
     pub(super) fn keeps_order(&self) -> bool {
         !self.kind.is_shared() && self.children.limit() == 1
     }
 
-    /// Whether a job has time for an exchange of messages before its start: it is no short job among others.
+    /// Whether this job may wait for its early acknowledgement before it starts. A short job in a burst may not, since
+    /// that costs a round trip to the child.
     pub(super) fn may_await_ack(&self, id: ChildId, token: Token) -> bool {
         self.children.get(id).is_some_and(|child| child.may_await_ack == Some(token))
     }
@@ -173,7 +176,7 @@ impl Scheduler {
         progress.started
     }
 
-    /// The job from which on a child should give its jobs back, if it has any behind the one that it runs.
+    /// Begins to take back the jobs behind the one that a child runs. Returns the first of them, if there are any.
     pub(super) fn recall(&mut self, id: ChildId, now: Instant) -> Option<Token> {
         let child = self.children.get_mut(id)?;
         let first = child.recall(now)?;
@@ -202,7 +205,8 @@ impl Scheduler {
         self.timers.insert((at, Timer::Kill(id)));
     }
 
-    /// A child has ended while it ran these jobs, having begun so many in a row. What it has not begun waits again.
+    /// A child has ended while it ran the jobs `running`. `begun` counts all jobs that it has ever begun, as its page
+    /// shows. Returns the unanswered jobs that it had begun. The others wait again.
     pub(super) fn ended(&mut self, id: ChildId, running: &[Token], begun: u64, now: Instant) -> Ended {
         let Some(mut child) = self.children.remove(id, begun, now) else { return Ended::default() };
         let begun = child.begun_since_last_answer(begun);
@@ -269,6 +273,7 @@ impl Scheduler {
             let Some((id, child)) = self.children.least_loaded(expected.filter(|_| self.sends_ahead)) else {
                 break;
             };
+            // The only child still has the packet of an earlier turn.
             if keeps_order && !child.jobs.is_empty() && packets.is_empty() {
                 break;
             }

@@ -14,7 +14,8 @@ pub(crate) fn start(parts: &ExecutorContext, request: &mut Request, pid: u32, at
     tracing::debug!("Task accepted: {} pid:{pid}", request.info.label());
 }
 
-/// Settles a request by its child's answer. The tracer in the child has stored and logged the result.
+/// Settles a request by its child's answer, and sends the event of its end with the pool's `findings`, such as the
+/// growth of memory. The tracer in the child has stored and logged the result.
 pub(crate) fn answered(parts: &ExecutorContext, request: &mut Request, answer: Answer, findings: Map) {
     request.info.record_runtime(answer.runtime);
     let (outcome, counted_as) = match answer.state {
@@ -59,8 +60,8 @@ pub(crate) fn note_invalid(parts: &ExecutorContext, info: &RequestInfo, error: &
     tracing::error!("Received invalid task message: {}: {error}", info.label());
 }
 
-/// Adds what the pool has measured to an event. Python sets each field as
-/// an attribute of its task object, so those of celeriac are in one dict.
+/// Adds what the pool has measured to an event. Celery's monitors set each field of an event as an attribute of their
+/// task object, so celeriac's fields are in one dict.
 pub(crate) fn add_findings(fields: &mut Map, findings: Map) {
     if !findings.is_empty() {
         fields.insert("celeriac", findings);

@@ -1,4 +1,5 @@
-//! What the pool knows, under one lock: most events concern a job in the scheduler, its request and its process at once.
+//! What the pool knows, under one lock: most events concern a job in the scheduler, its request and its process at
+//! once. A *job* is a request as a child gets it, and a *token* is its number.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
@@ -30,6 +31,7 @@ pub(super) struct State {
     pub wakes_at: Option<Instant>,
     /// Requests that wait until the receivers of `task_received` have run.
     pub announced: Announced,
+    /// Tasks that have succeeded, but whose results the store has not confirmed yet.
     pub unconfirmed: Unconfirmed,
 }
 
@@ -76,6 +78,8 @@ impl State {
     pub(super) fn started(&mut self, id: ChildId, token: Token, at_once: bool) {
         if let Some(child) = self.processes.get(id) {
             let pid = u32::try_from(child.pid()).unwrap_or_default();
+            // The child waits for this early acknowledgement. The run is recorded first, so that other workers can fail
+            // the task if this one is killed.
             if self.scheduler.may_await_ack(id, token)
                 && let Some(held) = self.requests.get_mut(token)
             {
@@ -108,7 +112,7 @@ impl State {
         self.take_waiting();
     }
 
-    /// Removes these requests, in the order of their submission.
+    /// Removes and returns every request that no child has started, in the order of submission.
     pub(super) fn take_waiting(&mut self) -> Vec<HeldRequest> {
         for id in self.processes.ids() {
             self.take_back(id);

@@ -20,7 +20,8 @@ pub(super) const LOOK_UP_AFTER: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub(super) struct Unconfirmed {
     pub tasks: HashMap<Token, Task>,
-    /// The results that neither a child nor the store has confirmed. Their tasks may be settled.
+    /// The encoded results that are not confirmed yet, which are stored again if their child dies. A result can stay
+    /// here after its task is settled.
     pub values: HashMap<Token, (ChildId, Arc<RequestInfo>, Vec<u8>)>,
     /// Whether `look_up.rs` runs.
     pub is_watched: bool,
@@ -28,7 +29,8 @@ pub(super) struct Unconfirmed {
 
 pub(super) struct Task {
     pub child: ChildId,
-    /// `None` while the main process is asked. A second answer has to wait then, because that may be sending a chord's body.
+    /// `None` while `look_up.rs` has the request and asks the main process. A second answer must not settle the task
+    /// meanwhile, because the main process may be sending the body of its chord.
     pub held: Option<HeldRequest>,
     pub answer: Answer,
     /// Whether the second answer has arrived.
@@ -48,7 +50,8 @@ impl Unconfirmed {
         self.tasks.contains_key(&token)
     }
 
-    /// Takes another answer for a task. Returns the request and its outcome if it can be settled now.
+    /// Takes the second answer for a task. `Stage::Final` replaces the first answer, for example because the store has
+    /// refused the result. Returns the request and its outcome if it can be settled now.
     pub(super) fn answered(&mut self, answer: Answer, stage: Stage) -> Option<(HeldRequest, Answer)> {
         let token = answer.token;
         let task = self.tasks.get_mut(&token).filter(|task| !task.is_final && stage != Stage::ResultSent)?;

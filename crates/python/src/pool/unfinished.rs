@@ -9,7 +9,7 @@ use crate::host::{Answer, AnswerState, Lost};
 pub(crate) enum Unfinished {
     /// The child died: the text of Celery's `WorkerLostError`.
     Lost(String),
-    /// The hard time limit, as Python shows it.
+    /// It has exceeded this hard time limit, which is an int or a float as in the app.
     TimedOut(Value),
     /// The tracer failed: exception and traceback.
     Internal(String, String),
@@ -21,11 +21,11 @@ pub(crate) enum Unfinished {
     Terminated(i32),
     /// Revoked or expired before it ran.
     Revoked(Revocation),
-    /// Dropped as a duplicate: the reason that is stored.
+    /// Dropped because another task holds its unique key: the reason that is stored.
     Duplicate(String),
-    /// Its arguments do not fit its keys: the exception.
+    /// The keys of its limits cannot be made from its arguments: the exception.
     Unfit(String),
-    /// Its body is past a limit: the exception.
+    /// Its message exceeds a limit of size or depth: the exception.
     PastLimit(String),
     /// Its body is refused or cannot be decoded: the reason.
     Unreadable(String),

@@ -18,16 +18,18 @@ use super::main_options::MainOptions;
 use super::worker_options::WorkerOptions;
 use super::{queues, tasks};
 
-/// The app after all signals of the start. It contains passwords, so it does not implement `Debug`.
+/// The app as it is after the receivers of Celery's startup signals have run. It contains passwords, so it does not
+/// implement `Debug`.
 #[derive(Clone)]
 pub struct Report {
-    /// All settings, by their new names.
+    /// All settings, by their lower-case names.
     pub(super) conf: Map,
     /// The names of the settings that the app sets.
     pub(super) changed: HashSet<String>,
     pub worker: WorkerOptions,
     /// The app's tasks, by name.
     pub tasks: HashMap<String, TaskOptions>,
+    /// For each task, its limits for the cluster and whether it is resumable.
     declarations: HashMap<String, Declaration>,
     /// Which time limits are floats.
     pub floats: FloatLimits,
@@ -35,7 +37,9 @@ pub struct Report {
     pub consume: Vec<TaskQueue>,
     /// The queues that the app knows.
     pub known: Vec<TaskQueue>,
+    /// The names of kombu's `Broadcast` queues.
     broadcasts: HashSet<String>,
+    /// The names of queues by their aliases.
     aliases: HashMap<String, String>,
     /// The broker that tasks come from.
     pub read: Broker,
@@ -43,7 +47,8 @@ pub struct Report {
     pub write: Broker,
     /// The signals that have receivers.
     pub signals: HashSet<String>,
-    /// What the app's bootsteps need: `worker`, `consumer`, `info` (`python/celeriac/report/worker.py`, `features`).
+    /// Contains `worker` and `consumer` if the app has such bootsteps, and `info` if Python adds to `inspect stats`
+    /// (`step_features` in `python/celeriac/report/worker.py`).
     pub(crate) steps: HashSet<String>,
     pub(crate) main: MainOptions,
     log_samples: Vec<(i64, f64, String, String)>,
@@ -131,12 +136,13 @@ impl Report {
         celeriac_beat::app_id(&self.main.app_name, self.text("task_default_queue").unwrap_or_default())
     }
 
-    /// The level, time and message of some log records, and the lines that Python writes for them.
+    /// Sample log records as `(level, time, message, line)`, where `line` is what Python writes for the record. The
+    /// messenger compares its own formatting with them.
     pub fn log_samples(&self) -> &[(i64, f64, String, String)] {
         &self.log_samples
     }
 
-    /// Whether the main process belongs to tests.
+    /// Whether the worker is a test worker, which runs inside the process of the app's tests.
     pub fn is_embedded(&self) -> bool {
         self.main.is_embedded
     }
@@ -161,7 +167,7 @@ impl Report {
         (numbers.next(), numbers.next()) >= (Some(5), Some(7))
     }
 
-    /// What the worker does by the app's Celery.
+    /// Facts about the installed Celery that change the worker's behaviour.
     pub fn installed(&self) -> InstalledCelery {
         InstalledCelery {
             exists: true,
@@ -177,7 +183,9 @@ impl Report {
         }
     }
 
-    /// Whether a task ends only when this broker has its messages, and the worker learns so (`sends.py`).
+    /// Whether the messenger can tell that this broker has the messages that a task has sent
+    /// (`python/celeriac/messenger/sends.py`). On AMQP that takes publisher confirms. Unless the app sets
+    /// `confirm_publish`, these are on with `holds_writes`, the cure that holds results while their store is away.
     pub fn confirms_sends(&self, broker: &dyn Transport, holds_writes: bool) -> bool {
         let options = self.conf.get("broker_transport_options").and_then(Value::as_map);
         match broker.quirks() {

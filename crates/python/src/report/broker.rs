@@ -48,7 +48,7 @@ impl Broker {
         Ok(Broker { url, alternatives, unsupported })
     }
 
-    /// Whether a queue without a type may differ from a classic one.
+    /// Whether the broker has types of queues. Its default type may then be another one than `classic`.
     pub(crate) fn has_queue_types(&self) -> bool {
         description(&self.url).is_some_and(|broker| broker.capabilities.quorum_queues)
     }
@@ -61,7 +61,8 @@ impl Broker {
         url.parameter(PROVIDER).map(str::to_owned)
     }
 
-    /// The URL for a limit store in the broker's server. A store has one server, and asks no credential provider.
+    /// The broker's URL, if the limit store can use the same server. It cannot with failover URLs or a credential
+    /// provider, because a limit store supports neither.
     pub fn url_for_limits(&self) -> Option<&str> {
         (self.alternatives.is_empty() && Self::credential_provider(&self.url).is_none()).then_some(&self.url)
     }
@@ -78,11 +79,12 @@ fn complete_url(
     conf: &Fields<'_>,
     unsupported: &mut Vec<String>,
 ) -> Result<String, ReportError> {
+    // Python has found that the messenger cannot use this transport.
     if let Some(reason) = connection.text("refusal") {
         return Err(ReportError { name: "broker_transport".to_owned(), reason });
     }
     let url = connection.text("url").ok_or_else(|| conf.wrong("broker_url", "it is missing"))?;
-    // Opening any other URL fails, and says why.
+    // The URL of an unknown broker stays as it is. Connecting to it fails later, and says why.
     let Some(broker) = description(&url) else { return Ok(url) };
     let mut parameters = Parameters::new(broker.title, &url);
     let kombu = kombu::Version::read(&connection.text("kombu").unwrap_or_default());

@@ -77,6 +77,7 @@ impl<'a> Fields<'a> {
         let number = match value {
             Value::String(text) => text.trim().parse().ok(),
             Value::Bool(truth) => Some(i64::from(*truth)),
+            // Below 1e15, a float holds every whole number exactly.
             Value::Float(float) if float.fract() == 0.0 && float.abs() < 1e15 => Some(*float as i64),
             value => value.as_i64(),
         };
@@ -97,6 +98,7 @@ impl<'a> Fields<'a> {
         }
         let seconds = match value {
             Value::String(text) => text.trim().parse().ok(),
+            // Python reports a `timedelta` as `{"__seconds__": seconds}`.
             Value::Map(map) => map.get("__seconds__").and_then(Value::as_f64),
             value => value.as_f64(),
         };
@@ -105,6 +107,7 @@ impl<'a> Fields<'a> {
             .ok_or_else(|| self.wrong(name, format!("expected a number of seconds, not {}", shown(value))))
     }
 
+    /// An error about one value. It names this dict too, unless that is `conf`, whose keys users know as settings.
     pub(crate) fn wrong(&self, name: &str, reason: impl Display) -> ReportError {
         let name = if self.name == "conf" { name.to_owned() } else { format!("{}: {name}", self.name) };
         ReportError { name, reason: reason.to_string() }
@@ -120,7 +123,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// A value as Python shows it.
+/// The `repr` of a value. Python reports an object that is no plain data as `{"__repr__": text}`.
 pub(super) fn shown(value: &Value) -> String {
     let marked = value.as_map().and_then(|map| map.get("__repr__")?.as_str());
     marked.map_or_else(|| celeriac_protocol::repr::value(value), str::to_owned)

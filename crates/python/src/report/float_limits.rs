@@ -1,4 +1,4 @@
-//! Which time limits are floats in Python, since it shows them in another way.
+//! Records which time limits are floats in the app, so that logs and errors print them exactly as Celery does.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -34,20 +34,29 @@ impl FloatLimits {
         Ok(FloatLimits { hard: floats("time_limit")?, soft: floats("soft_time_limit")? })
     }
 
-    /// The hard limit of a request, as Python shows it.
+    /// The hard limit of a request as a Python number. It is a float if the caller has sent a float, or if the caller
+    /// has sent no limit and the task's own is a float.
     pub(crate) fn hard(&self, info: &RequestInfo, limit: Duration) -> Value {
         let [is_float, _] = info.headers.float_limits;
-        shown(limit, is_float || info.headers.time_limit.is_none() && is_own(&self.hard, info, limit))
+        shown(
+            limit,
+            is_float || (info.headers.time_limit.is_none() && is_declared_float(&self.hard, info, limit)),
+        )
     }
 
     /// The soft limit of a request, as Python shows it.
     pub(crate) fn soft(&self, info: &RequestInfo, limit: Duration) -> Value {
         let [_, is_float] = info.headers.float_limits;
-        shown(limit, is_float || info.headers.soft_time_limit.is_none() && is_own(&self.soft, info, limit))
+        shown(
+            limit,
+            is_float
+                || (info.headers.soft_time_limit.is_none() && is_declared_float(&self.soft, info, limit)),
+        )
     }
 }
 
-fn is_own(floats: &HashMap<String, f64>, info: &RequestInfo, limit: Duration) -> bool {
+/// Whether `limit` is still the float that the task has declared. Remote control may have changed it.
+fn is_declared_float(floats: &HashMap<String, f64>, info: &RequestInfo, limit: Duration) -> bool {
     floats.get(&info.headers.task).is_some_and(|own| *own == limit.as_secs_f64())
 }
 

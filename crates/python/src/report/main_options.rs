@@ -16,6 +16,7 @@ pub(crate) struct MainOptions {
     pub without_mingle: bool,
     pub without_heartbeat: bool,
     pub heartbeat_interval: Option<Duration>,
+    /// Whether this is a test worker, which runs inside the process of the app's tests.
     pub is_embedded: bool,
     pub purge: bool,
     pub no_color: bool,
@@ -25,7 +26,7 @@ pub(crate) struct MainOptions {
     pub own_strategies: HashSet<String>,
     /// The content type of events, if only the app has their serializer.
     pub event_content_type: Option<String>,
-    /// Whether the app's decoder for JSON's content type does not read JSON.
+    /// Whether the app has replaced kombu's JSON decoder by one that cannot read plain JSON, such as a decrypting one.
     pub replaces_json: bool,
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn read(
     let list = |name: &str| queues.list(name).iter().map(|queue| Fields::of("queue", queue));
     let consume = list("consume").map(|queue| task_queue(&queue?, has_types)).collect::<Result<_, _>>()?;
     let known = list("known").filter_map(Result::ok).filter_map(|queue| {
-        // The app only sends to it, and declares it itself.
+        // A queue that cannot be read is no error here: the app only sends to it, and declares it itself.
         let undeclared = |name| TaskQueue { no_declare: true, ..Queue::new(name).into() };
         task_queue(&queue, has_types).ok().or_else(|| queue.text("name").map(undeclared))
     });
@@ -42,6 +42,7 @@ pub(crate) fn task_queue(fields: &Fields<'_>, has_types: bool) -> Result<TaskQue
     })
 }
 
+/// Reads the queue itself, without its bindings. Arguments for which `Queue` has a field move to that field.
 fn queue(fields: &Fields<'_>, name: String, has_types: bool) -> Result<Queue, ReportError> {
     let mut arguments = map(fields, "queue_arguments");
     for (limit, argument) in [("max_length", "x-max-length"), ("max_length_bytes", "x-max-length-bytes")] {
@@ -49,8 +50,8 @@ fn queue(fields: &Fields<'_>, name: String, has_types: bool) -> Result<Queue, Re
             arguments.insert(argument, limit);
         }
     }
-    let priorities = fields.part("queue_arguments").ok().map(|part| part.named(&format!("queue {name}")));
-    let priorities = priorities.map(|arguments| arguments.number("x-max-priority")).transpose()?.flatten();
+    let given = fields.part("queue_arguments").ok().map(|part| part.named(&format!("queue {name}")));
+    let priority_argument = given.map(|arguments| arguments.number("x-max-priority")).transpose()?.flatten();
     arguments.remove("x-max-priority");
     let kind = match arguments.remove("x-queue-type") {
         None | Some(Value::Null) => QueueKind::Classic,
@@ -77,7 +78,7 @@ fn queue(fields: &Fields<'_>, name: String, has_types: bool) -> Result<Queue, Re
         durable: fields.truth("durable"),
         exclusive: fields.truth("exclusive"),
         auto_delete: fields.truth("auto_delete"),
-        max_priority: max_priority.or(priorities),
+        max_priority: max_priority.or(priority_argument),
         expires: fields.seconds("expires")?,
         message_ttl: fields.seconds("message_ttl")?,
         dead_letter_exchange: text("x-dead-letter-exchange"),

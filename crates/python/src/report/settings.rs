@@ -1,7 +1,7 @@
 //! The worker's settings, from those of the app.
 //!
-//! Most are read as they are declared (`celeriac_worker::settings`). This file has the exceptions: what Celery resolves
-//! together with the worker's options, and values that a Rust program cannot have.
+//! Most are read by their declarations in `celeriac_worker::settings`. This file has the exceptions: what Celery
+//! resolves together with the worker's options, and values that only a Python app can have.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,17 +29,17 @@ impl Report {
         let (gossip_watchers, gossip_beat) = config.gossip().map_err(ReportError::invalid_setting)?;
         Ok(Settings {
             hostname: options.hostname.clone(),
-            // Celery's pool may have another number than `-c`.
+            // The pool's real size may differ from `-c`.
             concurrency: options.processes * options.jobs,
             prefetch_multiplier: options.prefetch_multiplier,
             queues: self.queues(&config),
             consume_from: names(&self.consume),
-            // An empty `consume_from` stands for all known queues.
+            // An empty `consume_from` stands for all known queues. To consume none, all of them are excluded.
             exclude_queues: if self.consume.is_empty() { names(&self.known) } else { Vec::new() },
             accept: options.accept.for_tasks(),
             task_time_limit: options.time_limit,
             task_soft_time_limit: options.soft_time_limit,
-            // In Python's settings, zero is no limit either.
+            // In Python's settings, zero means no limit, as `None` does.
             connection_max_retries: settings.connection_max_retries.filter(|retries| *retries > 0),
             max_deliveries: settings.max_deliveries.filter(|most| *most > 0),
             gossip: !self.main.without_gossip,
@@ -61,7 +61,8 @@ impl Report {
         })
     }
 
-    /// The settings of the worker's producer. Tasks, and the winner of an election, send by the app's Celery.
+    /// The settings for the messages that the messenger itself publishes. Tasks, and the winner of an election, send
+    /// theirs through the app's Celery instead.
     pub fn producer_settings(&self) -> Result<ProducerSettings, ReportError> {
         let conf = Fields::new("conf", &self.conf);
         let host = self.worker.hostname.split_once('@').map_or("localhost", |(_, host)| host);
@@ -86,7 +87,7 @@ impl Report {
         config(&self.conf)
     }
 
-    /// The rules that the app's worker follows.
+    /// The worker's policy: its mode of delivery, and which cures are on.
     pub fn policy(&self) -> Result<Policy, ReportError> {
         policy(&self.conf)
     }
@@ -118,7 +119,7 @@ impl Report {
     }
 }
 
-/// The rules of an app with these settings.
+/// The policy of an app with these settings.
 pub(crate) fn policy(conf: &Map) -> Result<Policy, ReportError> {
     Policy::of_python(&config(conf)?).map_err(ReportError::invalid_setting)
 }
@@ -138,7 +139,7 @@ fn config(conf: &Map) -> Result<Config, ReportError> {
     Ok(config)
 }
 
-/// The value without the marks of Python objects that are no plain data.
+/// Unwraps the objects that Python reports as `{"__repr__": text}` or `{"__seconds__": number}`, at any depth.
 fn plain(value: &Value) -> Value {
     match value {
         Value::Map(map) => match (map.len(), map.get("__repr__").or_else(|| map.get("__seconds__"))) {
@@ -188,7 +189,8 @@ fn names(queues: &[TaskQueue]) -> Vec<String> {
     queues.iter().map(|queue| queue.name().to_owned()).collect()
 }
 
-/// `own` is the content type of events if only the app has their serializer.
+/// The settings of events. `own` is their content type if only the app has their serializer. `of_tasks` is the app's
+/// `accept_content`.
 pub(crate) fn events(
     conf: &Fields<'_>,
     own: Option<&str>,
@@ -198,7 +200,7 @@ pub(crate) fn events(
     // If only the app has the serializer, events pass through it as JSON.
     let serializer = if own.is_some() { Serializer::Json } else { serializer(conf, "event_serializer")? };
     let mut accept = vec![own.unwrap_or(serializer.name()), Serializer::Json.name()];
-    // kombu accepts signed events whatever `event_serializer` is.
+    // kombu accepts signed events, whose content type is `application/data`, whatever `event_serializer` is.
     accept.extend(Some("application/data").filter(|signed| of_tasks.names(signed)));
     let accept: BTreeSet<_> = accept.into_iter().collect();
     Ok(EventSettings {
@@ -225,7 +227,8 @@ pub(crate) fn control(conf: &Fields<'_>, accept: &Accept) -> Result<ControlSetti
     })
 }
 
-/// The settings that `control_queue_*` and `event_queue_*` have in common. Python's may have no time limits.
+/// Applies the settings `control_queue_*` or `event_queue_*` to a queue. In a Python app, `ttl` and `expires` may be
+/// `None`.
 fn shared(conf: &Fields<'_>, prefix: &str, queue: Queue) -> Result<Queue, ReportError> {
     let [durable, exclusive] = ["durable", "exclusive"].map(|name| conf.truth(&format!("{prefix}_{name}")));
     if durable && exclusive {

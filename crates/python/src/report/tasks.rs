@@ -40,7 +40,8 @@ pub(super) fn declaration(task: &Fields<'_>) -> Declaration {
     Declaration { limits, is_resumable, ..Declaration::default() }
 }
 
-/// The limits of a task for the whole cluster (`python/celeriac/report/limits.py`). The registry checks them.
+/// The limits of a task for the whole cluster (`python/celeriac/report/limits.py`): the `values` of its limit options,
+/// and the parameters of its function, from whose arguments the keys of limits are made. The registry checks them.
 fn limits(task: &Fields<'_>) -> Option<Options> {
     let limits = task.part("limits").ok()?;
     let defaults = limits.part("defaults").ok()?.into_map();

@@ -27,11 +27,11 @@ pub struct WorkerOptions {
     pub max_memory_per_child: Option<u64>,
     /// How many deliveries are held for each task that may run at once; 0 is no limit.
     pub prefetch_multiplier: u16,
-    /// Whether the app does not set the prefetch multiplier.
+    /// Whether neither the app nor the command line sets the prefetch multiplier, so that adaptive delivery may choose.
     pub prefetch_is_open: bool,
     /// The content types that are accepted.
     pub accept: Accept,
-    /// Whether kombu decodes JSON, and not the app, so that the parent may decode it, too.
+    /// Whether the app has not replaced kombu's JSON decoder, so that the messenger may decode JSON for the children.
     pub json_is_kombus: bool,
     /// The hard time limit of tasks without one of their own.
     pub time_limit: Option<Duration>,
@@ -51,8 +51,8 @@ pub struct WorkerOptions {
     pub statedb: Option<String>,
     /// The revoked ids that Celery's own worker has left there.
     pub revoked: Vec<String>,
-    /// Python's number of the lowest level of the worker's lines that the app's own logging takes; `None` if the app does not
-    /// have its own.
+    /// Set if the messenger has to pass its log records to the app's own logging: Python's number of the lowest level
+    /// that is logged there.
     pub log_through_app: Option<i64>,
     /// The pidfile; `%` letters are not expanded.
     pub pidfile: Option<String>,
@@ -71,7 +71,8 @@ pub struct Identity {
     pub umask: u32,
 }
 
-/// The settings of the options whose values Celery does not check. It checks those of the command line.
+/// Options, and the settings that they default to. Celery checks values from the command line, so an invalid value must
+/// come from the setting, which the error then names.
 const SETTINGS: [(&str, &str); 5] = [
     ("concurrency", "worker_concurrency"),
     ("max_memory_per_child", "worker_max_memory_per_child"),

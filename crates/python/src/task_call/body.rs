@@ -1,4 +1,4 @@
-//! The body of a message, up to what its serializer has written.
+//! Prepares the body of a message for Python's serializer: checks its content type, and decompresses it.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ pub(crate) async fn decompressed(body: &EncodedBody, accept: &Accept) -> Result<
     Ok(offload::decompress(body, accept.max_size).await?)
 }
 
-/// The same for a request. A worker with the app's codec has decompressed its body on receipt.
+/// The decompressed body of a request. The worker may have decompressed it on receipt, and that result is reused.
 pub(crate) fn of_request(info: &RequestInfo, accept: &Accept) -> Result<Bytes, CallError> {
     let body = &info.body;
     check(body, accept)?;
@@ -40,8 +40,8 @@ fn check(body: &EncodedBody, accept: &Accept) -> Result<(), CallError> {
     }
 }
 
-/// The bytes and their encoding. JSON and YAML are converted to UTF-8: kombu reads them as such whatever the message says,
-/// since py-amqp has decoded them by then.
+/// Returns the bytes and their encoding. JSON and YAML are converted to UTF-8, because kombu ignores the message's
+/// encoding for them: in Celery's worker, py-amqp has decoded the text before kombu sees it.
 pub(crate) fn in_utf8(bytes: Bytes, body: &EncodedBody) -> (Bytes, String) {
     let serializer = Serializer::from_content_type(&body.content_type);
     if matches!(serializer, Some(Serializer::Json | Serializer::Yaml))

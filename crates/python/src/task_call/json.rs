@@ -1,6 +1,6 @@
 //! Decodes short plain JSON bodies for the children, and checks the others.
 //!
-//! kombu's way to `json.loads` is a quarter of what a short task costs a child.
+//! Decoding through kombu is a quarter of what a short task costs a child.
 
 use bytes::Bytes;
 use celeriac_protocol::codec::{self, JsonToken};
@@ -8,7 +8,7 @@ use celeriac_protocol::codec::{self, JsonToken};
 use super::error::CallError;
 use crate::host::marshal::Writer;
 
-/// Longer bodies are decoded by Python: there the decoding itself is what costs, not the code around it.
+/// Longer bodies are decoded by Python. For them, kombu's overhead is small beside the parsing itself.
 const MAX_DECODED: usize = 4 << 10;
 /// Deeper bodies are decoded by Python too.
 const MAX_DECODED_DEPTH: usize = 128;

@@ -6,7 +6,8 @@ use celeriac_worker::Origin;
 
 use crate::host::marshal::{MarshalError, Writer};
 
-/// The key that spares Python the search for packed values in all other requests (`python/celeriac/request.py`).
+/// Marks a request with *packed* values: those that marshal has no type for, which `Writer::carried` writes as JSON.
+/// Python searches only marked requests for them (`python/celeriac/request.py`).
 const PACKED: &str = "celeriac_packed";
 /// Most requests have fewer bytes.
 const USUAL_SIZE: usize = 1024;
@@ -21,6 +22,7 @@ pub(super) fn marshal(
 ) -> Result<Vec<u8>, MarshalError> {
     let mut writer = Writer::with_capacity(USUAL_SIZE);
     writer.dict();
+    // One header holds the properties that `Properties` cannot, such as unknown options of `apply_async`.
     let mut extra = None;
     for (key, value) in headers.iter() {
         if key == Properties::EXTRA_HEADER {
@@ -30,7 +32,8 @@ pub(super) fn marshal(
         }
     }
     write_properties(writer.str("properties").dict(), properties, body);
-    // These include the exact values of properties that did not fit their fields. The later value of a key holds.
+    // `extra` also has the exact values of properties that did not fit their fields. In the dict, these later values
+    // win.
     for (name, value) in extra.into_iter().flat_map(Map::iter) {
         writer.str(name).carried(value);
     }

@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant};
 
-/// Reports come every second, so a health check in between must not take their pause for a fault.
+/// The loop counts as stalled after this long without progress. It must exceed the second between two reports.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// The reports of one fault after which it is logged. A stopped process sends none, and so is not blamed.
+/// A stall is logged at this many reports in a row. A process that was suspended sends none, and so is not blamed.
 const LOG_AFTER: u64 = 10;
 const SILENT: &str = "the event loop does not respond; C code may hold the GIL";
 

@@ -14,7 +14,7 @@ use tokio::io::unix::AsyncFd;
 use crate::host::async_fd::watch;
 use crate::host::stream::send_with_fds;
 
-/// The size of the child's buffer.
+/// The largest packet, which is the size of the child's receive buffer.
 pub(super) const PACKET: usize = 64 << 10;
 
 /// Both ends of the socket.
@@ -22,6 +22,7 @@ pub(super) const PACKET: usize = 64 << 10;
 pub(super) struct Packets {
     ours: AsyncFd<OwnedFd>,
     theirs: OwnedFd,
+    /// The receive buffer, which is reused for each packet.
     inbox: Mutex<Vec<u8>>,
 }
 
@@ -73,6 +74,7 @@ impl Packets {
     }
 }
 
+/// Turns `WouldBlock` into `None`.
 fn present<T>(read: io::Result<T>) -> io::Result<Option<T>> {
     match read {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),

@@ -1,4 +1,4 @@
-//! What a child reports besides its jobs.
+//! What a child reports about itself, as opposed to the outcomes of its jobs.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -8,21 +8,23 @@ use celeriac_protocol::{Map, Value};
 use super::event_loop::EventLoop;
 use crate::host::message::{parts, unsigned};
 
-/// The most jobs whose growth waits for their answers.
+/// The most figures in `grown`. Beyond that, the oldest are dropped.
 const MAX_GROWN: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Reported {
-    /// For each fast path `on`, or `off` with the reason (`python/celeriac/fast`).
+    /// For each fast path, a shortcut around Celery's code (`python/celeriac/fast`): `on`, or `off` with the reason.
     pub fast_paths: Map,
     pub event_loop: EventLoop,
-    /// Whether it was told to measure, and the bytes by which jobs have changed its size (`python/celeriac/messenger/growth.py`).
+    /// Whether the child was told to measure its memory (`python/celeriac/messenger/growth.py`).
     pub is_measuring: bool,
+    /// The token of a job, and the bytes by which it has grown the child's memory. Kept until the job's outcome
+    /// arrives.
     grown: VecDeque<(u64, i64)>,
 }
 
 impl Reported {
-    /// Returns whether the message is a report.
+    /// Records a message about the child itself. Returns false for any other message.
     pub(crate) fn take_in(&mut self, message: &Value) -> bool {
         match parts(message) {
             Some(("paths", [Value::Map(states)])) => self.fast_paths.clone_from(states),

@@ -1,4 +1,5 @@
-//! Follows the children of the main process, and kills them when that has ended.
+//! Reads the main process's messages about children that it has forked or that have exited. When the main process has
+//! ended, this kills the remaining children.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -32,8 +33,9 @@ impl Driver {
         Driver { link, process, events, children: HashMap::new() }
     }
 
-    /// Runs until the main process has ended or has closed the link. `child` is set if this process has started it.
-    pub(super) async fn run(mut self, receiver: Receiver, mut child: Option<Owned>, calls: JoinHandle<()>) {
+    /// Runs until the main process has ended or has closed the link. `spawned` is set if the messenger has started the
+    /// main process, and so has to reap it. `calls` is the task that answers the main process's calls.
+    pub(super) async fn run(mut self, receiver: Receiver, mut spawned: Option<Owned>, calls: JoinHandle<()>) {
         let (link, process) = (self.link.clone(), self.process.clone());
         if let Err(error) = link.serve(receiver, Some(&process), |message| self.received(&message)).await {
             tracing::error!("Killing the main process: {error}");
@@ -41,14 +43,14 @@ impl Driver {
         }
         self.link.close();
         calls.abort();
-        if child.is_some() {
+        if spawned.is_some() {
             self.process.ended().await;
         }
         for process in self.children.values() {
             process.signal(Signal::KILL);
             let _ = tokio::time::timeout(KILL_TIMEOUT, process.ended()).await;
         }
-        let status = child.as_mut().map_or(-Signal::KILL.as_raw(), Owned::reap);
+        let status = spawned.as_mut().map_or(-Signal::KILL.as_raw(), Owned::reap);
         let _ = self.events.send(Event::Gone { status });
     }
 
@@ -75,6 +77,7 @@ impl Driver {
 
     fn watch(&mut self, pid: i32) -> Forked {
         let process = Arc::new(Process::watch(pid)?);
+        // In pools such as `solo`, the main process reports itself as the child.
         if pid != self.process.pid {
             self.children.insert(pid, process.clone());
         }

@@ -1,4 +1,5 @@
-//! The requests to the main process and its answers. `python/celeriac/main/requests.py` handles them.
+//! Marshals the requests to the main process, and reads its answers. `python/celeriac/main/requests.py` handles them.
+//! Each request is a tuple that begins with its kind. `seq` is the number that its answer repeats.
 
 use celeriac_protocol::{EncodedBody, Map, Value};
 
@@ -20,7 +21,8 @@ pub enum About<'a> {
 pub enum Lost<'a> {
     /// The child died: the text of Celery's `WorkerLostError`.
     Lost(&'a str),
-    /// The hard time limit, as Python shows it.
+    /// The task has exceeded this hard time limit. It is an int or a float, as in the app, since the two print
+    /// differently.
     Timeout(&'a Value),
     /// The tracer failed: the exception's repr, and its traceback.
     Internal { exception: &'a str, traceback: &'a str },
@@ -38,7 +40,7 @@ pub enum Lost<'a> {
     Unregistered,
 }
 
-/// What the main process leaves to this one.
+/// What the messenger has to do after the main process has stored the outcome of a task.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
     /// Send an event, `task-failed` for example.
@@ -128,14 +130,17 @@ pub(super) fn encode(json: &[u8], setting: &str) -> Writer {
     build(|writer| writer.tuple(3).str("encode").bytes(json).str(setting))
 }
 
+/// Asks to write revoked ids to the statedb at `path`.
 pub(super) fn keep_revoked(seq: u64, path: &str, ids: &[String]) -> Writer {
     build(|writer| writer.tuple(4).str("revoked").uint(seq).str(path).texts(ids))
 }
 
+/// Asks to store tasks as `REVOKED`. `is_late` says that they have waited for an outage, so a stored outcome stays.
 pub(super) fn mark_revoked(seq: u64, ids: &[String], is_late: bool) -> Writer {
     build(|writer| writer.tuple(4).str("mark").uint(seq).texts(ids).bool(is_late))
 }
 
+/// Asks to store the outcome of a task that no child has finished. With `is_last`, its message is not delivered again.
 pub(super) fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>, is_last: bool) -> Writer {
     let mut writer = Writer::new();
     call.write_message(writer.tuple(10).str("lost").uint(seq).str(call.name).str(call.id));
@@ -167,7 +172,7 @@ pub(super) fn lost(seq: u64, call: &Call<'_>, why: Lost<'_>, is_last: bool) -> W
     writer
 }
 
-/// A question about the stored state of a task: `ended` or `confirm`.
+/// Asks whether the store has a final state of a task (the kind `ended`), or its success (`confirm`).
 pub(super) fn about_task(kind: &str, seq: u64, name: &str, id: &str) -> Writer {
     build(|writer| writer.tuple(4).str(kind).uint(seq).str(name).str(id))
 }

@@ -22,8 +22,8 @@ impl MainProcess {
         self.0.link.post(messages::signal(name, arguments, about))
     }
 
-    /// Passes a record to the app's logging. `level` is Python's number, `data` is that of Celery's own record, and
-    /// `created` is in seconds since 1970.
+    /// Passes a record to the app's logging. `level` is Python's number, `data` is what Celery adds to the same record
+    /// as `extra["data"]`, and `created` is in seconds since 1970.
     pub async fn log(
         &self,
         level: u8,
@@ -51,13 +51,15 @@ impl MainProcess {
         messages::actions(&actions).ok_or_else(|| unexpected(&actions))
     }
 
-    /// Fails a task of a worker that has died. The actions have an `Ack` unless the task had ended before.
+    /// Fails a task of a worker that has died. The actions include an `Ack` if it was failed now, and none if it had
+    /// ended.
     pub(crate) async fn verdict(&self, call: &Call<'_>, reason: &str) -> Result<Vec<Action>, HostError> {
         let actions = self.ask(|seq| messages::verdict(seq, call, reason)).await?;
         messages::actions(&actions).ok_or_else(|| unexpected(&actions))
     }
 
-    /// Whether the store has the success of a task whose child has not confirmed it.
+    /// Whether the store has the success of a task. This is asked when its child is late in confirming the stored
+    /// result.
     pub(crate) async fn confirm(&self, name: &str, id: &str) -> Result<bool, HostError> {
         Ok(self.ask(|seq| messages::about_task("confirm", seq, name, id)).await?.is_true())
     }
@@ -72,7 +74,8 @@ impl MainProcess {
         self.ask(|seq| messages::plain("connect", seq)).await.map(drop)
     }
 
-    /// Stores tasks as revoked, and returns those that are left.
+    /// Stores tasks as revoked, and returns the ids that need another call, for lack of time or because the store is
+    /// away. `is_late` says that they have waited for an outage, so an outcome that is stored by now stays.
     pub(crate) async fn mark_revoked(&self, ids: &[String], is_late: bool) -> Result<Vec<String>, HostError> {
         let left = self.ask(|seq| messages::mark_revoked(seq, ids, is_late)).await?;
         celeriac_protocol::from_value(left).map_err(|error| HostError::Refused(error.to_string()))

@@ -1,4 +1,5 @@
-//! A process that answers requests with the app's code, and never waits for a task or a receiver that blocks the main process.
+//! A helper process that runs the app's code for the messenger: its serializers, or retries of failed writes. It is
+//! separate so that it answers while a task or a signal receiver blocks the main process.
 //!
 //! The main process forks it when it is first needed, and again after its end. It ends when its handle is dropped.
 
@@ -25,7 +26,7 @@ type Answer = Result<Value, HostError>;
 pub(crate) struct Subprocess(mpsc::Sender<(Vec<u8>, oneshot::Sender<Answer>)>);
 
 impl Subprocess {
-    /// Its `role` is `serializer` or `writer`, as its module in `python/celeriac/main`.
+    /// `role` is `serializer` or `writer`, the name of the module in `python/celeriac/main` that the process runs.
     pub(crate) fn new(link: Arc<Link>, role: &'static str) -> Self {
         Self::with(link, role, false)
     }
@@ -35,11 +36,11 @@ impl Subprocess {
         Self::with(link, role, true)
     }
 
-    fn with(link: Arc<Link>, role: &'static str, starts: bool) -> Self {
+    fn with(link: Arc<Link>, role: &'static str, forks_at_once: bool) -> Self {
         let (requests, mut waiting) = mpsc::channel::<(Vec<u8>, oneshot::Sender<Answer>)>(WAITING);
         // A task of its own, because a caller that gives up must not leave half a request on the socket.
         tokio::spawn(async move {
-            let mut process = if starts { fork(&link, role).await.ok() } else { None };
+            let mut process = if forks_at_once { fork(&link, role).await.ok() } else { None };
             while let Some((request, reply)) = waiting.recv().await {
                 if !reply.is_closed() {
                     let _ = reply.send(exchange(&link, role, &mut process, request).await);
@@ -63,6 +64,8 @@ impl Subprocess {
     }
 }
 
+/// Sends a request and reads its answer. It forks a process if there is none, or if the old one takes no request. After
+/// a failure of the socket, `process` stays empty, so the next request forks again.
 async fn exchange(
     link: &Link,
     role: &str,
@@ -83,11 +86,12 @@ async fn exchange(
             (sender, receiver)
         }
     };
-    // The answer may be as large.
+    // Frees the memory of a large request before an equally large answer arrives.
     drop(request);
     let answer = receiver.receive().await?;
     *process = Some((sender, receiver));
     match answer {
+        // Python answers with a plain string only for an exception.
         Value::String(error) => Err(HostError::Refused(error)),
         answer => Ok(answer),
     }

@@ -7,7 +7,7 @@ use super::error::MarshalError;
 /// The most decimal digits, as in Python itself. More would take long to convert.
 const MAX_DECIMALS: usize = 4300;
 
-/// The digits of 15 bits that these need.
+/// The number of 15-bit digits that a number with `MAX_DECIMALS` decimal digits needs.
 pub(super) const MAX_DIGITS: usize = 953;
 
 const BASE: u32 = 1 << 15;

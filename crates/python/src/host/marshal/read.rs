@@ -1,4 +1,4 @@
-//! Reads values.
+//! Reads values in Python's `marshal` format, version 2.
 
 use std::borrow::Cow;
 
@@ -76,11 +76,14 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads a value that marshal has no type for. Python sends it as a frozenset whose only item is kombu's JSON, as
+    /// bytes.
     fn json(&mut self) -> Option<Value> {
         if (self.count().ok()?, self.byte().ok()?) != (1, code::BYTES) {
             return None;
         }
-        // The value is the app's from its first level on, so it is read below the two levels of fields.
+        // `carry_json` takes the keys of the two outer levels for field names, and replaces lone surrogates in them.
+        // Two lists around the value keep its keys intact.
         let nested = codec::carry_json(&[b"[[", self.counted().ok()?, b"]]"].concat()).ok()?;
         nested.as_list()?.first()?.as_list()?.first().cloned()
     }
@@ -91,6 +94,7 @@ impl<'a> Reader<'a> {
         Ok(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), str::to_owned))
     }
 
+    /// Reads an integer of any size: a count of digits, which is negative for a negative number, and digits of 15 bits.
     fn long(&mut self) -> Result<Value, MarshalError> {
         let count = self.int()?;
         let size = count.unsigned_abs() as usize;

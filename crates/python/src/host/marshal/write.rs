@@ -1,4 +1,4 @@
-//! Writes values.
+//! Writes values in Python's `marshal` format, version 2.
 
 use celeriac_protocol::codec::{self, Serializer};
 use celeriac_protocol::{Map, Value};
@@ -128,7 +128,8 @@ impl Writer {
         if self.large { Err(MarshalError::Large) } else { Ok(self.buffer) }
     }
 
-    /// A value of the app's. Its parts that are not plain data are written as JSON, which Python has to unpack.
+    /// Writes a value that has to reach the app with its types intact, such as a header. Each part that is not plain
+    /// data, such as a date, is written as kombu's JSON inside a frozenset, which tells Python to decode it.
     pub(crate) fn carried(&mut self, value: &Value) -> &mut Self {
         match value {
             Value::Null
@@ -138,6 +139,7 @@ impl Writer {
             | Value::Float(_)
             | Value::String(_) => self.value(value),
             Value::List(items) => items.iter().fold(self.list(items.len()), Writer::carried),
+            // A verbatim map is no real dict: it wraps JSON text that only Python can represent.
             Value::Map(map) if value.as_verbatim().is_none() => self.carried_map(map),
             _ => {
                 let json = codec::encode(value, Serializer::Json, None);
@@ -167,7 +169,7 @@ impl Writer {
         self
     }
 
-    /// Whether Python has anything to unpack.
+    /// Whether [`carried`](Writer::carried) has written any JSON, which Python has to decode.
     pub(crate) fn has_json(&self) -> bool {
         self.has_json
     }

@@ -39,7 +39,8 @@ impl Polled {
         if self.has_ended() { Err(Errno::SRCH) } else { kill_process(self.pid, signal) }
     }
 
-    /// Pauses before the first check, so that a loop which cancels this for every message reads no file.
+    /// Returns when the process has ended. It sleeps before the first check, because a `select!` loop creates and drops
+    /// this future for every message, and should not read a file each time.
     pub(super) async fn ended(&self) {
         let mut pause = FIRST_PAUSE;
         loop {

@@ -30,7 +30,7 @@ use crate::pool::unfinished::Unfinished;
 
 /// How long the children may take to exit at a cold shutdown before they are killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an early task may take there to send its retry. Without an outcome, another worker fails it.
+/// How long an interrupted early task may take to send its retry. If it reaches no outcome, another worker fails it.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a cold shutdown checks whether the last child has exited.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -71,9 +71,9 @@ impl Cancellation {
                 cancelled
             };
             turn();
-            // Nothing stops a thread, so the pool waits only until each job has begun or is back.
+            // Threads cannot be stopped, so that pool waits only until each job has either begun or been given back.
             let is_over =
-                Instant::now() >= deadline || !self.kind.ends_tasks() && !shared.lock().requests.has_any();
+                Instant::now() >= deadline || (!self.kind.ends_tasks() && !shared.lock().requests.has_any());
             if is_over {
                 shared.lock().processes.kill_all();
             }
@@ -83,14 +83,16 @@ impl Cancellation {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
+        // What remains are successes whose results the store has not confirmed, and tasks that have reached no outcome.
         let unconfirmed = shared.lock().unconfirmed.take_all();
         unconfirmed.into_iter().for_each(|(held, answer)| self.settler.give_up_confirming(held, answer));
         let rest = shared.lock().requests.remove_all();
         self.settler.cancelled_at_shutdown(rest.filter(|held| held.is_started)).await;
     }
 
-    /// Whether this answer is that of a coroutine which began while all were cancelled, or of a task that has only unwound.
-    /// It is ignored, so that [`cancel_all`](Self::cancel_all) settles the request like the others.
+    /// Whether a child's answer only reflects the cold shutdown: an interrupted task has exited without an outcome of
+    /// its own, or a coroutine was cancelled just as it began. Such an answer is ignored, so that
+    /// [`cancel_all`](Self::cancel_all) settles the request like the others.
     pub(crate) fn ignores(&self, state: &State, answer: &Answer) -> bool {
         if state.is_closed && state.requests.get(answer.token).is_some_and(|held| held.is_unwinding) {
             return matches!(answer.state, AnswerState::Exit | AnswerState::Internal);
@@ -98,7 +100,9 @@ impl Cancellation {
         state.is_closed && self.kind.is_cooperative() && answer.state == AnswerState::Ignore
     }
 
-    /// Interrupts the running tasks that `is_affected` is true of, and returns the requests that need no answer.
+    /// Interrupts the running tasks for which `is_affected` is true, and returns their requests for the caller to
+    /// settle. An early task that may still send a retry is not returned. It stays in the pool, marked as
+    /// `is_unwinding`.
     fn cancel_running(&self, state: &mut State, is_affected: impl Fn(&Request) -> bool) -> Vec<HeldRequest> {
         let mut cancelled = Vec::new();
         for id in state.processes.ids() {

@@ -1,7 +1,8 @@
-//! The jobs that one child has, and how far it is with them.
+//! The jobs that one child has, and how far it is with them. A *job* is a request as a child gets it, a *token* is its
+//! number, and an *answer* is the outcome that the child reports.
 //!
 //! A child runs its jobs in order and counts on its page how many it has begun (`host/page.rs`). Jobs behind a long one are
-//! taken back in two steps:
+//! *recalled* in two steps:
 //!
 //! 1. The page tells the child from which job on it should give its jobs back.
 //! 2. If the child still runs the same job [`FIRST_CHECK`] later, it is certain to see that before it begins another one.
@@ -34,7 +35,7 @@ pub(super) struct ChildQueue {
     pub up_since: Instant,
     /// It exits after its last job, and gets no more.
     pub is_retiring: bool,
-    /// The parent wants it to end, so its end is no failure.
+    /// The pool has told it to end, so its end is no failure.
     pub is_dismissed: bool,
     /// It is killed because it has not come up in time.
     pub has_timed_out: bool,
@@ -59,7 +60,7 @@ pub(super) struct ChildQueue {
     last_check: Instant,
     /// The job that ran at the last check.
     running: Option<Token>,
-    /// The child gets nothing until it has settled this.
+    /// The recall that is under way. The child gets no jobs until it is over.
     recall: Option<Recall>,
 }
 
@@ -105,7 +106,7 @@ impl ChildQueue {
         }
     }
 
-    /// The parent wants it to end after its last job.
+    /// Notes that the pool has told the child to end after its last job.
     pub(super) fn dismiss(&mut self) {
         (self.is_retiring, self.is_dismissed) = (true, true);
     }
@@ -156,7 +157,8 @@ impl ChildQueue {
         self.recall.take_if(|recall| recall.first == token); // it ran the job before it saw the recall
     }
 
-    /// How many of its jobs it has begun, when its page counts so many since its start.
+    /// How many of its unanswered jobs the child has begun. `begun` is the count on its page, of all jobs since its
+    /// start.
     pub(super) fn begun_since_last_answer(&self, begun: u64) -> usize {
         usize::try_from(begun.saturating_sub(self.answered)).unwrap_or(usize::MAX)
     }
@@ -166,14 +168,16 @@ impl ChildQueue {
         self.last_check = now;
         self.running = running;
         self.is_slow |= self.last_active + LOOKAHEAD <= now;
-        // A child that was interrupted between writing the two has begun the job that runs.
+        // The child writes the running job first and the count second. If the count lags, the running job has still
+        // begun.
         let place = running.and_then(|token| self.jobs.iter().position(|job| *job == token));
         let counted = self.begun_since_last_answer(begun);
         let begun = counted.max(place.map_or(0, |place| place + 1)).min(self.jobs.len());
         let started = self.jobs.iter().copied().take(begun).skip(self.started).collect();
         self.started = self.started.max(begun);
-        // It began the job before it saw the recall.
+        // The recall is void if the child began its first job before it saw the recall.
         self.recall.take_if(|recall| self.jobs.iter().take(begun).any(|token| *token == recall.first));
+        // Step 2 of a recall.
         let is_certain = self
             .recall
             .as_ref()
@@ -184,7 +188,7 @@ impl ChildQueue {
 
     /// Whether jobs wait behind a long one, and have not been recalled.
     pub(super) fn has_stuck_jobs(&self) -> bool {
-        // A single job waits for the processor only.
+        // A first job that has not started is not stuck: its child only waits for a processor.
         self.is_slow && self.jobs.len() > self.started.max(1) && self.recall.is_none()
     }
 
@@ -221,7 +225,7 @@ impl ChildQueue {
             self.schedule_check(id, timers);
             return false;
         }
-        // It gets no job in this turn, since the jobs that it has may be recalled.
+        // A slow child gets no further job, since those that it has may be recalled after this check.
         self.is_slow |= self.last_active + LOOKAHEAD <= now;
         self.jobs.len() > self.started
     }

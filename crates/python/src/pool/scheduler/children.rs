@@ -10,7 +10,8 @@ use super::timers::{Timer, Timers};
 use crate::pool::job::ChildId;
 use crate::pool::kind::Kind;
 
-/// A child works once it has been up for this long, or has finished a task.
+/// A child counts as working once it has been up for this long, or has finished a task. An earlier death may delay the
+/// next start.
 pub(super) const PROBATION: Duration = Duration::from_secs(5);
 
 /// All children that have not ended.
@@ -21,9 +22,9 @@ pub(crate) struct Children {
     by_id: BTreeMap<ChildId, ChildQueue>,
     last_id: ChildId,
     startup: Startup,
-    /// The last child that had been started when one failed. Later ones are a new attempt.
+    /// The highest id at the time of the last failure. Children with higher ids are a new attempt.
     last_id_at_failure: ChildId,
-    /// What the next turn has to report.
+    /// A warning that children keep dying, which the next call of `balance` passes on.
     alarm: Option<Action>,
 }
 
@@ -68,7 +69,8 @@ impl Children {
         self.startup.allow(can, now);
     }
 
-    /// The main process has forked a child, which it may have been too busy for. The child's time to start begins now.
+    /// The main process has forked a child. Its startup timeout begins only now, because the main process may have been
+    /// busy.
     pub(super) fn forked(&mut self, id: ChildId, timers: &mut Timers, now: Instant) {
         if let Some(child) = self.by_id.get_mut(&id).filter(|_| !self.kind.runs_in_main_process()) {
             child.last_active = now;
@@ -131,7 +133,8 @@ impl Children {
     /// Forgets a child that has ended, having begun so many jobs. If it has failed, the next start may have to wait.
     pub(super) fn remove(&mut self, id: ChildId, begun: u64, now: Instant) -> Option<ChildQueue> {
         let works =
-            |child: &ChildQueue| child.has_answered() || child.is_up && child.up_since + PROBATION <= now;
+            |child: &ChildQueue| child.has_answered() || (child.is_up && child.up_since + PROBATION <= now);
+        // A working child that was started after the last failure ends the series of failures.
         if self.by_id.range(self.last_id_at_failure + 1..).any(|(_, child)| works(child)) {
             self.startup.recovered();
         }

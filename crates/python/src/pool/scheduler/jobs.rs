@@ -1,4 +1,5 @@
-//! The jobs that have not ended.
+//! The scheduler's jobs that have not ended. A *job* is a request as a child process gets it, and a *token* is its
+//! number.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -6,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::timers::{Timer, Timers};
 use crate::pool::job::{ChildId, Interrupt, Job, Token};
 
-/// All jobs, and the order in which those without a child wait for one. Whatever waits is in the table.
+/// All jobs, and the order in which those without a child wait for one. Every token in `waiting` is also in `by_token`.
 #[derive(Default)]
 pub(super) struct Jobs {
     by_token: BTreeMap<Token, Assignment>,
@@ -19,7 +20,7 @@ pub(super) struct Assignment {
     pub child: Option<ChildId>,
     /// How long it is expected to run, if it is known to be short.
     pub expected: Option<Duration>,
-    /// Removed when the child no longer has the job.
+    /// Its entries in the scheduler's timers, which are removed when the child no longer has the job.
     timers: Vec<(Instant, Timer)>,
 }
 

@@ -8,8 +8,8 @@ pub(super) const PAUSE: Duration = Duration::from_secs(1);
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// From this many failures in a row on, children keep dying: the pause doubles each time, and is reported.
 const REPEATED: u32 = 3;
-/// The shortest startup timeout until a first child has started, and the longest to which failures raise it after that.
-/// Celery waits for the first children without a limit.
+/// Until a first child has started, the timeout is at least this long, because Celery waits for the first children
+/// without a limit. After that, timeouts raise it to at most this long.
 pub(super) const FIRST_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout is also the time between two checks, which must not be zero.
 const MIN_TIMEOUT: Duration = Duration::from_millis(10);
