@@ -17,6 +17,6 @@ pub(crate) struct Access {
     /// The least time for each step after TCP has connected.
     pub handshake_timeout: Duration,
     pub tls: Option<Tls>,
-    /// If set, a server that cannot write to this sorted set is refused.
+    /// A sorted set on which a harmless write is tried after connecting, in order to refuse read-only replicas.
     pub write_probe: Option<String>,
 }

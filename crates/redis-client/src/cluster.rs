@@ -11,11 +11,11 @@ use crate::server::Server;
 /// What precedes every key unless `global_keyprefix` is set.
 const DEFAULT_PREFIX: &str = "{celeriac}";
 
-/// Some nodes of a cluster.
+/// The nodes that the URLs name, which are asked for the master.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub nodes: Vec<(String, u16)>,
-    /// One key: the node that has it has all of them.
+    /// A sample key. All keys share its hash slot, so the node that has it has all of them.
     pub key: String,
 }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::traffic::Traffic;
 
-/// It takes the commands of [`MultiplexedConnection`]. The socket closes when the last clone
+/// Dereferences to a [`MultiplexedConnection`] for commands. The socket closes when the last clone
 /// is dropped, also if the server still owes an answer.
 #[derive(Debug, Clone)]
 pub struct Connection {
@@ -25,7 +25,7 @@ struct Socket {
     traffic: Traffic,
     /// Its sender is dropped when the socket closes.
     is_open: watch::Receiver<()>,
-    /// Serve the socket and renew the login. Dropping the set aborts them.
+    /// The tasks that serve the socket and renew the login. Dropping the set aborts them.
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -59,7 +59,7 @@ impl Connection {
         lock(&self.socket.tasks).abort_all();
     }
 
-    /// Why the socket has failed, unless it works or Redis has closed it.
+    /// The error with which the socket has failed. `None` while it works, and when Redis has closed it in order.
     pub fn failure(&self) -> Option<String> {
         self.socket.traffic.record().failure.clone()
     }

@@ -1,4 +1,4 @@
-//! Asks several hosts which server has the keys.
+//! Asks several sentinels or cluster nodes which server has the keys.
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -36,7 +36,7 @@ where
     Err(refusal.filter(|_| !is_any_temporary).unwrap_or_else(failure))
 }
 
-/// Adds the address of the server that a host named to that server's error. A refusal stays as it is.
+/// Adds the master's address to an error of that master. A refused login or permission stays unchanged.
 pub(crate) fn at(host: &str, port: u16, error: RedisError) -> RedisError {
     if is_refused(&error) {
         return error;

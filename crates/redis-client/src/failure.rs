@@ -9,6 +9,7 @@ pub fn is_lost(error: &RedisError) -> bool {
 
 /// The code of an error reply. Before Redis 7, the code of a command that failed within a script is in the text.
 pub fn code(error: &RedisError) -> Option<&str> {
+    // Such a text is "Error running script (…): @user_script:1: -CODE message".
     let text = error.detail().filter(|text| text.starts_with("Error running script"));
     let scripted = text.and_then(|text| text.rsplit_once(": -")?.1.split(' ').next());
     scripted.or_else(|| error.code())

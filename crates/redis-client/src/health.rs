@@ -24,9 +24,9 @@ use crate::traffic::Traffic;
 
 /// How long a ping waits before a new connection is tried.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long it waits after that. A server that wakes up serves its connections in any order.
+/// How long the ping may still take once a new connection has worked: a waking server answers in any order.
 const GRACE: Duration = Duration::from_secs(4);
-/// The first and the longest pause after a new connection that waits too. Redis has to accept them all when it wakes up.
+/// The first and the longest pause between new connections to a stalled Redis, which must accept them all later.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(30));
 const PING_BYTES: usize = b"*1\r\n$4\r\nPING\r\n".len();
 const DEAD: &str = "the connection is silent, although Redis does not keep a new one waiting";
@@ -96,8 +96,8 @@ impl HealthCheck {
 
     /// Pings after each silence of `interval`, and returns when the connection is dead.
     ///
-    /// Answers come in order, so an answered ping shows that Redis owes none. Hosted servers bill by command, so only a
-    /// subscriber pings again before its next request.
+    /// Answers come in order, so an answered ping shows that Redis owes no answer. Hosted servers bill by command, so
+    /// pings then pause until the next request. A subscriber sends no requests, and keeps pinging.
     async fn until_dead<Pong>(&self, traffic: &Traffic, is_subscriber: bool, ping: impl Fn() -> Pong)
     where
         Pong: Future<Output = RedisResult<()>>,
@@ -120,7 +120,7 @@ impl HealthCheck {
                 tokio::select! {
                     biased;
                     pong = ping() => match pong {
-                        // That is `socket_timeout`, which the app has chosen.
+                        // The socket has failed, or the app's `socket_timeout` has passed.
                         Err(error) if error.is_io_error() => return fail(traffic, &error.to_string()),
                         _ => answered = Some(written.wrapping_add(PING_BYTES)),
                     },
@@ -155,7 +155,7 @@ impl HealthCheck {
 
     /// Whether this is still the current server, and it keeps a new connection waiting.
     async fn is_stalled(&self) -> bool {
-        // No script has this hash. Unlike a ping, the call waits during `CLIENT PAUSE WRITE`.
+        // The probe calls a script hash that does not exist. Unlike a ping, it waits during `CLIENT PAUSE WRITE`.
         let asking = async {
             let mut other = self.server.connect(self.timeout).await?;
             redis::cmd("EVALSHA").arg("0".repeat(40)).arg(0).exec_async(&mut *other).await
@@ -168,7 +168,8 @@ impl HealthCheck {
     }
 }
 
-/// The redis crate drops the code from the answer to `SELECT`, and each server begins the text with its own name.
+/// Whether a long script blocks the server. The text is checked too, because the redis crate drops the code from the
+/// answer to `SELECT`. The text's first word is left out, since it is the server's name, such as Redis or Valkey.
 fn is_busy(error: &RedisError) -> bool {
     error.code() == Some("BUSY") || error.to_string().contains(" is busy running ")
 }

@@ -1,4 +1,4 @@
-//! Finds and enters the Redis server that has the keys; the Redis transport and the Redis result store share it.
+//! Finds the Redis server that has the keys, and logs in. The Redis transport and the Redis result store share it.
 //!
 //! [`Urls`] parses one URL, or several that name one place. A [`Target`] is what they lead to: one server, the master
 //! that sentinels name, or the node of a cluster that has the keys. Sentinels and clusters are asked at each connect

@@ -16,7 +16,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::stream::Stream;
 
-/// After so long without an answer, the sentinels are asked, and may take as long.
+/// The silence after which the sentinels are asked. It is also the timeout of that question.
 const SILENCE: Duration = Duration::from_secs(2);
 
 /// Asks the sentinels, with this timeout, whether a master is replaced.
@@ -35,7 +35,7 @@ pub(crate) struct Watched {
     /// Whether a request has been written since the last read.
     awaits_answer: bool,
     next_question: Pin<Box<Sleep>>,
-    /// Each says whether the master is replaced.
+    /// The questions under way. Each returns whether the master is replaced.
     questions: JoinSet<bool>,
 }
 
@@ -45,6 +45,7 @@ impl Watched {
         Watched { stream, ask, awaits_answer: false, next_question, questions }
     }
 
+    /// Starts a question if one is due. Ready with an error once the master is replaced while its answer is still due.
     fn poll_replaced(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         while self.awaits_answer && self.next_question.as_mut().poll(cx).is_ready() {
             self.next_question.as_mut().reset(Instant::now() + SILENCE);

@@ -22,10 +22,10 @@ pub(crate) async fn refuse(connection: &mut MultiplexedConnection, sorted_set: &
     if role.as_deref() == Some("master") {
         return Ok(());
     }
-    // No member has an empty name.
+    // This write changes nothing, since no member has an empty name.
     match redis::cmd("ZREM").arg(sorted_set).arg("").exec_async(connection).await {
         Err(error) if code(&error) == Some("READONLY") || is_lost(&error) => Err(error),
-        // The user may not try, so the role decides.
+        // The user may not even try the write, so the role decides, and it is not "master".
         Err(_) if role.is_some() => Err(redis::make_extension_error(
             "READONLY".to_owned(),
             Some("the server is a replica".to_owned()),

@@ -20,7 +20,7 @@ use crate::urls::Urls;
 #[derive(Debug)]
 pub(crate) struct Sentinels {
     hosts: Vec<(String, u16)>,
-    /// How the sentinels themselves are entered.
+    /// The login and TLS for the sentinels themselves.
     own: Access,
     master_name: String,
     min_other_sentinels: usize,
@@ -59,8 +59,8 @@ impl Sentinels {
         })
     }
 
-    /// The first server that a sentinel names and that confirms its role. `known` does not count: it is slow already, and
-    /// gets no further connection.
+    /// The first server that a sentinel names as master and that confirms this role. `known` is a master that has
+    /// fallen silent: it is skipped, so success means that another server has replaced it.
     async fn master_besides(
         &self,
         known: Option<&Server>,
@@ -71,7 +71,7 @@ impl Sentinels {
         ask_all(&self.hosts, failure, |host, port| self.ask((host, port), known, access, timeout)).await
     }
 
-    /// The master. Its connections end when it is silent and replaced (`replaced.rs`).
+    /// Finds the master. While it is silent, its connections ask the sentinels again, and end if it has been replaced.
     pub(crate) async fn watched_master(
         self: Arc<Self>,
         access: &Access,
@@ -88,6 +88,7 @@ impl Sentinels {
         Ok(Server { sentinels: Some(question), ..master })
     }
 
+    /// Asks one sentinel for the master, and checks that server's role. Fails if it is the `known` one.
     async fn ask(
         &self,
         (host, port): (&str, u16),
@@ -122,6 +123,7 @@ impl Sentinels {
         let master = found.ok_or_else(|| format!("knows no master named {name:?} (master_name)"))?;
         let field = |field: &str| master.get(field).map_or("", String::as_str);
         let flags: Vec<_> = field("flags").split(',').collect();
+        // `s_down` is this sentinel's own opinion, and `o_down` that of a quorum.
         if !flags.contains(&"master") || flags.contains(&"s_down") || flags.contains(&"o_down") {
             return Err(format!("considers the master {name} down"));
         }

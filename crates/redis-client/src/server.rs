@@ -20,7 +20,7 @@ use crate::replica;
 use crate::stream::Stream;
 use crate::traffic::Traffic;
 
-/// One server, and how to enter it. It holds no open connection.
+/// One server's address, with its login and TLS options. It holds no open connection.
 #[derive(Debug, Clone)]
 pub struct Server {
     pub(crate) address: Address,
@@ -67,7 +67,7 @@ impl Server {
         self.open(timeout, config, |_, _| std::future::pending()).await
     }
 
-    /// The socket closes when `check` ends.
+    /// Connects and logs in. `check` is a health check that runs beside the connection; the socket closes when it ends.
     pub(crate) async fn open<Check: Future<Output = ()> + Send + 'static>(
         &self,
         timeout: Duration,
@@ -80,6 +80,7 @@ impl Server {
         let opened = dialer.step(MultiplexedConnection::new_with_config(&login, stream, config)).await;
         let (mut commands, driver) = opened.map_err(|error| self.login_error(error))?;
         let mut tasks = JoinSet::new();
+        // Nothing is sent on this channel: dropping `open` announces that the socket is closed.
         let ((open, is_open), check) = (watch::channel(()), check(traffic.clone(), commands.clone()));
         tasks.spawn(async move {
             tokio::select! {
@@ -110,7 +111,7 @@ impl Server {
         dialer.step(PubSub::new(&login, stream)).await.map_err(|error| self.login_error(error))
     }
 
-    /// For the steps of the handshake.
+    /// A dialer that limits the time for TLS and for the login to `timeout`, or to `handshake_timeout` if longer.
     pub(crate) fn dialer(&self, timeout: Duration) -> Dialer {
         Dialer::new(timeout.max(self.access.handshake_timeout), self.access.tcp.clone())
     }
@@ -145,7 +146,7 @@ impl Server {
             // The provider's next token may be valid.
             io::Error::other(format!("{TOKEN_REFUSED}: {reason}")).into()
         } else if error.is_io_error() && reason.contains(" alert ") {
-            // In TLS 1.3 a server refuses the client's certificate after the handshake.
+            // A TLS alert: in TLS 1.3 a server refuses the client's certificate only after the handshake.
             io::Error::new(io::ErrorKind::InvalidData, reason).into()
         } else {
             error

@@ -9,14 +9,15 @@ use crate::urls::Urls;
 
 /// kombu's default.
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(25);
-/// For so long a host may acknowledge nothing, unless `socket_timeout` is longer. kombu notices that in 26 to 51 s.
+/// The default TCP user timeout, unless `socket_timeout` is longer. kombu notices a dead host in 26 to 51 s.
 const HOST_SILENCE: Duration = Duration::from_secs(30);
-/// The bounds of [`SocketOptions::handshake_timeout`].
-const HANDSHAKE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(30));
+/// The default and the upper limit of [`SocketOptions::handshake_timeout`].
+const HANDSHAKE_DEFAULT: Duration = Duration::from_secs(5);
+const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
 /// Longer times would overflow the clock, or the kernel's milliseconds.
 const LONGEST: Duration = Duration::from_secs(24 * 86_400);
 
-/// What the broker, the result store and the limit store read alike.
+/// The socket options that the broker, the result store and the limit store have in common.
 #[derive(Debug, Clone)]
 pub struct SocketOptions {
     /// `socket_timeout`, if it is set.
@@ -38,7 +39,10 @@ impl SocketOptions {
     /// The least time for TLS and for the login: `socket_timeout` up to 30 s, or else 5 s if `socket_connect_timeout` is set.
     /// redis-py applies `socket_connect_timeout` only to TCP, so apps choose one that is too short for a login.
     pub(crate) fn handshake_timeout(&self) -> Duration {
-        self.timeout.or(self.connect_timeout.and(Some(HANDSHAKE.0))).unwrap_or_default().min(HANDSHAKE.1)
+        self.timeout
+            .or(self.connect_timeout.and(Some(HANDSHAKE_DEFAULT)))
+            .unwrap_or_default()
+            .min(HANDSHAKE_MAX)
     }
 
     pub(crate) fn read(urls: &Urls, warnings: &mut Vec<String>) -> Result<Self, UrlError> {
@@ -64,8 +68,8 @@ impl SocketOptions {
     }
 }
 
-/// The parameters that hold for every use of Redis. Commands share one connection, which meets any `max_connections`,
-/// and a timeout is always followed by another attempt.
+/// The parameters that never get the warning that they have no effect. Two of them are satisfied without being read:
+/// `max_connections`, since commands share one connection, and `retry_on_timeout`, since timeouts are always retried.
 const COMMON: [&str; 19] = [
     "client_name",
     "credential_provider",

@@ -1,4 +1,4 @@
-//! What URLs lead to, and which server that is now.
+//! Turns parsed URLs into a [`Target`], and finds the server that currently has its keys.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex};
@@ -96,7 +96,7 @@ impl Target {
         Ok(Target { place, access, sockets, warnings, last_check: Arc::default(), database, prefix, display })
     }
 
-    /// Warns of each parameter that neither this crate reads, nor the caller as one of its `own`.
+    /// Queues a warning for each URL parameter that nobody reads. `own` lists those that the caller reads itself.
     pub fn warn_of_unread(&self, urls: &Urls, own: &[&str]) {
         let unread =
             urls.first.query.iter().filter(|(name, _)| !is_common(name) && !own.contains(&name.as_str()));
@@ -114,8 +114,8 @@ impl Target {
         self
     }
 
-    /// Makes connecting fail on a read-only replica, which then does not count as reachable either. `sorted_set` is a key
-    /// that the user may change; it stays as it is.
+    /// Makes connecting fail on a read-only replica, which then does not count as reachable either. The test is a write
+    /// to `sorted_set` that changes nothing, so the Redis user needs the permission for that key.
     #[must_use]
     pub fn refuse_replicas(mut self, sorted_set: String) -> Self {
         self.access.write_probe = Some(sorted_set);
@@ -161,8 +161,8 @@ impl Target {
         }
     }
 
-    /// Whether the server that has the keys accepts commands; one that still loads its data does not. A server that refuses
-    /// the user counts too, so that nobody tries a password several times a second.
+    /// Whether the server that has the keys accepts commands; one that still loads its data does not. A server that
+    /// refuses the login counts as reachable, so that callers do not poll it with a wrong password.
     ///
     /// Sentinels, clusters and credential providers are asked at most once a second; in between the last answer counts.
     pub async fn is_reachable(&self, timeout: Duration) -> bool {
@@ -183,7 +183,7 @@ impl Target {
     }
 }
 
-/// `rediss://` asks for TLS; the scheme of sentinels cannot, so parameters do.
+/// The TLS options, if the URL asks for TLS: by `rediss://`, or for `sentinel://` by its `ssl*` parameters.
 fn tls(urls: &Urls) -> Result<Option<Tls>, UrlError> {
     let is_requested = match urls.kind {
         Kind::Sentinel => tls::is_requested(urls, ""),

@@ -23,9 +23,9 @@ pub(crate) struct Record {
     pub bytes_written: usize,
     /// Whether a health check has found the server stalled since `heard`.
     pub is_blocked: bool,
-    /// Why the socket has failed. The redis crate tells only the oldest request.
+    /// Why the socket has failed. It is kept here because the redis crate reports it only to the oldest request.
     pub failure: Option<String>,
-    /// The health check, while it waits for the next request.
+    /// Wakes the health check, which sleeps in `until_written_beyond` until the next request.
     idler: Option<Waker>,
 }
 
@@ -56,10 +56,12 @@ impl Traffic {
         std::future::poll_fn(is_written).await;
     }
 
+    /// Wraps a stream so that its reads and writes update this record.
     pub(crate) fn observe(&self, stream: Box<dyn Stream>) -> impl Stream + use<> {
         Observed { stream, traffic: self.clone(), was_full: false }
     }
 
+    /// Records a finished read or write: a success is a sign of life, and an error is kept as the failure.
     fn note<T>(&self, outcome: &Poll<io::Result<T>>) {
         let Poll::Ready(outcome) = outcome else { return };
         let mut record = self.record();

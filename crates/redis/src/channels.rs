@@ -7,7 +7,8 @@ use crate::options::Options;
 pub(crate) struct Channels {
     key_prefix: String,
     fanout_prefix: String,
-    /// The prefix that kombu before 5.4 uses behind sentinels; set where its channels are used too.
+    /// The prefix of the *old* channels: behind sentinels, kombu before 5.4 left `{db}` unreplaced. It is set with
+    /// `sentinel_fanout_compat`, under which messages go to the old and the current channel.
     old_fanout_prefix: Option<String>,
     /// Whether the routing key is part of the name.
     has_routing_keys: bool,
@@ -70,7 +71,7 @@ impl Channels {
         self.rename_subscription(channel, &self.fanout_prefix, self.old_fanout_prefix.as_ref()?)
     }
 
-    /// The current channels for a subscription to old ones; `None` when it is not one.
+    /// Translates a subscription to old channels into one to the current channels; `None` for any other subscription.
     pub(crate) fn current_subscription(&self, channel: &Channel) -> Option<Channel> {
         self.rename_subscription(channel, self.old_fanout_prefix.as_ref()?, &self.fanout_prefix)
     }

@@ -31,6 +31,7 @@ pub(crate) struct RedisClient {
     /// Opens further sockets to the same server.
     server: Server,
     target: Target,
+    /// The names of the Redis keys, in the namespace that this user may use.
     pub keys: Arc<Keys>,
     pub scripts: Arc<Scripts>,
     pub display_url: String,
@@ -38,6 +39,7 @@ pub(crate) struct RedisClient {
     pub has_pushes: bool,
     /// Set by the first `CLIENT TRACKING`: why Redis has refused it, if it has.
     tracking_refusal: OnceCell<Option<String>>,
+    /// Which warnings about this server have been logged already.
     logged: Arc<Logged>,
     /// A call has ended with [`Error::Lost`]. The socket may still be open, as to a server that has become a replica.
     is_lost: AtomicBool,
@@ -77,8 +79,9 @@ impl RedisClient {
         Ok((client, pushes))
     }
 
-    /// A client with another socket to the same server. This one subscribes to no channel, so Redis does not limit
-    /// the size of its answers. `timeout` replaces the connection's own times.
+    /// A client with another socket to the same server, for a large message. It subscribes to no channel, so Redis does
+    /// not limit the size of its answers. `timeout` applies to connecting, to the health check, and instead of a
+    /// configured `socket_timeout`.
     pub(crate) async fn with_new_socket(&self, timeout: Duration) -> Result<Self, Error> {
         let config = AsyncConnectionConfig::new()
             .set_response_timeout(self.target.sockets().timeout.and(Some(timeout)));
@@ -128,7 +131,7 @@ impl RedisClient {
         })
     }
 
-    /// Waits for a request that concerns subscriptions. `subject` names it if Redis denies it.
+    /// Awaits the answer to a subscribe or unsubscribe. `subject` names the request in the error if Redis denies it.
     pub(crate) async fn wait<T>(
         &self,
         subject: &str,
@@ -155,7 +158,7 @@ impl RedisClient {
         refusal.is_none()
     }
 
-    /// Asks for these notifications once (`CLIENT TRACKING`). Returns why Redis sends none.
+    /// Turns on notifications of changed keys (`CLIENT TRACKING`), once. Returns the reason if Redis sends none.
     pub(crate) async fn request_tracking(&self) -> Option<&str> {
         let request = async || match self.has_pushes {
             true => self
@@ -185,6 +188,7 @@ impl RedisClient {
         self.converted(failed, error)
     }
 
+    /// Converts an error by `convert`, and remembers a timeout or a lost connection.
     fn converted(&self, failed: &RedisError, convert: fn(&str, &RedisError) -> Error) -> Error {
         if failed.is_timeout() {
             *lock(&self.timed_out) = Some(Instant::now());
@@ -192,8 +196,8 @@ impl RedisClient {
         self.noted(convert(&self.display_url, failed))
     }
 
-    /// Whether nothing has arrived for this long, or since a timeout. A call can time out after a shorter silence,
-    /// because the answers to earlier calls arrive while it waits.
+    /// Whether nothing has arrived for `timeout`, or since the last call that timed out. The latter counts because a
+    /// call can time out after a shorter silence: the answers to earlier calls arrive while it waits.
     pub(crate) fn is_silent(&self, timeout: Duration) -> bool {
         let since = Instant::now().checked_sub(timeout).max(*lock(&self.timed_out));
         since.is_some_and(|since| !self.socket.has_heard_since(since))

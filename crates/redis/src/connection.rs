@@ -32,7 +32,7 @@ use crate::owner::carried;
 use crate::reply::number;
 use crate::session::RedisSession;
 
-/// Calls that have waited for so long end when their connection closes. Younger ones may still get their answers.
+/// If Redis has been silent this long at closing, the waiting calls are aborted. Otherwise they may still finish.
 const OVERDUE: Duration = Duration::from_secs(2);
 
 /// A handle to a connection, which closes when the handle is dropped.
@@ -52,7 +52,8 @@ impl RedisConnection {
     async fn is_idle(&self, queue: &str) -> Result<bool, Error> {
         let client = self.state.open_client()?;
         let mut keys: Vec<_> = client.keys.lists(queue).collect();
-        // `EXISTS` counts a repeated key each time. With this weight, the sum tells the consumers' key from any number of lists.
+        // `EXISTS` counts a repeated key each time. The set of consumers is repeated more often than there are lists,
+        // so the sum equals `weight` only if that set exists and no list does. Redis deletes empty sets and lists.
         let weight = keys.len() + 1;
         keys.extend(std::iter::repeat_n(client.keys.consumers(queue), weight));
         Ok(!self.fanout.has_queue(queue) && client.count_existing(&keys).await? == Some(weight))
@@ -76,15 +77,15 @@ impl Connection for RedisConnection {
         declare::declare(&self.state, &self.fanout, &self.publisher.declarations, topology).await
     }
 
-    /// A queue counts as lists until it is bound to a fan-out exchange, and the user may have no access to lists of that
-    /// name. So a queue and its bindings are declared together.
+    /// A queue and its bindings must be declared together. Until it is bound to a fan-out exchange, a queue is taken
+    /// for Redis lists, and the user's ACL may forbid lists of that name.
     fn binds_existing_queues(&self) -> bool {
         false
     }
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         self.state.check()?;
-        // A large message has a socket of its own, to the same server.
+        // A large message uses a separate socket. If that one is lost, `noted` marks this connection as lost too.
         self.publisher.publish(address, message).await.map_err(|error| self.state.client.noted(error))
     }
 
@@ -96,7 +97,8 @@ impl Connection for RedisConnection {
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
-        // The shortcut costs a second request if the queue is not idle. A worker that dozes (`pulse.rs`) avoids that risk.
+        // `is_idle` is a wasted request if the queue is busy. A worker with `polling_interval` (which sets `doze`)
+        // saves requests, so it always runs the script.
         if self.state.pulse.doze.is_none() && self.is_idle(queue).await? {
             return Ok(0);
         }
@@ -110,9 +112,9 @@ impl Connection for RedisConnection {
         }
         let client = self.state.open_client()?;
         let mut keys: Vec<_> = client.keys.lists(queue).chain([client.keys.consumers(queue)]).collect();
-        // The script would ask for this key if the queue is not declared, which costs a second request.
+        // The script needs this key for an undeclared queue. Passing it now saves such a worker a second request.
         keys.extend(self.state.pulse.doze.map(|_| client.keys.prefixed(&format!("_kombu.binding.{queue}"))));
-        // The same goes for this one, in which it renews a recovery log.
+        // `LOG.referred` belongs to a recovery log, whose expiry the script postpones in the key `expiring`.
         keys.extend(queue.ends_with(".referred").then(|| client.keys.own("expiring")));
         let answer =
             client.call_with(&client.scripts.queue, &mut keys, |call| call.arg("load").arg(queue)).await?;
@@ -189,6 +191,7 @@ impl Connection for RedisConnection {
     }
 
     async fn close(&self) {
+        // Leases that were taken over from a lost connection are requeued first. If that fails, other workers do it.
         if carried::carries(&self.state) && carried::give_up(&self.state).await.is_err() {
             self.state.abandon_leases();
         }
@@ -201,6 +204,7 @@ impl Connection for RedisConnection {
 
 #[async_trait]
 impl Marks for RedisConnection {
+    /// Returns a value that a restart or failover of Redis erases, so that `has_mark` can detect one.
     async fn mark(&self) -> Result<Option<String>, Error> {
         self.state.open_client()?.mark().await.map(Some)
     }
@@ -209,6 +213,7 @@ impl Marks for RedisConnection {
         self.state.open_client()?.has_mark(mark).await
     }
 
+    /// Stores a number for a day, and returns the previous one. A worker sees by it whether Redis has lost writes.
     async fn stamp(&self, name: &str, number: u64) -> Result<Option<u64>, Error> {
         let client = self.state.open_client()?;
         let key = client.keys.own(&format!("stamp.{name}"));
@@ -220,6 +225,7 @@ impl Marks for RedisConnection {
 
 #[async_trait]
 impl Labels for RedisConnection {
+    /// Stores a name by which a limit store recognizes this broker under any address.
     async fn set_label(&self, name: &str) -> Result<(), Error> {
         let client = self.state.open_client()?;
         client.query(redis::cmd("HSET").arg(client.keys.own("labels")).arg(name).arg("")).await.map(drop)

@@ -16,16 +16,16 @@
 //!
 //! - **Open**: the socket is open. The connection publishes, and declares queues that outlive it. It holds no leases,
 //!   so no other worker watches it.
-//! - **Registered**: the connection is an *owner*: it may hold leases and have queues that go with it. It becomes one
-//!   when it opens its first session or declares its first exclusive or auto-delete queue. Its heartbeat and its
-//!   reaper run from then on.
+//! - **Registered**: the connection is an *owner*: it may hold leases, and has exclusive or auto-delete queues deleted
+//!   when it ends. It becomes one with its first session or its first such queue. From then on it sends heartbeats, and
+//!   *reaps* owners whose heartbeats have stopped: it requeues their messages and unregisters them.
 //! - **Closing**: sessions requeue their messages and end. Heartbeats go on meanwhile, so that nobody reaps the
 //!   owner.
 //! - **Closed**: the owner has left. If a session could not requeue all its messages, the owner stays registered
 //!   without heartbeats instead: other workers then reap it and requeue them.
 //! - **Lost**: the socket is closed or dead, a heartbeat or a script has failed for good, or other workers have
 //!   reaped this owner. All sessions end with the error. The next connection of the same transport reaps the lost
-//!   owner at once; without one, other workers do after the silence that its name allows.
+//!   owner at once; without one, other workers do so once its heartbeats have been missing for long enough.
 //!
 //! For callers a connection has ended as soon as it is closing, closed or lost. No state has a timeout of its own:
 //! the socket's health check finds out when it is dead, and an app may limit each answer by `socket_timeout`.
@@ -50,9 +50,9 @@ use crate::session_registry::SessionRegistry;
 use crate::signals::EndReason;
 use crate::taken::TakenLeases;
 
-/// For how long after a request that Redis has answered a worker may start tasks. No owner is reaped that soon.
+/// For how long after an answered request the owner is safe from being reaped, so that its worker may start tasks.
 pub(crate) const CLAIM: Duration = Duration::from_secs(5);
-/// The longest `silence_limit`. It tells a connection that has timed out from one that Redis has reset.
+/// The upper bound of `silence_limit`.
 const SILENCE: Duration = Duration::from_secs(20);
 
 /// A connection, as its sessions and its background tasks share it.
@@ -62,21 +62,23 @@ pub(crate) struct ConnectionState {
     pub owner: String,
     /// The machine or pod of this process (`owner_name.rs`).
     pub place: Option<String>,
+    /// Paces the heartbeats.
     pub pulse: Arc<Pulse>,
+    /// The leases that this connection may hold.
     pub taken: Arc<TakenLeases>,
     pub sessions: SessionRegistry,
-    /// The leases that are about to be requeued without counting as delivered, each with the header that it gets.
+    /// The leases whose messages are requeued without the mark "redelivered", each with an optional header to add.
     pub fresh: Mutex<HashMap<String, Option<(&'static str, u32)>>>,
     /// How many batches of leases it has requeued.
     pub requeued: AtomicU64,
-    /// Wakes a standby when the holder of a ledger has changed.
+    /// Wakes a caller that waits for a ledger when the holder of a ledger has changed.
     pub holder_changed: Notify,
     /// What the tasks of this connection run on.
     pub runtime: &'static Handle,
-    /// Shared by all connections of the transport.
+    /// What lost connections have left for the next one to clean up. All connections of the transport share both.
     pub lost_owners: watch::Sender<Vec<LostOwner>>,
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
-    /// Held while this connection settles lost sessions (`owner/carried.rs`).
+    /// Locked while this connection takes over the leases of `lost_sessions` (`owner/carried.rs`).
     pub carrying: tokio::sync::Mutex<()>,
     /// The time up to which nobody reaps this owner, so that its worker may start tasks.
     pub claim: Arc<Claim>,
@@ -84,14 +86,14 @@ pub(crate) struct ConnectionState {
     lost_after: Duration,
     /// Whether it renews its leases.
     pub renews: bool,
-    /// See [`LeaseTerms`](celeriac_broker::LeaseTerms).
+    /// The number of leases at which Celery's worker would be blocked by its pool, and so requeue no overdue leases.
     pub blocks_at: Option<u64>,
-    /// A connection that is lost after this silence sets `was_silent`.
+    /// A connection that is lost after this much silence has timed out rather than been reset, and sets `was_silent`.
     silence_limit: Duration,
     pub was_silent: AtomicBool,
-    /// For a worker, the mark of its server (`client/marks.rs`).
+    /// For a worker, a value that a restart or failover of Redis erases (`client/marks.rs`).
     pub mark: Option<String>,
-    /// For a worker, the epoch of its data (`owner/vanished.rs`).
+    /// For a worker, a value that changes when Redis loses all its data (`owner/vanished.rs`).
     pub epoch: Option<String>,
     phase: watch::Sender<Phase>,
     /// Held while this connection registers as an owner.
@@ -163,12 +165,12 @@ impl ConnectionState {
         self.check().map(|()| &self.client)
     }
 
-    /// Redis has found this owner registered, in answer to a request of that time.
+    /// Extends the claim, because a request that was sent at `asked` has found this owner still registered.
     pub(crate) fn confirm_claim(&self, asked: Instant) {
         self.claim.extend(asked + CLAIM);
     }
 
-    /// The same after a slow request. It adds the latency, or no task would ever start on a Redis that is always so slow.
+    /// The same, plus the request's latency. Otherwise a Redis that is always slow would confirm only expired claims.
     pub(crate) fn confirm_claim_again(&self, asked: Instant) {
         self.claim.extend(asked + term(asked.elapsed(), self.lost_after));
     }
@@ -209,7 +211,7 @@ impl ConnectionState {
 
     /// Open or Registered → Lost. All sessions learn of it.
     pub(crate) fn lose(&self, error: Error) {
-        // Whoever learns of the end may read this at once.
+        // `was_silent` is set before the phase changes, since whoever sees the end may read it at once.
         if self.check().is_ok() {
             self.was_silent.store(self.client.is_silent(self.silence_limit), Ordering::Relaxed);
         }
@@ -226,7 +228,7 @@ impl ConnectionState {
     /// Registered → Lost, because Redis no longer knows this owner. Returns the error.
     pub(crate) fn reaped(&self) -> Error {
         let reason = "this connection missed its heartbeats for too long, so its messages were requeued, or Redis has lost its data";
-        // Nobody reaps an owner whose claim holds.
+        // Nobody reaps an owner whose claim holds, so in that case Redis must have lost its data.
         let error = if self.claim.holds() { Error::data_loss() } else { Error::Lost(reason.to_owned()) };
         self.lose(error.clone());
         error
@@ -269,6 +271,7 @@ impl ConnectionState {
         }
     }
 
+    /// Asks the next connection to reap this owner, and to take over the lost sessions whose leases this one has kept.
     fn note_lost(&self) {
         for session in lock(&self.lost_sessions).iter_mut() {
             session.carrier.take_if(|carrier| *carrier == self.owner);
@@ -297,7 +300,7 @@ impl ConnectionState {
     }
 }
 
-/// For how long after a request its answer confirms the claim.
+/// The length of a claim: [`CLAIM`] plus the latency, which may extend it up to half of `lost_after`.
 fn term(latency: Duration, lost_after: Duration) -> Duration {
     CLAIM + latency.min((lost_after / 2).saturating_sub(CLAIM))
 }

@@ -19,6 +19,7 @@ pub static DESCRIPTION: Description = Description {
         "sentinel://",
         "redis+cluster:// (not for Python apps)",
     ],
+    // `kept_places`: an acknowledged delivery can go on counting towards the prefetch limit.
     capabilities: Capabilities { durable: true, kept_places: true, ledgers: true, ..Capabilities::NONE },
     lacks: &[],
     read_settings,
@@ -26,10 +27,12 @@ pub static DESCRIPTION: Description = Description {
     quirks: Quirks {
         has_priority_steps: true,
         suits_disabled_prefetch: true,
+        // To publish, celeriac needs ACL permissions that Celery does not.
         needs_more_rights: true,
         celery_has_event_loop: true,
         celery_confirms_sends: true,
         celery_can_disable_prefetch: true,
+        // kombu does not tell Redis when a reply queue expires, so each reply has to.
         kombu_hides_expiry: true,
         leases_outlast_queues: true,
         ..Quirks::NONE
@@ -60,21 +63,23 @@ pub(crate) const TAKEN: [&str; 20] = [
     "visibility_timeout",
 ];
 
-/// `broker_transport_options` that the transport meets in any case: commands share one socket, the app's credential provider
-/// gets its interval in Python, and a timeout is always followed by another attempt.
+/// `broker_transport_options` that are satisfied without being read here. In this order: commands share one socket, the
+/// Python side applies the interval to the app's credential provider, and timeouts are always retried.
 const MET: [&str; 3] = ["max_connections", "reauth_check_interval", "retry_on_timeout"];
 
 /// `broker_transport_options` for sentinels.
 pub(crate) const SENTINEL: [&str; 3] = ["master_name", "min_other_sentinels", "sentinel_fanout_compat"];
 
+/// Translates the app's transport options and TLS settings into URL parameters, and reports those without effect.
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     let has_sentinels = parameters.scheme == "sentinel";
+    // The parameters that the URL already has stay beside the added ones.
     parameters.keeps_own = true;
     for (name, value) in Parameters::entries(app.options()) {
         if name == "polling_interval" {
             // A worker ignores a value that it cannot use.
             let _ = parameters.add_value("", name, value);
-        } else if TAKEN.contains(&name) || has_sentinels && SENTINEL.contains(&name) {
+        } else if TAKEN.contains(&name) || (has_sentinels && SENTINEL.contains(&name)) {
             parameters.add_value("", name, value)?;
         } else if name == "sentinel_kwargs" && has_sentinels {
             sentinel_kwargs(value, parameters)?;
@@ -84,6 +89,7 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
             parameters.report(name);
         }
     }
+    // `broker_use_ssl` turns TLS on: by the scheme, or for sentinels by a parameter.
     match parameters.scheme.as_str() {
         _ if !app.tls().is_true() => {}
         "redis" => parameters.scheme = "rediss".to_owned(),
@@ -93,6 +99,7 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
     parameters.add_tls("", app.tls())
 }
 
+/// Whether an option asks for what the transport does anyway, and so needs no warning.
 fn is_met(name: &str, value: &Value) -> bool {
     match name {
         "ack_emulation" => value.is_true(),
@@ -101,7 +108,8 @@ fn is_met(name: &str, value: &Value) -> bool {
     }
 }
 
-/// redis-py sets them only together with `socket_keepalive`.
+/// Translates `socket_keepalive_options`, whose keys are the numbers of TCP options such as `TCP_KEEPIDLE`. As in
+/// redis-py, they apply only if `socket_keepalive` is set among `all` the transport options.
 fn keepalive_options(all: &Value, given: &Value, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     let is_on = Parameters::entries(all).any(|(name, value)| name == "socket_keepalive" && value.is_true());
     for (number, value) in Parameters::entries(given) {

@@ -18,7 +18,7 @@ use self::queries::Queries;
 use crate::connection::open::open;
 use crate::transport::RedisTransport;
 
-/// A connection that examines what others left. It is no owner, and consumes nothing.
+/// A connection that examines what others have left. It consumes nothing, and sends no heartbeats.
 pub struct Doctor {
     queries: Queries,
 }

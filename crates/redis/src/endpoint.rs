@@ -20,15 +20,16 @@ pub(crate) struct Endpoint {
     pub logged: Arc<Logged>,
     /// The connections that have ended without unregistering. The next one requeues what they held.
     pub lost_owners: watch::Sender<Vec<LostOwner>>,
-    /// The sessions of such connections. The next one first takes over the leases of their tasks (`owner/carried.rs`).
+    /// The sessions of such connections. Before it requeues, the next one takes over the leases of their running tasks.
     pub lost_sessions: Arc<Mutex<Vec<LostSession>>>,
-    /// Set for the connection of a worker.
+    /// The rules for a worker's leases; `None` for any other client.
     pub terms: Option<LeaseTerms>,
     pub polling_interval: Option<Duration>,
 }
 
 impl Endpoint {
-    /// For how long a connection may doze (`pulse.rs`). Only a worker's does: others hold locks by being alive.
+    /// For how long an idle connection may *doze*, that is, send no heartbeats. Only a worker's may: other connections
+    /// use exclusive subscriptions as locks, which their heartbeats keep.
     pub(crate) fn doze(&self) -> Option<Duration> {
         self.terms.and(self.polling_interval)
     }
@@ -36,41 +37,45 @@ impl Endpoint {
 
 #[derive(Debug, Clone)]
 pub(crate) struct LostOwner {
+    /// The name under which the lost connection was registered and held its leases.
     pub name: String,
     pub taken: Arc<TakenLeases>,
-    /// The server's mark when it connected (`client/marks.rs`).
+    /// A value from the time of connecting that a restart of Redis erases (`client/marks.rs`).
     pub mark: Option<String>,
 }
 
 /// The warnings about this server that have been logged, since each comes only once.
 #[derive(Debug, Default)]
 pub(crate) struct Logged {
-    /// It does not notify of changed lists.
+    /// The server does not notify of changed lists.
     pub polling: AtomicBool,
-    /// It does not show whether it has restarted.
+    /// The server does not show whether it has restarted.
     pub hidden_restarts: AtomicBool,
 }
 
 /// A session whose tasks may still run, or whose last acknowledgements may not have arrived.
 #[derive(Clone)]
 pub(crate) struct LostSession {
-    /// What precedes the tags of its leases. There are several while it is not certain that a renaming has arrived.
+    /// `owner.session.`, with which the names of its leases begin. Taking the leases over renames them and adds a
+    /// prefix. The earlier ones stay until Redis has confirmed that.
     pub prefixes: Vec<String>,
+    /// Asks the worker which of the deliveries are acknowledged by now, and which still run.
     pub unsettled: AskUnsettled,
-    /// The server's mark, epoch and address when the session connected (`client/marks.rs`, `owner/vanished.rs`).
+    /// Three facts from the time of connecting. They reveal a restart, a loss of all data, and another server.
     pub mark: Option<String>,
     pub epoch: Option<String>,
     pub display_url: String,
-    /// Whether its connection has ended only because Redis was silent. Celery's would have waited, and then have settled.
+    /// Whether the connection has only timed out. Celery would have kept waiting and then acknowledged its failed
+    /// tasks, so these are not requeued.
     pub was_silent: bool,
     pub question: Arc<Mutex<Option<LeaseQuestion>>>,
-    /// The owner that has its leases now.
+    /// The name of the connection that has taken over its leases.
     pub carrier: Option<String>,
     /// The tags of the leases that the carrier keeps, and when it has renewed them.
     pub carried: Option<(Vec<u64>, Instant)>,
 }
 
-/// A worker's question which of these leases Redis has lost (`owner/vanished.rs`).
+/// A worker's request to find out which of these leases Redis has lost with its data (`owner/vanished.rs`).
 pub(crate) struct LeaseQuestion {
     pub tags: Vec<u64>,
     pub answer: oneshot::Sender<Vec<u64>>,

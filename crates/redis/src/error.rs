@@ -34,8 +34,8 @@ pub(crate) fn error_of_partial_script(broker: &str, failed: &RedisError) -> Erro
 pub(crate) fn connect_error(broker: &str, error: &RedisError) -> Error {
     let (broker, mut reason) = (broker.to_owned(), error.to_string());
     // The server sends its reason before it closes the socket, but the redis crate does not read it.
-    let is_closed_at_once = error.is_connection_dropped() && !error.is_connection_refusal()
-        || error.is_io_error() && reason.contains("broken pipe");
+    let is_closed_at_once = (error.is_connection_dropped() && !error.is_connection_refusal())
+        || (error.is_io_error() && reason.contains("broken pipe"));
     if is_closed_at_once {
         reason.push_str(
             " (the server closed the connection at once: it may have reached `maxclients`, or require a \
@@ -48,15 +48,15 @@ pub(crate) fn connect_error(broker: &str, error: &RedisError) -> Error {
             " (the login comes from the URL or from a credential_provider, and from no other code)",
         );
     }
-    // `SELECT` of a database that the server does not have.
+    // `SELECT` of a database that the server does not have counts as a failed login too.
     if is_refused(error) || reason.contains("DB index is out of range") {
         return Error::login_failed(&broker, &reason);
     }
     Error::Connect { broker, reason }
 }
 
-/// Once connected, Celery's worker outlasts a lost login, but not a missing permission (`kombu/transport/redis.py`,
-/// `get_redis_error_classes`).
+/// Separates a missing permission, which is fatal, from a login that has become invalid, after which the worker
+/// reconnects. Celery's worker does the same (`kombu/transport/redis.py`, `get_redis_error_classes`).
 fn refusal(broker: &str, error: &RedisError) -> Error {
     match is_denied(error) {
         true => Error::AccessRefused { broker: broker.to_owned(), reason: error.to_string() },
@@ -70,7 +70,7 @@ pub(crate) fn denial(broker: &str, subject: &str, error: &RedisError) -> Error {
     Error::AccessRefused { broker: broker.to_owned(), reason }
 }
 
-/// Whether the user lacks a permission. Within a script that has no error code of its own.
+/// Whether the user lacks a permission. A denial within a script has no error code, so its text is checked.
 pub(crate) fn is_denied(error: &RedisError) -> bool {
     let in_script = ["The user executing the script", "ACL failure in script"];
     code(error) == Some("NOPERM")

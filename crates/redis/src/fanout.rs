@@ -24,9 +24,10 @@ use crate::io::IO;
 
 pub(crate) struct FanoutSubscriptions {
     connection: Arc<ConnectionState>,
-    /// Locked while Redis is asked, so that both agree on what is subscribed to.
+    /// Stays locked during each subscribe and unsubscribe, so that it always agrees with Redis.
     wanted: tokio::sync::Mutex<Wanted>,
     routes: Mutex<Routes>,
+    /// Drops the second copy of a message that arrives on both its current channel and that of kombu before 5.4.
     deduplicator: Mutex<Deduplicator>,
 }
 
@@ -74,7 +75,7 @@ impl FanoutSubscriptions {
         if wanted.bindings.entry(queue.to_owned()).or_default().insert(channel.clone()) {
             for session in wanted.consumers.get(queue).cloned().unwrap_or_default() {
                 if let Err(error) = self.add_route(&mut wanted, &channel, session, queue).await {
-                    // The same declaration may then succeed later.
+                    // The binding is forgotten, so that a repeated declaration tries to subscribe again.
                     wanted.bindings.entry(queue.to_owned()).or_default().remove(&channel);
                     return Err(error);
                 }
@@ -139,7 +140,7 @@ impl FanoutSubscriptions {
         }
     }
 
-    /// Subscribes to a channel with the first route.
+    /// Routes a channel's messages to a session's queue. The first route of a channel subscribes to it.
     async fn add_route(
         self: &Arc<Self>,
         wanted: &mut Wanted,
@@ -172,7 +173,7 @@ impl FanoutSubscriptions {
         answer.inspect_err(|_| drop(lock(&self.routes).channels.remove(channel)))
     }
 
-    /// Unsubscribes from a channel with the last route.
+    /// Removes a route, and unsubscribes from the channel if that was its last one.
     async fn remove_route(
         &self,
         wanted: &mut Wanted,

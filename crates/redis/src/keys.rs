@@ -17,8 +17,9 @@ const MAX_PRIORITY: u8 = 9;
 pub(crate) struct Keys {
     pub options: Options,
     pub channels: Channels,
+    /// The prefix of celeriac's own keys, which depends on what the user's ACL permits.
     pub namespace: Namespace,
-    /// Whether the user may use the keys by which bindings expire since kombu 5.7.
+    /// Whether the ACL permits `_kombu.binding_deadlines`, by which bindings expire since kombu 5.7.
     pub has_deadlines: bool,
 }
 
@@ -62,12 +63,12 @@ impl Keys {
         self.own(&format!("consumers.{queue}"))
     }
 
-    /// The set of the queues that an owner consumes, or that go with it.
+    /// The set of the queues that a connection (an *owner*) consumes, or that are deleted when it ends.
     pub(crate) fn owned(&self, owner: &str) -> String {
         self.own(&format!("owner.{owner}"))
     }
 
-    /// The list through which a message passes on its way to a blocked session (`session/claim.rs`).
+    /// The list into which `BRPOPLPUSH` moves a message for a waiting session, until a script leases it.
     pub(crate) fn handover(&self, queue: &str) -> String {
         self.own(&format!("handover.{queue}"))
     }
@@ -113,7 +114,7 @@ impl Keys {
         format!("^{}$", words.collect::<Vec<_>>().join(r"\."))
     }
 
-    /// The constants that precede `common.lua`.
+    /// Lua code that defines the key names and priority steps as constants. It precedes the scripts.
     pub(crate) fn lua(&self) -> String {
         let Options { global_keyprefix, sep, priority_steps, .. } = &self.options;
         let steps = priority_steps.iter().map(u8::to_string).collect::<Vec<_>>().join(", ");

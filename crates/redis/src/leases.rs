@@ -1,6 +1,7 @@
 //! Leases: messages that somebody has taken and not settled yet (kombu's `unacked` and `unacked_index`).
 //!
-//! The tag of a lease is `owner.session.number` for celeriac, and random for Python.
+//! A lease's *tag* is its key there. For celeriac it is `owner.session.number`, where the *owner* is the connection
+//! that holds the lease. For Python it is random.
 
 pub(crate) mod format;
 pub(crate) mod large;
@@ -50,7 +51,8 @@ pub(crate) async fn requeue(
     requeue_abandoned(connection, tags, limit, None).await
 }
 
-/// The same for an owner that may be dead. `last_seen` is its last sign of life then, in seconds since 1970.
+/// Like [`requeue`]. For a dead worker, `last_seen` is its last sign of life in seconds since 1970, which each message
+/// gets as a header.
 pub(crate) async fn requeue_abandoned(
     connection: &ConnectionState,
     mut tags: Vec<String>,
@@ -66,6 +68,7 @@ pub(crate) async fn requeue_abandoned(
         let Value::Array(leases) = answer else {
             return Err(Error::NotAccepted("unexpected reply from Redis".to_owned()));
         };
+        // The script returns only as many leases as fit into one answer.
         let done = leases.len().clamp(1, batch.len());
         // In place of a lease that is too large for an answer, the script returns its size.
         count += match leases.as_slice() {
@@ -85,7 +88,7 @@ pub(crate) async fn requeue_abandoned(
         // Redis does not notify a connection of its own changes.
         connection.sessions.lists_changed(None);
     }
-    // Each of these may take a while, so the others do not wait for them.
+    // Large messages come last, so that their slow transfer does not delay the others.
     for (tag, size) in large {
         let mark = take_mark(connection, &tag, last_seen);
         match requeue_large(connection, &[tag], size, limit, mark).await {
@@ -104,6 +107,7 @@ pub(crate) async fn requeue_abandoned(
     failure.map_or(Ok(count), Err)
 }
 
+/// Requeues one large message over a socket of its own. `tag` has exactly one element.
 async fn requeue_large(
     connection: &ConnectionState,
     tag: &[String],
@@ -135,7 +139,8 @@ fn read_all<'a>(
     messages.collect()
 }
 
-/// Redis refuses a whole script for one forbidden key. Each route then gets a call of its own.
+/// Requeues the messages whose queues the user may use, and leaves an error for the others in `denial`. Redis refuses a
+/// whole script for one forbidden key, so after a refusal each destination gets its own call.
 async fn requeue_permitted(
     client: &RedisClient,
     mut messages: Vec<Leased<'_>>,
@@ -163,7 +168,7 @@ async fn requeue_batch(
     messages: &[Leased<'_>],
     limit: Option<&str>,
 ) -> Result<i64, Error> {
-    // With their lists the script seldom asks for keys, so the messages are sent once.
+    // A script that lacks a key must be sent again with all messages, so the known lists are declared at once.
     let direct = messages.iter().map(|(_, message)| message);
     let direct = direct.filter(|message| message.exchange.is_empty() && !message.routing_key.is_empty());
     let mut lists: Vec<_> =
@@ -171,7 +176,7 @@ async fn requeue_batch(
     lists.dedup();
     let call = client.call_with(&client.scripts.requeue, &mut lists, |call| {
         for (tag, message) in messages {
-            // Without a limit, celeriac's leases return at any age. One of Python's never does.
+            // Without a limit, "" requeues a lease of celeriac at any age, and "0" never requeues one of Python.
             let is_own = owner_of(tag).is_some();
             let limit = if is_own { limit.unwrap_or_default() } else { limit.unwrap_or("0") };
             call.arg(tag).arg(&message.exchange).arg(&message.routing_key).arg(message.step);
@@ -182,8 +187,9 @@ async fn requeue_batch(
     Ok(number(&call.await?).unwrap_or(0))
 }
 
+/// Turns the content of a lease into a message to requeue. A malformed lease is logged and skipped.
 fn read(tag: &str, lease: Option<Vec<u8>>, keys: &Keys, mark: Mark) -> Option<RequeuedMessage> {
-    // Only the index has this tag: the script removes it.
+    // The tag has a time but no message. An empty message stands in, so that the script removes the tag.
     let Some(lease) = lease.as_deref() else { return Some(RequeuedMessage::default()) };
     let message = format::read(tag, lease, keys, mark);
     if message.is_none() {
@@ -193,7 +199,8 @@ fn read(tag: &str, lease: Option<Vec<u8>>, keys: &Keys, mark: Mark) -> Option<Re
     message
 }
 
-/// How a requeued message is marked. A request to keep it fresh applies once.
+/// Chooses the headers of a requeued message. It is marked as redelivered, unless the worker has listed its tag in
+/// `fresh`. That entry is used up here.
 fn take_mark(connection: &ConnectionState, tag: &str, last_seen: Option<u64>) -> Mark {
     let returned = last_seen.map_or(Mark::Redelivered, Mark::Abandoned);
     lock(&connection.fresh).remove(tag).map_or(returned, Mark::Fresh)
@@ -221,6 +228,7 @@ pub(crate) async fn leases_of_all(
         }
     };
     scan(client, &glob, visit).await?;
+    // Tags sort by session, and then by number.
     let order = |tag: &String| -> (u64, u64) {
         let mut numbers = tag.rsplit('.').map(|number| number.parse().unwrap_or(0));
         let number = numbers.next().unwrap_or(0);

@@ -2,7 +2,7 @@
 //! connection takes the first namespace that its user may use.
 //!
 //! Connections of different namespaces share what they share with Python: queues, bindings and leases. They do not see
-//! each other's heartbeats (`owner/foreign.rs`).
+//! each other's heartbeats (`owner/foreign.rs`). An *owner* is a connection that holds leases.
 
 /// The names of celeriac's own keys, and of the owners that are registered there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(crate) struct Namespace {
     pub foreign_tags: &'static str,
 }
 
-/// For a user with `~celeriac.*`, with `~_kombu.binding*`, and with only `~_kombu.binding.*`. The third comes last
+/// The namespaces for the ACL patterns `~celeriac.*`, `~_kombu.binding*` and `~_kombu.binding.*`. The third comes last
 /// because its keys look like binding tables to other programs.
 pub(crate) const NAMESPACES: [Namespace; 3] = [
     Namespace { key_prefix: "celeriac.", owner_prefix: "celeriac-", foreign_tags: "celeriac[23]-*" },

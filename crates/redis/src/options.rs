@@ -37,8 +37,8 @@ pub(crate) struct Options {
     pub sentinel_fanout_compat: bool,
     /// The order in which queues are served (`queue_order_strategy`).
     pub queue_order_strategy: Order,
-    /// How long an answer may take before the connection counts as lost (`socket_timeout`). Unless the URL sets
-    /// it, a connection waits for a stalled Redis as kombu's does, and the 30 s apply only to auxiliary sockets.
+    /// How long an answer may take before the connection counts as lost (`socket_timeout`). The default of 30 s applies
+    /// only to extra sockets, for blocking commands and large messages. The main one then waits, as kombu's does.
     pub socket_timeout: Duration,
     /// How long each address, and then the login, may take (`socket_connect_timeout`).
     pub socket_connect_timeout: Duration,
@@ -46,7 +46,7 @@ pub(crate) struct Options {
     pub client_name: Option<String>,
     /// Whether `expires` applies to all queues, and not only to temporary ones and celeriac's own.
     pub has_queue_expiry: bool,
-    /// Whether `*` in a new binding matches several words too.
+    /// Whether `*` in the key of a new topic binding matches several words, and not only one.
     pub has_wide_wildcards: bool,
 }
 
@@ -118,6 +118,7 @@ impl Options {
                 }
                 "visibility_timeout" => options.visibility_timeout = seconds()?,
                 "fanout_prefix" => {
+                    // As in kombu, true keeps the default prefix, false means none, and any other text is the prefix.
                     options.fanout_prefix = match flag(value) {
                         Some(true) => continue,
                         Some(false) => String::new(),

@@ -1,10 +1,10 @@
-//! Owners: connections that hold leases.
+//! Owners: connections that are registered in Redis under a name, so that they can hold leases.
 //!
 //! An owner sends regular heartbeats ([`heartbeat`]). Others see when they stop ([`verdict`]); one of them
-//! reaps the dead owner ([`reaper`]): its messages are requeued, and the queues that go with it are deleted. Python
-//! workers send no heartbeats; their messages are requeued after the visibility timeout ([`sweeper`]). Owners of
-//! another namespace are judged by their leases ([`foreign`]). A worker that connects again keeps the leases of its
-//! running tasks ([`carried`]), and finds the leases that Redis has lost ([`vanished`]).
+//! *reaps* the dead owner ([`reaper`]): its messages are requeued, and its temporary queues are deleted. Python workers
+//! send no heartbeats; their messages are requeued after the visibility timeout ([`sweeper`]). Owners whose ACL gives
+//! them another key prefix are judged by their leases ([`foreign`]). A worker that connects again keeps the leases of
+//! its running tasks ([`carried`]), and finds the leases that Redis has lost ([`vanished`]).
 
 pub(crate) mod carried;
 mod foreign;
@@ -31,8 +31,9 @@ pub(crate) async fn register(connection: &Arc<ConnectionState>) -> Result<(), Er
     connection.register(start(connection)).await
 }
 
-/// Extends the owner's claim, since an answered fetch shows that it is registered. A slow answer may be outdated, so a
-/// heartbeat then asks again.
+/// Extends the owner's *claim*: the time until which nobody reaps it, so that its worker may start tasks. Call it after
+/// a fetch that was sent at `asked`, whose success shows that the owner was still registered. A slow answer may be
+/// outdated, so a heartbeat then asks again.
 ///
 /// # Errors
 /// [`Error::Lost`], also when others have reaped the owner meanwhile.
@@ -43,7 +44,7 @@ pub(crate) async fn confirm_fetch(connection: &ConnectionState, asked: Instant) 
         match heartbeat::send(connection, Request::default()).await {
             Ok(_) => connection.confirm_claim_again(asked),
             Err(error @ Error::Lost(_)) => return Err(error),
-            // The fetched messages are leased, and return to their queues without a claim.
+            // The fetched messages stay leased. If the claim has run out, the worker requeues them instead.
             Err(_) => {}
         }
     }
@@ -53,7 +54,7 @@ pub(crate) async fn confirm_fetch(connection: &ConnectionState, asked: Instant) 
 /// Sends the first heartbeat, and starts the tasks of an owner.
 async fn start(connection: &Arc<ConnectionState>) -> Result<Vec<JoinHandle<()>>, Error> {
     heartbeat::send(connection, Request { is_first: true, ..Request::default() }).await?;
-    // One report waits while the reaper works. Owners that do not fit are reported with the next heartbeat.
+    // The heartbeat reports dead owners to the reaper. If the channel is full, the next heartbeat reports them again.
     let (reports, receiver) = mpsc::channel(1);
     let heartbeat = heartbeat::run(Arc::downgrade(connection), reports);
     let reaper = reaper::run(Arc::downgrade(connection), receiver);

@@ -1,11 +1,13 @@
-//! The name of an owner. That of a worker tells all others when they may take its messages.
+//! Names an *owner*: a connection that holds leases. The name tells other workers when they may requeue its messages.
 //!
 //! ```text
 //! celeriac-RANDOM                         a client: after 6 s of silence
-//! celeriac-PLACE-PROCESS-NUMBER-SECONDS   a worker: after so many seconds, or once a connection of that place misses the process
+//! celeriac-PLACE-PROCESS-NUMBER-SECONDS   a worker: after SECONDS of silence, or sooner if PROCESS is known to have
+//! ended
 //! ```
 //!
-//! A *place* is a machine or pod. Its processes can tell for certain whether another one has ended, by that one's [`Presence`].
+//! NUMBER counts the connections of the process. A *place* is a machine or pod. Each worker binds a socket there, its
+//! [`Presence`], which the kernel frees at its exit. Whoever can bind that name knows that the worker has ended.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +20,7 @@ use uuid::Uuid;
 /// The hex digits of a place and of a process. Every lease has the name in its tag.
 const DIGITS: usize = 16;
 
-/// A closed connection proves no death, so the presence lasts as long as the process.
+/// The random id of this process, and its presence. That outlasts each connection, since the process may reconnect.
 static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
     let (high, low) = Uuid::new_v4().as_u64_pair();
     let id = format!("{:016x}", high ^ low);
@@ -26,7 +28,8 @@ static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
     (id, presence)
 });
 
-/// A new name. With `terms`, it is that of a worker. One without a place is never certain to be dead.
+/// A new name, which is a worker's if it has `terms`. Without `returns_early` or a presence, PLACE stays empty, so
+/// others always wait the full time.
 pub(crate) fn create(prefix: &str, terms: Option<LeaseTerms>) -> String {
     static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
     let Some(LeaseTerms { lost_after, returns_early, .. }) = terms else {
@@ -42,12 +45,12 @@ pub(crate) fn is_worker(owner: &str) -> bool {
     parse(owner).is_some()
 }
 
-/// The silence that an owner may keep beyond the usual one: none, unless it is a worker that may be alive.
+/// The SECONDS of a worker's name. Zero for a client, and for a worker whose process is known to have ended.
 pub(crate) fn allowed_silence(owner: &str) -> Duration {
     allowed_silence_at(place().as_deref(), owner)
 }
 
-/// The same for a caller that knows its [`place`], which takes three files to find out.
+/// The same for a caller that already has its [`place`], since finding that reads three files.
 pub(crate) fn allowed_silence_at(place: Option<&str>, owner: &str) -> Duration {
     let is_gone = |at: &str, process| place == Some(at) && Presence::claim(process).is_some();
     parse(owner)
@@ -55,6 +58,7 @@ pub(crate) fn allowed_silence_at(place: Option<&str>, owner: &str) -> Duration {
         .map_or(Duration::ZERO, |(.., silence)| silence)
 }
 
+/// PLACE, PROCESS and SECONDS of a worker's name; `None` for a client's.
 fn parse(owner: &str) -> Option<(&str, &str, Duration)> {
     let [_, place, process, _, seconds] = owner.split('-').collect::<Vec<_>>()[..] else { return None };
     Some((place, process, Duration::from_secs(seconds.parse().ok()?)))

@@ -1,7 +1,8 @@
-//! The pace of an owner's heartbeats. Its other periodic work goes with them, so that an idle process wakes once for all.
+//! The pace at which an *owner*, a connection that holds leases, sends heartbeats to Redis. Its other periodic work
+//! runs at the same moments, so that an idle process wakes only once for all of it.
 //!
-//! With `polling_interval`, a worker *dozes* while no lease exists: it dates its heartbeat ahead by that time, so others
-//! take it for alive until then. A fetch *stirs* it, and the script that leases a message sets the date back to now.
+//! With `polling_interval`, a worker *dozes* while no lease exists: it stores a heartbeat that is dated ahead by that
+//! time, so others take it for alive while it sends nothing. A fetch of messages *stirs* it, which ends the doze.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,9 +12,9 @@ use tokio::sync::Notify;
 
 /// The time between two heartbeats of an owner that is busy, or that is about to find another one dead.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(1500);
-/// The same for an idle owner. The claim of a busy one would end after a shorter stall.
+/// The same for an idle owner. A busy one needs the shorter time: it may start tasks for only 5 s after a heartbeat.
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(3);
-/// Gateways of clouds forget a socket after four idle minutes.
+/// The longest doze. Cloud gateways forget a socket after four idle minutes.
 const MAX_DOZE: Duration = Duration::from_secs(200);
 
 /// What the sessions of a connection and its heartbeats tell each other.
@@ -23,7 +24,7 @@ pub(crate) struct Pulse {
     pub doze: Option<Duration>,
     /// Notifies its waiters when a heartbeat is sent.
     pub beat: Notify,
-    /// The next heartbeat may be due sooner.
+    /// Wakes the heartbeat task when its next heartbeat may be due sooner: a doze has ended, or a session is now busy.
     pub quickened: Notify,
     /// A session has fetched since the last heartbeat.
     is_stirred: AtomicBool,
@@ -45,7 +46,7 @@ impl Pulse {
         self.is_stirred.load(Ordering::SeqCst)
     }
 
-    /// Call it before a heartbeat. Returns for how long that may let the owner doze.
+    /// Call it before a heartbeat. Returns the doze to ask for; `None` if a session has fetched since the last one.
     pub(crate) fn begin_beat(&self) -> Option<Duration> {
         self.beat.notify_waiters();
         self.doze.filter(|_| !self.is_stirred.swap(false, Ordering::SeqCst))

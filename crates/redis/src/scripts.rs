@@ -29,7 +29,7 @@ impl Script {
     }
 }
 
-/// All scripts, for the keys of one connection.
+/// All scripts, with the key names of one connection. Each field is named after the file of `lua/` that explains it.
 #[derive(Debug)]
 pub(crate) struct Scripts {
     pub carry_leases: Script,
@@ -64,8 +64,8 @@ pub(crate) struct Scripts {
     pub untrack_bindings: Script,
 }
 
-/// Lets a script run when Redis is full: Redis refuses only the first write of a script, and never one that removes
-/// something. This one removes nothing. A replica refuses it, so the script ends before it has read old data.
+/// A first line that lets a script run when Redis is out of memory. Redis checks only a script's first write, and
+/// always permits a removal. This one removes nothing. A replica refuses it, so no script reads stale data there.
 const EVEN_WHEN_FULL: &str = "redis.call('ZREM', OWNERS, '')\n";
 
 /// The text of these files of `lua/`.
@@ -76,13 +76,14 @@ macro_rules! lua {
 impl Scripts {
     pub(crate) fn new(keys: &Keys) -> Self {
         let head = keys.lua() + lua!("basics", "common");
+        // The registered connections, the two tables of declarations, and the lock that times the hourly cleanup.
         let [owners, queues, exchanges, aired] =
             &["owners", "queues", "exchanges", "aired"].map(|name| keys.own(name));
         let (unacked, index) = (&keys.unacked(), &keys.unacked_index());
         let deadlines = keys.has_deadlines.then(|| keys.prefixed("_kombu.binding_deadlines"));
-        // A full Redis refuses it if its first write adds something.
+        // Builds a script from its code and fixed keys. A full Redis refuses it if its first write adds something.
         let plain = |code: &str, keys: &[&String]| Script::new(format!("{head}{code}"), keys);
-        // Frees memory or moves messages between keys. It also gets the key of the owners.
+        // Builds a script that also runs on a full Redis, as those must that free memory or only move messages.
         let always = |code: &str, keys: &[&String]| {
             plain(&format!("{EVEN_WHEN_FULL}{code}"), &[&[owners], keys].concat())
         };
@@ -119,6 +120,7 @@ impl Scripts {
             replace_lease: plain(lua!("replace_lease"), &[unacked]),
             requeue: always(lua!("routing", "requeue"), &[queues, unacked, index]),
             return_countdowns: always(lua!("routing", "return_countdowns"), &[queues, unacked, index]),
+            // This runs for almost every task, so it does without `head`. `EVENLY` gives the queues equal shares.
             settle_and_fetch: Script::new(
                 format!("local STEPS, EVENLY = {steps}, {evenly}\n{fetching}"),
                 &[owners, queues, unacked, index],

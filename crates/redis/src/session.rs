@@ -4,9 +4,9 @@
 //! combined into the next script.
 //!
 //! A session learns of messages from Redis's notifications. Where these are missing, or other consumers are faster, it
-//! waits in [`line`](mod@line). [`polling`] is the last resort.
+//! blocks on the queue's lists as Celery does ([`line`](mod@line)). [`polling`] is the last resort.
 //!
-//! On request, it reaches the tasks behind a backlog of countdowns by [passing](passed) these.
+//! On request, it briefly sets aside the countdowns at a queue's front, to reach the tasks behind them ([`passed`]).
 
 mod claim;
 mod command;
@@ -43,9 +43,11 @@ use crate::fanout::FanoutSubscriptions;
 /// A handle to a session, which closes when the handle is dropped.
 pub(crate) struct RedisSession {
     id: u64,
+    /// kombu's `delivery_tag` of each recent delivery. It identifies a message that a Redis failover delivers again.
     publications: Publications,
     commands: mpsc::UnboundedSender<Command>,
     connection: Arc<ConnectionState>,
+    /// The worker's request from `find_vanished`, kept until `hand_over` passes it to the next connection.
     question: Mutex<Option<LeaseQuestion>>,
 }
 
@@ -100,6 +102,7 @@ impl Session for RedisSession {
         self.send(|reply| Command::Settle(settlements.to_vec(), reply)).await
     }
 
+    /// Grows with each requeued batch, which shows that a long settlement is not stuck.
     fn progress(&self) -> u64 {
         self.connection.requeued.load(Ordering::Relaxed)
     }
@@ -132,10 +135,12 @@ impl Polling for RedisSession {
         let _ = self.commands.send(Command::PassCountdowns); // a closed session fails the next call
     }
 
+    /// While on, the session takes no messages, so that other consumers get those that it returns.
     fn stand_back(&self, is_on: bool) {
         let _ = self.commands.send(Command::StandBack(is_on)); // a closed session fails the next call
     }
 
+    /// If this delivery is requeued, it gets the optional header instead of the mark "redelivered".
     fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {
         self.commands.send(Command::KeepFresh(tag, header)).is_ok()
     }
@@ -146,16 +151,20 @@ impl Leases for RedisSession {
         lock(&self.publications).iter().find(|(own, _)| *own == tag).map(|(_, id)| id.clone())
     }
 
+    /// A restart or failover may undo writes that Redis has confirmed.
     fn may_roll_back(&self) -> bool {
         true
     }
 
+    /// Asks which of these leases Redis has lost with its data. The next connection answers.
     fn find_vanished(&self, tags: Vec<u64>) -> Option<oneshot::Receiver<Vec<u64>>> {
         let (answer, vanished) = oneshot::channel();
         *lock(&self.question) = Some(LeaseQuestion { tags, answer });
         Some(vanished)
     }
 
+    /// Leaves this lost session to the next connection, which keeps the leases of running tasks and settles the others.
+    /// The mark, epoch and URL let it find out whether Redis has restarted, lost its data, or is another server.
     fn hand_over(&self, unsettled: AskUnsettled) {
         let prefixes = vec![format!("{}.{}.", self.connection.owner, self.id)];
         let question = lock(&self.question).take();
@@ -172,6 +181,7 @@ impl Leases for RedisSession {
         });
     }
 
+    /// Only a broker that is a database has a row for each delivery.
     fn held_row(&self, _: u64) -> Option<HeldRow> {
         None
     }

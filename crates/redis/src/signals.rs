@@ -20,7 +20,7 @@ use self::fanout_buffer::FanoutBuffer;
 /// The connection writes, the session reads.
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
-    /// The exception: the session sets this while it has a lease whose task may be running.
+    /// The only field that the session writes: it has a lease whose task may be running, so heartbeats come faster.
     pub is_busy: AtomicBool,
     notify: Notify,
     pending: Mutex<Pending>,
@@ -60,6 +60,7 @@ impl Signals {
         let mut pending = self.pending();
         let watched: Vec<_> = keys.into_iter().flatten().filter(|key| pending.lists.contains(*key)).collect();
         if keys.is_none() || !watched.is_empty() {
+            // "All keys" is recorded as the empty name.
             let names = watched.into_iter().cloned().chain(keys.is_none().then(Vec::new));
             pending.changed_lists.extend(names);
             self.notify.notify_one();

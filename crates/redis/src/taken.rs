@@ -1,6 +1,7 @@
-//! The leases that a connection may hold. When it is lost, the next one of its process looks them up.
+//! Remembers which leases a connection may hold. If it is lost, the next connection of the process looks up just these
+//! in order to requeue them.
 //!
-//! Only a scan of all leases finds those of a dead owner. After an outage every worker would need one.
+//! Without this record, finding them takes a scan of all leases, and after an outage every worker would need one.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,7 +13,7 @@ use roaring::RoaringTreemap;
 /// With more leases, a scan is likely to be cheaper.
 const MAX_LOOKED_UP: u64 = 5000;
 
-/// Their numbers, by session. A lease is added before Redis may write it, and removed after Redis has ended it.
+/// The leases' numbers, by session. A lease is added before Redis may write it, and removed after Redis has ended it.
 #[derive(Debug, Default)]
 pub(crate) struct TakenLeases(Mutex<BTreeMap<u64, RoaringTreemap>>);
 
@@ -38,7 +39,7 @@ impl TakenLeases {
         lock(&self.0).values().map(RoaringTreemap::len).sum()
     }
 
-    /// Their tags, oldest first; `None` when they are too many.
+    /// The leases' names in Redis, oldest first; `None` when they are too many. `owner` is the connection's name.
     pub(crate) fn tags(&self, owner: &str) -> Option<Vec<String>> {
         let sessions = lock(&self.0);
         let tags = sessions.iter().flat_map(|(session, numbers)| {

@@ -74,7 +74,8 @@ pub struct AddressList {
 }
 
 impl AddressList {
-    /// Makes a transport one of the addresses: it refuses replicas, and settles what a lost connection to any of them has held.
+    /// Adds a transport as one of the addresses. It then refuses replicas, and its connections clean up after a lost
+    /// connection to any of the addresses.
     pub fn add(&self, mut transport: RedisTransport) -> RedisTransport {
         transport.endpoint.lost_owners = self.lost_owners.clone();
         transport.endpoint.lost_sessions = self.lost_sessions.clone();
@@ -91,7 +92,7 @@ impl FromStr for RedisTransport {
         let urls = &Urls::parse(urls)?;
         let mut options = Options::read(&urls.first).map_err(|reason| urls.error(reason))?;
         let target = Target::read(urls, Dialect::Kombu, Some(&options.global_keyprefix))?;
-        // The messenger of a Python app reads the last one.
+        // `python_credentials` names a Python app's credential provider, and is read by the messenger.
         target.warn_of_unread(urls, &[&TAKEN[..], &SENTINEL, &["python_credentials"]].concat());
         target.prefix().clone_into(&mut options.global_keyprefix);
         let keys = Arc::new(Keys::new(options, target.database(), target.is_sentinel()));
@@ -132,13 +133,15 @@ impl Transport for RedisTransport {
         Ok(Arc::new(RedisConnection::open(&self.endpoint).await?))
     }
 
+    /// Connects for a worker. `lost_after` becomes the silence after which other workers requeue its messages.
     async fn connect_for_tasks(&self, mut terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
         let timeout = self.endpoint.keys.options.visibility_timeout;
         terms.lost_after = match terms {
-            // Celery's workers take the messages then in any case.
+            // A dead worker's messages return early. Celery's workers take them after the visibility timeout anyway.
             LeaseTerms { returns_early: true, lost_after, .. } => lost_after.min(timeout),
+            // A living worker keeps its messages, and a dead one's return after the visibility timeout.
             LeaseTerms { renews: true, .. } => timeout,
-            // Reaping the owner must not return them sooner than the sweeps do.
+            // As with Celery, they return at the first periodic check after the timeout, and must not do so sooner.
             _ => timeout.saturating_add(CELERY_INTERVAL),
         };
         Ok(Arc::new(RedisConnection::open(&Endpoint { terms: Some(terms), ..self.endpoint.clone() }).await?))

@@ -1,4 +1,5 @@
-//! Runs scripts, with the keys that they ask for.
+//! Runs Lua scripts. A script may use only the keys that its call declares, but some keys follow from stored data.
+//! A script that lacks a key changes nothing and returns the keys that it needs, and is then called again with those.
 
 use celeriac_broker::Error;
 use redis::{Cmd, RedisError, RedisResult, Value};
@@ -12,12 +13,12 @@ use crate::scripts::Script;
 const NEEDS_KEYS: &[u8] = b"\0keys";
 /// How often a script may ask for keys. It needs up to five calls, and more while others change what it reads.
 const MAX_CALLS: usize = 20;
-/// Most calls fit into this size, and so need not grow.
+/// The initial capacity of a command's buffers, which suffices for most calls.
 const USUAL_ARGUMENTS: usize = 32;
 const USUAL_BYTES: usize = 512;
 
 impl RedisClient {
-    /// Runs a script. It may run again after a failure.
+    /// Runs a script that is safe to repeat after a failure.
     pub(crate) async fn call(
         &self,
         script: &Script,
@@ -26,7 +27,7 @@ impl RedisClient {
         self.call_with(script, &mut Vec::new(), arguments).await
     }
 
-    /// Runs a script with more keys than its own. If the script asks for others, they replace `keys`.
+    /// The same, declaring `keys` besides the script's fixed ones. If the script asks for others, they replace `keys`.
     pub(crate) async fn call_with(
         &self,
         script: &Script,

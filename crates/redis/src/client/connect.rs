@@ -23,7 +23,7 @@ pub(super) async fn connect(
     pushes: mpsc::UnboundedSender<PushInfo>,
 ) -> RedisResult<Socket> {
     let (target, timeout) = (&endpoint.target, endpoint.keys.options.socket_connect_timeout);
-    // A worker that dozes (`pulse.rs`) is silent on purpose, which must not cost it a ping each time.
+    // With `polling_interval`, an idle worker sends nothing for a long *doze*. The health check must not ping then.
     let doze = endpoint.doze().unwrap_or_default();
     let checked = |server: &Server| HealthCheck::new(target, server.clone(), timeout).when_idle(doze);
     let config = || AsyncConnectionConfig::new().set_response_timeout(target.sockets().timeout);
@@ -33,7 +33,8 @@ pub(super) async fn connect(
             (server.clone(), checked(&server).connect(config().set_push_sender(pushes.clone())));
         async move { connecting.await.map(|connection| Socket { server, connection, has_pushes: true }) }
     };
-    // Hosted servers and their proxies refuse `HELLO` in many words, so only an attempt without it tells.
+    // RESP3 begins with `HELLO`. Servers and proxies refuse that with varying errors, so any refusal leads to an
+    // attempt with RESP2, which shows whether `HELLO` was the cause.
     let refusal = match with_pushes().await {
         Err(error) if is_answer(&error) => error,
         socket => return socket,
@@ -45,7 +46,7 @@ pub(super) async fn connect(
             Err(error) if is_answer(&error) => Ok(Socket { server: plain, connection, has_pushes: false }),
             socket => socket,
         },
-        // Without `HELLO`, the redis crate hides why a login has failed.
+        // Both logins have failed. Only the first error says why, since the redis crate hides the reason in RESP2.
         Err(error) if is_answer(&error) && matches!(refusal.code(), Some("NOAUTH" | "WRONGPASS")) => {
             Err(refusal)
         }

@@ -1,8 +1,8 @@
 //! Marks: values that a restart or a failover of Redis erases. A worker that finds its mark again knows that Redis still has
 //! all its writes.
 //!
-//! A mark is the `run_id` of `INFO`, which each process of Redis draws anew. A restricted user may lack `INFO`, and takes a
-//! cached script instead. That proves something only since Redis 7, which neither saves nor replicates scripts.
+//! A mark is the `run_id` of `INFO`, which is random for each process of Redis. For a user who may not call `INFO`, it
+//! is a random text in a cached script. That works only since Redis 7, which neither saves nor replicates scripts.
 
 use std::sync::atomic::Ordering;
 
@@ -14,16 +14,17 @@ use uuid::Uuid;
 use super::RedisClient;
 use crate::reply::text;
 
-/// For how many seconds workers share a script, so that the cache does not grow with their starts.
+/// For how many seconds workers reuse one script's mark, so that the script cache does not grow with each start.
 const SHARED: u64 = 86_400;
 /// What precedes a `run_id`.
 const PREFIX: &str = "run-";
 
 impl RedisClient {
+    /// Returns a mark of the running server, for a later [`Self::has_mark`].
     pub(crate) async fn mark(&self) -> Result<String, Error> {
         let Some(run) = self.run_id().await? else { return self.mark_without_info().await };
         let mark = format!("{PREFIX}{run}");
-        // The script lets users without `INFO` check this mark. If it fails, they only find no proof.
+        // Caching the script lets users without `INFO` check this mark. If that fails, they assume a restart.
         let _ = self.evaluate_text(&script(&mark)).await;
         Ok(mark)
     }
@@ -37,7 +38,7 @@ impl RedisClient {
         Ok(self.forgets_scripts().await? && self.has_script(mark).await?)
     }
 
-    /// Where a script proves nothing, this is a mark that no server has.
+    /// A mark that is a cached script. Before Redis 7 it is the bare prefix instead, which never matches a server.
     async fn mark_without_info(&self) -> Result<String, Error> {
         if !self.forgets_scripts().await? {
             if !self.logged.hidden_restarts.swap(true, Ordering::Relaxed) {
@@ -61,7 +62,7 @@ impl RedisClient {
         Ok(mark)
     }
 
-    /// Redis 7 has added this field.
+    /// Whether a restart empties the script cache. It does since Redis 7, which has also added `REDIS_VERSION`.
     async fn forgets_scripts(&self) -> Result<bool, Error> {
         Ok(self.evaluate_text("return redis.REDIS_VERSION").await?.is_some())
     }
@@ -84,7 +85,7 @@ impl RedisClient {
             Err(error) if is_lost(&error) || error.code() == Some("BUSY") => return Err(self.error(&error)),
             info => info.ok().and_then(|info| redis::from_redis_value::<InfoDict>(info).ok()),
         };
-        // A placeholder identifies nothing.
+        // A `run_id` of only zeros is a placeholder, which identifies no process.
         let run = info.and_then(|info| info.get::<String>("run_id"));
         Ok(run.filter(|run| run.contains(|digit| digit != '0')))
     }

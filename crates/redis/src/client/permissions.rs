@@ -1,5 +1,5 @@
-//! Finds out what the user may do. Redis names no key or channel when it denies one, and before 7.2 no command that
-//! it denies to a script.
+//! Finds out which keys the Redis user's ACL permits, and words the errors for denied requests. Redis does not name the
+//! key or channel that it denies, and before 7.2 not even the command that it denies within a script.
 
 use celeriac_broker::Error;
 use celeriac_redis_client::is_lost;
@@ -12,13 +12,14 @@ use crate::keys::Keys;
 use crate::namespace::NAMESPACES;
 use crate::scripts::Script;
 
-/// A script needs the permission to read and to write each of its keys.
+/// Tests the access to a key: Redis runs a script only if the user may both read and write each of its keys.
 const PROBE: &str = "return redis.call('EXISTS', KEYS[1])";
 /// How many denied keys an error names.
 const MAX_NAMED: usize = 8;
 
 impl RedisClient {
-    /// The keys that this user may use. For one who may use no namespace it is the first, which errors then name.
+    /// Chooses the first namespace (a prefix for celeriac's own keys) that this user may use. If none is permitted, the
+    /// default stays, so later errors name its keys. Also tests the key by which kombu 5.7 expires bindings.
     pub(super) async fn permitted_keys(&self) -> RedisResult<Keys> {
         let mut keys = Keys::clone(&self.keys);
         keys.has_deadlines = self.may_use(&keys.prefixed("_kombu.binding_deadlines")).await?;
@@ -31,9 +32,10 @@ impl RedisClient {
         Ok(keys)
     }
 
-    /// Redis checks permissions first, so any other error means that the key is permitted.
+    /// Whether the user may use a key. Redis checks permissions first, so any error reply but a denial means yes.
     pub(crate) async fn may_use(&self, key: &str) -> RedisResult<bool> {
         match self.send(Cmd::new().arg("EVAL").arg(PROBE).arg(1).arg(key)).await {
+            // If `EVAL` or `EXISTS` itself is denied, nothing speaks against the key.
             Err(error) if is_denied(&error) => Ok(!concerns_a_key(&error)),
             Err(error) if is_lost(&error) && error.code().is_none() => Err(error),
             _ => Ok(true),
@@ -66,13 +68,13 @@ impl RedisClient {
     }
 }
 
-/// Dragonfly's message does not say what it concerns.
+/// Whether a denial is about a key. Dragonfly's message does not say so, so any that names no command counts.
 fn concerns_a_key(denied: &RedisError) -> bool {
     let text = denied.to_string();
     !text.contains("to run the") && !text.contains("can't run")
 }
 
-/// The commands in the line of a script that an error points to.
+/// The commands of the `redis.call('…')`s in the line of `code` that an error gives as `user_script:LINE`.
 fn commands_at_error(code: &str, error: &str) -> Option<String> {
     let (_, place) = error.rsplit_once("user_script:")?;
     let number: usize =

@@ -20,6 +20,7 @@ pub(super) async fn bindings(client: &RedisClient) -> Result<Vec<Binding>, Error
             let members = client.query(Cmd::new().arg("SMEMBERS").arg(&key)).await?;
             let members: Vec<String> = redis::from_redis_value(members).map_err(odd)?;
             for member in members {
+                // A member has three parts: the routing key, its regular expression, and the queue.
                 let parts: Vec<_> = member.split(&client.keys.options.sep).collect();
                 if let [routing_key, _, queue] = parts.as_slice() {
                     bindings.push(Binding::new(*queue, exchange, *routing_key));

@@ -21,17 +21,18 @@ use crate::reply::{number, text};
 const NOT_HELD: i64 = -2;
 /// The end of the key that has the token of a ledger's holder.
 pub(super) const HOLDER: &str = "holder";
-/// For how long a candidate stays the next holder without asking again, unless it is an election. Such a candidate asks many
-/// times a second, and one that exits while it waits holds the others back for this long.
+/// For how long a candidate stays next in line after its last attempt, for a ledger that processes hold in turns. It is
+/// short because such a candidate asks many times a second, and one that exits holds up the others this long.
 const SHORT_PLACE: Duration = Duration::from_millis(600);
 
 pub(super) struct RedisCandidate {
     publisher: Arc<Publisher>,
     /// The Redis keys of the holder's token, of the next candidate's, of the hash of rows, and of the set of the rows' keys.
     keys: [String; 4],
+    /// With `Storage`, processes take turns. With `Election`, the holder keeps the ledger for as long as it lives.
     purpose: Purpose,
     token: String,
-    /// Whether the ledger must have rows, unless Redis has evicted them.
+    /// Whether this candidate has seen or written rows, so that an empty ledger means that Redis has evicted them.
     has_rows: AtomicBool,
 }
 
@@ -59,6 +60,7 @@ impl RedisCandidate {
     /// Runs an action of `ledger.lua`.
     async fn call(&self, action: &str) -> Result<Value, Error> {
         let client = self.publisher.state.open_client()?;
+        // How long the candidate stays next in line, and how long unused rows are kept (zero means forever).
         let (place, unused) = match self.purpose {
             Purpose::Election => (PLACE, UNUSED),
             _ => (SHORT_PLACE, Duration::ZERO),
@@ -81,6 +83,7 @@ fn rows(keys_and_values: Vec<Value>) -> Rows {
 #[async_trait]
 impl Candidate for RedisCandidate {
     async fn take(&self) -> Result<Attempt, Error> {
+        // Turns on the notifications for which `stand_by` waits.
         if self.purpose == Purpose::Election {
             self.publisher.state.client.request_tracking().await;
         }
@@ -94,6 +97,7 @@ impl Candidate for RedisCandidate {
         })
     }
 
+    /// Extends the lease, and returns whether another candidate waits. The script answers -1 if the lease is lost.
     async fn renew(&self) -> Result<bool, Error> {
         let waiting = number(&self.call("renew").await?).filter(|waiting| *waiting >= 0);
         waiting.map(|waiting| waiting > 0).ok_or_else(taken_over)
@@ -103,8 +107,8 @@ impl Candidate for RedisCandidate {
         let client = self.publisher.state.open_client()?;
         let Change { key, value, message, .. } = change;
         let [holder, _, rows, row_keys] = &self.keys;
-        // With "set", the script fails if Redis has evicted the rows. The winner of an election skips that check, because it
-        // remembers more than any successor would find.
+        // "set" and "begin" both write the row, but "set" fails if Redis has evicted the earlier rows. The winner of an
+        // election skips that check: it has the rows in memory, whereas a successor would find nothing.
         let is_checked =
             self.has_rows.fetch_and(value.is_some(), Relaxed) && self.purpose == Purpose::Storage;
         let action = match (value.is_some(), is_checked) {
@@ -124,7 +128,7 @@ impl Candidate for RedisCandidate {
         if answer == NOT_HELD { Err(taken_over()) } else { Ok(()) }
     }
 
-    /// Hosted Redis bills each attempt, so Redis reports when the holder changes or renews its lease.
+    /// Pauses between two attempts. Hosted Redis bills each, so this waits until Redis reports a changed holder key.
     async fn stand_by(&self) {
         let _ = tokio::time::timeout(STANDBY, self.publisher.state.holder_changed.notified()).await;
     }

@@ -13,8 +13,8 @@ use crate::fanout::FanoutSubscriptions;
 use crate::keys::Keys;
 use crate::owner;
 
-/// How the names of the recovery logs begin. Redis may evict a list that has a lifetime, and its reader would then miss the
-/// end of a task whose record it has. So the sweep deletes a log that nobody uses (`expire_queues.lua`).
+/// The prefix of the recovery logs' names. Their lists get no TTL: Redis may evict such a list, and the judge would
+/// then miss that a recorded task has ended. An hourly job deletes unused logs instead (`expire_queues.lua`).
 const RECOVERY_LOG: &str = "celeriac.recovery.";
 
 /// What this connection has declared, with the arguments as JSON.
@@ -53,8 +53,10 @@ pub(super) async fn declare(
 ) -> Result<(), Error> {
     let entries = entries(&connection.client.keys, &lock(declarations), topology)?;
     let (client, mut keys) = (&connection.client, Vec::new());
-    if entries.iter().any(|[kind, _, _, flags, _]| kind == "q" && !flags.is_empty()) {
-        // Exclusive and auto-delete queues go with their owner.
+    let has_temporary_queue = entries.iter().any(|[kind, _, _, flags, _]| kind == "q" && !flags.is_empty());
+    if has_temporary_queue {
+        // Exclusive and auto-delete queues are deleted when this connection ends or dies. For that, it must be an
+        // *owner*: a registered connection that sends heartbeats.
         owner::register(connection).await?;
         keys.push(client.keys.owned(&connection.owner));
     }
@@ -63,11 +65,13 @@ pub(super) async fn declare(
     });
     let answer: Vec<String> = redis::from_redis_value(call.await?)
         .map_err(|error| Error::NotAccepted(format!("unexpected reply from Redis: {error}")))?;
+    // "ok" is followed by the kind of each binding's exchange, and a failure by the name that it concerns.
     let (status, rest) = answer.split_first().map_or(("", &[][..]), |(status, rest)| (status.as_str(), rest));
     let subject = || rest.first().cloned().unwrap_or_default();
     match status {
         "ok" => {}
         "precondition" => return Err(Error::Precondition(subject())),
+        // Other workers have taken this connection for dead, and have unregistered it.
         "reaped" => return Err(connection.reaped()),
         "missing" => return Err(Error::NotFound(subject())),
         _ => {
@@ -95,7 +99,11 @@ pub(super) async fn declare(
     Ok(())
 }
 
-/// The arguments of `declare.lua`: for each exchange, queue and binding a letter and four fields.
+/// The arguments of `declare.lua`, five for each item. Fails if an item contradicts an earlier declaration.
+///
+/// - An exchange is `x`, name, kind, arguments, and an empty text.
+/// - A queue is `q`, name, expiry in ms, flags (`e` for exclusive, `a` for auto-delete), arguments.
+/// - A binding is `b`, queue, exchange, routing key, and the key's regular expression.
 fn entries(keys: &Keys, declared: &Declarations, topology: &Topology) -> Result<Vec<[String; 5]>, Error> {
     let mut entries = Vec::new();
     let named = topology.exchanges.iter().filter(|exchange| !exchange.name.is_empty());
@@ -122,9 +130,10 @@ fn entries(keys: &Keys, declared: &Declarations, topology: &Topology) -> Result<
         if declared.queues.get(&queue.name).is_some_and(|known| *known != arguments) {
             return Err(Error::Precondition(format!("queue {}", queue.name)));
         }
-        // `arguments` has `expires` even where it does not apply, or it would conflict with a worker that lets the queue expire.
+        // With `has_queue_expiry` off, only temporary queues expire. `arguments` keeps `expires` in any case, or this
+        // declaration would conflict with that of a worker that has the option on.
         let is_own = queue.name.starts_with("celeriac.");
-        let is_temporary = is_own || queue.exclusive || queue.auto_delete && !queue.durable;
+        let is_temporary = is_own || queue.exclusive || (queue.auto_delete && !queue.durable);
         let may_expire =
             (keys.options.has_queue_expiry || is_temporary) && !queue.name.starts_with(RECOVERY_LOG);
         let expires = queue.expires.filter(|_| may_expire);

@@ -16,6 +16,7 @@ const BATCH: usize = 500;
 #[async_trait]
 impl Notes for ConnectionState {
     async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
+        // "join" adds the note only if somebody has read or left notes of this ledger before.
         let (client, action) = (self.open_client()?, if when == Leave::Always { "add" } else { "join" });
         call(client, ledger, |call| call.arg(action).arg(note.time).arg(&note.text).arg(MAX_NOTES)).await?;
         Ok(())
@@ -25,7 +26,7 @@ impl Notes for ConnectionState {
         let answer = call(self.open_client()?, ledger, |call| call.arg("read")).await?;
         let mut parts = array(answer).into_iter().map(text);
         let pairs = std::iter::from_fn(|| parts.next().zip(parts.next()));
-        // A score may be written with an exponent.
+        // The time is a score of a sorted set, which Redis may write with an exponent.
         let notes = pairs
             .filter_map(|(text, time)| Some(Note { text: text?, time: time?.parse::<f64>().ok()? as i64 }));
         Ok(notes.collect())

@@ -20,7 +20,8 @@ pub(crate) async fn open(
         let (client, pushes) = RedisClient::open(&endpoint).await?;
         let closed = client.socket().closed();
         let mut state = ConnectionState::new(&endpoint, client, runtime);
-        // After a reconnect, these show a worker whether Redis has restarted or lost its data.
+        // Only a worker has lease terms. After a reconnect, it compares these values with the server's: a changed mark
+        // means a restart, and a changed epoch means lost data.
         if endpoint.terms.is_some() {
             state.mark = state.client.mark().await.ok();
             state.epoch = crate::owner::vanished::epoch(&state.client).await;

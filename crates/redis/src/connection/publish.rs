@@ -1,6 +1,7 @@
 //! Publishes messages. A script routes each one by kombu's bindings and pushes it to its lists (`publishing.lua`).
 //!
-//! A script must be told its keys, which follow from the bindings. So the first message of a *route* may take several calls.
+//! A script must be told its keys, which follow from the bindings, so it asks for the missing ones and is called again.
+//! These keys are cached for each *route*: a combination of exchange, routing key and priority.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -25,7 +26,7 @@ const LARGE: usize = 4 << 20;
 /// The answer of a script when there is no such exchange.
 const NO_EXCHANGE: i64 = -1;
 
-/// An exchange, a routing key, a priority step, and the `more_keys` of [`Publisher::run`].
+/// An exchange, a routing key, a priority step (which selects a queue's list), and `more_keys` of [`Publisher::run`].
 type Route = (String, String, u8, Vec<String>);
 
 pub(super) struct Publisher {
@@ -45,7 +46,8 @@ impl Publisher {
     pub(super) async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let kind = lock(&self.declarations).exchange_kind(&address.exchange);
         let client = &self.state.client;
-        // A node of a cluster counts only its own receivers. A script fails there when the keys have moved.
+        // A mandatory message needs a true count of receivers. In a cluster, whose prefix has a `{hash tag}`, a node
+        // counts only its own. So the script is used there: unlike `PUBLISH`, it fails if the keys have moved.
         let needs_keys = address.mandatory && client.keys.options.global_keyprefix.contains('{');
         let receivers = match kind == Some(ExchangeKind::Fanout) && !needs_keys {
             true => self.broadcast(address, message).await?,
@@ -69,7 +71,8 @@ impl Publisher {
         Ok(receivers)
     }
 
-    /// Runs a script that calls `publish` of `publishing.lua`, and has further keys and arguments. Returns its answer.
+    /// Publishes by a script that calls `publish` of `publishing.lua`. Returns the number of receivers, or a negative
+    /// code of the script. `more_keys` and `more_arguments` are for a script that also changes a ledger.
     pub(super) async fn run(
         &self,
         script: &Script,
@@ -88,7 +91,7 @@ impl Publisher {
         let payload = encode(exchange, routing_key, message)?;
         let channel = channels.name(exchange, routing_key);
         let route = (exchange.clone(), routing_key.clone(), step, more_keys.to_vec());
-        // A new route begins with the keys that are certain. `call_with` replaces them if the script needs others.
+        // Without cached keys, only the default exchange's list is known. `call_with` adds what the script asks for.
         let known = lock(&self.routes).get(&route).cloned().unwrap_or_else(|| {
             let list = exchange.is_empty().then(|| client.keys.list(routing_key, step));
             more_keys.iter().cloned().chain(list).collect()
@@ -102,6 +105,7 @@ impl Publisher {
         let call = client.call_with(script, &mut keys, |call| {
             call.arg(exchange).arg(routing_key).arg(&payload).arg(step);
             call.arg(kind.map_or("", ExchangeKind::as_str)).arg(&channel).arg(u8::from(*mandatory));
+            // With `sentinel_fanout_compat`, a broadcast also goes to the channel of kombu before 5.4.
             call.arg(channels.old_name(&channel).unwrap_or_default());
             call.arg(lifetime.as_deref().unwrap_or_default()).arg(more_arguments)
         });
@@ -132,8 +136,8 @@ impl Publisher {
     }
 }
 
-/// The `expiration` of a reply of remote control, in ms. kombu keeps the expiry of its queue in the caller's memory, so the
-/// list of a caller that has died would stay for good.
+/// The TTL in ms for the list that gets a reply of remote control: the message's `expiration`. kombu keeps the expiry
+/// of a reply queue only in the caller's memory, so the list of a dead caller would otherwise stay forever.
 fn lifetime_of_reply(exchange: &str, message: &Message) -> Option<u32> {
     let is_reply = exchange.starts_with("reply.") && exchange.ends_with(".pidbox");
     let millis: u64 = message.properties.expiration.as_ref().filter(|_| is_reply)?.parse().ok()?;
@@ -141,7 +145,7 @@ fn lifetime_of_reply(exchange: &str, message: &Message) -> Option<u32> {
     Some(u32::try_from(millis.max(1)).unwrap_or(u32::MAX))
 }
 
-/// Redis does not name the channel that it denies.
+/// Adds the channel to the error for a denied `PUBLISH`, since Redis does not name it.
 fn with_channel(error: Error, channel: &str) -> Error {
     match error {
         Error::AccessRefused { broker, reason } if reason.contains("PUBLISH") => {

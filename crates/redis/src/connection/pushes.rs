@@ -31,6 +31,7 @@ pub(super) async fn run(
             PushKind::Invalidate => match data.next() {
                 Some(Value::Array(keys)) => {
                     let keys: Vec<_> = keys.into_iter().filter_map(bytes).collect();
+                    // Such a key names the holder of a ledger. A process that waits for the ledger tries again.
                     if keys.iter().any(|key| key.ends_with(HOLDER.as_bytes())) {
                         connection.holder_changed.notify_one();
                     }

@@ -1,4 +1,7 @@
-//! Examines leases and their owners.
+//! The doctor's check of leases and their *owners*: the celeriac connections that hold them and send heartbeats.
+//!
+//! A lease is an entry in kombu's hash `unacked`, whose key, the *tag*, begins with the owner's name. Its time is in
+//! the *index*, the sorted set `unacked_index`. To *reap* an owner is to requeue its messages and unregister it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +14,7 @@ use super::report::{Holder, Life, MAX_ENTRIES, Repair, Report};
 use crate::namespace::owner_of;
 use crate::owner_name::allowed_silence;
 
-/// An owner is dead after so many seconds without a heartbeat, as in `common.lua`, unless its name allows more.
+/// The seconds of silence after which an owner is dead, as in `common.lua`. A worker's name may state a longer time.
 const DEAD_AFTER: f64 = 9.0;
 
 pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<(), Error> {
@@ -42,8 +45,9 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
         let life = if is_dead { Life::Dead } else { Life::Alive };
         report.holders.push(Holder { owner: Some((*owner).to_owned()), life, held: count, oldest });
     }
+    // The remaining leases belong to Python workers, or to owners that are not registered here.
     for (owner, (count, oldest)) in held {
-        // The heartbeats of an owner of another namespace are not known here.
+        // Under another ACL, an owner may register with another key prefix (namespace), whose heartbeats are not read.
         let is_own = owner.as_ref().is_some_and(|owner| owner.starts_with(keys.namespace.owner_prefix));
         let life = if is_own { Life::Dead } else { Life::Unknown };
         let visibility = keys.options.visibility_timeout;
@@ -96,6 +100,7 @@ async fn examine_unindexed(queries: &Queries, report: &mut Report) -> Result<(),
     let mut found = Vec::new();
     while let Some(page) = scan.next_page().await? {
         let tags: Vec<_> = page.into_iter().step_by(2).collect();
+        // The script returns those of the tags that have no time in the index.
         found.extend(texts(queries.ask("timeless", false, &tags).await?));
         report.is_partial |= found.len() > MAX_ENTRIES;
         found.truncate(MAX_ENTRIES);

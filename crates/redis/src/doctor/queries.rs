@@ -1,4 +1,4 @@
-//! The questions that the doctor asks Redis.
+//! The commands, scans and scripts by which `celeriac redis doctor` reads Redis.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ impl Queries {
         &self.connection.client.keys
     }
 
-    /// All owners, each followed by the time of its last heartbeat, in milliseconds since 1970.
+    /// All registered connections (*owners*), each followed by the time of its last heartbeat in ms since 1970.
     pub(super) async fn owners(&self) -> Result<Vec<String>, Error> {
         Ok(texts(self.ask("owners", false, &[""; 0]).await?))
     }
 
-    /// Asks a question of `doctor.lua`. With `repair` the script also repairs what it finds.
+    /// Runs one check of `doctor.lua` on these queues, owners or leases. With `repair`, it also repairs what it finds.
     pub(super) async fn ask(
         &self,
         question: &str,
@@ -57,12 +57,13 @@ impl Queries {
         Scan { queries: self, command: command.clone(), glob: None, page_size, cursor: Some("0".to_owned()) }
     }
 
-    /// Those of these keys that have a type, and that this user may read. SCAN itself filters by type only since Redis 6.
+    /// The keys that have the type `kind` and that this user may read. SCAN itself filters by type only since Redis 6.
     pub(super) async fn of_type(&self, kind: &str, keys: Vec<String>) -> Result<Vec<String>, Error> {
         let kinds = join_all(keys.iter().map(async |key| self.query(&["TYPE", key]).await)).await;
         let mut found = Vec::new();
         for (key, answer) in keys.into_iter().zip(kinds) {
             match answer {
+                // A forbidden key is skipped. A forbidden command ("no permissions to run the …") is an error.
                 Err(Error::AccessRefused { reason, .. }) if !reason.contains("to run the") => {}
                 answer => found.extend((text(answer?) == kind).then_some(key)),
             }

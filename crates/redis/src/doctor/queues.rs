@@ -1,4 +1,5 @@
-//! Examines queues, their bindings, and keys that dead owners have left.
+//! The doctor's check of queues, their bindings, and the keys that dead *owners* have left. An owner is a celeriac
+//! connection that is registered in Redis and sends heartbeats.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +50,8 @@ async fn add_declared(queries: &Queries, names: &mut QueueNames) -> Result<BTree
     Ok(names.found.clone())
 }
 
-/// Adds the queues that have messages, and reports handover lists.
+/// Adds the queues that have messages. Also reports handover lists, which hold a message only for the moment between
+/// its queue and a worker's lease.
 async fn add_with_messages(
     queries: &Queries,
     report: &mut Report,
@@ -72,7 +74,8 @@ async fn add_with_messages(
     Ok(())
 }
 
-/// Examines celeriac's own keys of owners and bindings, and adds the queues that have consumers.
+/// Adds the queues that have consumers, and reports leftovers. The script's check "owned" finds the queues of an
+/// unregistered owner, and "bound" finds the bindings of a deleted queue.
 async fn examine_own_keys(
     queries: &Queries,
     report: &mut Report,
@@ -94,7 +97,7 @@ async fn examine_own_keys(
                 && number(&queries.ask("bound", false, &[queue]).await?) > 0
             {
                 let text = format!("{queue} has bindings made by celeriac, but the queue does not exist");
-                // A Python worker may use the queue while it is empty.
+                // A Python worker may use the queue while it is empty, so the repair needs all clients to be gone.
                 let repair = report.alone.then(|| Repair::DeleteBindingsOfQueue(queue.to_owned()));
                 report.add(text, repair);
             }
@@ -105,6 +108,8 @@ async fn examine_own_keys(
 
 async fn examine_queue(queries: &Queries, report: &mut Report, name: String) -> Result<(), Error> {
     let answer = numbers(queries.ask("queue", false, &[name.as_str()]).await?);
+    // An orphan is a temporary queue whose owner is gone. Next come the numbers of living and of dead consumers, and
+    // the length of each priority's list, or -1 for a key that is not a list.
     let [orphan, consumers, dead, lengths @ ..] = &answer[..] else { return Ok(()) };
     let steps = &queries.keys().options.priority_steps;
     let lengths: Vec<_> =
@@ -141,8 +146,8 @@ async fn examine_bindings(
     Ok(())
 }
 
-/// Nothing says whether the owners of Python's transient queues are alive, so their bindings are only reported while
-/// nobody else is connected.
+/// Counts the bindings of one exchange. Nothing shows whether the Python process behind a transient queue is alive, so
+/// such bindings are reported as garbage only while nobody else is connected.
 async fn examine_table(
     queries: &Queries,
     report: &mut Report,

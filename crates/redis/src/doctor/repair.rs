@@ -1,4 +1,7 @@
-//! Carries out the remedies of a report. Each one checks its finding again first.
+//! Carries out the repairs that `celeriac redis doctor` has proposed. Each one checks its finding again first.
+//!
+//! An *owner* is a registered connection that sends heartbeats. To *reap* it is to requeue its messages and unregister
+//! it. `queries.ask(check, repair, names)` runs a check of `doctor.lua`, and with `repair` also its remedy.
 
 use std::time::Duration;
 
@@ -47,6 +50,7 @@ async fn carry_out(queries: &Queries, repair: &Repair) -> Result<Option<String>,
             Some(format!("{owner}: {count} messages are back in their queues"))
         }
         Repair::RemoveOwner(owner) => {
+            // "owned" finds out whether the owner is unregistered and still has temporary queues.
             let is_left = number(&queries.ask("owned", false, &[owner.as_str()]).await?) > 0;
             if is_left {
                 client.call(&client.scripts.leave, |call| call.arg(owner)).await?;
@@ -54,6 +58,7 @@ async fn carry_out(queries: &Queries, repair: &Repair) -> Result<Option<String>,
             is_left.then(|| format!("{owner}: removed its temporary queues"))
         }
         Repair::CleanQueue(queue) => {
+            // The answer begins with: whether the queue's owner is gone, its living consumers, its dead consumers.
             match numbers(queries.ask("queue", true, &[queue.as_str()]).await?)[..] {
                 [1, ..] => Some(format!("{queue}: deleted")),
                 [_, _, dead, ..] if dead > 0 => Some(format!("{queue}: removed {dead} dead consumers")),
@@ -65,11 +70,13 @@ async fn carry_out(queries: &Queries, repair: &Repair) -> Result<Option<String>,
             is_deleted.then(|| format!("{queue}: removed its bindings"))
         }
         Repair::EmptyHandover(queue) => {
+            // A handover list holds a message that has left its queue, but that no worker has leased yet.
             empty_handover(connection, queue).await?.then(|| format!("{queue}: its messages are back"))
         }
         Repair::IndexLeases(tags) => {
             let mut count = 0;
             for tags in tags.chunks(PAGE) {
+                // "timeless" gives a time to the leases that lack one, and returns their tags.
                 count += texts(queries.ask("timeless", true, tags).await?).len();
             }
             Some(format!(

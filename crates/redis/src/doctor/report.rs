@@ -1,4 +1,6 @@
-//! What the doctor has found, and the repairs that it proposes.
+//! What `celeriac redis doctor` has found, and the repairs that it proposes.
+//!
+//! An *owner* is a celeriac connection that is registered in Redis, sends heartbeats, and may hold leases.
 
 use std::time::Duration;
 
@@ -35,7 +37,7 @@ pub struct Server {
 #[derive(Debug, Clone)]
 pub struct QueueState {
     pub name: String,
-    /// Its length in each priority step, in the order in which they are served; `None` where a key is not a list.
+    /// Each priority with the length of its list, in the order of service; `None` where the key is not a list.
     pub lengths: Vec<(u8, Option<u64>)>,
     /// How many celeriac sessions consume it.
     pub consumers: u64,
@@ -60,7 +62,7 @@ pub enum Life {
     Alive,
     /// Its heartbeats have stopped.
     Dead,
-    /// Python workers send no heartbeats, and those of a user with other keys are not read.
+    /// It is a Python worker, which sends Redis no heartbeats, or it sends them under another user's key prefix.
     Unknown,
 }
 
@@ -76,19 +78,19 @@ pub struct Finding {
 /// A repair that certainly harms nobody.
 #[derive(Debug, Clone)]
 pub enum Repair {
-    /// Reap a dead owner, unless it has sent a heartbeat since.
+    /// Requeue the messages of a dead owner and unregister it, unless it has sent a heartbeat since `last_seen`.
     ReapOwner { owner: String, last_seen: String },
-    /// Requeue the leases of an owner that is not known.
+    /// Requeue the leases of an owner that is not registered.
     RequeueLeases(String),
-    /// Delete the queues that go with an owner that is not known.
+    /// Delete the exclusive and auto-delete queues of an owner that is not registered.
     RemoveOwner(String),
     /// Delete a queue whose owner is gone, or its dead consumers.
     CleanQueue(String),
     /// Delete the bindings of a queue that does not exist.
     DeleteBindingsOfQueue(String),
-    /// Return the messages of a handover list to this queue.
+    /// Return the messages that had left this queue for a worker, which died before it could lease them.
     EmptyHandover(String),
-    /// Add leases to the index, so that they are requeued.
+    /// Add these leases to kombu's `unacked_index`. Without a time there, nobody ever requeues them.
     IndexLeases(Vec<String>),
     /// Delete members of an exchange's binding table.
     DeleteBindings { exchange: String, members: Vec<String> },

@@ -1,4 +1,4 @@
-//! Examines the server and its settings.
+//! Examines the server and its settings for `celeriac redis doctor`.
 
 use celeriac_broker::Error;
 
@@ -62,7 +62,7 @@ pub(super) async fn examine(queries: &Queries, report: &mut Report) -> Result<()
     Ok(())
 }
 
-/// The hard limit of `normal 0 0 0 slave … pubsub hard soft seconds`.
+/// Reads HARD from a `client-output-buffer-limit` such as `normal 0 0 0 … pubsub HARD SOFT SECONDS`.
 fn pubsub_limit(limits: &str) -> Option<u64> {
     let mut words = limits.split_whitespace().skip_while(|word| *word != "pubsub");
     words.nth(1)?.parse().ok()

@@ -15,24 +15,26 @@ pub(crate) struct RequeuedMessage {
     /// The exchange that routes it; empty when the routing key is the queue.
     pub exchange: String,
     pub routing_key: String,
+    /// The priority step, which selects one of the queue's lists.
     pub step: u8,
     pub payload: Vec<u8>,
 }
 
-/// What a requeued message says of its past.
+/// What is added to a requeued message.
 pub(crate) enum Mark {
     /// `headers.redelivered` and `properties.delivery_info.redelivered`, as kombu sets them.
     Redelivered,
-    /// These, and the last sign of life of its dead owner.
+    /// The same, and a header with the last sign of life of the dead worker that held it, in seconds since 1970.
     Abandoned(u64),
-    /// At most this header.
+    /// The message does not count as redelivered. It gets only this header, if one is given.
     Fresh(Option<(&'static str, u32)>),
 }
 
 /// Reads a lease and marks its message. `None` when it is not a lease.
 pub(crate) fn read(tag: &str, lease: &[u8], keys: &Keys, mark: Mark) -> Option<RequeuedMessage> {
     let inner = lease.strip_prefix(b"[")?;
-    // celeriac leases any message, even one that is not JSON, so the end is found from behind.
+    // A lease whose tag names an owner is celeriac's. Its message may be invalid JSON, so the end is found by searching
+    // backwards for the `suffix`. Python's leases are always valid JSON.
     let end = match owner_of(tag).is_some() {
         true => rfind(inner, b", \"\", \"")?,
         false => skip_value(inner, 0)?,
@@ -57,7 +59,7 @@ fn json_string(name: &str) -> Vec<u8> {
     codec::encode(&name, Serializer::Json, None).map(|body| body.data.to_vec()).unwrap_or_default()
 }
 
-/// What follows the message in a lease of this queue.
+/// The end of a lease of this queue, after the message: `, "", "QUEUE"]`.
 pub(crate) fn suffix(queue: &str) -> Vec<u8> {
     [b", \"\", ", json_string(queue).as_slice(), b"]"].concat()
 }
@@ -67,7 +69,8 @@ fn name(value: &Value) -> Option<String> {
     if value.is_null() { Some(String::new()) } else { value.as_str().map(str::to_owned) }
 }
 
-/// A worker may requeue a million messages at once, so only an unusual value is worth decoding the message.
+/// The message's priority; `properties` is the position of that object. A worker may requeue a million messages at
+/// once, so the message is decoded only if the value is neither `null` nor one digit.
 fn priority(payload: &[u8], properties: Option<usize>) -> Option<u8> {
     let start = member(payload, properties?, "priority")?;
     match payload.get(start..skip_value(payload, start)?)? {
@@ -77,7 +80,8 @@ fn priority(payload: &[u8], properties: Option<usize>) -> Option<u8> {
     }
 }
 
-/// Inserts the mark as the first member of `headers` and of `delivery_info`, unless they have one of its name.
+/// Inserts the mark as the first member of `headers`, and "redelivered" also into `delivery_info`. An object that
+/// already has a member of that name stays unchanged.
 fn marked(payload: &[u8], properties: Option<usize>, mark: Mark) -> Vec<u8> {
     let at = |start, name| member(payload, start, name);
     let headers = at(0, "headers");
@@ -110,7 +114,8 @@ fn marked(payload: &[u8], properties: Option<usize>, mark: Mark) -> Vec<u8> {
     marked
 }
 
-/// Sets the time in a message that is marked as redelivered, and so has another header. An earlier death may have set one.
+/// Adds the header [`ABANDONED_AT`], or overwrites that of an earlier death. The message is already marked as
+/// redelivered, so `headers` is not empty and the added comma is valid.
 fn abandoned(payload: &[u8], time: u64) -> Vec<u8> {
     let edited = || {
         let headers = member(payload, 0, "headers").filter(|at| payload.get(*at) == Some(&b'{'))?;

@@ -5,7 +5,7 @@
 //! | the task of a lease | the carrier |
 //! |---|---|
 //! | is acknowledged | deletes the lease |
-//! | is acknowledged provisionally | deletes it if Redis has not restarted, which may have lost the task's writes |
+//! | is acknowledged *provisionally* | deletes it, unless a restart of Redis may have lost what the task wrote |
 //! | still runs | renames it to a tag of its own, and renews it |
 //! | any other | lets it return to its queue |
 
@@ -20,8 +20,9 @@ use crate::connection_state::ConnectionState;
 use crate::endpoint::LostSession;
 use crate::{leases, taken};
 
-/// The time between two looks whether a carried task has ended.
+/// The time between two checks whether a carried task has ended.
 pub(super) const LOOK: Duration = Duration::from_millis(50);
+/// The longest time between two renewals of the carried leases.
 const RENEWAL: Duration = Duration::from_secs(10);
 
 /// Whether this connection carries any leases.
@@ -29,13 +30,13 @@ pub(crate) fn carries(connection: &ConnectionState) -> bool {
     lock(&connection.lost_sessions).iter().any(|session| session.carrier.as_ref() == Some(&connection.owner))
 }
 
-/// Takes over the lost sessions that no connection carries, and settles what they have settled since. After an error, another
-/// call continues the work.
+/// Takes over the lost sessions that have no carrier, and applies the table to their tasks as they stand now. After an
+/// error, another call continues the work.
 pub(super) async fn settle(connection: &ConnectionState) -> Result<(), Error> {
     settle_all(connection, false).await
 }
 
-/// The same for a connection that closes. It requeues what they still hold.
+/// Like [`settle`], for a connection that closes. It also requeues the messages of tasks that still run.
 pub(crate) async fn give_up(connection: &ConnectionState) -> Result<(), Error> {
     settle(connection).await?;
     settle_all(connection, true).await
@@ -44,10 +45,12 @@ pub(crate) async fn give_up(connection: &ConnectionState) -> Result<(), Error> {
 async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<(), Error> {
     let _only_one = connection.carrying.lock().await;
     for session in adopt(connection) {
+        // This tells the worker which leases Redis has lost, so it must precede any change to them.
         vanished::report(connection, &session).await?;
         let Unsettled { mut acknowledged, mut provisional, failed, mut held, .. } = (session.unsettled)();
+        // After a mere timeout, Celery would have waited and acknowledged its failed tasks. Otherwise they return.
         provisional.extend(failed.into_iter().filter(|_| session.was_silent));
-        // Celery requeues the messages of its running tasks when it reconnects.
+        // `held` are the running tasks. A worker without renewal acts like Celery, which requeues them on reconnecting.
         if is_closing || !connection.renews {
             held.clear();
         }
@@ -57,6 +60,7 @@ async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<()
         if is_up_to_date {
             continue;
         }
+        // A restart erases the mark, so finding it proves that Redis still has the tasks' writes.
         if let Some(mark) = session.mark.as_ref().filter(|_| !provisional.is_empty())
             && connection.client.has_mark(mark).await?
         {
@@ -65,6 +69,7 @@ async fn settle_all(connection: &ConnectionState, is_closing: bool) -> Result<()
         update(connection, &session, &acknowledged, &held).await?;
         let mut sessions = lock(&connection.lost_sessions);
         if let Some(at) = sessions.iter().position(|other| other.prefixes.last() == session.prefixes.last()) {
+            // All leases now have the newest prefix, so the earlier ones are dropped.
             sessions[at].prefixes.drain(..session.prefixes.len() - 1);
             if held.is_empty() {
                 sessions.remove(at);
@@ -96,6 +101,7 @@ async fn update(
     held: &[u64],
 ) -> Result<(), Error> {
     let (client, Some(own)) = (&connection.client, prefixes.last()) else { return Ok(()) };
+    // The tag of a lease is a prefix `owner.session.` and a number. The last prefix is the carrier's.
     let session = own.rsplit('.').nth(1).and_then(|id| id.parse().ok()).unwrap_or_default();
     held.iter().for_each(|tag| connection.taken.add(session, taken::one(tag)));
     for prefix in prefixes {

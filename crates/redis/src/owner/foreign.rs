@@ -1,7 +1,9 @@
-//! Requeues the messages of dead owners of other namespaces, whose heartbeats this user may not be able to read.
+//! Requeues the messages of dead *foreign* owners. An *owner* is a connection that holds leases. A foreign one runs
+//! under another ACL and key prefix, so its heartbeats may be unreadable, and it is judged by its leases instead.
 //!
-//! An owner renews some of its leases at least every 10 s. One whose newest lease is still the same
-//! two sweeps later counts as dead, once it is older than its name allows. Its queues stay until an owner of its own namespace reaps it.
+//! A living owner renews some of its leases at least every 10 s. So the leases are scanned twice, two *sweeps*
+//! (periodic checks, about 15 s each) apart. An owner is dead if its newest lease has the same time in both scans, and
+//! is older than the silence that the owner's name states. Only owners with its own prefix delete its queues.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,10 +22,10 @@ use crate::owner_name::allowed_silence;
 const RENEWAL: f64 = 10.0;
 /// How many sweeps lie between the two scans of the leases.
 const SWEEPS_BETWEEN_SCANS: u32 = 2;
-/// After a scan that took more calls than this, all owners together pause for a second a call.
+/// After a scan of more `ZSCAN` calls than this, no owner takes a new snapshot for one second per call.
 const MAX_CALLS_WITHOUT_PAUSE: u32 = 10;
 
-/// The foreign owners of the first scan. Drop it when Redis refuses a sweep: they could not renew their leases either.
+/// The result of the first scan. Drop it when Redis refuses a sweep, since nobody could renew leases then either.
 pub(super) struct LeaseSnapshot {
     /// The time of each owner's newest lease.
     newest: HashMap<String, f64>,
@@ -44,7 +46,8 @@ impl LeaseSnapshot {
         Ok((!newest.is_empty()).then_some(LeaseSnapshot { newest, sweeps_since: 0 }))
     }
 
-    /// Counts a sweep. At the last one, requeues what the owners hold that have renewed nothing, and returns `None`.
+    /// Counts a sweep, and returns the snapshot until the second scan is due. Then it requeues the messages of the
+    /// owners that have renewed nothing, and returns `None`.
     pub(super) async fn compare(mut self, connection: &ConnectionState) -> Result<Option<Self>, Error> {
         self.sweeps_since += 1;
         if self.sweeps_since < SWEEPS_BETWEEN_SCANS {

@@ -1,10 +1,11 @@
-//! Sends the heartbeats of an owner, and detects owners whose heartbeats have stopped. This task does nothing else,
-//! so that nothing delays a heartbeat.
+//! Sends the heartbeats of an *owner* (a connection that holds leases), and reports owners whose heartbeats have
+//! stopped to the *reaper*, which requeues their messages. This task does nothing else, so nothing delays a heartbeat.
 //!
 //! | term | meaning |
 //! |---|---|
 //! | late owner | one whose last heartbeat is so old that it may be dead at the next one; `verdict.rs` decides |
 //! | look | a search for late owners, which a heartbeat does on the side |
+//! | claim | the time until which nobody takes this owner for dead, so that its worker may start tasks |
 //! | doze | a long pause of an idle worker, whose heartbeat is dated ahead (`pulse.rs`) |
 //!
 //! A Redis that answers nothing gets no further heartbeat, and one that answers slowly is not asked for late owners.
@@ -30,8 +31,9 @@ use crate::pulse::{IDLE_INTERVAL, INTERVAL};
 pub(super) struct Request {
     pub is_first: bool,
     pub look: Look,
-    /// Where the last look has ended.
+    /// The position among the late owners at which the last sample ended, and the next one begins.
     pub offset: u64,
+    /// The doze that the owner asks for. Redis grants it only while no lease exists and no owner is late.
     pub doze: Option<Duration>,
 }
 
@@ -44,11 +46,12 @@ pub(super) enum Look {
     Some,
     /// A sample of more names, when it is likely that one is dead.
     Many,
-    /// Only for the one owner that reaps.
+    /// All of them. Only the owner that holds the lock for reaping asks for this.
     All,
 }
 
 pub(super) struct Answer {
+    /// False if this owner was late itself.
     is_on_time: bool,
     dozes: bool,
     offset: u64,
@@ -61,6 +64,7 @@ pub(super) struct Report {
     pub verdict: Verdict,
     /// Whether the verdict rests on a sample.
     pub has_more: bool,
+    /// Since when this owner has watched the others without a gap.
     pub watch: Watch,
     pub dozes: bool,
 }
@@ -77,7 +81,7 @@ pub(super) async fn send(connection: &ConnectionState, request: Request) -> Resu
         Look::Many => "many",
         Look::All => "all",
     };
-    // A client's user may have no access to the leases.
+    // Only a doze needs the key of the leases. It is left out otherwise, since a client's ACL may forbid it.
     let mut keys = request.doze.iter().map(|_| client.keys.unacked_index()).collect();
     let call = client.call_with(&client.scripts.heartbeat, &mut keys, |call| {
         call.arg(&connection.owner).arg(u8::from(request.is_first)).arg(look);
@@ -104,7 +108,8 @@ pub(super) async fn run(connection: Weak<ConnectionState>, reports: mpsc::Sender
             Err(error) if is_temporary(&error) => {
                 tracing::warn!("Cannot send a heartbeat to Redis, trying again: {error}");
             }
-            // That is `socket_timeout`. The health check, or a call that somebody waits for, ends the connection.
+            // The heartbeat has hit `socket_timeout`, so heartbeats pause until Redis answers again. Ending the
+            // connection is left to the health check, or to a call that somebody waits for.
             Err(_) if heart.is_slow => {
                 heart.watch = Watch::default();
                 while !connection.client.socket().has_heard_since(heart.asked) {
@@ -119,11 +124,11 @@ pub(super) async fn run(connection: Weak<ConnectionState>, reports: mpsc::Sender
 /// What an owner remembers of its last heartbeat.
 struct Heart {
     asked: Instant,
-    /// Its answer has taken an interval or more.
+    /// Whether the answer has taken `INTERVAL` or longer.
     is_slow: bool,
     /// Another owner is dead or about to be, so heartbeats come more often and look further.
     is_urgent: bool,
-    /// The doze that it has begun.
+    /// The length of the doze that this heartbeat has begun.
     doze: Option<Duration>,
     offset: u64,
     watch: Watch,
@@ -141,6 +146,7 @@ impl Heart {
         loop {
             let (pulse, pause) = {
                 let connection = connection.upgrade()?;
+                // A fetch ("stir") ends the doze. The claim no longer extends to its end, and watching begins anew.
                 if self.doze.take_if(|_| connection.pulse.is_stirred()).is_some() {
                     connection.claim.shorten(Instant::now() + CLAIM);
                     self.watch = Watch::default();
@@ -167,7 +173,7 @@ impl Heart {
         };
         let doze = connection.pulse.begin_beat().filter(|_| look == Look::Some);
         if self.doze.take().is_some() {
-            // Redis may have paused meanwhile.
+            // Redis may have stalled unnoticed during the doze, so watching begins anew.
             self.watch = Watch::default();
         }
         self.asked = Instant::now();
@@ -198,14 +204,15 @@ impl Heart {
     }
 }
 
-/// An answer may be stuck behind a large message. Redis gets further heartbeats for as long as that keeps arriving.
+/// Sends a heartbeat and returns its answer. That may be stuck behind a large message, so further heartbeats are sent
+/// for as long as bytes keep arriving.
 async fn send_until_answered(connection: &ConnectionState, request: Request) -> Result<Answer, Error> {
     let (mut first, mut sent) = (pin!(send(connection, request)), Instant::now());
     let (mut further, mut is_alone) = (FuturesUnordered::new(), true);
     loop {
         tokio::select! {
             biased;
-            // A further heartbeat ends a doze.
+            // A further heartbeat overwrites the time that the first one dated ahead, and so cancels the doze.
             answer = &mut first => return answer.map(|answer| Answer { dozes: answer.dozes && is_alone, ..answer }),
             Some(_) = further.next() => {}
             () = sleep(INTERVAL) => if connection.client.socket().has_heard_since(sent) {

@@ -1,7 +1,8 @@
 //! Requeues the messages of dead owners, and those that Python workers have not acknowledged in time.
 //!
-//! A dead owner's messages are requeued at once. Python workers send no heartbeats: their leases count as abandoned
-//! after the visibility timeout, as among themselves.
+//! An *owner* is a connection that holds leases and sends heartbeats. To *reap* a dead one is to mark it as dead,
+//! requeue its messages, and unregister it. Python workers send no heartbeats: the [`Sweeper`] requeues their leases
+//! after the visibility timeout, as they do among themselves.
 
 use std::collections::HashMap;
 use std::sync::Weak;
@@ -23,7 +24,7 @@ use crate::error::is_temporary;
 use crate::leases::{existing, leases_of, leases_of_all, requeue_abandoned};
 use crate::owner_name::{self, is_worker};
 
-/// How long one owner may reap others alone.
+/// The lifetime of the lock that lets only one owner reap at a time.
 const REAP_LOCK_EXPIRES: Duration = Duration::from_secs(10);
 /// How long an owner leaves a dead one to others after Redis has denied it a key.
 const DENIED_PAUSE: Duration = Duration::from_secs(60);
@@ -38,6 +39,8 @@ pub(super) async fn run(connection: Weak<ConnectionState>, mut reports: mpsc::Re
     let (mut sweeper, mut denied) = (Sweeper::new(), HashMap::new());
     let mut pauses = Backoff::new(Duration::from_secs(1), Duration::from_secs(4));
     loop {
+        // While this connection keeps the leases of a lost one's running tasks, it often checks whether these have
+        // ended.
         let carries = connection.upgrade().is_some_and(|connection| carried::carries(&connection));
         let report = tokio::select! {
             report = reports.recv() => match report {
@@ -79,7 +82,7 @@ fn warn_of_temporary(error: &Error) {
 async fn reap_lost_connections(connection: &ConnectionState, pauses: &mut Backoff) {
     let mut lost = connection.lost_owners.borrow().clone();
     if !is_worker(&connection.owner) {
-        // A worker hands over its last acknowledgements before it connects again.
+        // A lost worker connection is left to the worker's next one, which first applies its last acknowledgements.
         lost.retain(|owner| !is_worker(&owner.name));
     } else if let Err(error) = carried::settle(connection).await {
         tracing::debug!("the leases of a lost connection are settled later: {error}");
@@ -94,6 +97,7 @@ async fn reap_lost_connections(connection: &ConnectionState, pauses: &mut Backof
                 return;
             }
         }
+        // `false` removes the owner without waking the reapers.
         connection.lost_owners.send_if_modified(|lost| {
             lost.retain(|other| other.name != owner.name);
             false
@@ -101,6 +105,7 @@ async fn reap_lost_connections(connection: &ConnectionState, pauses: &mut Backof
     }
 }
 
+/// Reaps one lost connection of this process, unless it is unregistered already.
 async fn reap_lost(connection: &ConnectionState, owner: &LostOwner) -> Result<(), Error> {
     let LostOwner { name, taken, mark } = owner;
     let client = &connection.client;
@@ -109,7 +114,8 @@ async fn reap_lost(connection: &ConnectionState, owner: &LostOwner) -> Result<()
     if let Some(last_seen) = last_seen
         && mark_dead(connection, name, &last_seen).await?
     {
-        // A restart or a failover may bring back leases that had ended.
+        // Looking up the tags that the connection remembers is cheaper than a scan. That suffices only while Redis has
+        // the `mark`: a restart or failover erases it, and may bring back leases that had ended.
         let leases = match taken.tags(name).zip(mark.as_ref()) {
             Some((tags, mark)) if client.has_mark(mark).await? => existing(client, tags).await?,
             _ => leases_of(client, name).await?,
@@ -119,8 +125,8 @@ async fn reap_lost(connection: &ConnectionState, owner: &LostOwner) -> Result<()
     Ok(())
 }
 
-/// Reaps the dead owners. After a failure of Redis the lock is kept until it expires, so that nobody tries again at once.
-/// A denial concerns only this user: `denied` has its time for each owner.
+/// Reaps the dead owners of a report. After a failure the lock is left to expire, so that nobody retries at once.
+/// `denied` has the owners whose queues this user's ACL forbids, with the time of the denial; they are skipped.
 async fn reap_all(
     connection: &ConnectionState,
     report: &Report,
@@ -136,7 +142,7 @@ async fn reap_all(
     if report.has_more {
         let (mut watch, asked) = (report.watch, Instant::now());
         let late = heartbeat::send(connection, Request { look: Look::All, ..Request::default() }).await?.late;
-        // That heartbeat has ended a doze.
+        // That heartbeat has cancelled any long idle pause (`pulse.rs`), so the regular heartbeats must resume.
         connection.pulse.stir();
         dead.extend(watch.judge(late, owner_name::place().as_deref(), asked, Instant::now()).dead);
     }
@@ -194,13 +200,13 @@ async fn acquire_reap_lock(connection: &ConnectionState) -> Result<Option<RedisL
     RedisLock::acquire(client, client.keys.own("burial"), REAP_LOCK_EXPIRES).await
 }
 
-/// Fails if the owner has sent a heartbeat since `last_seen`. A marked owner takes no more leases.
+/// Marks an owner as dead, so that it takes no more leases. False if it has sent a heartbeat since `last_seen`.
 async fn mark_dead(connection: &ConnectionState, owner: &str, last_seen: &str) -> Result<bool, Error> {
     let client = &connection.client;
     Ok(client.call(&client.scripts.mark_dead, |call| call.arg(owner).arg(last_seen)).await? == Value::Int(1))
 }
 
-/// The time of a heartbeat in seconds since 1970. An owner that was marked before has none, and counts as seen just now.
+/// Converts a heartbeat's time from ms to seconds. An owner that is marked as dead has the time 0, which becomes now.
 fn seconds(last_seen: &str) -> u64 {
     let millis = last_seen.parse::<f64>().ok().map(|millis| millis as u64).filter(|millis| *millis > 0);
     millis.map_or_else(
@@ -218,8 +224,8 @@ async fn remove(
 ) -> Result<i64, Error> {
     let client = &connection.client;
     shared_queues::empty_handovers(connection, owner).await?;
-    // The note tells a worker that its messages are requeued. Another worker needs it even without leases, which it may have
-    // lost to the visibility timeout.
+    // A key records the reaping, so that a returning worker knows that its messages were requeued and not lost. Another
+    // process needs it even if no leases are left, since the visibility timeout may have requeued them.
     let is_own = connection.lost_owners.borrow().iter().any(|lost| lost.name == owner);
     if is_worker(owner) && !(is_own && leases.is_empty()) {
         vanished::note_reaping(client, owner).await;

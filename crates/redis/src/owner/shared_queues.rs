@@ -1,6 +1,8 @@
-//! Removes what clients that are gone have left in queues that others use too: a message in a handover list
-//! (`session/claim.rs`), and the memory in which Redis tracks them (`forget_empty_lists.lua`, `untrack_bindings.lua`).
-//! The sweep also deletes their durable queues that have expired (`expire_queues.lua`).
+//! Cleans up after dead *owners* (registered connections) in the queues that others use too.
+//!
+//! - It requeues messages that are stuck in a *handover list*, their stop between the queue and a lease.
+//! - It frees the memory in which Redis tracks who has read a key (`CLIENT TRACKING`), by touching that key.
+//! - It deletes durable queues of single processes once they have expired.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,6 +22,7 @@ const BATCH: usize = 50;
 /// Sweeps the queues of all owners, unless an owner has done so within the interval.
 pub(super) async fn sweep(connection: &ConnectionState) -> Result<(), Error> {
     let client = &connection.client;
+    // The lock is kept after a success, so its expiry times the next sweep.
     if let Some(lock) = RedisLock::acquire(client, client.keys.own("aired"), INTERVAL).await?
         && let Err(error) = sweep_all(connection).await
     {
@@ -51,6 +54,7 @@ async fn sweep_all(connection: &ConnectionState) -> Result<(), Error> {
     for queue in &queues {
         if_permitted(client.call(&client.scripts.untrack_bindings, |call| call.arg(queue)).await)?;
     }
+    // The script deletes one batch, and returns 1 if more may be due.
     while if_permitted(client.call(&client.scripts.expire_queues, |call| call).await)? == Value::Int(1) {}
     Ok(())
 }
@@ -67,6 +71,7 @@ pub(crate) async fn empty_handover(connection: &ConnectionState, queue: &str) ->
     Ok(has_moved)
 }
 
+/// The queues of these owners that are neither exclusive nor bound to a fan-out exchange.
 async fn queues_of(client: &RedisClient, owners: &[String]) -> Result<BTreeSet<String>, Error> {
     let mut queues = BTreeSet::new();
     for owners in owners.chunks(BATCH) {
@@ -77,6 +82,7 @@ async fn queues_of(client: &RedisClient, owners: &[String]) -> Result<BTreeSet<S
     Ok(queues)
 }
 
+/// Treats a denied script as one that has found nothing to do.
 fn if_permitted(outcome: Result<Value, Error>) -> Result<Value, Error> {
     match outcome {
         // The queue of another user.

@@ -1,4 +1,5 @@
-//! The periodic work of an owner: it requeues leases that nobody renews, and keeps or expires bindings, as kombu does
+//! The *sweep*, the periodic work of an *owner* (a connection that holds leases and sends heartbeats). It requeues
+//! leases that nobody renews, postpones the expiry of its own bindings, and deletes expired ones, as kombu does
 //! (`QoS.restore_visible`, `Channel.maybe_refresh_binding_expiry`). One script first asks what is due, which is usually
 //! nothing.
 
@@ -18,7 +19,7 @@ use crate::leases::requeue;
 const DELAY: Duration = Duration::from_millis(2500);
 /// The least time between two sweeps. A sweep follows a heartbeat, so that makes 15 s.
 const INTERVAL: Duration = Duration::from_secs(14);
-/// For how long one owner sweeps the leases for all.
+/// The lifetime of the lock by which only one owner at a time sweeps the leases.
 const TURN: Duration = Duration::from_secs(10);
 /// The leases of a living owner are usually younger than this.
 const RENEWED_WITHIN: Duration = Duration::from_secs(11);
@@ -26,11 +27,13 @@ const RENEWED_WITHIN: Duration = Duration::from_secs(11);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 /// How many overdue messages one sweep requeues, unless `unacked_restore_limit` is set.
 const OVERDUE_LIMIT: usize = 1000;
-/// A worker that renews nothing requeues the overdue leases of living owners too. It looks as seldom as Celery's does: at
-/// its start, and then at each tenth turn of a timer of 10 s. More looks would repeat more tasks.
+/// A worker that renews no leases imitates Celery, and requeues the overdue leases of living owners too. Like Celery,
+/// it checks at its start and then every 100 s. More frequent checks would run more tasks twice.
 pub(crate) const CELERY_INTERVAL: Duration = Duration::from_secs(100);
 
 pub(super) struct Sweeper {
+    /// An earlier scan of the leases of *foreign* owners, whose heartbeats are under another key prefix. Those that
+    /// renew nothing until a second scan are dead.
     foreign: Option<LeaseSnapshot>,
     /// When the deadlines of this owner's bindings were last postponed.
     refreshed: Instant,
@@ -50,17 +53,17 @@ impl Sweeper {
         connection: &ConnectionState,
         report: &Report,
     ) -> Result<(), Error> {
-        // What has delayed this owner may have kept foreign ones from renewing their leases.
+        // The watch restarts when this owner's heartbeat is delayed. The cause may have delayed foreign renewals too.
         self.foreign.take_if(|_| !report.watch.has_begun());
-        // Celery's worker does not look while its pool blocks its loop.
+        // With `blocks_at` leases, the pool of Celery's worker would block its event loop, and so its checks.
         let is_blocked = connection.blocks_at.is_some_and(|most| connection.taken.count() >= most);
         let looks_as_celery = !connection.renews && !is_blocked && !report.dozes;
         if looks_as_celery && Instant::now() >= self.due_as_celery {
             self.due_as_celery = Instant::now() + CELERY_INTERVAL;
             requeue_overdue(connection, true).await?;
         }
-        // No lease exists while an owner dozes (`pulse.rs`), so it only has to refresh its bindings.
-        if Instant::now() < self.due || report.dozes && self.refreshed.elapsed() < REFRESH_INTERVAL {
+        // An idle owner *dozes* (pauses its heartbeats) only while no lease exists, so only its bindings need a sweep.
+        if Instant::now() < self.due || (report.dozes && self.refreshed.elapsed() < REFRESH_INTERVAL) {
             return Ok(());
         }
         self.due = Instant::now() + INTERVAL;
@@ -95,6 +98,7 @@ impl Sweeper {
         Ok(())
     }
 
+    /// Requeues the messages of dead foreign owners, and overdue ones. `oldest` is the age of the oldest lease.
     async fn sweep_leases(
         &mut self,
         connection: &ConnectionState,
@@ -106,7 +110,7 @@ impl Sweeper {
         if oldest < RENEWED_WITHIN.min(options.visibility_timeout) {
             return Ok(());
         }
-        // This lock is never released. As a write, it also fails while others cannot renew their leases.
+        // The lock is left to expire. Taking it is a write, so the sweep ends here while Redis refuses renewals too.
         let turn = RedisLock::acquire(client, client.keys.own("swept"), TURN).await?;
         self.foreign = match snapshot {
             Some(snapshot) => snapshot.compare(connection).await?,

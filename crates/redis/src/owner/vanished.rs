@@ -6,8 +6,8 @@
 //! - The address is the same. Another one may be another server.
 //! - The *epoch* has changed: a random value that the first worker leaves. It has no lifetime, so the policies `volatile-*`
 //!   never evict it.
-//! - The owner's registration is gone, since other policies can evict the epoch alone.
-//! - There is no *note*, which whoever reaps an owner leaves.
+//! - The lost connection (the *owner* of the leases) is no longer registered. Other policies can evict the epoch alone.
+//! - There is no *note*: a key that a worker leaves when it requeues the messages of an owner that seems dead.
 
 use celeriac_broker::Error;
 use celeriac_broker::lock::lock;
@@ -31,13 +31,14 @@ pub(crate) async fn epoch(client: &RedisClient) -> Option<String> {
     text(client.call(&client.scripts.epoch, |call| call.arg(&new)).await.ok()?)
 }
 
-/// Call it before the leases of an owner are requeued.
+/// Leaves the note for an owner. Call it before its leases are requeued.
 pub(super) async fn note_reaping(client: &RedisClient, owner: &str) {
-    // The messages have to return also in a Redis that is full.
+    // A full Redis refuses this write. The error is ignored, since the messages must be requeued anyway.
     let _ = client.query(cmd("SET").arg(note(client, owner)).arg("").arg("EX").arg(NOTE_KEPT)).await;
 }
 
-/// Answers the question of a session. Call it before its leases are requeued. After an error, another call begins anew.
+/// Sends the worker the tags of a lost session's vanished leases, if it has asked for them. Call it before the leases
+/// are requeued. After an error, another call begins anew.
 pub(super) async fn report(connection: &ConnectionState, session: &LostSession) -> Result<(), Error> {
     let tags = lock(&session.question).as_ref().map(|question| question.tags.clone());
     let (Some(tags), Some(prefix)) = (tags, session.prefixes.first()) else { return Ok(()) };
@@ -47,8 +48,8 @@ pub(super) async fn report(connection: &ConnectionState, session: &LostSession) 
         vanished
             .extend(batch.iter().zip(are_leased).filter(|(_, is_leased)| !is_leased).map(|(tag, _)| *tag));
     }
-    // In this order, because the note is written before the registration is removed.
     let owner = prefix.split('.').next().unwrap_or_default();
+    // Each line rules out a loss of data. The note is read last, since it is written before the owner is unregistered.
     if session.epoch.is_none()
         || session.display_url != client.display_url
         || session.epoch == text(client.query(cmd("GET").arg(client.keys.own("epoch"))).await?)
@@ -58,7 +59,7 @@ pub(super) async fn report(connection: &ConnectionState, session: &LostSession) 
         vanished.clear();
     }
     if let Some(question) = lock(&session.question).take() {
-        let _ = question.answer.send(vanished); // the worker has ended
+        let _ = question.answer.send(vanished); // fails only if the worker has ended
     }
     Ok(())
 }

@@ -1,9 +1,10 @@
-//! Decides which late owners are dead, from the *looks* that heartbeats take (`heartbeat.rs`). It has no I/O to Redis.
+//! Decides which *owners* (connections that hold leases) are dead. With each heartbeat, an owner takes a *look*: Redis
+//! returns the *late* owners, whose last heartbeats are old. This file judges them, without any I/O to Redis.
 //!
 //! Silence proves something only while Redis answers. So a late owner is dead only if both hold:
 //!
-//! - It has been silent for the time that its name allows (`owner_name.rs`), and for at least [`DEAD`].
-//! - This owner has watched with timely heartbeats for a quarter of the allowed time, or for [`COMEBACK`] if that is less.
+//! - It has been silent for its *allowed* time, which a worker states in its name, and for at least [`DEAD`].
+//! - The judging owner has watched without being late itself for a quarter of that time, or [`COMEBACK`] if less.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::pulse::IDLE_INTERVAL;
 const DEAD: Duration = Duration::from_millis(7500);
 /// After a long outage of Redis, every worker has been silent for too long. Each gets this time to come back.
 const COMEBACK: Duration = Duration::from_secs(15);
-/// A look that ends later than this after the last one began may follow a pause of Redis or of this machine.
+/// If a look ends later than this after the previous one began, Redis or this machine may have paused. Such a look
+/// declares nobody dead.
 const MAX_GAP: Duration = Duration::from_millis(3500);
 
 /// An owner, the time of its last heartbeat as Redis has it, and the milliseconds since then.
@@ -26,15 +28,15 @@ pub(super) type Silence = (String, String, u64);
 /// The looks that an owner has taken since it was last late itself.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Watch {
-    /// When the first and the last one began.
+    /// When the first and the last look began.
     looks: Option<(Instant, Instant)>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
-    /// Each with the time of its last heartbeat.
+    /// The dead owners, each with the time of its last heartbeat.
     pub dead: HashMap<String, String>,
-    /// Whether an owner is dead, or may be so before the next heartbeat of an idle one.
+    /// Whether an owner is dead, or may be within `IDLE_INTERVAL`. The judging owner then looks more often.
     pub is_urgent: bool,
 }
 
@@ -43,7 +45,8 @@ impl Watch {
         self.looks.is_some()
     }
 
-    /// Judges what a look has found that began at `asked`. `place` is that of this process.
+    /// Judges the late owners of a look that began at `asked`. `place` identifies this machine or pod: a process that
+    /// is known to have ended here has no allowed time.
     pub(super) fn judge(
         &mut self,
         late: Vec<Silence>,

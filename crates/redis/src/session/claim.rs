@@ -1,4 +1,5 @@
-//! Blocks on a list until Redis hands over a message, in a way that a kill cannot lose it.
+//! Blocks on a queue's list until a message arrives, in a way that a kill cannot lose the message. It is first leased
+//! under a reserved tag, as a *claim*. The session's next script returns it to the list and fetches it as usual.
 //!
 //! ```text
 //! list ── BRPOPLPUSH ─▶ handover list ── claim.lua ─▶ lease ── the session's next script ─▶ front of the list, fetched
@@ -8,8 +9,8 @@
 //! of this process. The claim is then a lease like any other, which Celery's workers restore too. If the session has
 //! unsubscribed or its heartbeats have stopped, the script puts the message back instead.
 //!
-//! Redis drops the script if it finds the socket closed between the two. The message then stays in the handover list
-//! until the next claim or subscription, or until the owner is reaped (`owner/shared_queues.rs`).
+//! Redis drops the script if it finds the socket closed between the two. The message then stays in the *handover list*,
+//! a temporary list of the queue, until the next claim or subscription, or until others find this connection dead.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use crate::connection_state::ConnectionState;
 use crate::leases::format::suffix;
 use crate::taken;
 
-/// It is not called by its hash, since Redis may forget scripts while the socket is blocked.
+/// The script is sent as text and not by its hash, since Redis may forget scripts while the socket is blocked.
 const SCRIPT: &str = include_str!("../lua/claim.lua");
 /// Claims have higher numbers than all deliveries, so they are requeued behind them.
 const FIRST_NUMBER: u64 = 1 << 62;
@@ -34,8 +35,9 @@ pub(super) struct Claim {
     pub handover: String,
     /// The tag of the lease.
     pub tag: String,
-    /// What follows the message in the lease.
+    /// A lease is `[message, "", queue]`, and this is the part after the message.
     pub suffix: Vec<u8>,
+    /// The key of the queue's set of consumers, and this session's name in that set.
     consumers: String,
     consumer: String,
     /// The session, and the number of the lease.
@@ -44,7 +46,7 @@ pub(super) struct Claim {
 
 /// How a wait has ended.
 pub(super) struct Turn {
-    /// Free for the next wait.
+    /// The socket, if the next wait may reuse it.
     pub socket: Option<Connection>,
     /// False when the time ran out.
     pub has_message: bool,
@@ -82,9 +84,11 @@ impl Claim {
     ) -> RedisResult<Turn> {
         let ConnectionState { client, owner, .. } = connection;
         let keys = &client.keys;
+        // Recorded first, so that the next connection looks for this lease if this one is lost.
         connection.taken.add(self.lease.0, taken::one(&self.lease.1));
         let mut commands = redis::pipe();
         commands.cmd("BRPOPLPUSH").arg(&self.list).arg(&self.handover).arg(time.as_secs());
+        // The script takes six keys, and then four arguments.
         commands.cmd("EVAL").arg(SCRIPT).arg(6).arg(&self.handover).arg(&self.list).arg(&self.consumers);
         commands.arg(keys.own("owners")).arg(keys.unacked()).arg(keys.unacked_index());
         commands.arg(&self.tag).arg(&self.suffix).arg(owner).arg(&self.consumer);

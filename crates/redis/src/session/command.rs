@@ -14,9 +14,12 @@ pub(super) enum Command {
     SetPrefetch(Prefetch, Reply),
     /// Leaves more or fewer deliveries of a queue out of the prefetch count.
     Exempt(Vec<(Arc<str>, isize)>, Reply),
+    /// Allows setting aside the countdowns at the front of a queue, to reach the tasks behind them.
     PassCountdowns,
+    /// While true, the session takes no messages.
     StandBack(bool),
     Settle(Vec<Settlement>, Reply),
+    /// If this delivery is requeued, it gets the optional header instead of the mark "redelivered".
     KeepFresh(u64, Option<(&'static str, u32)>),
     Close(Reply),
 }

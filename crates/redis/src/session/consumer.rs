@@ -1,7 +1,8 @@
 //! Takes messages from the queues of a session, and settles them.
 //!
-//! One script does both, and it fetches only while `polling.is_due`: some list may have a message for which there is room.
-//! Whatever adds room or shows a message sets that flag, and only a fetch that has emptied the lists clears it.
+//! Each queue is a few Redis lists, one per priority. One script both settles and fetches, and it fetches only while
+//! `polling.is_due`: some list may have a message for which the prefetch limit has room. Whatever adds room or shows a
+//! message sets that flag, and only a fetch that has emptied the lists clears it.
 //!
 //! A session that has nothing to fetch may block on a list beside Celery's workers, which `line.rs` calls *waiting in line*.
 //! Redis then hands it the next message as a *claim* (`claim.rs`). Each fetch first *releases* the claims: it returns their
@@ -39,6 +40,7 @@ pub(super) struct Consumer {
     connection: Arc<ConnectionState>,
     pub id: u64,
     pub publications: Publications,
+    /// What the connection tells this session: changed lists, fan-out messages, and its end.
     pub signals: Arc<Signals>,
     inbox: mpsc::UnboundedSender<Event>,
     pub queues: ConsumedQueues,
@@ -48,7 +50,7 @@ pub(super) struct Consumer {
     pub polling: Polling,
     pub line: Line,
     pub large: LargeMessages,
-    /// The countdowns that other messages have overtaken.
+    /// The countdowns that are briefly leased and set aside, so that the tasks behind them can be fetched.
     pub passed: PassedCountdowns,
     /// What the next script settles, and who waits for it.
     pending: PendingSettlements,
@@ -112,6 +114,7 @@ impl Consumer {
         self.polling.is_due = true;
     }
 
+    /// While on, the session takes no messages, so that other consumers get those that it returns.
     pub(super) fn stand_back(&mut self, is_on: bool) {
         self.held.stands_back = is_on;
         self.polling.is_due = true;
@@ -121,9 +124,11 @@ impl Consumer {
     pub(super) fn settle(&mut self, settlements: &[Settlement], reply: Reply) {
         self.held.settle(settlements, &mut self.pending);
         self.replies.push(reply);
+        // The freed room may admit a queue that the last fetch has skipped as full.
         self.polling.is_due |= self.polling.has_skipped;
     }
 
+    /// If this delivery is requeued, it gets the optional header instead of the mark "redelivered".
     pub(super) fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) {
         if self.held.is_leased(tag) {
             lock(&self.connection.fresh).insert(self.leases.name(tag), header);
@@ -144,8 +149,8 @@ impl Consumer {
         self.queues.unsubscribe(queue).await
     }
 
-    /// Returns claimed messages before an auto-delete queue is judged as empty. The claims stay, since Redis may fill
-    /// them again until the session has unsubscribed.
+    /// Returns claimed messages to their lists, so that an auto-delete queue is not deleted as empty. The claims are
+    /// remembered, since Redis may hand them another message until the session has unsubscribed.
     async fn release_claims(&self) -> Result<(), Error> {
         if self.line.has_ended() {
             self.leases.settle_and_fetch(&[], &self.line.claims(), &self.held, &[]).await?;
@@ -166,6 +171,7 @@ impl Consumer {
         let queues: Vec<_> =
             self.queues.with_lists().filter(|queue| self.held.has_room(queue)).cloned().collect();
         self.polling.has_skipped |= queues.len() < self.queues.with_lists().count();
+        // After an ignored notification ("muted"), a dead socket may have claimed the message. A fetch releases it.
         self.polling.is_due |= self.line.is_muted() && self.polling.is_last_fetch_old();
         self.polling.poll(&self.connection.client, &queues).await?;
         if !self.polling.is_due {
@@ -180,7 +186,7 @@ impl Consumer {
         self.line.waits() >= steps && self.line.waits() == steps * self.queues.with_lists().count()
     }
 
-    /// Gets in line where that is needed, unless there is something to fetch.
+    /// Blocks on the lists that need it (all of them without notifications), unless there is something to fetch.
     pub(super) async fn join_line(&mut self) -> Result<(), Error> {
         if self.polling.is_due {
             return Ok(());
@@ -203,6 +209,7 @@ impl Consumer {
         outcome
     }
 
+    /// Requeues what is to be requeued. Then one script ends the finished leases, releases claims, and fetches.
     async fn settle_and_fetch(&mut self, pending: PendingSettlements) -> Result<(), Error> {
         let PendingSettlements { mut finished, requeued, redelivered } = pending;
         for (queue, payload) in redelivered.into_iter().rev() {
@@ -271,7 +278,8 @@ impl Consumer {
         if !batch.has_more {
             queues.iter().for_each(|(queue, _)| self.line.emptied(queue));
         }
-        // A notification that came meanwhile may concern a message of this batch, which is no miss.
+        // Read before `served` resets them: a notification of a message of this batch must not count as one that
+        // another consumer has taken, which would make the session wait in line.
         self.read_notifications();
         let served = || {
             batch.groups.iter().filter_map(|(index, messages)| Some((&queues.get(*index)?.0, messages.len())))
@@ -302,6 +310,7 @@ impl Consumer {
         let requeued = self.work().await.and(returned);
         self.line.remove(|_| true);
         self.release_claims().await?;
+        // Redis may fill a claim until the session has left, so the claims are released before and after.
         self.queues.leave_all().await?;
         self.release_claims().await.and(requeued)
     }

@@ -15,11 +15,11 @@ pub(super) struct HeldDeliveries {
     /// The session takes no messages, so that others get those that it returns.
     pub stands_back: bool,
     queues: BTreeMap<Arc<str>, HeldOfQueue>,
-    /// Deliveries without a lease, by tag.
+    /// Deliveries without a lease, by tag: fan-out messages, and settled ones that still count towards the limit.
     others: BTreeMap<u64, Held>,
     /// The number of all deliveries.
     count: usize,
-    /// Leases whose messages are still being fetched.
+    /// Leases of large messages, which are still being fetched over sockets of their own.
     being_fetched: BTreeSet<u64>,
     /// How many deliveries of each queue do not count towards the prefetch limit.
     exempt: BTreeMap<Arc<str>, usize>,
@@ -42,7 +42,7 @@ pub(super) struct ConsumedQueue {
     pub no_ack: bool,
     /// The keys of its lists, in the order in which they are served.
     pub lists: Arc<[String]>,
-    /// What follows the message in each of its leases.
+    /// A lease is `[message, "", queue]`, and this is the part after the message.
     pub suffix: Arc<[u8]>,
 }
 
@@ -60,7 +60,7 @@ pub(super) enum HeldMessage {
     Leased,
     /// Only here: it came from a fan-out exchange.
     Buffered(Bytes),
-    /// Nowhere any more.
+    /// Nowhere: it is acknowledged by `Settlement::Keep`, and only occupies its place in the prefetch count.
     Settled,
 }
 
@@ -101,7 +101,7 @@ impl HeldDeliveries {
 
     /// Whether a message of this queue's lists fits.
     pub(super) fn has_room(&self, queue: &ConsumedQueue) -> bool {
-        queue.no_ack || self.total_room() > 0 && self.room(queue) > 0
+        queue.no_ack || (self.total_room() > 0 && self.room(queue) > 0)
     }
 
     /// How many more leases fit in all queues together.
@@ -172,7 +172,7 @@ impl HeldDeliveries {
         self.queues.values().any(|held| !held.leased.is_empty())
     }
 
-    /// Whether the task of a lease may be running. Exempt deliveries wait for their ETA.
+    /// Whether the task of a lease may be running. Exempt deliveries do not count, since they only wait for their ETA.
     pub(super) fn is_busy(&self) -> bool {
         self.has_leases() && self.counted() > 0
     }

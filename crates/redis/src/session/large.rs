@@ -1,5 +1,5 @@
-//! Messages that are too large for the connection's socket, which also subscribes to channels. Each is leased like
-//! any other, and fetched over a socket of its own while the session goes on.
+//! Fetches large messages. Redis limits the size of answers on the connection's socket, because that also subscribes to
+//! channels. So each is leased like any other, and then fetched over a socket of its own while the session goes on.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,14 +81,14 @@ impl LargeMessages {
                 Ok(lease) => lease,
                 Err(error) => return Attempt { message, outcome: Err(error) },
             };
-            // Lets the task of the closed socket free its buffer, which has a second copy.
+            // The socket is dropped by now. Yielding lets its task free a buffer that has a second copy of the message.
             tokio::task::yield_now().await;
             let queue = message.queue.name.clone();
             let open = move || Some(OpenedMessage::new(&queue, payload(lease?, &queue)?));
             // Parsing so much JSON takes a while, and this thread also sends the heartbeats.
             match tokio::task::spawn_blocking(open).await {
                 Ok(opened) => Attempt { message, outcome: Ok(opened) },
-                // The message stays leased until the session ends.
+                // The parser has panicked. This attempt never ends, so the message stays leased until the session does.
                 Err(error) => {
                     let LargeMessage { queue, size, .. } = message;
                     tracing::error!("{}: a message of {size} bytes cannot be read: {error}", queue.name);
@@ -103,7 +103,7 @@ impl LargeMessages {
         self.attempts.join_next().await
     }
 
-    /// Tries again after a failure. Returns the message otherwise, unless its lease is not held any more.
+    /// Handles an ended attempt. A failed one is retried. Otherwise returns the message, if its lease is still held.
     pub(super) fn finish(
         &mut self,
         attempt: Result<Attempt, JoinError>,
@@ -141,7 +141,7 @@ impl LargeMessages {
             message.size,
             pause.as_secs()
         );
-        // Other messages are delivered meanwhile, however low the prefetch limit is.
+        // The message leaves the prefetch count, and a fetch becomes due, so that it does not hold up other messages.
         if !message.is_exempt && self.exempt < MAX_EXEMPT {
             message.is_exempt = true;
             self.exempt += 1;

@@ -7,6 +7,9 @@
 //! | term | meaning |
 //! |---|---|
 //! | wait | one `BRPOPLPUSH` (`claim.rs`). Each takes a socket, because only one list can be popped safely. |
+//! | claim | the lease in which a wait leaves its message, until a fetch *releases* that back to the list |
+//! | noisy list | one whose notifications the session ignores while it waits there |
+//! | doze | the long pause of an idle worker that has `polling_interval` |
 //! | miss | a notification after which the fetch finds nothing |
 //! | turn | the session's right to wait at a list |
 //! | crowd | so many consumers of a queue that a fetch by each, for every message, is too costly |
@@ -15,7 +18,7 @@
 //! |---|---|
 //! | has missed as many messages in a row as the queue has celeriac consumers | waits for one message |
 //! | is in a crowd, and has missed a few | stays in line and ignores the notifications, so a message wakes one session |
-//! | keeps missing while it waits | ignores them too. Redis tracks names, so they may concern another database. |
+//! | keeps missing while it waits | ignores them too: they may concern a list of that name in another database |
 //! | has no notifications | always waits |
 
 use std::collections::HashSet;
@@ -43,17 +46,17 @@ const MAX_WAITS_DOZING: usize = 32;
 const CROWD: usize = 32;
 /// So many misses beyond those that earn a turn show that the notifications of a list are of no use.
 const NOISE: usize = 2;
-/// A wait for a list that has been quiet for this long gives way to another. A session hears of a noisy list only once
-/// after each poll.
+/// When sockets are scarce, a list that has been quiet this long loses its turn. A noisy list gets more time, because
+/// Redis notifies of it only once after each poll.
 const QUIET: Duration = Duration::from_secs(2);
 const QUIET_IF_NOISY: Duration = Duration::from_secs(30);
 /// How long Redis may take to notice that a socket is closed.
 const CLOSING_TIME: Duration = Duration::from_secs(30);
-/// A wait lasts this long for each of them, so that more lists cause no more requests.
+/// A wait's timeout is this times the number of waits, so that more lists cause no more requests.
 const TIME_PER_WAIT: Duration = Duration::from_secs(45);
-/// Gateways of clouds forget a socket after four idle minutes.
+/// The longest timeout of a wait. Cloud gateways forget a socket after four idle minutes.
 const MAX_TIME: Duration = Duration::from_secs(230);
-/// With `polling_interval`, the session relies on TCP keepalive to prevent or notice that.
+/// The same with `polling_interval` and TCP keepalive, which keeps the socket known or detects its loss.
 const MAX_TIME_DOZING: Duration = Duration::from_secs(900);
 /// The first and the longest pause after waits that have failed.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
@@ -66,8 +69,9 @@ pub(super) type Ended = Result<(Id, RedisResult<Turn>), JoinError>;
 pub(super) struct Line {
     connection: Arc<ConnectionState>,
     session: u64,
+    /// The number of the last claim, which makes its lease's tag unique.
     last_number: u64,
-    /// The most urgent lists of all queues come first.
+    /// The lists of all queues, the most urgent priority first.
     places: Vec<Place>,
     waits: JoinSet<RedisResult<Turn>>,
     /// The claims of waits that have ended, until the session has released them.
@@ -77,7 +81,7 @@ pub(super) struct Line {
     is_denied: bool,
 }
 
-/// One list of a queue.
+/// The session's state at one list. A queue has a list for each `step` of priority.
 struct Place {
     queue: ConsumedQueue,
     step: usize,
@@ -109,7 +113,8 @@ impl Place {
         self.is_crowded() || self.misses >= self.consumers + NOISE
     }
 
-    /// Whether the session has missed enough messages. Those of a crowd differ, so that they do not all connect at once.
+    /// Whether the misses have earned a turn. In a crowd, 2 to 5 do: the number varies with the count of consumers that
+    /// each session has seen, so that they do not all connect at once.
     fn is_starved(&self) -> bool {
         self.misses >= if self.is_crowded() { 2 + self.consumers % 4 } else { self.consumers }
     }
@@ -154,8 +159,8 @@ impl Line {
         }
     }
 
-    /// Records notifications of Redis. Returns whether the session has to fetch: it has not ignored one of them, or it has left
-    /// the line at a list whose notifications it has ignored.
+    /// Records notifications of Redis. Returns whether the session has to fetch. It has to for any notification that is
+    /// not ignored, and after it has stopped waiting at a list whose notifications it ignored.
     pub(super) fn lists_changed(&mut self, lists: &HashSet<Vec<u8>>) -> bool {
         let (mut ignored, mut has_left_muted) = (0, false);
         for place in &mut self.places {
@@ -166,14 +171,14 @@ impl Line {
             } else {
                 place.is_changed |= is_changed;
             }
-            let stays_in_line = place.wait.is_some() || place.turn.is_some() && !self.is_denied;
+            let stays_in_line = place.wait.is_some() || (place.turn.is_some() && !self.is_denied);
             has_left_muted |= !stays_in_line && std::mem::take(&mut place.is_muted);
         }
         has_left_muted || ignored < lists.len()
     }
 
-    /// Whether it has ignored a notification since the last fetch. A wait whose socket is dead may have claimed that message.
-    /// With `polling_interval`, the session finds that out when the wait ends, as it does without notifications.
+    /// Whether a notification was ignored since the last fetch, so that a wait with a dead socket may have claimed its
+    /// message. Always false with `polling_interval`: such a session only finds out when the wait ends.
     pub(super) fn is_muted(&self) -> bool {
         self.connection.pulse.doze.is_none() && self.places.iter().any(|place| place.is_muted)
     }
@@ -194,7 +199,7 @@ impl Line {
             .iter_mut()
             .filter(|place| place.is_changed && place.queue.name == queue.name)
             .collect();
-        // The hourly sweep touches all lists at once.
+        // An hourly cleanup touches all lists of a queue at once. Those notifications are no misses.
         let is_sweep = steps > 1 && changed.len() == steps;
         for place in changed {
             (place.is_changed, place.misses) = (false, place.misses + usize::from(!is_sweep));
@@ -204,7 +209,7 @@ impl Line {
         }
     }
 
-    /// Gets in line at the lists where it is time to, or at all of them.
+    /// Starts waits at the lists where the session has a turn, or with `everywhere` at all lists, as sockets allow.
     pub(super) async fn join(
         &mut self,
         everywhere: bool,
@@ -213,7 +218,7 @@ impl Line {
         let now = Instant::now();
         self.spare_sockets.retain(|(_, since)| now < *since + SPARE_TIME);
         let may_doze = self.connection.pulse.doze.is_some();
-        // Without a socket, a noisy list would cost a fetch for each notification.
+        // A worker that may doze gets an extra socket for each noisy list, or each notification would cost a fetch.
         let noisy = self.places.iter().filter(|place| may_doze && place.turn.is_some() && place.is_noisy());
         let turns = MAX_WAITS_DOZING.min(MAX_WAITS + noisy.count());
         self.limit_turns(turns, now);
@@ -272,7 +277,7 @@ impl Line {
         self.waits.join_next_with_id().await
     }
 
-    /// Returns whether the list may have a message for the session.
+    /// Records the end of a wait. Returns whether its list may have a message for the session.
     pub(super) fn finish(&mut self, ended: Ended) -> bool {
         let Ok((id, turn)) = ended else { return false };
         let is_its = |place: &&mut Place| place.wait.as_ref().is_some_and(|wait| wait.id() == id);
@@ -282,6 +287,7 @@ impl Line {
         self.ended.extend(may_have_message.then(|| place.claim.clone()));
         match turn {
             Ok(Turn { socket, has_message, consumers }) => {
+                // A message uses up the turn, unless the session is still starved or in a crowd.
                 place.turn = place.turn.filter(|_| !has_message || place.is_starved() || place.is_crowded());
                 place.pauses.reset();
                 place.consumers = if consumers > 0 { consumers } else { place.consumers };
@@ -304,7 +310,7 @@ impl Line {
         !self.ended.is_empty()
     }
 
-    /// The claims that may have a message. Those of running waits are included, so that no later message overtakes it.
+    /// The claims that may hold a message. Running waits are included, so that no later message overtakes theirs.
     pub(super) fn claims(&self) -> Vec<&Claim> {
         let open = self.places.iter().filter(|place| place.wait.is_some() || place.cut_off.is_some());
         self.ended.iter().chain(open.map(|place| &place.claim)).map(Arc::as_ref).collect()

@@ -1,8 +1,9 @@
-//! Lets a worker reach the tasks behind a backlog of countdowns without reading these first.
+//! Lets a worker reach the tasks that are queued behind many countdowns (messages with an ETA) without reading those.
 //!
-//! A list gives up only its front. So a script *passes* the distant countdowns there: it leases a *run* of them, and they do not
-//! leave Redis. The session soon returns them to the front, one run at a time, and any worker takes them as usual. Runs may
-//! change their order by that, and other messages keep theirs. If the process dies, the leases are requeued like all others.
+//! Only the front of a Redis list can be taken. So a script *passes* the distant countdowns there: it leases a batch of
+//! them, a *run*, without sending them to the worker. The session soon returns them to the front, one run at a time,
+//! and any worker takes them as usual. Runs may change their order by that, and other messages keep theirs. If the
+//! process dies, the leases are requeued like all others.
 
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -19,16 +20,17 @@ use crate::connection_state::ConnectionState;
 use crate::error::is_temporary;
 use crate::reply::{array, number};
 
-/// The most countdowns that one script moves. A session looks for a backlog whenever its worker has received so many.
+/// The most countdowns in a run. A pass begins whenever the worker has received this many from one queue.
 const RUN: u64 = 256;
 /// The most runs that are passed between two fetches. Settlements wait for that time, some milliseconds.
 const MAX_RUNS: usize = 16;
 /// The longest time between the returns of two runs. An idle worker gets the next one at once.
 const PAUSE: Duration = Duration::from_millis(100);
-/// A countdown is distant if it is due so long after its return, for which each run before it adds [`PER_RUN`].
+/// A countdown is distant if it is due later than this, plus [`PER_RUN`] for each run that returns before it.
 const MARGIN: Duration = Duration::from_secs(60);
 const PER_RUN: Duration = Duration::from_millis(250);
-/// Their leases have numbers above those of deliveries and below those of claims, which Lua can still count.
+/// The number in the tag of the first passed lease. It is above those of deliveries, below the range of `claim.rs`, and
+/// exact in Lua's floats.
 const FIRST_NUMBER: u64 = 1 << 50;
 
 pub(super) struct PassedCountdowns {
@@ -36,9 +38,9 @@ pub(super) struct PassedCountdowns {
     pub is_enabled: bool,
     connection: Arc<ConnectionState>,
     session: u64,
-    /// How many deliveries of each queue the worker has exempted since the last look at that queue.
+    /// How many countdowns the worker has received from each queue since the last pass there.
     received: HashMap<Arc<str>, usize>,
-    /// The queue whose front may have more of them.
+    /// The queue at which a pass has stopped after [`MAX_RUNS`], and is to continue.
     passing: Option<Arc<str>>,
     /// Oldest first.
     runs: VecDeque<Run>,
@@ -48,6 +50,7 @@ pub(super) struct PassedCountdowns {
 
 struct Run {
     queue: ConsumedQueue,
+    /// The priority step of the list to which the run returns.
     step: i64,
     numbers: Range<u64>,
 }
@@ -70,27 +73,27 @@ impl PassedCountdowns {
         self.runs.is_empty()
     }
 
-    /// Adds the numbers of their leases to others.
+    /// Appends the lease numbers of all passed countdowns, so that they are renewed with the others.
     pub(super) fn with(&self, mut leases: Vec<u64>) -> Vec<u64> {
         leases.extend(self.runs.iter().flat_map(|run| run.numbers.clone()));
         leases
     }
 
-    /// Counts the deliveries that the worker exempts from its prefetch count.
+    /// Counts received countdowns. They show as deliveries that the worker exempts from its prefetch count.
     pub(super) fn note(&mut self, changes: &[(Arc<str>, isize)]) {
         for (queue, change) in changes.iter().filter(|(_, change)| self.is_enabled && *change > 0) {
             *self.received.entry(queue.clone()).or_default() += change.unsigned_abs();
         }
     }
 
-    /// Waits until [`advance`](Self::advance) has something to do without another cause.
+    /// Waits until the next run is to be returned, or not at all while a pass is unfinished.
     pub(super) async fn due(&self) {
         if self.passing.is_none() {
             sleep_until(self.next_return).await;
         }
     }
 
-    /// Returns a run and passes others, as far as that is due. Call it after a fetch.
+    /// Puts back the oldest run if that is due, and passes further countdowns if needed. Call it after a fetch.
     pub(super) async fn advance(
         &mut self,
         queues: &ConsumedQueues,
@@ -99,7 +102,7 @@ impl PassedCountdowns {
     ) -> Result<(), Error> {
         let is_idle =
             |name: &str| !polling.is_due && queues.get(name).is_some_and(|queue| held.has_room(queue));
-        // This comes first, or the run would cover the task that a pass has just reached.
+        // Returning comes before passing. Otherwise the run would land in front of the task that a pass has uncovered.
         if let Some(run) = self.runs.front()
             && (is_idle(&run.queue.name) || self.next_return <= Instant::now())
         {
@@ -110,6 +113,7 @@ impl PassedCountdowns {
         let name = self.passing.take().or_else(|| {
             self.received.extract_if(|_, count| *count as u64 >= RUN).next().map(|(name, _)| name)
         });
+        // A pass is useful only while the lists have more messages and Redis permits fetching.
         let name = name.filter(|_| polling.is_due && !polling.is_refused);
         match name.and_then(|name| queues.with_lists().find(|queue| queue.name == name)) {
             Some(queue) => self.pass(queue).await.or_else(unless_temporary),
@@ -117,7 +121,7 @@ impl PassedCountdowns {
         }
     }
 
-    /// Returns all of them, in their order.
+    /// Puts back all runs, the newest first, which restores their order.
     pub(super) async fn return_all(&mut self) -> Result<(), Error> {
         while let Some(run) = self.runs.pop_back() {
             self.put_back(&run).await?;
@@ -135,13 +139,14 @@ impl PassedCountdowns {
         Ok(())
     }
 
-    /// Returns the number of its countdowns.
+    /// Leases one run, and returns its length.
     async fn pass_run(&mut self, queue: &ConsumedQueue) -> Result<u64, Error> {
         let ConnectionState { client, owner, taken, .. } = &*self.connection;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let distant = now + MARGIN + PER_RUN * u32::try_from(self.runs.len()).unwrap_or(u32::MAX);
         let (first, prefix) = (self.next_number, self.prefix());
         let lists: Vec<_> = queue.lists.iter().map(String::as_str).collect();
+        // All possible leases are recorded before the call, in case its answer is lost. Unused ones are removed below.
         taken.add(self.session, first..first + RUN);
         let call = client.call_or_lose(&client.scripts.pass_countdowns, &lists, |call| {
             call.arg(owner).arg(&*queue.name).arg(&*queue.suffix).arg(&prefix);
@@ -181,7 +186,7 @@ impl PassedCountdowns {
     }
 }
 
-/// A later step tries again.
+/// Ignores a temporary error, since the next call of `advance` tries again.
 fn unless_temporary(error: Error) -> Result<(), Error> {
     if is_temporary(&error) { Ok(()) } else { Err(error) }
 }

@@ -3,6 +3,9 @@
 //! A *fetch* is the script that takes messages, and usually follows a notification of Redis. A *poll* is one `EXISTS` that
 //! shows whether a fetch is needed.
 //!
+//! A session *waits in line* at a list while it blocks on it with `BRPOPLPUSH`. A worker with `polling_interval` may
+//! *doze*: while idle, it pauses its heartbeats for that time. A fetch *stirs* it, which ends the doze.
+//!
 //! | the session | polls |
 //! |---|---|
 //! | has notifications, or waits in line at all its lists (`line.rs`) | 1 s after a fetch, and then at doubling intervals up to 10 s |
@@ -38,7 +41,7 @@ pub(super) struct Polling {
     pub is_refused: bool,
     /// Whether Redis notifies of changes of all these lists.
     pub has_notifications: bool,
-    /// A notification waits for a poll.
+    /// A notification has arrived during a doze, so the next poll is due at once.
     is_notified: bool,
     pulse: Arc<Pulse>,
     fetched: Instant,
@@ -66,7 +69,7 @@ impl Polling {
     /// Makes a fetch due after a notification. A worker that dozes polls first: a fetch would end the doze, which costs many
     /// commands, and the message is often another worker's or in another database.
     pub(super) fn notify(&mut self, lists: &HashSet<Vec<u8>>) {
-        // The empty name stands for changes that Redis has not reported, such as the connection's own.
+        // The empty name stands for changes without a notification, such as this connection's own. They need no poll.
         self.is_notified =
             self.pulse.doze.is_some() && !self.pulse.is_stirred() && !lists.contains(&Vec::new());
         self.is_due |= !self.is_notified;
@@ -82,7 +85,7 @@ impl Polling {
         if factor > 1 || interval < MAX_INTERVAL {
             return sleep_until(self.polled + interval / factor).await;
         }
-        // An idle session has no timer of its own: it polls with the heartbeat that is nearest to its time.
+        // An idle session needs no timer: it polls with the heartbeat that comes within `INTERVAL` of its due time.
         let interval =
             self.pulse.doze.map_or(interval, |doze| if is_in_line { IN_LINE_INTERVAL } else { doze });
         while self.polled.elapsed() < interval + INTERVAL {
@@ -101,7 +104,8 @@ impl Polling {
             self.is_due = true;
             return Ok(());
         }
-        // A new list and a deleted queue cancel out in one count, so only every second poll counts the queues.
+        // Redis deletes an empty list, and a queue's set of consumers goes with the queue. So nothing has changed if
+        // exactly the sets exist. A new list and a deleted queue cancel out, so every second poll omits the sets.
         self.counted_queues = is_notified || !self.counted_queues;
         let counted = if self.counted_queues { queues } else { &[] };
         let lists = queues.iter().flat_map(|queue| queue.lists.iter().cloned());

@@ -44,7 +44,7 @@ impl ConsumedQueues {
         self.queues.iter().filter(|queue| !self.fanout.has_queue(&queue.name))
     }
 
-    /// Moves those that have delivered most to the end, as kombu does after each message (`kombu/utils/scheduling.py`).
+    /// Moves the queues that have delivered most to the end, as kombu's round robin does (`kombu/utils/scheduling.py`).
     pub(super) fn rotate(&mut self, taken: impl Fn(&str) -> usize) {
         self.queues.sort_by_cached_key(|queue| taken(&queue.name));
     }
@@ -67,12 +67,14 @@ impl ConsumedQueues {
             lists: client.keys.lists(name).collect(),
             suffix: suffix(name).into(),
         };
-        // A queue without acknowledgements has replies for one client, and is not worth more sockets.
+        // A session may block on a queue's lists over extra sockets, which `line` manages. A queue without
+        // acknowledgements only has replies for one client, and is not worth these sockets.
         let has_line = !queue.no_ack && !self.fanout.has_queue(name);
         if has_line {
+            // Requeues any message that Redis was handing to a blocked session when that session died.
             empty_handover(&self.connection, name).await?;
         }
-        // `queue.lua` explains the negative answers.
+        // The answer is the number of consumers. -3 means that other workers have taken this connection for dead.
         let consumers = match self.call("subscribe", name, subscription.exclusive).await? {
             count @ 0.. => usize::try_from(count).unwrap_or(1),
             -1 => return Err(Error::NotFound(format!("queue {name}"))),
@@ -87,6 +89,7 @@ impl ConsumedQueues {
             self.leave(name).await?;
             return Err(error);
         }
+        // Lists need Redis's notifications of changes, or else more frequent polls. A fan-out queue has no lists.
         polling.has_notifications &= self.fanout.has_queue(name) || client.is_tracking().await;
         polling.is_due = true;
         if has_line {

@@ -11,8 +11,7 @@ use crate::error::is_temporary;
 
 /// How long a round takes in which each lease is renewed once, unless a quarter of the visibility timeout is less.
 const ROUND: Duration = Duration::from_secs(10);
-/// The most leases that are renewed per second. With more than fit in a round, it takes longer: Redis and the session
-/// have other work.
+/// The most leases that are renewed per second. More leases lengthen the round, since Redis has other work too.
 const MAX_RATE: usize = 10_000;
 /// How many leases one script renews. Redis serves nobody else for that time, a few milliseconds.
 const BATCH: usize = 1_000;
@@ -23,7 +22,8 @@ pub(super) struct LeaseRenewal {
     remaining: Vec<u64>,
     /// When the next batch is due.
     next: Instant,
-    /// Waits for that time. The session asks after each step, and a new timer would be registered each time.
+    /// The timer for `next`. It is kept, because the session's loop calls `due` in each turn, and new timers are
+    /// costly.
     timer: Option<Pin<Box<Sleep>>>,
     /// Time between two batches.
     pause: Duration,

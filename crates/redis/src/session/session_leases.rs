@@ -1,4 +1,7 @@
-//! The leases of one session, as the scripts see them.
+//! Runs the scripts that take, renew and end the leases of one session.
+//!
+//! A lease is `[message, "", queue]` in kombu's hash `unacked`, and its *suffix* is the part after the message. Its
+//! *owner* is the connection. Other workers *reap* an owner that seems dead: they requeue its messages.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -57,7 +60,8 @@ impl SessionLeases {
         format!("{}{tag}", self.prefix)
     }
 
-    /// Ends leases, releases claims, and takes messages of these queues, each with the most that may be taken of it.
+    /// Ends the `finished` leases, and takes messages of `queues`, each up to its limit. `claims` hold the messages
+    /// that blocking pops have taken; these first return to the fronts of their lists.
     pub(super) async fn settle_and_fetch(
         &self,
         mut finished: &[u64],
@@ -97,6 +101,8 @@ impl SessionLeases {
             }
             call
         });
+        // Every lease that the script may create is recorded first, in case its answer is lost. `stir` makes an idle
+        // worker resume its heartbeats, which it must do once it may hold leases.
         let ConnectionState { pulse, taken, .. } = &*self.connection;
         let possible =
             held.next_tag()..held.next_tag() + queues.iter().map(|(_, room)| *room as u64).sum::<u64>();
@@ -141,7 +147,7 @@ impl SessionLeases {
         let client = &self.connection.client;
         let call = client.call(&client.scripts.replace_lease, |call| call.arg(&name).arg(&lease));
         match call.await {
-            // The lease keeps its content, which celeriac can read.
+            // After a temporary error the lease keeps its old content, which celeriac can still read.
             Err(error) if !is_temporary(&error) => Err(error),
             _ => Ok(()),
         }
@@ -164,7 +170,8 @@ impl Batch {
         unleased
     }
 
-    /// Reads the answer of `settle_and_fetch.lua`.
+    /// Reads the answer of `settle_and_fetch.lua`: `has_more`, and then a flat list. A positive number begins the
+    /// messages of that queue (from 1), a negative one is a large message's size, and a pair names a faulty queue.
     fn read(answer: Value) -> Option<Self> {
         let mut items = array(answer).into_iter();
         let mut batch = Batch { has_more: number(&items.next()?)? == 1, ..Batch::default() };

@@ -1,4 +1,5 @@
-//! The task of a session: waits for something to do, and does it.
+//! The Tokio task of a session: a loop that waits for a command, a notification or a timer, and then settles and
+//! fetches.
 
 use celeriac_broker::Error;
 use tokio::sync::mpsc;
@@ -10,7 +11,7 @@ use crate::signals::EndReason;
 
 /// How a session ends.
 enum End {
-    /// In order. The handle of the session waits for the reply, the connection until the sender is dropped.
+    /// An orderly close. The session's handle may wait for the reply, and a closing connection for the sender's drop.
     Closed(Option<Reply>, Option<mpsc::Sender<()>>),
     Lost(Error),
 }
@@ -41,21 +42,24 @@ pub(super) async fn run(mut consumer: Consumer, mut commands: mpsc::UnboundedRec
 async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Command>) -> Result<(), End> {
     let (renews, can_fetch, is_in_line) =
         (consumer.renews_leases(), consumer.can_fetch(), consumer.is_in_line());
-    // A poll has nothing to find out while a fetch only waits for room.
+    // A poll asks whether the lists have messages. That is needless while a fetch is due and only waits for room. If
+    // Redis has refused the fetch, the poll times its retry, also for a blocking pop that has ended.
     let may_find_news = !consumer.polling.is_due || consumer.polling.is_refused;
     let polls = may_find_news && (consumer.queues.has_lists || consumer.line.has_ended());
     tokio::select! {
         biased;
         // Comes first: however busy the session is, no lease may expire.
         () = consumer.renewal.due(), if renews => consumer.renew_leases().await.map_err(End::Lost)?,
-        // A claim keeps its message from all other workers.
+        // A blocking pop (`line.rs`) has ended. That is urgent, since its message is hidden from all other workers.
         Some(ended) = consumer.line.next() => consumer.polling.is_due |= consumer.line.finish(ended),
         () = consumer.signals.notified() => {}
         command = commands.recv() => execute(consumer, command).await?,
+        // The transfer of a large message over its own socket has ended.
         Some(attempt) = consumer.large.next(), if !consumer.large.is_empty() => {
             consumer.finish_fetch(attempt).await.map_err(End::Lost)?;
         }
         () = std::future::ready(()), if can_fetch => {}
+        // Countdowns that were set aside, to reach the tasks behind them, are to return to their queue.
         () = consumer.passed.due(), if !consumer.passed.is_empty() => {}
         () = consumer.polling.interval_elapsed(is_in_line), if polls => consumer.poll().await.map_err(End::Lost)?,
     }
@@ -75,6 +79,7 @@ async fn step(consumer: &mut Consumer, commands: &mut mpsc::UnboundedReceiver<Co
     consumer.work().await.map_err(End::Lost)?;
     let Consumer { passed, queues, held, polling, .. } = consumer;
     passed.advance(queues, held, polling).await.map_err(End::Lost)?;
+    // Delivers fan-out messages, and starts blocking pops if there is nothing to fetch.
     consumer.deliver_buffered();
     consumer.join_line().await.map_err(End::Lost)
 }

@@ -33,7 +33,8 @@ impl FanoutBuffer {
         self.bytes += payload.len();
         let expires = ttl.and_then(|ttl| now.checked_add(ttl));
         self.messages.push_back(FanoutMessage { queue, payload, redelivered: false, expires });
-        while self.messages.len() > MAX_MESSAGES || self.bytes > MAX_BYTES && self.messages.len() > 1 {
+        // The newest message stays even if it alone exceeds the limit.
+        while self.messages.len() > MAX_MESSAGES || (self.bytes > MAX_BYTES && self.messages.len() > 1) {
             self.pop();
             if self.dropped == 0 {
                 tracing::warn!("fanout messages arrive faster than they are read; dropping the oldest");

@@ -15,9 +15,12 @@ use crate::session::large::{Attempt, Fetched};
 use crate::session::opened::OpenedMessage;
 use crate::session::session_leases::{Batch, Taken};
 
+/// For how many recent deliveries the session remembers kombu's `delivery_tag`, by which a worker recognizes a message
+/// that a Redis failover delivers again.
 const MAX_PUBLICATIONS: usize = 4 * MAX_FETCH;
 
 impl Consumer {
+    /// Delivers what a script has fetched, and cancels deleted queues. `queues` is the request, each with its limit.
     pub(super) async fn deliver_batch(
         &mut self,
         queues: &[(ConsumedQueue, usize)],
@@ -31,6 +34,7 @@ impl Consumer {
                 match message {
                     Taken::Message(payload) => self.deliver_leased(queue, payload).await?,
                     Taken::TooLarge(size) => {
+                        // The message is leased, but has to be fetched over a socket of its own (`finish_fetch`).
                         let tag = self.held.add_unfetched(queue.name.clone());
                         self.large.start(tag, self.leases.name(tag), queue.clone(), size);
                     }
@@ -69,6 +73,7 @@ impl Consumer {
         queue: &ConsumedQueue,
         OpenedMessage { envelope, is_opaque }: OpenedMessage,
     ) -> Result<(), Error> {
+        // An opaque message came without kombu's envelope. Its lease gets one, so that Python workers can restore it.
         if is_opaque && !queue.no_ack {
             self.leases.replace(tag, &envelope).await?;
         }
@@ -81,7 +86,7 @@ impl Consumer {
         let fetched = self.large.finish(attempt, &mut self.held, &mut self.polling);
         let Some(Fetched { tag, queue, message }) = fetched else { return Ok(()) };
         if queue.no_ack || message.is_none() {
-            // The receiver will not settle it.
+            // The receiver will not settle it: the queue needs no acknowledgements, or the lease no longer exists.
             self.held.settle(&[Settlement::Ack(tag)], &mut self.pending);
         }
         match message {
