@@ -14,7 +14,7 @@ use tokio::task::{JoinError, spawn_blocking};
 pub const SMALL: usize = 64 << 10;
 
 thread_local! {
-    /// Bounds the memory of decoding, which is many times the size of a message.
+    /// Allows two decodings at a time, because each needs many times the size of its message in memory.
     static DECODERS: Arc<Semaphore> = Arc::new(Semaphore::new(2));
 }
 
@@ -29,17 +29,18 @@ pub async fn run<T: Send + 'static>(is_long: bool, work: impl FnOnce() -> T + Se
         return work();
     }
     let permit = DECODERS.with(Arc::clone).acquire_owned().await;
+    // The closure holds the permit until the work is done.
     blocking(move || (work(), permit).0).await
 }
 
-/// Does work on another thread, unless the system refuses one.
+/// Does work on another thread, or on this one if the system refuses a new thread.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let shared = Arc::new(Mutex::new(Some(work)));
     // A failed spawn drops its closure, so the work stays in a cell from which this thread can take it back.
     let thread = {
         let (mut work, shared) = (lock(&shared), shared.clone());
         let spawn = || spawn_blocking(move || lock(&shared).take().map(|work| work()));
-        // tokio panics at a limit of processes.
+        // tokio panics if the system refuses a new thread.
         catch_unwind(AssertUnwindSafe(spawn)).map_err(|_| work.take())
     };
     let done = match thread {
@@ -54,7 +55,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     }
 }
 
-/// Decodes a body by this function.
+/// Decodes a body with the function `by`: on another thread if the body is large and accepted, and else at once.
 pub(crate) async fn decode<T: Send + 'static>(
     body: &EncodedBody,
     accept: &Accept,
@@ -85,7 +86,8 @@ pub async fn decompress(body: &EncodedBody, limit: usize) -> Result<Bytes, Decod
     run(true, move || compression.decompress(&data, limit).map(Bytes::from)).await
 }
 
-/// `None` unless the body is compressed, valid and small.
+/// Decompresses a body on this thread if it has at most [`SMALL`] bytes afterwards. `None` if it is uncompressed,
+/// invalid or larger. Input beyond an eighth of that size is not tried.
 pub(crate) fn decompress_small(body: &EncodedBody, limit: usize) -> Option<Bytes> {
     let compression =
         Compression::from_name(body.compression.as_deref()?).filter(|_| body.data.len() <= SMALL / 8)?;

@@ -1,7 +1,8 @@
-//! Keeps all that the end of a task writes until its server takes it.
+//! Holds the results and messages of finished tasks until the result store or the broker accepts them.
 //!
-//! The end of a task is one future that makes its writes in their order, and settles the message last. A write that fails
-//! only delays that future. While it waits, it may *leave its slot*: it goes on in the background, and the next task starts.
+//! The *end* of a task is one future that makes these *writes* in their order, and settles the task's message last. A
+//! write that fails only delays that future. While it waits, the end may *leave its slot*: it goes on in the
+//! background, and the next task starts.
 //!
 //! | file | job |
 //! |---|---|
@@ -26,10 +27,10 @@ use tokio::time::{Instant, sleep, timeout};
 pub use self::write::{Obstacle, Write, WriteError};
 use self::writes::{Waiting, Writes};
 
-/// The most bytes of the ends that have left their slots. Further ones keep them, so the worker takes no more tasks.
+/// The most bytes of the ends that have left their slots. Further ends stay in their slots, so no more tasks start.
 const ROOM: u32 = 128 << 20;
-/// With so many messages that wait for the broker itself, the worker takes no more tasks. A restart for a new password would
-/// lose those of early tasks.
+/// With so many messages that wait for a broker that is down, the worker takes no more tasks. If the outage needs a
+/// restart of the worker, as for a new password, the messages of early tasks are lost.
 const MAX_UNSENT: usize = 100;
 /// The memory of an end besides its future and its data.
 const OVERHEAD: usize = 4 << 10;
@@ -39,6 +40,7 @@ const GRACE: Duration = Duration::from_secs(15);
 const LAST_CHANCE: Duration = Duration::from_secs(2);
 /// How long tasks have for the last attempt at their messages, and for storing their failures.
 const FAILING: Duration = Duration::from_secs(5);
+/// The time between two checks whether the writes make progress during a shutdown.
 const CHECK: Duration = Duration::from_millis(500);
 
 /// The ends of tasks whose writes wait.
@@ -46,9 +48,9 @@ pub struct Outbox {
     pub(crate) writes: Writes,
     /// One permit for each free byte of [`ROOM`].
     room: Arc<Semaphore>,
-    /// The number of ends that the executor counts as its load.
+    /// The number of ends that still occupy their slots.
     in_slots: AtomicUsize,
-    /// Notified when an end has left its slot.
+    /// The executor notifies this when an end has left its slot, which wakes the delivery loop.
     pub(crate) vacated: Notify,
     given_up: Notify,
     is_closed: AtomicBool,
@@ -68,6 +70,7 @@ pub(crate) enum Finish {
 struct InSlot<'a>(&'a AtomicUsize);
 
 impl Outbox {
+    /// `holds` is `celeriac_hold_results`: whether writes outlast an outage. `retry` is the result store's policy.
     pub(crate) fn new(holds: bool, retry: Retry) -> Self {
         Outbox {
             writes: Writes::new(holds, retry),
@@ -81,8 +84,9 @@ impl Outbox {
 
     /// Runs the end of a task, whose data has `size` bytes.
     ///
-    /// It leaves while writes wait for the result store, which other tasks may not need, or for room, which consuming makes.
-    /// While the broker takes no message at all, more tasks would only put more at stake.
+    /// The end leaves its slot while any write waits for the result store, which other tasks may not need, or for a
+    /// full queue, which consuming empties. While the broker is down, the end stays: more tasks would only add messages
+    /// that may be lost.
     pub(crate) async fn finish(
         self: &Arc<Self>,
         size: usize,
@@ -90,20 +94,20 @@ impl Outbox {
     ) -> Finish {
         let size = share_of_room(size, &end);
         let mut end = Box::pin(end);
-        let room = async {
+        let room_to_leave = async {
             let mut waiting = self.writes.waiting.subscribe();
             let may_leave = |waiting: &Waiting| self.writes.holds && waiting.for_store + waiting.for_room > 0;
             drop(waiting.wait_for(may_leave).await);
             self.room.clone().acquire_many_owned(size).await.ok()
         };
-        let room = self.in_slot(async {
+        let room_unless_done = self.in_slot(async {
             tokio::select! {
                 biased;
                 () = &mut end => None,
-                room = room => room,
+                room = room_to_leave => room,
             }
         });
-        let room = match room.await {
+        let room = match room_unless_done.await {
             Some(Some(room)) => room,
             Some(None) => return Finish::Done,
             None => return Finish::GivenUp,
@@ -116,7 +120,7 @@ impl Outbox {
         Finish::Later
     }
 
-    /// Runs an end that has no slot, once there is room for it.
+    /// Runs an end that has no slot in the background, once it fits into [`ROOM`].
     pub fn detach(self: Arc<Self>, size: usize, end: impl Future<Output = ()> + Send + 'static) {
         let room = self.room.clone().acquire_many_owned(share_of_room(size, &end));
         tokio::spawn(async move {
@@ -125,7 +129,7 @@ impl Outbox {
         });
     }
 
-    /// Makes attempts until one succeeds. Their argument is whether the write has waited.
+    /// Calls `attempt` until it succeeds. Its argument says whether the write has had to wait.
     ///
     /// # Errors
     /// When the write can never succeed, or the settings allow no further attempt.
@@ -145,11 +149,11 @@ impl Outbox {
     pub(crate) fn is_full(&self) -> bool {
         let room = self.room.available_permits();
         let has_many_unsent = || room < ROOM as usize && self.writes.waiting().for_broker >= MAX_UNSENT;
-        // A broker that is only slow may have an alarm, which consuming ends.
-        room == 0 || has_many_unsent() && self.writes.is_broker_away()
+        // A broker that is only slow stops no tasks: it may have a memory alarm, which only consuming ends.
+        room == 0 || (has_many_unsent() && self.writes.is_broker_away())
     }
 
-    /// Runs an end that the executor counts as its load. Returns `None` if a shutdown has given it up.
+    /// Runs an end that occupies its slot. Returns `None` if a shutdown has given it up.
     pub async fn in_slot<T>(&self, end: impl Future<Output = T>) -> Option<T> {
         self.in_slots.fetch_add(1, Relaxed);
         let _counted = InSlot(&self.in_slots);
@@ -161,15 +165,15 @@ impl Outbox {
         self.room.available_permits() == ROOM as usize
     }
 
-    /// Waits until they are. No end leaves its slot meanwhile.
+    /// Waits until all ends that have left their slots are over. No further end leaves its slot meanwhile.
     pub(crate) async fn empty(&self) {
         drop(self.room.acquire_many(ROOM).await);
     }
 
-    /// During a shutdown, gives up the ends once they are all that the executor has, and their writes make no progress.
+    /// During a shutdown, drops the ends once no task's code runs any more, and their writes make no progress.
     ///
-    /// Celery's shutdown waits for all `retries` of a message, so each counts for a second here. `load` is the
-    /// executor's number of tasks, and `before` runs before the ends are dropped.
+    /// Celery's shutdown waits for all `retries` of a publish, so an unsent message gets at least a second for each.
+    /// `load` returns the executor's number of tasks, and `before` runs before the ends are dropped.
     pub(crate) async fn give_up_when_stuck<F: Future>(
         &self,
         retries: u32,
@@ -193,7 +197,7 @@ impl Outbox {
         }
     }
 
-    /// Lets the messages of these tasks fail, and gives the tasks a moment to store that failure.
+    /// Stops retrying the messages that these tasks send, and gives the tasks a moment to store that failure.
     pub(crate) async fn fail_messages(&self, ids: HashSet<String>) {
         if !ids.is_empty() {
             self.writes.out_of_time.send_replace(ids);
@@ -235,6 +239,7 @@ impl Outbox {
     }
 }
 
+/// The bytes of [`ROOM`] that an end with `size` bytes of data takes. A larger end takes all of it.
 fn share_of_room(size: usize, end: &impl Future) -> u32 {
     u32::try_from(size.saturating_add(size_of_val(end) + OVERHEAD)).map_or(ROOM, |size| size.min(ROOM))
 }

@@ -1,4 +1,4 @@
-//! Writes text on a thread of its own, because a pipe or a disk may stall and the worker must still send heartbeats.
+//! A *spool* writes text on a thread of its own, because a pipe or a disk may stall and heartbeats must go on.
 //!
 //! | the destination | what happens |
 //! |---|---|
@@ -22,19 +22,21 @@ pub static OUTPUT: Spool = Spool::new("celeriac-log");
 
 /// With this many unwritten bytes, further text is dropped.
 const CAPACITY: usize = 8 << 20;
-/// With this many, new tasks wait. Running ones wait at half of it, so that one of them cannot keep the others out.
+/// With this many unwritten bytes, new tasks wait. Running tasks that write wait at half of it, so that one of them
+/// cannot keep all new ones from starting.
 const BACKLOG: usize = 256 << 10;
 /// The most bytes that a pipe does not mix with those of other processes (`PIPE_BUF`).
 const ATOMIC: usize = 4096;
-/// A destination has stalled if it takes longer for that many bytes.
+/// A destination has stalled if it takes longer than this for [`ATOMIC`] bytes.
 const STALL: Duration = Duration::from_secs(5);
-/// How long callers wait for slow writes within a second. Clients of remote control wait for a whole one.
+/// The total time that callers wait for slow writes in each second. It leaves time to answer remote control, whose
+/// clients wait for one second.
 const MAX_WAIT: Duration = Duration::from_millis(300);
-/// A shorter wait is the switch between the threads.
+/// A shorter wait is only the cost of switching threads, and does not count towards [`MAX_WAIT`].
 const SLOW: Duration = Duration::from_millis(1);
-/// For how many routine texts callers wait within a second. Waiting for more would slow short tasks down.
+/// For how many texts of [`Spool::write_routine`] callers wait in each second. More would slow short tasks down.
 const AWAITED: u32 = 100;
-/// How long further ones gather, because waking the thread costs more than a write.
+/// How long further routine texts gather before the thread writes them, because waking it costs more than a write.
 const LINGER: Duration = Duration::from_millis(1);
 
 thread_local! {
@@ -51,7 +53,7 @@ pub trait Destination: Send + Sync {
     fn dropped(&self, count: u64);
 }
 
-/// A queue of texts, and the thread that writes them in order. That starts with the first text.
+/// A queue of texts, and the thread that writes them in order. The thread starts with the first text.
 pub struct Spool {
     name: &'static str,
     has_thread: OnceLock<bool>,
@@ -62,7 +64,7 @@ pub struct Spool {
     written: Condvar,
 }
 
-/// A place in the text of a spool.
+/// A position in the output of a spool: the number of pieces before it.
 #[derive(Debug, Clone, Copy)]
 pub struct Position(u64);
 
@@ -75,7 +77,7 @@ struct State {
     stalls_at: Option<Instant>,
     /// A caller has waited in vain, so none waits until all is written.
     is_behind: bool,
-    /// The thread waits without a time limit.
+    /// Whether the writing thread waits without a time limit, so that the next text has to wake it.
     is_asleep: bool,
     second: Option<Second>,
 }
@@ -92,6 +94,7 @@ struct Piece {
 struct Second {
     start: Instant,
     waited: Duration,
+    /// The number of routine texts.
     routine: u32,
 }
 
@@ -122,7 +125,8 @@ impl Spool {
         self.catch_up();
     }
 
-    /// The same for a text that each task may cause. A busy worker does not wait for these.
+    /// Like [`write`](Self::write) for a *routine* text, one that each task may cause. A busy worker does not wait for
+    /// it.
     pub fn write_routine(&'static self, destination: &Arc<impl Destination + 'static>, text: String) {
         self.add(destination, text);
         if lock(&self.state).second().count_routine() <= AWAITED {
@@ -130,7 +134,8 @@ impl Spool {
         }
     }
 
-    /// Waits for the texts so far, unless their destination is slow. It precedes what makes other code write or crash.
+    /// Waits until the texts so far are written, unless their destination is slow. Call it before code that may crash
+    /// or write directly, so that the texts are neither lost nor out of order.
     pub fn catch_up(&self) {
         self.catch_up_to(self.position());
     }
@@ -173,7 +178,7 @@ impl Spool {
         drop(self.written.wait_while(state, |state| state.written < last));
     }
 
-    /// Whether a direct write to its destination may block.
+    /// Whether the destination is too slow for the spool, so that a write which bypasses the spool may block.
     pub fn is_behind(&self) -> bool {
         self.size() > 0 && lock(&self.state).is_behind
     }
@@ -193,6 +198,7 @@ impl Spool {
         self.size.load(Ordering::Acquire)
     }
 
+    /// Queues a text, joined to the last piece if it fits. If no thread can be started, it writes the text directly.
     fn add(&'static self, destination: &Arc<impl Destination + 'static>, text: String) {
         let start = || std::thread::Builder::new().name(self.name.to_owned()).spawn(|| self.run()).is_ok();
         if !self.has_thread.get_or_init(start) {
@@ -261,7 +267,7 @@ impl Spool {
         }
         loop {
             if let Some(piece) = state.queue.pop_front() {
-                // A long line is one write too, whose progress nobody sees.
+                // A long line is one write whose progress nobody sees, so it gets up to three times as long.
                 let parts = piece.text.len().div_ceil(ATOMIC).clamp(1, 3);
                 state.stalls_at = Some(Instant::now() + STALL * parts as u32);
                 return piece;
@@ -277,6 +283,7 @@ impl State {
         self.stalls_at.map_or(STALL, |at| at.saturating_duration_since(Instant::now()))
     }
 
+    /// The counts of the current second. They start over when it has passed.
     fn second(&mut self) -> &mut Second {
         self.second.take_if(|second| second.start.elapsed().as_secs() > 0);
         self.second.get_or_insert_with(|| Second {

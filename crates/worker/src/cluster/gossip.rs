@@ -1,5 +1,5 @@
-//! The step that receives messages of the other workers (`celery/worker/consumer/gossip.py`): by watchers, or
-//! like Celery's workers. `celeriac_cluster` decides what follows from them.
+//! The step that receives the messages of other workers (`celery/worker/consumer/gossip.py`). `celeriac_cluster`
+//! decides what follows from them.
 //!
 //! *Watchers* are the few workers that read all heartbeats. One of them, the leader, tells the others of changes. If the broker
 //! refuses what that needs, a worker falls back to *classic* gossip, in which it reads all heartbeats itself.
@@ -79,6 +79,7 @@ impl Step for Gossip {
                 watch(consumer, has_streams).await?
             }
         };
+        // Heartbeats carry this worker's address on the cluster exchange only if it listens there.
         let node = matches!(mode, Some(Mode::Watch(_))).then_some(consumer.cluster.node);
         consumer.cluster.heart().set_node(node);
         let Some(mode) = mode else { return Ok(()) };
@@ -87,10 +88,10 @@ impl Step for Gossip {
         let (started, has_started) = oneshot::channel();
         let running = run(consumer.clone(), self.handlers.clone(), mode, elections, started);
         self.running = Some((consumer.clone(), tokio::spawn(running)));
-        // A worker that is alone misses no heartbeat after it is ready, as in Celery.
+        // The start waits until gossip listens, so that even a lone worker misses no heartbeat once it is ready.
         tokio::select! {
             _ = tokio::time::timeout(START_TIMEOUT, has_started) => {}
-            // Tasks run already, so the later steps should start before they stop.
+            // A shutdown ends the wait: tasks run already, and the later steps should start before the worker stops.
             () = consumer.shutdown.reached(Shutdown::Warm) => {}
         }
         Ok(())
@@ -98,6 +99,7 @@ impl Step for Gossip {
 
     async fn stop(&mut self) {
         if let Some((consumer, mut running)) = self.running.take() {
+            // Closing the channel of elections tells the running task to end.
             consumer.cluster.set_elections(None);
             if tokio::time::timeout(LAST_MESSAGE_TIMEOUT, &mut running).await.is_err() {
                 tracing::debug!("gossip: the others may not know that this worker goes");
@@ -146,6 +148,8 @@ async fn classic(consumer: &Arc<Consumer>) -> Result<Option<Mode>, Error> {
     }
 }
 
+/// Gossips until the step stops. Dropping `started` lets [`Gossip::start`] return. If the broker refuses gossip by
+/// watchers on the way, it continues with classic gossip.
 async fn run(
     consumer: Arc<Consumer>,
     handlers: Arc<Handlers>,

@@ -19,7 +19,7 @@ use crate::shared::{Consumer, Include, Step};
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a heartbeat may wait for the broker. It is dropped after that.
 const STALE: Duration = Duration::from_secs(15);
-/// The shortest and the longest wait in seconds. The next heartbeat may be due in a rounding error.
+/// The shortest and the longest sleep in seconds. The shortest avoids a busy loop when only a rounding error remains.
 const SHORTEST: f64 = 0.001;
 const LONGEST: f64 = 60.0;
 
@@ -63,9 +63,10 @@ impl Step for Heart {
     }
 }
 
-/// Sends heartbeats forever. None waits for the one before it, which the broker may never confirm. They are skipped while
-/// it answers nothing at all, or has not declared their exchange.
+/// Sends heartbeats forever. None waits for the one before it, which the broker may never confirm. Heartbeats are
+/// skipped while the broker answers nothing at all, or while their exchange is not declared yet.
 async fn run(consumer: &Consumer, is_unheard_logged: &AtomicBool) {
+    // Only one heartbeat at a time waits for the declaration of the exchange. The others are skipped meanwhile.
     let preparing = &tokio::sync::Mutex::new(());
     let may_send = || async move {
         let Ok(_preparing) = preparing.try_lock() else { return false };
@@ -100,7 +101,9 @@ pub(crate) async fn send(consumer: &Consumer, input: Input) -> Option<Published>
 /// The heartbeat that is due, if any.
 async fn beat(consumer: &Consumer, input: Input) -> Option<Beat> {
     let mut beat = consumer.cluster.heart().handle(input, load(consumer), consumer.steady())?;
+    // Workers that gossip on another exchange must not learn an address at which they cannot reach this one.
     consumer.cluster.exchange.hide_node(&mut beat.fields);
+    // The counts of held tasks are left out of the extra heartbeats that remote control asks for.
     if input != Input::Asked {
         held::add_to(&consumer.requests, &mut beat.fields);
     }

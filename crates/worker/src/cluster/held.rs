@@ -1,7 +1,8 @@
 //! The field `celeriac_held` of heartbeats, from which the monitor counts the due tasks of each queue.
 //!
-//! It has `[due, countdowns, first ETA]` for each queue of which the worker holds a task. The ETA is in seconds since
-//! 1970, or null. The field is beside the dict `celeriac`, because receivers drop that dict if it is large.
+//! It has `[due, countdowns, first ETA]` for each queue of which the worker holds a task. `countdowns` counts the tasks
+//! that wait for their ETA, and `due` all others. The ETA is in seconds since 1970, or null. The field is not inside
+//! the heartbeat's dict `celeriac`, because receivers drop that dict if it is large.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,6 +35,7 @@ pub(super) fn add_to(requests: &HeldRequests, heartbeat: &mut Map) {
             None => counts.due += 1,
         }
     });
+    // These are unknown tasks, which wait here for a worker that has their code.
     for (queue, count) in &*lock(&requests.unregistered) {
         queues.entry(queue.clone()).or_default().due += count;
     }

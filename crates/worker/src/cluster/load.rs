@@ -1,7 +1,7 @@
-//! The fields of heartbeats that change: clock, running and processed tasks, load average.
+//! Tells any worker the *load* of the others: the clock, task counts and load average from their last heartbeats.
 //!
-//! Only watchers receive them. A worker asks the leader for them when its program wants them, which costs two
-//! deliveries. These two messages are not part of the membership protocol: nothing is concluded from them.
+//! Only watchers receive all heartbeats. Another worker asks the leader when its program wants the load, which costs
+//! two deliveries. Gossip concludes nothing from this question and its answer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -123,7 +123,8 @@ impl Answer {
     }
 }
 
-/// Heartbeats are stated by their age, because the clocks of two machines differ.
+/// One worker in an answer: `[ages of its heartbeats, clock, active, processed, loadavg]`. Ages replace times, because
+/// the clocks of two machines differ.
 fn row(worker: &Member, now: f64) -> Value {
     let age = |heard: &f64| Value::Float(((now - heard) * 1e3).round() / 1e3);
     let loadavg = worker.loadavg.map(|load| Value::List(load.map(Value::Float).into()));
@@ -131,6 +132,7 @@ fn row(worker: &Member, now: f64) -> Value {
     vec![ages, worker.clock.into(), worker.active.into(), worker.processed.into(), loadavg.into()].into()
 }
 
+/// Copies a [`row`] into a member. Only the first four numbers of a list count. `None` if the row is invalid.
 fn read_row(row: &Value, member: &mut Member, now: f64) -> Option<()> {
     let [ages, clock, active, processed, loadavg, ..] = row.as_list()? else { return None };
     let numbers =

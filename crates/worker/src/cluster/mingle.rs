@@ -1,8 +1,8 @@
 //! The step that synchronizes with other workers before tasks are consumed
 //! (`celery/worker/consumer/mingle.py`). `celeriac_cluster::mingle` has the format of the answers.
 //!
-//! A worker that gossips by watchers asks these first. It only greets the other workers if there are some
-//! that the watchers do not know, which are *strangers*. To *greet* is to send Celery's `hello` to all workers.
+//! To *greet* is to send Celery's `hello` to all workers. A worker that gossips by watchers asks the watchers first. If
+//! they answer, it greets only if there are *strangers*: workers that do not share their revoked ids with the watchers.
 
 mod hello;
 mod talk;
@@ -31,7 +31,7 @@ use crate::shared::{Consumer, Include, Step};
 pub(crate) struct Mingle {
     started: Option<Arc<Consumer>>,
     has_started: bool,
-    /// Whether it knew the revokes of the others on the previous connection.
+    /// Whether this worker knew the revokes of the others on the previous connection.
     was_synced: bool,
     /// Reads late answers.
     late: JoinSet<()>,
@@ -54,7 +54,7 @@ impl Step for Mingle {
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         self.started = Some(consumer.clone());
         tracing::info!("mingle: searching for neighbors");
-        // A slow name server must not use up the time for questions. These report a failure.
+        // Connect first, so that a slow name server does not use up the time for answers. `sync` reports a failure.
         let _ = consumer.producer.control_publisher().connection().await;
         let broker = consumer.control_broker();
         let occasion = match std::mem::take(&mut self.was_synced) {
@@ -96,6 +96,8 @@ async fn sync(
     late: &mut JoinSet<()>,
 ) -> Result<Option<Synced>, Error> {
     let (settings, begun) = (&consumer.settings, tokio::time::Instant::now());
+    // `watched` says whether the watchers have answered, and is `None` if they were not asked. `news` are the revoked
+    // ids that the `hello` carries, and `None` stands for all.
     let mut greet =
         async |watched, news| send_hello(consumer, Greeting { watched, news }, occasion, late).await;
     if !settings.gossip || settings.gossip_mode == GossipMode::Classic {
@@ -111,6 +113,7 @@ async fn sync(
                 true => greet(Some(true), Some(news)).await?,
                 false => Some(Synced::default()),
             };
+            // The watcher that has answered counts as one more reply.
             others.map(|others| Synced { replied: others.replied + 1, nodes: others.nodes + 1, ..others })
         }
         Found::Silence => {

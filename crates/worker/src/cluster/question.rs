@@ -12,6 +12,7 @@ use crate::shared::Consumer;
 
 /// The address and the ticket of the answers.
 pub(crate) struct Question {
+    /// The routing key of the queue for the answers (kombu's `oid`).
     oid: String,
     pub(crate) ticket: String,
 }

@@ -31,7 +31,7 @@ pub(super) struct Builtin {
 #[derive(Clone, Copy)]
 pub(super) enum Call {
     Sync(fn(&Arc<Consumer>, Arguments) -> Answer),
-    /// For commands that decode the bodies of tasks. They run on another thread, and may be overtaken.
+    /// For commands that decode the bodies of tasks. They run on another thread, and later commands need not wait.
     Decoding(fn(&Arc<Consumer>, Arguments) -> Answer),
     /// For commands that use the broker.
     Async(fn(Arc<Consumer>, Arguments) -> BoxFuture<'static, Answer>),
@@ -49,6 +49,7 @@ impl Builtin {
     /// Checks keyword arguments against the parameters. Errors have Python's words.
     pub(super) fn check(&self, arguments: &Map) -> Result<(), CommandError> {
         let Builtin { name, required, optional, .. } = self;
+        // Celery passes `state` itself, as the first argument of each command.
         if arguments.get("state").is_some() {
             return Err(CommandError::Argument(format!("{name}() got multiple values for argument 'state'")));
         }

@@ -52,13 +52,14 @@ pub(crate) struct Commands {
     /// The names of the program's commands that change nothing.
     pub(crate) reading: HashSet<String>,
     samples: MemorySamples,
-    /// One command decodes at a time, which bounds their memory.
+    /// Admits one command at a time that decodes the bodies of tasks, which bounds their memory.
     decoding: Arc<tokio::sync::Mutex<()>>,
-    /// Whether later commands may overtake one of the program's own that is slow.
+    /// Whether later commands may *overtake* a slow command of the program: they run without waiting for its end. Set
+    /// by `overtake_slow_commands`.
     pub(crate) may_overtake: bool,
     /// Held while a command changes the worker, so that such commands keep their order (`order.rs`).
     pub(super) turn: tokio::sync::Mutex<()>,
-    /// Sees every request, and has the broker keep those that revoke or pause.
+    /// Sees every request, and stores revokes and pauses in the broker for workers that start later.
     pub(crate) keeper: Arc<Keeper>,
 }
 
@@ -67,7 +68,7 @@ impl Commands {
         self.own.insert(name.into(), Arc::new(handler));
     }
 
-    /// The name under which requests for a command are counted.
+    /// The name under which the statistics count a command. All unknown commands share one.
     pub(super) fn known(&self, method: &str) -> &str {
         let own = self.own.get_key_value(method).map(|(name, _)| name.as_str());
         own.or_else(|| Some(builtin::find(method)?.name)).unwrap_or("unknown")
@@ -82,6 +83,7 @@ impl Commands {
         if self.is_own(method) {
             return self.may_overtake;
         }
+        // While a slow command holds `turn`, this one may have to wait for it, and must not hold up further ones.
         let is_behind_slow_one = self.may_overtake && self.turn.try_lock().is_err();
         is_behind_slow_one || builtin::find(method).is_some_and(|one| matches!(one.call, Call::Decoding(_)))
     }

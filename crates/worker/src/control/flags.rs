@@ -1,5 +1,5 @@
-//! Stores a client's revoke as rows in PostgreSQL, which then flags the revoked tasks as it delivers them.
-//! `python/celeriac/postgres` does the same.
+//! Stores a client's revoke as rows in PostgreSQL. That broker then marks each revoked task as it delivers it, so that
+//! even a worker which has missed the command discards the task. `python/celeriac/postgres` does the same.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ pub struct RevokeRows<'a> {
 }
 
 impl<'a> RevokeRows<'a> {
-    /// `None` unless the command revokes for all workers, as a row does, and the broker flags revoked tasks.
+    /// The rows for a command. `None` if the broker stores none, or the command is no revoke. Also `None` for a revoke
+    /// that is addressed to some workers, because a row affects all.
     pub fn of(publisher: &'a PublisherConnection, request: &Request) -> Option<Self> {
         let (ids, stamps) = targets(request);
         let has_rows = is_broadcast(request)
@@ -28,7 +29,8 @@ impl<'a> RevokeRows<'a> {
         has_rows.then_some(RevokeRows { publisher, ids, stamps })
     }
 
-    /// Call it before the broadcast. A worker then gets the flag, or has the task when it hears the command.
+    /// Writes the rows. Call it before the command is broadcast: each task is then either delivered with the mark, or
+    /// is already at its worker when the command arrives.
     pub async fn store(&self, lifetime: Duration) -> Result<(), Error> {
         if !self.stamps.iter().all(|(_, stamp)| is_storable(stamp)) {
             tracing::warn!(
@@ -44,7 +46,7 @@ impl<'a> RevokeRows<'a> {
     }
 }
 
-/// The ids and the stamps of a command. Arguments that workers refuse have none.
+/// The task ids and the stamped headers that a command revokes. Invalid arguments revoke nothing.
 fn targets(request: &Request) -> (Vec<String>, Vec<Stamp>) {
     let argument = |name| request.arguments.get(name).cloned().unwrap_or_default();
     match &*request.method {

@@ -16,8 +16,7 @@ use crate::cluster::watched;
 use crate::request::{RequestInfo, Stage};
 use crate::shared::Consumer;
 
-/// The most bytes of bodies that are shown in one answer. For further ones, it shows the arguments as
-/// their callers formatted them.
+/// The most bytes of bodies that are decoded for one answer. Further tasks show their `argsrepr` and `kwargsrepr`.
 const MAX_BODY_BYTES: usize = 16 << 20;
 /// The priority of all scheduled tasks (`celery/worker/strategy.py`).
 const PRIORITY: i64 = 6;
@@ -39,7 +38,8 @@ pub(super) fn hello(consumer: &Arc<Consumer>, arguments: Arguments) -> Answer {
 
 /// Adds the revoked ids that a starting worker sends with its `hello`. A worker that does not answer does only this.
 pub(super) fn learn_from_hello(consumer: &Consumer, arguments: &Map) -> Result<(), CommandError> {
-    // If the watchers have answered, gossip brings the ids with their age. Here, they would get a new time.
+    // If the sender has synchronized with the watchers, gossip brings its ids here with their true age. The `hello`
+    // would make them look new.
     if watched(arguments) == Some(true) && consumer.cluster.standing().is_some() {
         return Ok(());
     }
@@ -92,7 +92,7 @@ pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
     let ids = maybe_list(ids);
     let found = ids.iter().filter_map(|id| consumer.requests.find(&id.to_name()?));
     let described = found.map(|info| {
-        // Celery has the last one since 5.7.
+        // Celery reports the state `scheduled` since 5.7.
         let state = match info.progress.stage() {
             Stage::Active => "active",
             Stage::Reserved => "reserved",
@@ -104,10 +104,12 @@ pub(super) fn query_task(consumer: &Arc<Consumer>, mut arguments: Arguments) -> 
     Ok(described.collect::<Map>().into())
 }
 
-/// The `args` and `kwargs` in a body. Those of a large JSON body stay undecoded if the answer is JSON too.
+/// The `args` and `kwargs` in a body; `None` if it exceeds the budget or is invalid. Those of a large JSON body are
+/// copied as text if the answer is JSON too.
 fn arguments_of(consumer: &Consumer, info: &RequestInfo, budget: &mut usize) -> Option<(Value, Value)> {
     *budget = budget.checked_sub(info.size().max(1))?;
     let (body, is_json) = (info.plain_body().ok()?, consumer.settings.control.serializer == Serializer::Json);
+    // Values that only Python can represent are passed on as JSON text, which needs an answer in JSON.
     let mut accept =
         consumer.settings.accept.with_foreign(if is_json { Foreign::Keep } else { Foreign::Refuse });
     accept.max_size = accept.max_size.min(MAX_BODY_BYTES);

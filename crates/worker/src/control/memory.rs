@@ -58,14 +58,14 @@ pub(super) fn processes() -> impl Iterator<Item = String> {
     ["/proc/self".to_owned()].into_iter().chain(main.map(|pid| format!("/proc/{pid}")))
 }
 
-/// Their resident memory, if the system reports it.
+/// The resident memory of these [`processes`] as text, from the second field of `statm`, which counts pages.
 fn resident() -> Option<String> {
     let pages = |folder| fs::read_to_string(format!("{folder}/statm")).ok()?.split(' ').nth(1)?.parse().ok();
     let pages = processes().filter_map(pages).reduce(u64::saturating_add)?;
     Some(human(pages.saturating_mul(rustix::param::page_size() as u64)))
 }
 
-/// `59.906MB`: five significant digits.
+/// Formats a size as Celery does, with five significant digits: `59.906MB`.
 fn human(bytes: u64) -> String {
     const UNITS: [(u64, &str); 4] = [(1 << 40, "TB"), (1 << 30, "GB"), (1 << 20, "MB"), (1 << 10, "KB")];
     let Some((size, unit)) = UNITS.iter().find(|(size, _)| bytes >= *size) else {

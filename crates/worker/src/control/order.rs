@@ -1,10 +1,11 @@
-//! Keeps the effects of commands in order, although a slow one does not hold up the mailbox.
+//! Keeps the effects of remote control commands in order, although later commands may *overtake* a slow one: they start
+//! before it has ended. Commands that change the worker queue up at the lock `Commands::turn`.
 //!
 //! | command | waits for |
 //! |---|---|
 //! | one that only reads, `shutdown`, `heartbeat` | nothing |
-//! | a revoke | nothing. Its ids are flagged again after the commands that it has overtaken, which might undo it. |
-//! | any other | those before it. The program's own also waits until earlier revokes are stored. |
+//! | a revoke | nothing. It is repeated after the commands that it has overtaken, which might undo it. |
+//! | any other | those before it. A command that the program defines also waits until earlier revokes are stored. |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +18,10 @@ use super::error::Answer;
 use super::revoke;
 use crate::shared::Consumer;
 
-/// A reply waits for the revokes to be stored, unless the store has taken none for so long. Clients wait a second.
+/// A reply waits until its revokes are stored, unless the storing stalls for so long. Clients wait only a second.
 const STALLED: Duration = Duration::from_millis(500);
-/// The same for a command of the program, which a revoke that is stored later might undo.
+/// A command of the program waits for the result store until that stalls for so long. Otherwise the state `REVOKED` of
+/// an earlier revoke might be stored later, and undo the command's effect.
 const UNAVAILABLE: Duration = Duration::from_secs(8);
 
 pub(super) fn is_revoke(commands: &Commands, method: &str) -> bool {
@@ -35,10 +37,10 @@ pub(super) async fn call<F: Future>(
 ) {
     if is_revoke(commands, method) {
         let overtakes = commands.turn.try_lock().is_err();
-        let again = arguments.get("task_id").filter(|_| overtakes).cloned();
+        let ids_to_repeat = arguments.get("task_id").filter(|_| overtakes).cloned();
         let outcome = commands.call(consumer, method, arguments).await;
         let repeat = async {
-            let ids = again?;
+            let ids = ids_to_repeat?;
             let _turn = commands.turn.lock().await;
             commands.keeper.revoke_again(ids.clone());
             revoke::ids(ids).map(|ids| consumer.revokes.revoke(&ids)).ok()
@@ -72,6 +74,7 @@ fn changes_nothing(commands: &Commands, method: &str) -> bool {
         || commands::find(method).map_or(!commands.is_own(method), |command| command.kind == Kind::Inspect)
 }
 
+/// Waits for a limited time until the broker has stored this worker's revokes, pauses and undone revokes.
 async fn until_stored(consumer: &Consumer, commands: &Commands) {
     tokio::join!(commands.keeper.until_stored(STALLED), consumer.revokes.until_stored(STALLED));
 }

@@ -56,7 +56,7 @@ pub(super) fn cancel_consumer(consumer: &Arc<Consumer>, mut arguments: Arguments
 }
 
 pub(super) fn set_paused(consumer: &Arc<Consumer>, mut arguments: Arguments, is_paused: bool) -> Answer {
-    // The broker keeps the request as it is, and a name in it must be text.
+    // Other types are not converted, because later workers read the stored request itself, and accept only text.
     let Value::String(name) = arguments.take("queue") else {
         return Err(CommandError::Argument("the queue's name must be str".to_owned()));
     };
@@ -78,7 +78,8 @@ fn task_queue(consumer: &Consumer, name: &str, mut arguments: Arguments) -> Resu
     if settings.known.iter().any(|known| known.name() == name) {
         return Ok(queue);
     }
-    // The queues of such an app exist without these arguments, and RabbitMQ would refuse them.
+    // kombu before 5.7 ignores these options, so the app's queues exist without them. RabbitMQ would refuse a
+    // declaration that has them.
     for option in ["max_priority", "expires", "message_ttl", "max_length", "max_length_bytes"] {
         if consumer.installed.has_old_kombu && arguments.take(option) != Value::Null {
             tracing::warn!("add_consumer ignores {option}, as kombu does before 5.7; use queue_arguments");

@@ -34,18 +34,20 @@ pub(super) fn terminate(consumer: &Arc<Consumer>, mut arguments: Arguments) -> A
     revoke_ids(consumer, ids, Some(arguments.take("signal")))
 }
 
-/// With a `signal`, it also terminates them. As in Celery, an invalid one is reported after the tasks were revoked.
+/// Revokes tasks, and with a `signal` also terminates them. As in Celery, an invalid signal is reported only after the
+/// tasks were revoked.
 fn revoke_ids(consumer: &Arc<Consumer>, ids: Vec<String>, signal: Option<Value>) -> Answer {
     consumer.revokes.revoke(&ids);
     let signal = signal.map(|signal| signum(&signal)).transpose();
-    // The executor stores the state of a running task that it terminates.
+    // The state `REVOKED` is stored here, except for a running task that is terminated: the executor stores that one.
     let terminates = matches!(signal, Ok(Some(_)));
     let stores_itself =
         |info: Arc<RequestInfo>| info.progress.stage() == Stage::Active && info.policy.store_errors;
-    let is_reported = |id: &str| terminates && consumer.requests.find(id).is_some_and(stores_itself);
-    let unreported = ids.iter().filter(|id| !is_reported(id)).cloned().collect();
+    let is_stored_by_executor =
+        |id: &str| terminates && consumer.requests.find(id).is_some_and(stores_itself);
+    let to_store = ids.iter().filter(|id| !is_stored_by_executor(id)).cloned().collect();
     let backend = consumer.pool.backend.clone();
-    consumer.revoked_results.store(unreported, move |ids, is_late| {
+    consumer.revoked_results.store(to_store, move |ids, is_late| {
         let backend = backend.clone();
         async move { backend.mark_revoked(ids, is_late).await }
     });
@@ -115,7 +117,7 @@ pub(super) fn revoke_by_stamped_headers(consumer: &Arc<Consumer>, mut arguments:
 pub(super) fn ids(value: Value) -> Result<Vec<String>, CommandError> {
     let mut seen = HashSet::new();
     let mut ids = Vec::new();
-    // The size of the message is their only bound: the reply confirms them all.
+    // `maybe_list` would cut a long list, but the reply confirms all ids. So only the size of the message limits them.
     let given = if let Value::List(items) = value { items } else { maybe_list(value) };
     for id in given {
         let Some(id) = id.to_name() else {

@@ -1,4 +1,5 @@
-//! `inspect stacks`: the time, CPU and memory of each running task. The command of a Python app adds the stacks.
+//! `inspect stacks`: the time, CPU and memory of each running task. In a Python app, a command of the same name adds
+//! the stack traces to this answer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub(super) async fn stacks(consumer: Arc<Consumer>, mut arguments: Arguments) ->
         maybe_list(arguments.take("ids")).iter().filter_map(Value::as_str).map(str::to_owned).collect();
     let mut running = consumer.requests.at(Stage::Active);
     running.retain(|info| ids.is_empty() || ids.contains(&info.headers.id));
+    // Oldest first: positive floats sort like their bits.
     running.sort_by_key(|info| info.progress.started().map(f64::to_bits));
     running.truncate(MAX_TASKS);
     let read = || -> HashMap<_, _> {

@@ -69,7 +69,7 @@ fn own_stats(consumer: &Consumer) -> Map {
     own
 }
 
-/// Why a worker may get no more messages.
+/// The prefetch limit and the counts of the messages that fill it, which show why a worker gets no more.
 fn prefetching(consumer: &Consumer) -> Map {
     let Prefetching { limit, scheduled, rate_limited, orphaned, .. } = consumer.queues.prefetching();
     let held = consumer.requests.unsettled();
@@ -79,7 +79,7 @@ fn prefetching(consumer: &Consumer) -> Map {
     [("limit", limit.map(i32::from).into())].into_iter().chain(counts).collect()
 }
 
-/// Celery's count, unless more short tasks are prefetched; 0 is no limit.
+/// The prefetch count to show: Celery's, unless adaptive delivery prefetches more short tasks. 0 is no limit.
 fn prefetch_limit(consumer: &Consumer) -> u16 {
     match celery_count(consumer) {
         0 => 0,
@@ -95,7 +95,8 @@ fn pool(consumer: &Consumer) -> Map {
     executor.stats().into_map(executor.concurrency(), Value::List(timeouts.to_vec()))
 }
 
-/// The broker in the format of kombu (`kombu/connection.py`, `info`), without the password.
+/// The broker in the format of kombu (`kombu/connection.py`, `info`), without the password. Fields that the URL does
+/// not determine have fixed values.
 fn broker(consumer: &Consumer) -> Map {
     let transport = &consumer.broker.transport;
     let url = BrokerUrl::parse(&transport.display_url()).ok();

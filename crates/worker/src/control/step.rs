@@ -1,5 +1,5 @@
-//! The step that receives requests of remote control and sends the answers (`celery/worker/pidbox.py`,
-//! `kombu/pidbox.py`).
+//! The step that receives requests of remote control in this worker's queue, its *mailbox*, and sends the answers
+//! (`celery/worker/pidbox.py`, `kombu/pidbox.py`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,8 @@ const LONGEST_MAILBOX_RETRY: Duration = Duration::from_secs(8);
 /// The longest ticket that an answer repeats, in bytes: a header that is too large would close the
 /// connection.
 const TICKET: usize = 1024;
-/// After this time, later commands may overtake a slow one. A revoke is overtaken at once.
+/// After this time, later commands may *overtake* a slow one, which goes on in the background. A revoke is overtaken as
+/// soon as it has to wait.
 const SLOW: Duration = Duration::from_millis(100);
 /// The most overtaken commands that run at once.
 const MAX_OVERTAKEN: usize = 1000;
@@ -97,8 +98,8 @@ impl Step for Control {
 
 async fn open(consumer: &Consumer) -> Result<Mailbox, Error> {
     let mut topology = consumer.settings.control.mailbox(consumer.hostname());
-    // Celery 5.7 makes it exclusive by default, which kombu obeys only on AMQP. A silent worker of the same name could
-    // keep all commands from this one.
+    // Celery 5.7 makes the mailbox exclusive by default, but kombu obeys that only on AMQP. Elsewhere it is dropped
+    // here too, because a frozen worker of the same name could keep all commands from this one.
     if consumer.installed.is_5_7 && !consumer.broker.transport.quirks().speaks_amqp {
         topology.queues.iter_mut().for_each(|queue| queue.exclusive = false);
     }
@@ -129,7 +130,7 @@ async fn wait_and_answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>) {
 }
 
 async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox: Mailbox) {
-    // Commands run one at a time. One that may be overtaken goes on here if it is slow.
+    // Commands run one at a time. One that is overtaken goes on in this set.
     let mut overtaken = JoinSet::new();
     while let Some(delivery) = mailbox.recv().await {
         // Acknowledged first, as in kombu: a command must not be repeated.
@@ -145,6 +146,7 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
         let max_wait = if commands.may_be_overtaken(&request.method) { SLOW } else { Duration::MAX };
         let mut handling = Box::pin(handle(consumer.clone(), commands.clone(), delivery, request, foreign));
         let is_done = if is_revoke {
+            // One poll applies the revoke. `unconstrained` keeps tokio from making it yield before that.
             tokio::task::unconstrained(&mut handling).now_or_never().is_some()
         } else {
             tokio::time::timeout(max_wait, &mut handling).await.is_ok()
@@ -152,6 +154,7 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
         if !is_done {
             overtaken.spawn(handling);
         }
+        // No further command is read while too many revoked tasks wait for the result store.
         consumer.revoked_results.room().await;
     }
 }
@@ -160,7 +163,7 @@ async fn answer(consumer: &Arc<Consumer>, commands: &Arc<Commands>, mut mailbox:
 /// so encodes the answer.
 async fn accept(consumer: &Consumer, commands: &Commands, delivery: &Delivery) -> Option<(Request, bool)> {
     consumer.settings.control.hear(&delivery.message);
-    // As in Celery, the clock of clients is ignored.
+    // The clock of events only ticks here: as in Celery, it is not adjusted to the client's.
     consumer.clock().forward();
     let (request, foreign) = match read_request(consumer, &delivery.message).await {
         Ok(read) => read,
@@ -191,7 +194,8 @@ async fn handle(
     // Only some workers answer a `hello`. An answer has all revoked ids, which is too expensive if nobody
     // needs it.
     let is_unanswered = method == "hello"
-        && (has_expired(&delivery.message) || destination.is_none() && !answers_hello(consumer, &arguments));
+        && (has_expired(&delivery.message)
+            || (destination.is_none() && !answers_hello(consumer, &arguments)));
     let method = method.as_str();
     let answer = |outcome: Answer| async move {
         let outcome = outcome.unwrap_or_else(|error| {
@@ -266,6 +270,7 @@ async fn reply(
     };
     let address = Address::exchange(&reply_to.exchange, &reply_to.routing_key);
     let publisher = consumer.producer.control_publisher();
+    // On such a broker, the queue for replies may never expire, so each reply has to.
     if publisher.transport().quirks().kombu_hides_expiry {
         message.properties.expiration = Some(settings.reply_lifetime().as_millis().to_string());
     }

@@ -1,7 +1,8 @@
-//! Adds a worker's failed tasks to the queue, and deletes the app's oldest ones beyond its limits.
+//! Adds a worker's failed tasks to the queue `celeriac.failed`, and deletes the app's oldest ones beyond its limits.
 //!
-//! The limits are a count, an age, and a [`BUDGET`] of bytes for the tasks without an outcome. A task's *weight* is its share of that
-//! budget. A check has to read the queue, so each worker makes one only by chance ([`Keeper::draw`]).
+//! The limits are a count, an age, and a [`BUDGET`] of bytes for the tasks *without an outcome*: those that have not
+//! run, or whose result nobody knows. A task's *weight* is its share of that budget. A check of the limits has to read
+//! the queue, so each worker makes one only by chance ([`Keeper::draw`]). Only one [`Reader`] at a time may do so.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -35,7 +36,7 @@ const MAX_UNRUN: usize = 1 << 20;
 /// The bytes of all such tasks of an app.
 const BUDGET: u64 = 64 << 20;
 
-/// Further below the limit, a worker does not wait for its turn to count.
+/// If the broker's count is further than this below the limit, a worker does not read the queue to count exactly.
 const MARGIN: u64 = 1000;
 /// All workers together make about so many checks while they add as much as a limit allows.
 const CHECKS: f64 = 10.0;
@@ -86,7 +87,7 @@ pub(crate) struct Keeper {
     added: Notify,
     /// How many tasks it has added since it has last looked at the queue.
     uncounted: AtomicU64,
-    /// How much of the budget these take.
+    /// The weight of the `uncounted` tasks.
     unweighed: AtomicU64,
     is_forbidden: AtomicBool,
 }
@@ -123,7 +124,9 @@ impl Keeper {
         if !outbox.writes.holds {
             self.keep(message, failed).await;
         } else if let Some(task) = self.record(message, failed) {
-            // This may be the second broker, whose outage must not hold up the messages for the first.
+            // An outage is reported as a full queue, so that the outbox delays only the writes to this queue. It may be
+            // on the broker of `celeriac_control_url`, whose outage must not hold up the messages for the broker of the
+            // tasks.
             let as_refusal = |error| match error {
                 Error::NotAccepted(_) => error,
                 _ if error.is_recoverable() => Error::NotAccepted(error.to_string()),
@@ -148,7 +151,7 @@ impl Keeper {
         !added.is_err_and(|error| error.is_recoverable())
     }
 
-    /// `None` for a task that is beyond a limit.
+    /// Builds the task to keep. `None`, with a warning, if it is too large or this worker has used up the budget.
     fn record(&self, message: TaskMessage, failed: Failed<'_>) -> Option<FailedTask> {
         let Failed { queue, worker, exception, traceback, had_checkpoints, lacks_outcome, is_refused } =
             failed;
@@ -179,6 +182,7 @@ impl Keeper {
         })
     }
 
+    /// Counts an added task for the next check of the limits, or logs why it was not added.
     fn note(&self, label: &str, weight: u64, added: &Result<(), Error>) {
         match added {
             Ok(()) => {
@@ -218,7 +222,7 @@ impl Keeper {
         }
     }
 
-    /// Reads as much of the queue as this worker's share of the limits asks for.
+    /// Checks the limits, and reads the queue only as far as the [`draw`](Self::draw) or a check of the age needs.
     async fn trim(&self, is_age_check: bool, plateau: &mut Plateau) -> Result<(), Error> {
         let drawn = self.draw();
         let Some(count) = self.store.count().await? else { return Ok(()) };
@@ -258,13 +262,14 @@ impl Keeper {
         }
     }
 
-    /// One without an app counts for all.
+    /// Whether a task belongs to this worker's app. A task that names no app belongs to every app.
     fn is_own(&self, task: &FailedTask) -> bool {
         task.app.is_none() || task.app == self.app
     }
 
+    /// Reads to `depth`, and deletes this app's oldest tasks while those read exceed the count or the budget.
     async fn delete_oldest(&self, reader: &mut Reader, depth: Depth) -> Result<(), Error> {
-        // The weights by the tags, which count up. `heavy` has those that are not zero.
+        // The weights of this app's tasks by delivery tag, so oldest first. `heavy` has only those that are not zero.
         let (mut own, mut heavy, mut bytes) = (BTreeMap::new(), BTreeMap::new(), 0);
         while let Some(task) = reader.next().await? {
             if let Some(tag) = reader.last_tag().filter(|_| self.is_own(&task)) {
@@ -305,7 +310,8 @@ enum Depth {
     All,
 }
 
-/// The number of kept tasks after recent failures. AMQP shows no policy, so only this reveals one that drops tasks.
+/// Detects a queue that stays at one length although tasks are added. That is the only sign of a RabbitMQ policy that
+/// drops tasks, because AMQP shows no policies.
 #[derive(Default)]
 struct Plateau {
     count: u64,
@@ -313,7 +319,8 @@ struct Plateau {
 }
 
 impl Plateau {
-    /// Whether the number is the same for the third time. An operator who retries each failure keeps it at one or none.
+    /// Notes the queue's length, and returns whether it is the same for the third time. Lengths of 0 and 1 do not
+    /// count: an operator who retries each failure keeps the queue that short.
     fn begins_at(&mut self, count: u64) -> bool {
         *self = Plateau { count, times: if count == self.count { self.times + 1 } else { 1 } };
         self.times == 3 && count > 1

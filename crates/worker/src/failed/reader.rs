@@ -1,5 +1,5 @@
-//! Reads the kept tasks, oldest first. A task that is read and not deleted is *passed*: it stays unacknowledged, and returns
-//! to the queue when the reader closes.
+//! Reads the failed tasks that are kept in the queue `celeriac.failed`, oldest first. A task that is read and not
+//! deleted is *passed*: it stays unacknowledged, and returns to the queue when the reader closes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::task::{FailedTask, QUEUE};
 use super::turn::{Turn, count};
 use crate::base::wall::now;
 
-/// After this long without a message, a reader asks whether the rest has expired.
+/// After this long without a message, a reader counts the queue, because the remaining messages may have expired.
 const SILENCE: Duration = Duration::from_secs(2);
 /// After this many of those in a row, it gives up.
 const MAX_SILENCES: usize = 15;
@@ -30,7 +30,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Waits for its turn. It creates no queue where no task was ever kept.
+    /// Waits until no other reader is open. It creates no queue where no task was ever kept.
     pub(super) async fn open(
         connection: Arc<dyn Connection>,
         is_amqp: bool,
@@ -81,7 +81,8 @@ impl Reader {
 
     /// Deletes any task that [`next`](Self::next) has returned.
     pub(super) async fn delete_passed(&mut self, tag: u64) -> Result<(), Error> {
-        // If an earlier task is deleted, the last one takes its place among the passed ones.
+        // The last task is not counted as passed: either it is deleted here, or it replaces the deleted one in that
+        // count.
         self.last = None;
         self.turn.session.settle(&[Settlement::Ack(tag)]).await
     }
@@ -93,7 +94,8 @@ impl Reader {
         self.connection.close().await;
     }
 
-    /// Leaves the last task unsettled, and asks for another page when such tasks fill the current one.
+    /// Passes the last task. Passed tasks fill the prefetch count, so after each `page` of them it makes room for more:
+    /// it exempts them from the count, or raises the count on a broker that cannot do that.
     async fn pass(&mut self) -> Result<(), Error> {
         let Some((_, queue)) = self.last.take() else { return Ok(()) };
         self.passed += 1;
@@ -108,7 +110,7 @@ impl Reader {
         self.turn.session.set_prefetch(limit).await
     }
 
-    /// `None` if the rest has expired.
+    /// The next delivery; `None` if the remaining messages have expired.
     async fn receive(&mut self) -> Result<Option<Delivery>, Error> {
         for _ in 0..MAX_SILENCES {
             match timeout(SILENCE, self.turn.inbox.recv()).await {

@@ -5,10 +5,10 @@ use uuid::Uuid;
 
 use super::task::NAMELESS;
 
-/// The header with those headers that made the message invalid.
+/// The header into which the invalid headers of a message are moved.
 const INVALID: &str = "celeriac_invalid";
 
-/// An invalid message as a task, and whether its own headers name that task and its id. The body is not read.
+/// Converts a message, without reading its body. Also returns whether the message had the headers `task` and `id`.
 pub(crate) fn salvage(message: Message) -> (TaskMessage, bool) {
     let body = message.encoded_body();
     let Message { mut headers, properties, .. } = message;
@@ -19,7 +19,7 @@ pub(crate) fn salvage(message: Message) -> (TaskMessage, bool) {
     let id = text("id").or(properties.correlation_id.as_deref()).filter(|id| !id.is_empty());
     let id = id.map_or_else(|| Uuid::new_v4().to_string(), str::to_owned);
     let names = Map::from_iter([("task", Value::from(task.as_str())), ("id", id.as_str().into())]);
-    // A header is invalid if it is refused beside a valid name and id.
+    // Each header is tested alone, together with a valid name and id.
     let (valid, invalid): (Vec<_>, Vec<_>) = headers.into_iter().partition(|(name, value)| {
         let mut alone = names.clone();
         alone.insert(name.clone(), value.clone());

@@ -1,4 +1,4 @@
-//! The queue of the kept tasks: it counts them, adds one, and opens a [`Reader`].
+//! The queue in which failed tasks are kept for an operator: counts them, adds one, and opens a [`Reader`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +30,8 @@ impl FailedStore {
         broker.cloned().map(FailedStore).ok_or(unsupported)
     }
 
-    /// The number of tasks, without those that a reader holds; `None` if none was ever kept. RabbitMQ logs an error
-    /// for each such answer.
+    /// The number of tasks, without those that a reader holds. `None` if the queue does not exist, because no task was
+    /// ever kept. RabbitMQ logs an error for each such call.
     pub async fn count(&self) -> Result<Option<u64>, Error> {
         let connection = self.0.connection().await?;
         let count = count(&*connection).await;
@@ -39,7 +39,7 @@ impl FailedStore {
         count
     }
 
-    /// Those of its broker.
+    /// The quirks of the broker that has the queue.
     pub fn quirks(&self) -> Quirks {
         self.0.transport().quirks()
     }
@@ -53,7 +53,7 @@ impl FailedStore {
         Reader::open(self.0.transport().connect_for_ledgers().await?, self.quirks().speaks_amqp, page).await
     }
 
-    /// `None` without an answer in time.
+    /// Adds a task. `None` if the broker does not answer within `limit`.
     pub(super) async fn add_within(&self, limit: Duration, task: FailedTask) -> Option<Result<(), Error>> {
         self.0.within(limit, self.add(task)).await
     }

@@ -1,4 +1,5 @@
-//! A kept task, and its stored form: the original message with one more header.
+//! A failed task that is *kept* in a queue for an operator, and its stored form: the original message with one more
+//! header.
 
 use celeriac_protocol::codec::Accept;
 use celeriac_protocol::{Map, Message, Properties, TaskMessage, Value};
@@ -22,7 +23,8 @@ pub struct FailedTask {
     pub message: TaskMessage,
     /// The queue that it came from.
     pub queue: String,
-    /// The name and the default queue of its worker's Python app. Rust programs and 0.2.0 do not state them.
+    /// Identifies its worker's Python app, by the app's name and default queue. Rust programs and celeriac 0.2.0 omit
+    /// it.
     pub app: Option<String>,
     /// The worker on which it has failed.
     pub worker: String,
@@ -34,9 +36,10 @@ pub struct FailedTask {
     pub failed: f64,
     /// When it is deleted, in seconds since 1970.
     pub expires: f64,
-    /// Whether it has run as a resumable task. Workers that lack the task may not know, and 0.4.0 does not state it.
+    /// Whether it has run as a resumable task. `None` from a worker that lacks the task's code, and from celeriac
+    /// 0.4.0.
     pub had_checkpoints: Option<bool>,
-    /// Whether it has not run, or nobody knows its outcome. Such tasks share a budget of bytes.
+    /// Whether it has not run, or nobody knows its outcome. All such tasks together may take only so many bytes.
     pub lacks_outcome: bool,
     /// Whether its worker does not accept its serializer, so that nobody may decode its body.
     pub is_refused: bool,
@@ -52,11 +55,12 @@ impl FailedTask {
         let headers = &mut message.headers;
         headers.parent_id = Some(std::mem::replace(&mut headers.id, id.to_owned()));
         (headers.retries, headers.group, headers.group_index) = (0, None, None);
+        // This header says that the message may be a duplicate, which the new call is not.
         headers.other.remove("celeriac_again");
         headers.other.remove(HANDOVERS);
         headers.other.insert(RETRY_OF, headers.parent_id.clone());
         if let Some(Value::Map(mut extra)) = headers.other.remove(Properties::EXTRA_HEADER) {
-            // An old id that is not text would be written over the new one.
+            // This header holds properties that are not text. An old id there would be written over the new one.
             extra.remove("correlation_id");
             headers.other.insert(Properties::EXTRA_HEADER, extra);
         }
@@ -89,10 +93,11 @@ impl FailedTask {
             ("checkpoints", self.had_checkpoints.into()),
             ("lacks_outcome", self.lacks_outcome.into()),
             ("refused", self.is_refused.into()),
-            // On Redis, a priority would change the order of the queue.
+            // The priority moves into this header, because on Redis it would change the order of the queue.
             ("priority", properties.priority.take().map(i32::from).into()),
         ]);
-        // RabbitMQ refuses the name of another user.
+        // RabbitMQ refuses the `user_id` of another user. The kept message is persistent (2), without the call's
+        // expiry.
         (properties.user_id, properties.expiration, properties.delivery_mode) = (None, None, Some(2));
         message.headers.insert(HEADER, failure);
         message
@@ -111,7 +116,7 @@ impl FailedTask {
             had_checkpoints: had_checkpoints.or(message.headers.get(HANDOVERS).map(|_| true)),
             lacks_outcome: failure.get("lacks_outcome").is_some_and(Value::is_true),
             is_refused: failure.get("refused").is_some_and(Value::is_true),
-            // A body that looks like protocol 1 stays as it is.
+            // No content type is accepted, so a body that looks like protocol 1 is not decoded, and stays as it is.
             message: TaskMessage::decode(message, &Accept::new([""; 0]).ok()?).ok()?,
             queue: text("queue")?,
             app: text("app"),
@@ -124,8 +129,8 @@ impl FailedTask {
     }
 }
 
-/// The exception of the event `task-failed`. For a lost process and a hard time limit, Celery's is only a wrapper without
-/// text, and the last line of the traceback has the true one.
+/// The exception to show for a failure. For a lost process and a hard time limit, Celery's event `task-failed` has only
+/// a wrapper without text, and the last line of the traceback has the true exception.
 pub fn true_exception<'a>(exception: &'a str, traceback: &'a str) -> &'a str {
     let last = traceback.lines().rev().find_map(|line| line.strip_prefix("billiard.exceptions."));
     last.filter(|_| exception == "ExceptionWithTraceback()").unwrap_or(exception)

@@ -1,4 +1,5 @@
-//! Admits one reader at a time, also when the broker accepts no new data: deleting tasks is a way out of that.
+//! Admits one reader at a time to the queue of failed tasks. This has to work even when the broker is too full for new
+//! data, because deleting failed tasks frees space.
 //!
 //! The lock is an exclusive queue on an AMQP server, and a ledger elsewhere. A lock can be free before the broker has taken back the
 //! messages of its last reader, so the next one also waits for these.
@@ -15,10 +16,12 @@ use super::task::QUEUE;
 
 /// The queue that a reader has exclusively.
 const LOCK_QUEUE: &str = "celeriac.failed.reader";
-/// The ledger that a reader holds, and its row with the number of tasks at the start of a reader that has not ended.
+/// The ledger that a reader holds.
 const LEDGER: &str = "failed";
+/// The key under which a reader stores the number of tasks, until it ends. If the next reader finds the key, the last
+/// one has died, and the next waits until the queue has that many tasks again.
 const READING: &str = "reading";
-/// How long the tasks of a dead reader may take to return. On Redis, that is longer than for its ledger.
+/// How long the tasks of a dead reader may take to return. On Redis, they return later than its ledger becomes free.
 const RETURN: Duration = Duration::from_secs(15);
 
 /// The right to read, with the session that does. It ends with its connection at the latest.
@@ -31,7 +34,8 @@ pub(super) struct Turn {
 impl Turn {
     /// Waits for the turn on an AMQP server, and subscribes. Returns it with the number of tasks.
     ///
-    /// A ledger would need RabbitMQ, and would publish, which an alarm blocks.
+    /// A ledger does not serve here: other AMQP servers have none, and it publishes, which RabbitMQ's memory alarm
+    /// blocks.
     pub(super) async fn by_queue(
         connection: &dyn Connection,
         prefetch: Prefetch,
@@ -52,13 +56,13 @@ impl Turn {
         .await
     }
 
-    /// The same on other brokers.
+    /// Like [`by_queue`](Self::by_queue) on other brokers, with a ledger as the lock.
     pub(super) async fn by_ledger(
         connection: &dyn Connection,
         prefetch: Prefetch,
     ) -> Result<(Self, u64), Error> {
         let (ledger, rows) = connection.hold(LEDGER, Purpose::Storage).await?;
-        // On Redis, only a connection with a session returns the messages of a dead one.
+        // The session opens first: on Redis, only a connection with a session returns the messages of a dead reader.
         let turn = Turn::new(connection, prefetch).await?;
         let (expected, deadline) =
             (rows.get(READING).and_then(|count| count.parse().ok()), Instant::now() + RETURN);
@@ -91,7 +95,8 @@ impl Turn {
             ledger.commit(vec![Change::new(READING, None)]).await;
             ledger.release().await;
         } else if left > 0 {
-            // A busy queue of RabbitMQ answers the next reader's count before it takes messages back. Some may expire.
+            // A busy RabbitMQ may count the queue for the next reader before it has taken the messages back. So this
+            // waits for them, but only for a second, because some may have expired.
             for _ in 0..50 {
                 match count(connection).await {
                     Ok(Some(count)) if count < left => sleep(Duration::from_millis(20)).await,

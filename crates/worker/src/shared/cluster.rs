@@ -1,4 +1,8 @@
-//! What mingle, gossip, the heartbeats and remote control share: the other workers as this one knows them, and its elections.
+//! What mingle, gossip, the heartbeats and remote control share: the other workers as this one knows them, and its
+//! elections.
+//!
+//! The *cluster exchange* carries gossip by watchers, and a *mailbox* is a worker's queue on it. The *roster* is the
+//! leader's list of all workers, and a *beat* is the leader's heartbeat.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -118,8 +122,7 @@ impl Cluster {
         }
     }
 
-    /// The names of all members, this worker included, in the order of their numbers. Classic gossip has no
-    /// numbers.
+    /// The names of all members, this worker included, in the order of the roster. Empty in classic gossip.
     pub(crate) fn roster(&self) -> Vec<Arc<str>> {
         self.with_watch(|watch| watch.roster().iter().map(|member| member.hostname.clone()).collect())
             .unwrap_or_default()
@@ -164,7 +167,8 @@ impl Cluster {
         *current = elections;
     }
 
-    /// Gives the leader's next answer about the load of the members.
+    /// Returns a receiver for the leader's next answer about the load of the members, which [`on_load`](Self::on_load)
+    /// gets.
     pub(crate) fn expect_load(&self) -> oneshot::Receiver<Value> {
         let (waiter, answer) = oneshot::channel();
         *lock(&self.load_waiter) = Some(waiter);
@@ -223,8 +227,9 @@ impl Cluster {
     /// Whether this worker answers a `hello` that is addressed to all. Workers that do not gossip by watchers
     /// always answer.
     ///
-    /// `watched` says whether the watchers have answered the sender, if it knows of watchers. `knows_revokes`
-    /// says whether this worker has revokes to share.
+    /// `watched` says whether the watchers have answered the sender, and is `None` for a sender that knows no watchers,
+    /// such as Celery's worker. `knows_revokes` says whether this worker has revokes to share. `limit` is the most
+    /// workers that answer in place of the watchers.
     pub(crate) fn answers_hello(
         &self,
         hostname: &str,
@@ -236,7 +241,7 @@ impl Cluster {
         let watch = match &*membership {
             Some(Membership::Watch(watch)) => watch,
             Some(Membership::Classic(_)) => return true,
-            // Gossip has not started here. Others that start at the same time say `hello`, too.
+            // Gossip has not started here. Another starting celeriac gets an answer only if there are revokes to share.
             None => return watched.is_none() || knows_revokes,
         };
         let Status { lead, watchers, size, .. } = watch.status();
@@ -250,11 +255,13 @@ impl Cluster {
             next.peek().is_none() || next.any(|member| *member.hostname == *hostname)
         };
         match (watched, lead) {
+            // Celery's workers get their answer from the watchers, or from all workers while there is no leader.
             (None, None) => true,
             (None, Some(_)) => watches(hostname),
-            // A thousand workers may start at once and greet each other.
+            // Without a leader, few answer, because a thousand workers may start at once and greet each other.
             (Some(_), None) if size < 2 => knows_revokes,
             (Some(_), None) => is_next(true),
+            // The sender has the leader's ids already.
             (Some(true), Some(_)) => false,
             // The watchers may be lost: the workers after them in the roster answer.
             (Some(false), Some(_)) => is_next(false),

@@ -49,9 +49,11 @@ pub struct Consumer {
     pub(crate) revoked_results: RevokedResults,
     /// `broker_connection_retry`.
     pub(crate) reconnects: bool,
+    /// Whether a rejected message stays with the broker, as the app's kombu leaves it on SQS and Pub/Sub.
     pub(crate) keeps_rejected: bool,
+    /// Handles the messages that cannot run here.
     pub(crate) unrun: Arc<Unrun>,
-    /// `None` if neither broker can keep tasks.
+    /// Keeps failed tasks for an operator. `None` if neither broker can store them.
     pub(crate) keeper: Option<Arc<Keeper>>,
     pub(crate) installed: InstalledCelery,
     /// The queues that [`declare_task_queues`](Self::declare_task_queues) has not found, with the broker's answers.
@@ -59,7 +61,7 @@ pub struct Consumer {
     pub(crate) producer: Arc<Producer>,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) cluster: Cluster,
-    /// `None` if neither broker can have the log.
+    /// `None` if neither broker can hold the recovery log.
     pub(crate) recovery: Option<Arc<RecoveryLog>>,
     /// Set if it has a limit store.
     pub(crate) limiter: Option<Arc<Limiter>>,
@@ -142,7 +144,8 @@ impl Consumer {
         self.queues.add(self.settings.queues.queue(Some(name)));
     }
 
-    /// Why a task of its executor should stop at a checkpoint: `handover` or `revoked`.
+    /// Why a resumable task should stop at its current checkpoint: `handover` or `revoked`. `None` lets it go on. `ran`
+    /// is the time for which it has run.
     #[doc(hidden)]
     pub fn at_checkpoint(
         &self,
@@ -154,13 +157,13 @@ impl Consumer {
             Some(info) => {
                 self.handovers.stop_before(self.pool.executor.time_limit(&info), &info, ran, has_progress)
             }
-            // A thread outlasts its request.
+            // A task's thread cannot be killed, so it may still run after its request has ended.
             None => self.revokes.contains(id).then_some(Stop::Revoked),
         };
         stop.map(|stop| if stop == Stop::Handover { "handover" } else { "revoked" })
     }
 
-    /// Sends monitors a warning of a task of its executor.
+    /// Sends monitors an event with a warning about the running task with this id.
     #[doc(hidden)]
     pub fn warn_of(&self, id: &str, text: &str) {
         if let Some(info) = self.requests.find_running(id) {
@@ -174,14 +177,16 @@ impl Consumer {
         !self.requests.is_empty()
     }
 
-    /// Declares the queues that it is about to consume. One that the broker refuses is reported when that happens.
+    /// Declares the queues that the worker is about to consume. A refusal is ignored here, and reported when it
+    /// subscribes.
     ///
     /// # Errors
     /// [`Error::Lost`] while there is no connection.
     pub async fn declare_task_queues(&self) -> Result<(), Error> {
         let connection = self.connection()?;
         for queue in self.queues.all() {
-            // Afterwards nothing would show that the messages of its countdowns are lost.
+            // A queue that was deleted has lost the messages of the countdowns that wait here. `consume/rescue.rs`
+            // needs to know that, and after the declaration nothing would show it.
             if self.holds_tasks()
                 && let Err(error @ Error::NotFound(_)) = connection.queue_len(queue.name()).await
             {

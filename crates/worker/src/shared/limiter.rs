@@ -1,6 +1,10 @@
 //! A worker's access to the limit store, shared by the delivery loop, `limits/keeper.rs` and the metrics.
 //!
-//! Only the keeper talks to the store. The others leave their requests in the [`Outbox`], and read the last answer as a [`View`].
+//! Only that *keeper* talks to the store, in *exchanges* of one request and one reply. The others leave their requests
+//! in the [`Outbox`], and read the last reply as a [`View`].
+//!
+//! Several brokers may share a store, and one broker may have several names. So a worker leaves a *label* with its name
+//! for the broker on that broker, and then *registers* the name in the store (`limits/brokers.rs`).
 
 pub(crate) mod permits;
 
@@ -24,33 +28,38 @@ const MAX_RETRIES: usize = 50_000;
 
 pub(crate) struct Limiter {
     pub(crate) store: Store,
+    /// The names of this worker's broker.
     pub(crate) broker: Broker,
-    /// Whether the store may learn the broker's name: others look for its label as soon as they see it.
+    /// Whether the label is on the broker. Only then is the name registered, because others look for its label at once.
     pub(crate) is_labelled: AtomicBool,
+    /// Whether the worker has checked for all older names in the store whether they mean its own broker.
     pub(crate) knows_broker: AtomicBool,
-    /// Tells of an answer that names brokers.
+    /// Notified when a reply has names of brokers, which `limits/brokers.rs` then checks.
     pub(crate) answered: Notify,
-    /// The headers of which the log has said that they are a part of unique keys.
+    /// The headers for which a warning was logged that they are part of the key of a unique task.
     pub(crate) named_headers: Mutex<HashSet<String>>,
     pub(crate) permits: Arc<Permits>,
     pub(crate) outbox: Mutex<Outbox>,
-    /// Has the keeper send a round at once.
+    /// Wakes the keeper for an exchange at once.
     pub(crate) asked: Notify,
     pub(crate) view: Mutex<Option<Arc<View>>>,
 }
 
-/// What the next exchange takes along.
+/// What the keeper sends with its next exchange.
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub round: Option<(Round, oneshot::Sender<Answer>)>,
     /// The ids of unique retries, each with the seconds for which it keeps its lock.
     pub retries: Vec<(String, f64)>,
-    /// Counts the calls of [`Limiter::forget_retries`].
+    /// Counts the calls of [`Limiter::forget_retries`]. When it rises, the store no longer counts the retries that were
+    /// reported earlier as held by this worker.
     pub term: u64,
+    /// The *sources* (a queue and a task name each) whose tasks this worker will not start soon.
     pub rests: Vec<Source>,
 }
 
-/// What the delivery loop asks of the store.
+/// What the delivery loop asks of the store: to store the messages in `offers`, and to hand out up to `room` tasks of
+/// the sources in `wants`.
 #[derive(Default)]
 pub(crate) struct Round {
     pub offers: Vec<Offer>,
@@ -60,21 +69,27 @@ pub(crate) struct Round {
 
 /// The answer to a [`Round`]. There is none if the store fails.
 pub(crate) struct Answer {
+    /// What the store has done with each offer.
     pub verdicts: Vec<Verdict>,
-    /// Each with the seconds since its arrival, and the task whose limits it has waited for.
+    /// The tasks that may run now: the message, its permit, the seconds that it has waited in the store, and the name
+    /// of the task whose limits it has waited for.
     pub taken: Vec<(Delivery, Permit, f64, String)>,
 }
 
 /// What the store had for the worker's queues at its last answer.
 pub(crate) struct View {
     pub at: Instant,
+    /// The waiting tasks of each source.
     pub backlogs: Vec<Backlog>,
+    /// The number of the store's clients that have a lease.
     pub clients: u32,
-    /// The names of all brokers, and of those with tasks that are not known to be this worker's.
+    /// The names of all brokers that the store knows.
     pub(crate) brokers: Vec<String>,
+    /// The names of the brokers that have waiting tasks, and are not known to be this worker's broker.
     pub(crate) strangers: Vec<String>,
     /// Whether the store has the name of this worker's broker, so that `brokers` has all older ones.
     pub(crate) is_registered: bool,
+    /// When the store last turned out to have lost data, in seconds since 1970.
     pub(crate) lost_at: Option<f64>,
 }
 
@@ -113,7 +128,7 @@ impl Limiter {
         lock(&self.outbox).rests = rests;
     }
 
-    /// Says that the retries which have waited here are back in their queues.
+    /// Notes that the retries which have waited here are back in their queues. Only releases of locks are still sent.
     pub(crate) fn forget_retries(&self) {
         let mut outbox = lock(&self.outbox);
         outbox.retries.retain(|(_, seconds)| *seconds <= 0.0);
@@ -128,7 +143,8 @@ impl Limiter {
         answer
     }
 
-    /// Has a retry keep the lock of its unique task until it is due, or give it up if it will not run.
+    /// For a received retry of a unique task, asks the store to keep the task's lock until the retry is due. If the
+    /// retry will not run, it asks for 0 seconds, which releases the lock.
     pub(crate) fn note_retry(&self, info: &RequestInfo, will_run: bool, now: DateTime<Utc>) {
         if !info.locks_retries() || info.headers.retries == 0 {
             return;

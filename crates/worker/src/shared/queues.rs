@@ -14,7 +14,8 @@ const MAX_PAUSES: usize = 1000;
 /// The longest name of such a queue, in bytes.
 const MAX_NAME: usize = 1024;
 
-/// Notes whether a queue is paused, unless that exceeds the limits. Resumed queues make room.
+/// Notes whether a queue is paused. Returns false if that exceeds the limits. A full map first drops its resumed
+/// queues.
 pub(crate) fn note_pause(pauses: &mut BTreeMap<String, bool>, queue: &str, is_paused: bool) -> bool {
     if pauses.len() >= MAX_PAUSES {
         pauses.retain(|name, is_paused| *is_paused && name != queue);
@@ -41,7 +42,7 @@ pub(crate) struct ConsumedQueues {
 struct Pauses {
     /// Whether each queue is paused, as far as anybody has said so.
     known: BTreeMap<String, bool>,
-    /// The queues that the worker consumes after their pause.
+    /// The paused queues that the worker consumes again when they are resumed.
     waiting: Vec<TaskQueue>,
 }
 
@@ -105,6 +106,7 @@ impl ConsumedQueues {
         lock(&self.pauses).known.clone()
     }
 
+    /// Starts consuming a queue, or sets it aside if it is paused. Does nothing if the worker has the queue already.
     fn place(&self, pauses: &mut Pauses, queue: TaskQueue) {
         let (mut queues, name) = (self.lock(), queue.name());
         if queues.iter().chain(&pauses.waiting).any(|known| known.name() == name) {
@@ -121,6 +123,7 @@ impl ConsumedQueues {
         }
     }
 
+    /// Removes a queue from the consumed or the paused ones, and returns it.
     fn take(&self, pauses: &mut Pauses, name: &str) -> Option<TaskQueue> {
         let remove = |queues: &mut Vec<TaskQueue>| {
             queues.iter().position(|queue| queue.name() == name).map(|at| queues.remove(at))

@@ -1,4 +1,8 @@
-//! The app's log of running tasks, and this worker's access to it. `recovery.rs` explains its use.
+//! This worker's access to the recovery log, a queue in which all workers of an app record their running tasks.
+//!
+//! An *entry* is any message of the log. A *record* is an entry about one task, with a *serial* number. A record stays
+//! open while the worker's heartbeats in the log list that number. A *call* is a hash that identifies a task's message.
+//! `recovery.rs` explains how the judge uses them.
 //!
 //! | file | job |
 //! |---|---|
@@ -36,21 +40,22 @@ use crate::settings::recovery::{RecoverySettings, declaration};
 
 /// For how long an entry without an answer may still arrive, through a proxy or by TCP's retransmissions.
 const STRAGGLING: Duration = Duration::from_secs(900);
-/// How long an entry may take. A later one may still arrive, and must not wait behind it.
+/// How long a write waits for the broker. The entry may still arrive afterwards, but the next one must not wait for it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest message whose record is compressed, which halves it. A larger one would keep the worker's thread busy.
 const COMPRESSED: usize = 16 << 10;
 /// How long a worker does without the log after the broker has denied it. The broker logs each attempt.
 const DENIED_PAUSE: Duration = Duration::from_secs(3600);
-/// The same after it has written to the log: its silence would fail its tasks.
+/// That pause for a worker that has written to the log before. It is short, because silence would fail the worker's
+/// tasks.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct RecoveryLog {
     pub(crate) settings: RecoverySettings,
-    /// This worker in the log.
+    /// The random id of this worker in the log.
     pub(crate) worker: String,
     pub(crate) broker: Arc<BrokerConnection>,
-    /// Where others can see whether this worker exists (`celeriac_broker::presence`).
+    /// Identifies this machine. Workers with the same place can see whether each other's processes exist.
     pub(crate) place: Option<String>,
     /// Notified when the log needs a judge now.
     pub(crate) wanted: Notify,
@@ -58,9 +63,9 @@ pub(crate) struct RecoveryLog {
     pub(crate) has_tasks: Notify,
     /// Notified when another worker has left. It may have been the judge.
     pub(crate) has_left: Notify,
-    /// When a worker was last lost.
+    /// When gossip has last reported a lost worker.
     pub(crate) loss: watch::Sender<Option<Instant>>,
-    /// Shared while this worker may pass verdicts.
+    /// Locked for reading while this worker may pass verdicts. A shutdown locks it for writing to wait for them.
     pub(crate) judging: tokio::sync::RwLock<()>,
     publisher: Arc<PublisherConnection>,
     /// When an entry has last gone without an answer.
@@ -76,7 +81,8 @@ pub(crate) struct RecoveryLog {
 }
 
 impl RecoveryLog {
-    /// The log on the broker that this connection consumes from. It shares the publisher if that uses the same one.
+    /// The log on the broker that `broker` consumes from. It writes by `publisher` if that uses the same broker, and
+    /// else by a connection of its own.
     pub(crate) fn new(
         mut settings: RecoverySettings,
         broker: Arc<BrokerConnection>,
@@ -86,7 +92,7 @@ impl RecoveryLog {
         tasks: Arc<TaskEntries>,
     ) -> Self {
         if format.is_separate() {
-            // A judge would delete the entries that it does not accept.
+            // Workers with another serializer get a log of their own: a judge would delete entries that it cannot read.
             settings.queue += &format!(".{:08x}", xxh3_64(format.name().as_bytes()) >> 32);
         }
         let publisher = match publisher.transport().display_url() == broker.transport.display_url() {
@@ -122,15 +128,18 @@ impl RecoveryLog {
         lock(&self.records)
     }
 
-    /// Whether the judge is asked about a redelivered task. One that may not wait can still need its backoff.
+    /// Whether the judge is asked about a redelivered task. On a broker that delays the redeliveries of Celery's
+    /// workers, the answer can postpone even a task that may not wait for its first run.
     pub(crate) fn examines(&self, info: &RequestInfo) -> bool {
         self.may_wait(info) || !self.broker.transport.redelivery_delay().is_zero()
     }
 
-    /// Whether a redelivered task may wait for its first run. One that returns to its queue meanwhile can expire there.
+    /// Whether a redelivered task may wait until its first run on another worker has ended. Unless a setting demands
+    /// that, it waits only if it can be skipped afterwards: its message has a `key` by which it is recognized, and
+    /// cannot expire if it returns to its queue meanwhile.
     pub(crate) fn may_wait(&self, info: &RequestInfo) -> bool {
         let policy = &self.settings.policy;
-        policy.always_waits() || policy.skips_repeats && info.key.is_some() && !info.can_expire()
+        policy.always_waits() || (policy.skips_repeats && info.key.is_some() && !info.can_expire())
     }
 
     /// Another worker is lost. It may have been the judge.
@@ -157,11 +166,13 @@ impl RecoveryLog {
 
     /// Whether the worker of a record has ended; `None` if that cannot be seen from here.
     pub(crate) fn is_gone(&self, record: &Record) -> Option<bool> {
+        // A living worker holds a socket with its id as the name, so nobody else can claim that name.
         (record.place.is_some() && record.place == self.place)
             .then(|| Presence::claim(&record.worker).is_some())
     }
 
-    /// The record of a task. `None` if JSON cannot represent its headers.
+    /// The record of a task. `None` if JSON cannot represent its headers. `reply_to` is the queue for the judge's
+    /// answer, if the record also asks whether a redelivered task may start.
     pub(crate) fn record(
         &self,
         serial: u64,
@@ -205,12 +216,15 @@ impl RecoveryLog {
         self.entry(serial, State::Open, Task::Late(Late::default()), true)
     }
 
-    /// Whether others wait for a late task until this worker counts as dead. Only then can they count a further death in time.
+    /// Whether a redelivery of a late task waits until this worker counts as dead. `deaths` counts the workers that
+    /// have died with the task. If there are any, the guard against poison tasks needs that wait to count a further
+    /// one.
     fn is_awaited_in_silence(&self, deaths: u32) -> bool {
         let policy = &self.settings.policy;
-        policy.waits_for_first_run || deaths > 0 && policy.guards_against_poison
+        policy.waits_for_first_run || (deaths > 0 && policy.guards_against_poison)
     }
 
+    /// Builds a record. `is_awaited` says whether a redelivery of a late task should wait for this run at all.
     fn entry(&self, serial: u64, state: State, task: Task, is_awaited: bool) -> Entry {
         let presence = self.presence.get_or_init(|| Presence::claim(&self.worker));
         let millis = |silence: Duration| u64::try_from(silence.as_millis()).ok();
@@ -245,7 +259,7 @@ impl RecoveryLog {
         Ok(())
     }
 
-    /// See [`Marks::mark`](celeriac_broker::parts::Marks::mark).
+    /// Leaves a *mark*, a token on the broker that a restart of the broker erases. `None` if the broker has no marks.
     pub(crate) async fn mark(&self) -> Result<Option<String>, Error> {
         let mark = || async {
             let connection = self.publisher.connection().await?;
@@ -266,7 +280,8 @@ impl RecoveryLog {
         Topology { queues: vec![declaration(queue, &*self.broker.transport)], ..Topology::default() }
     }
 
-    /// The entries that wait in the log or the queue of referrals, and their readers.
+    /// Counts the messages and consumers of the log, or of the queue of *referrals*: the verdicts that the judge leaves
+    /// to other workers.
     pub(crate) async fn load(&self, queue: &str) -> Result<QueueLoad, Error> {
         let (connection, transport) = (self.broker.current()?, &*self.broker.transport);
         if transport.quirks().logs_missing_queues {
@@ -281,6 +296,7 @@ impl RecoveryLog {
     async fn publish(&self, queue: &str, entry: &Entry) -> Result<(), Error> {
         let (topology, address) = (self.topology(queue), Address::queue(queue).mandatory());
         let mut message = self.encode(entry).await?;
+        // 2 is persistent, and 1 is transient.
         message.properties.delivery_mode = Some(if entry.is_persistent() { 2 } else { 1 });
         match again_if_lost(|| self.publisher.publish_to(&topology, &address, message.clone())).await {
             Ok(Published::Returned) => {
@@ -305,7 +321,8 @@ impl RecoveryLog {
         })
     }
 
-    /// Sends an answer. Its worker asks again, or starts the task, if that fails.
+    /// Sends the judge's answer about a redelivered task. If that fails, the asking worker asks again or starts the
+    /// task.
     pub(crate) async fn reply(&self, queue: &str, entry: &Entry) {
         if let Ok(message) = self.encode(entry).await {
             let address = Address::queue(queue);

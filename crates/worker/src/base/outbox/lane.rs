@@ -1,7 +1,7 @@
-//! Lets the writes that wait for the same thing take turns.
+//! A *lane* lets the writes of finished tasks (results, messages) that wait for the same server or queue take turns.
 //!
-//! One of them goes after each pause, and each success lets two more go. So a server that refuses gets one attempt for each
-//! pause, however many writes wait, and one that has little room gets few attempts in vain.
+//! One write makes an attempt after each pause, and each success lets two more try. So a server that is down gets one
+//! attempt for each pause, however many writes wait, and a queue that is nearly full gets few attempts in vain.
 
 use std::sync::Mutex;
 

@@ -1,4 +1,4 @@
-//! What a write is, and why it has failed.
+//! Describes a *write*, a result or message of a finished task, and sorts its errors by whether a retry can help.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -14,9 +14,9 @@ pub struct Write<'a> {
     pub name: &'a str,
     /// The id of its task.
     pub id: &'a str,
-    /// The name of a message's queue, or of what chooses that. `None` for the result store.
+    /// For a message, the name of its queue or of what routes it. `None` for a write to the result store.
     pub queue: Option<&'a str>,
-    /// Whether it waits whatever the settings say.
+    /// Whether it is retried until it succeeds, even if the settings limit the retries.
     pub retries_forever: bool,
 }
 
@@ -29,6 +29,7 @@ impl<'a> Write<'a> {
         Write { queue: Some(queue), ..Write::to_store(what, task) }
     }
 
+    /// Whether this is a message, and one of the tasks with these ids sends it.
     pub(super) fn is_message_of(&self, ids: &HashSet<String>) -> bool {
         self.queue.is_some() && ids.contains(self.id)
     }

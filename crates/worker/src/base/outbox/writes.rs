@@ -1,12 +1,13 @@
-//! Repeats a write until its server takes it.
+//! Repeats a *write*, a result or message of a finished task, until the result store or the broker accepts it. Writes
+//! that wait for the same thing take turns in a [`Lane`].
 //!
 //! | a write | waits in the lane |
 //! |---|---|
-//! | is new, and the last first attempt has found its server away | `Untried`, so that a busy worker makes no attempt for each task |
-//! | has found its server away | `Failed` |
+//! | is new, and its server is known to be down | `Untried`, so that a busy worker makes no attempt for each task |
+//! | has found its server down | `Failed` |
 //! | has found its queue full | `Refused`, of that queue |
 //!
-//! Any answer of a server ends its outage, and lets all lanes advance.
+//! Any answer of a server ends its outage, and wakes some writes of each lane.
 
 use std::collections::{HashMap, HashSet};
 use std::pin::pin;
@@ -23,12 +24,13 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::lane::Lane;
 use super::write::{Obstacle, Write, WriteError};
 
-/// A write waits if it has no answer after this time.
+/// A write counts as waiting if an attempt has no answer after this time.
 const SLOW: Duration = Duration::from_secs(2);
 /// The first and the longest pause between two attempts for the broker.
 const PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// Late tasks fill the prefetch count during an outage, so each pause after it leaves the worker idle.
+/// The longest pause for the result store. It is short, because late tasks fill the prefetch count during an outage,
+/// and the worker is idle until their results are stored.
 const LONGEST_STORE_PAUSE: Duration = Duration::from_secs(2);
 /// How long Celery's client for Redis tries, before `result_backend_max_retries` applies.
 const CELERY_RETRIES: Duration = Duration::from_secs(20);
@@ -74,7 +76,7 @@ pub(crate) struct Writes {
     pub(super) progress: AtomicU64,
     /// Whether a shutdown is the reason why writes are dropped.
     pub(super) is_giving_up: AtomicBool,
-    /// The ids of the tasks whose messages wait no longer. Their next failed attempt is the last.
+    /// The ids of the tasks for whose messages a shutdown waits no longer. Their next failed attempt is the last.
     pub(super) out_of_time: watch::Sender<HashSet<String>>,
 }
 
@@ -101,7 +103,7 @@ impl Writes {
         }
     }
 
-    /// Makes attempts until one succeeds. Their argument is whether the write has waited.
+    /// Calls `attempt` until it succeeds. Its argument says whether the write has waited in a lane.
     ///
     /// # Errors
     /// When the write can never succeed, or the settings allow no further attempt.
@@ -129,6 +131,7 @@ impl Writes {
                 }
             };
             let obstacle = answer.as_ref().err().and_then(E::obstacle);
+            // Only a first attempt starts an outage: a write that fails again and again may have a reason of its own.
             if obstacle == Some(Obstacle::Outage) {
                 has_outage.fetch_or(retries == 0, Relaxed);
             } else if has_outage.load(Relaxed) && has_outage.swap(false, Relaxed) {
@@ -143,7 +146,7 @@ impl Writes {
                 break answer;
             }
             pending.count_as(Some(obstacle));
-            // A first attempt comes with each task, but a retry only after a pause or a success.
+            // Of the first attempts, only that of the first waiting write is logged, because each task makes one.
             let count = self.waiting().total();
             if retries > 0 || count == 1 {
                 tracing::warn!("Cannot write {write} yet ({count} waiting): {error}");
@@ -158,7 +161,7 @@ impl Writes {
                 && obstacle == Obstacle::Full
                 && !Arc::ptr_eq(&left, &joined)
             {
-                // The broker answers, which is what the others there wait for.
+                // A refusal shows that the broker is up, which the writes in the previous lane wait for.
                 left.advance();
             }
             match is_last {
@@ -198,7 +201,8 @@ impl Writes {
         }
     }
 
-    /// `None` for no limit. A producer makes Celery's retries by itself.
+    /// How often a failed write is repeated; `None` for no limit. Without `holds`, a message is not repeated here,
+    /// because the producer has already made Celery's retries.
     fn max_retries(&self, server: Server) -> Option<u32> {
         match server {
             Server::Store if self.holds || self.retry.always => self.retry.limit,
@@ -206,6 +210,7 @@ impl Writes {
         }
     }
 
+    /// The lane of this kind. It exists for as long as a write uses it.
     fn lane(&self, kind: Kind) -> Arc<Lane> {
         let mut lanes = lock(&self.lanes);
         lanes.get(&kind).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -224,6 +229,7 @@ impl Writes {
 }
 
 impl Pending<'_> {
+    /// Moves this write to the counter of [`Waiting`] for its new obstacle, or with `None` out of all counters.
     fn count_as(&mut self, new: Option<Obstacle>) {
         let old = std::mem::replace(&mut self.counted_as, new);
         if old == new {

@@ -20,6 +20,7 @@ pub(crate) struct BrokerConnection {
     generation: watch::Sender<u64>,
     reports: mpsc::UnboundedSender<(u64, Error)>,
     disconnects: tokio::sync::Mutex<mpsc::UnboundedReceiver<(u64, Error)>>,
+    /// The session for the queues of remote control, events and gossip. A [`Mailbox`] reads one such queue.
     mailboxes: tokio::sync::Mutex<Option<Mailboxes>>,
     /// Whether the last connection was lost because the broker was unavailable, as far as this worker can
     /// tell. Other workers have lost theirs too, then.
@@ -58,7 +59,7 @@ impl BrokerConnection {
         self.generation.borrow().saturating_sub(1)
     }
 
-    /// Waits until there has been a connection, and so many after it.
+    /// Waits until the worker has connected, and has then reconnected this many times.
     pub(crate) async fn reached(&self, reconnects: u64) {
         // This cannot fail: `self` holds the sender.
         drop(self.generation.subscribe().wait_for(|generation| *generation > reconnects).await);
@@ -94,7 +95,7 @@ impl BrokerConnection {
         self.listen_from(topology, None).await
     }
 
-    /// The same with the offset at which a stream is read.
+    /// Like [`listen`](Self::listen), with the offset at which a stream is read.
     pub(crate) async fn listen_from(
         &self,
         topology: &Topology,

@@ -53,8 +53,8 @@ impl Mailboxes {
         topology: &Topology,
         subscription: Subscription,
     ) -> Result<Mailbox, Error> {
-        // Subscribed before it is bound: Celery's queues expire while nobody consumes them, and a broker on
-        // which a thousand workers start may need seconds for each step.
+        // The queue is consumed before it is bound, if the broker allows that order: Celery's queues expire while
+        // nobody consumes them, and a broker on which a thousand workers start may need seconds for each step.
         let mut first = topology.clone().exclusive_where_needed(connection);
         let bindings =
             if connection.binds_existing_queues() { std::mem::take(&mut first.bindings) } else { Vec::new() };
@@ -127,7 +127,8 @@ impl Mailbox {
         self.settle_all().await
     }
 
-    /// The same, but together only with the messages that have arrived already.
+    /// Like [`done_soon`](Self::done_soon), but the batch is settled as soon as no further message waits in the
+    /// mailbox.
     pub(crate) async fn done_with_waiting(&mut self, tag: u64) -> Result<(), Error> {
         self.done_soon(tag).await?;
         if self.deliveries.is_empty() && !self.unsettled.is_empty() {
@@ -167,7 +168,7 @@ async fn route(
                 let tag = delivery.tag;
                 let route = lock(&routes).get(&*delivery.queue).cloned();
                 let taken = route.is_some_and(|route| route.send(delivery).is_ok());
-                // Its mailbox is closed.
+                // A message whose mailbox is closed is discarded.
                 if !taken && session.settle(&[Settlement::Ack(tag)]).await.is_err() {
                     return;
                 }

@@ -1,4 +1,5 @@
-//! The exchange and the queues by which celeriac's workers keep a common roster. `cluster_exchange.rs` encodes their messages.
+//! The exchange and the queues by which celeriac's workers keep a common *roster*, the list of all workers.
+//! `cluster_exchange.rs` encodes their messages.
 
 use std::time::Duration;
 
@@ -34,8 +35,8 @@ impl EventSettings {
         }
     }
 
-    /// The queue of one watcher for the heartbeats of all workers. Its messages live long enough for a
-    /// watcher that lags to notice that by its own heartbeat.
+    /// The queue of one watcher for the heartbeats of all workers. Its messages live longer than other events, so that
+    /// a watcher that lags still receives its own heartbeat, and notices the lag by its delay.
     pub fn heartbeats(&self, id: &str) -> Topology {
         let queue = own(&format!("{}.{id}", self.queue.name));
         Topology { queues: vec![queue], ..self.listener(id, "worker.#") }

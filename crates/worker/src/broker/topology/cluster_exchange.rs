@@ -1,9 +1,10 @@
-//! The cluster exchange of one worker or client, and the serializer of its messages.
+//! Chooses the *cluster exchange*, on which celeriac's workers gossip, and encodes its messages.
 //!
-//! These messages carry revokes and decide elections, so `accept_content` applies to them. Workers that accept
-//! JSON share one exchange. Others have a *separate* one for each serializer, with a leader of their own, because
-//! they could not follow a leader whose messages they refuse. So have workers whose heartbeats are in a serializer
-//! of the app's: other leaders would not hear them. Workers of different exchanges treat each other like Celery's.
+//! These messages carry revokes and decide elections, so `accept_content` applies to them. Workers that accept JSON use
+//! the *shared* exchange. Others have a *separate* one for each serializer, with a leader of their own, because they
+//! could not follow a leader whose messages they refuse. Workers whose heartbeats use a serializer of the app have a
+//! separate one too, because other leaders could not read those heartbeats. Workers of different exchanges treat each
+//! other like Celery's workers.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use super::codec::{Codec, accepts_json, decode, encode};
 use super::control::ControlSettings;
 use super::events::EventSettings;
 
-/// The field of a heartbeat that has the sender's name on the shared exchange.
+/// The field of a heartbeat with the sender's *node*, its address on the shared exchange.
 const NODE: &str = "node";
 
 pub struct ClusterExchange {
@@ -27,7 +28,7 @@ pub struct ClusterExchange {
     serializer: Serializer,
     codec: Option<Arc<dyn Codec>>,
     accept: Accept,
-    /// What stands for [`NODE`] on a separate exchange.
+    /// On a separate exchange, the field that heartbeats have instead of [`NODE`].
     node_field: Option<String>,
 }
 
@@ -47,6 +48,7 @@ impl ClusterExchange {
         if accepts_json(&control.accept) && event_codec.is_none() && !replaces_json {
             return ClusterExchange { names, serializer, codec: None, accept: shared, node_field: None };
         }
+        // The name of a separate exchange ends with the serializers of its messages and of its events.
         let of_messages = codec
             .as_deref()
             .filter(|_| builtin.is_none() || replaces_json)
@@ -77,7 +79,8 @@ impl ClusterExchange {
     /// Those of the serializer.
     pub async fn encode(&self, message: &ClusterMessage) -> Result<Message, String> {
         let mut encoded = self.encode_value(&message.to_value(), message.is_large()).await?;
-        // This header identifies a large roster, so that a worker that has it need not decode it.
+        // A snapshot has the *roster*, the list of all workers. This header identifies a large one, so that a worker
+        // that has it need not decode it.
         if let ClusterMessage::Snapshot(Snapshot { node, term, version, .. }) = message
             && message.is_large()
         {
@@ -131,13 +134,14 @@ impl ClusterExchange {
     }
 }
 
-/// The node, term and version of the roster in a message, from its headers.
+/// Reads the header of a large roster: the leader that has sent it, that leader's term, and the roster's version.
 pub(crate) fn roster_of(headers: &Map) -> Option<(NodeId, u64, u64)> {
     let [node, term, version] = headers.get("roster")?.as_list()? else { return None };
     let count = |value: &Value| u64::try_from(value.as_i64()?).ok();
     Some((NodeId::parse(node.as_str()?)?, count(term)?, count(version)?))
 }
 
+/// Renames the field `from` to `to` in celeriac's own dict in a heartbeat. An existing `to` is removed in any case.
 fn move_node(heartbeat: &mut Map, from: &str, to: &str) {
     let Some(Value::Map(mut own)) = heartbeat.remove(IDENT) else { return };
     own.remove(to);

@@ -27,8 +27,8 @@ pub trait Codec: Send + Sync {
         false
     }
 
-    /// Decompresses a task whose compression only the program may have. An error fails the task. `false` requeues
-    /// it: the program could not be asked.
+    /// Decompresses a task with a compression that Rust lacks and the program may have. An error fails the task.
+    /// `Ok(false)` means that the program could not be asked, and requeues the task.
     async fn decompress_task(&self, _message: &mut Message) -> Result<bool, String> {
         Ok(true)
     }
@@ -39,7 +39,8 @@ pub trait Codec: Send + Sync {
         Ok(())
     }
 
-    /// The body of a task as JSON, with the arguments for its keys. `None` if the program could not be asked.
+    /// Converts the body of a task to JSON, so that the keys of its limits can be computed from the arguments. `None`
+    /// if the program could not be asked.
     async fn task_as_json(&self, body: EncodedBody) -> Result<Option<EncodedBody>, String> {
         Err(format!("this worker cannot decode {}", body.content_type))
     }
@@ -60,7 +61,8 @@ pub async fn decode(
             codec.decode(body).await.map(|value| (value, true))
         }
         _ => {
-            // For pickle, `decode` would only say that Rust cannot read it.
+            // This check comes first for its better error: for pickle, `decode` would only say that Rust cannot read
+            // it.
             accept.check(&body.content_type).map_err(|error| error.to_string())?;
             let body = match offload::decompress_small(&body, accept.max_size) {
                 Some(data) => EncodedBody { data, compression: None, ..body },
@@ -84,8 +86,8 @@ pub(crate) fn is_needed(codec: &dyn Codec, content_type: &str) -> bool {
     builtin.is_none_or(|builtin| builtin == Serializer::Json && codec.replaces_json())
 }
 
-/// Encodes a JSON message again with the program's codec if that is wanted (`foreign`), or if the others would not
-/// read JSON.
+/// Encodes a JSON message again with the program's codec if the receivers would not read JSON, or if `foreign` is set:
+/// the message then answers a request that only this codec could read.
 ///
 /// # Errors
 /// Those of the codec.

@@ -60,12 +60,19 @@ impl ControlSettings {
         self.bound(self.requests(), control::queue(hostname, &self.namespace), "")
     }
 
-    /// Where to send a command that waits for answers. Mailboxes ignore the routing key, but it keeps the command from
-    /// RabbitMQ's queue of kept revokes. Otherwise the broker would not return it while no worker runs.
+    /// Where to send a command that waits for answers. The broker returns the command if no worker runs, which ends the
+    /// wait.
+    ///
+    /// On RabbitMQ, the queue that keeps revokes for later workers would prevent that return. It takes only commands
+    /// with an empty routing key, so those that need not be kept get another key. The workers' own queues ignore the
+    /// key.
     pub fn address(&self, transport: &dyn Transport, method: &str) -> Address {
-        let is_passing = transport.quirks().speaks_amqp && !control::commands::is_kept(method);
-        Address::exchange(control::exchange(&self.namespace), if is_passing { "mailboxes" } else { "" })
-            .mandatory()
+        let bypasses_kept_revokes = transport.quirks().speaks_amqp && !control::commands::is_kept(method);
+        Address::exchange(
+            control::exchange(&self.namespace),
+            if bypasses_kept_revokes { "mailboxes" } else { "" },
+        )
+        .mandatory()
     }
 
     /// The queue of the answers to the client with this id.
@@ -78,6 +85,7 @@ impl ControlSettings {
         self.queue.message_ttl.unwrap_or(TTL).max(self.queue.expires.unwrap_or_default())
     }
 
+    /// Adds a queue to the topology of an exchange, bound with the routing key `oid`.
     fn bound(&self, exchange: Topology, name: String, oid: &str) -> Topology {
         let binding = Binding::new(&name, &exchange.exchanges[0].name, oid);
         Topology { bindings: vec![binding], queues: vec![of_listener(oid, name, &self.queue)], ..exchange }

@@ -50,8 +50,8 @@ impl EventSettings {
         if self.exact_utcoffset { exact_utcoffset() } else { utcoffset().into() }
     }
 
-    /// The settings for a broker: events use a fanout exchange where the broker routes these by key without
-    /// queues, as in Celery (`celery/events/event.py`, `get_exchange`).
+    /// Adapts the type of the exchange to a broker. Events use a fanout exchange on brokers such as Redis, whose fanout
+    /// is publish/subscribe with patterns. Celery does the same (`celery/events/event.py`, `get_exchange`).
     #[must_use]
     pub fn suited(self, capabilities: Capabilities) -> Self {
         let kind = if capabilities.fanout_queues { ExchangeKind::Topic } else { ExchangeKind::Fanout };

@@ -1,8 +1,8 @@
 //! Answers comparisons of revokes in turn, as fast as the broker takes the pages. In a *comparison*, another worker sends digests
 //! of its revoked ids. The answer has the ids for which these differ, in messages called *pages*.
 //!
-//! An answer has up to 50 pages, and a thousand workers may ask at once. In the outbox these would delay beats and
-//! heartbeats, and some would be dropped.
+//! An answer has up to 50 pages, and a thousand workers may ask at once. In gossip's common queue of outgoing messages
+//! (`outbox.rs`), the pages would delay the leader's own messages, and some would be dropped.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -27,12 +27,13 @@ const REMINDER: Duration = Duration::from_secs(2);
 pub(super) struct Answers {
     consumer: Arc<Consumer>,
     waiting: VecDeque<Compare>,
-    /// The senders of those that wait, or whose long answer is under way.
+    /// The workers whose comparison waits, or whose answer of several pages is being sent.
     askers: HashSet<NodeId>,
     /// The pages before the last one of the current answer.
     pages: Vec<Arc<Message>>,
-    /// Each returns its asker, and the number of its pages.
+    /// The answers that are being sent. Each task returns its asker and the number of its pages.
     sending: JoinSet<(NodeId, usize)>,
+    /// The number of pages in `sending`.
     under_way: usize,
     reminding: JoinSet<()>,
     remind_at: Instant,
@@ -62,7 +63,8 @@ impl Answers {
         }
     }
 
-    /// The next comparison whose turn it is. The membership has to answer it at once.
+    /// Waits for the next comparison whose turn it is. The caller has to pass its pages to [`send`](Self::send) at
+    /// once.
     pub(super) async fn next(&mut self) -> Compare {
         loop {
             if !self.waiting.is_empty() && self.remind_at <= Instant::now() {
@@ -105,7 +107,7 @@ impl Answers {
         });
     }
 
-    /// Sends an empty page to each starting worker that waits, unless the last ones are still under way.
+    /// Sends an empty page to each starting worker that waits, unless the previous reminders are still being sent.
     fn remind(&mut self) {
         self.remind_at = Instant::now() + REMINDER;
         if self.reminding.try_join_next().is_none() && !self.reminding.is_empty() {

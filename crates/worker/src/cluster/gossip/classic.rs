@@ -15,7 +15,8 @@ use crate::shared::{Consumer, Election, Membership};
 
 /// How long it may take to send an event.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The shortest and the longest wait in seconds. The longest is short because the wall clock may be set.
+/// The shortest and the longest sleep between two ticks, in seconds. The longest is short because the wall clock may be
+/// set.
 const WAIT: (f64, f64) = (0.01, 5.0);
 
 /// Subscribes to the events of all workers.
@@ -78,7 +79,7 @@ fn with_classic<T>(consumer: &Consumer, act: impl FnOnce(&mut Classic) -> T) -> 
     }
 }
 
-/// Carries out the resulting actions in order, which elections rely on.
+/// Passes an input to the state machine, and carries out its actions in order, which elections rely on.
 async fn handle(consumer: &Arc<Consumer>, handlers: &Arc<Handlers>, input: Input<'_>) {
     let actions = with_classic(consumer, |classic| classic.handle(input, now()));
     for action in actions.into_iter().flatten() {

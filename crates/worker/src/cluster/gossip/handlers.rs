@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::publish::Call;
 use crate::shared::Consumer;
 
-/// After so many invalid events, ever fewer of those that cannot be decoded are logged.
+/// After so many invalid events, one that cannot be decoded is logged only when the count is a power of two.
 const LOGGED_EVENTS: u64 = 32;
 
 type NodeHandler = Box<dyn Fn(&Member) + Send + Sync>;
@@ -28,7 +28,7 @@ pub(crate) struct Handlers {
     pub(crate) node_lost: Vec<NodeHandler>,
     /// By the topic of the election.
     pub(crate) elected: HashMap<String, ElectedHandler>,
-    /// For all other topics, `task` included.
+    /// The handler for all topics that `elected` lacks. It also replaces the built-in handling of the topic `task`.
     pub(crate) any_elected: Option<AnyElectedHandler>,
 }
 
@@ -41,6 +41,7 @@ impl Handlers {
 
     pub(super) fn left(&self, consumer: &Consumer, hostname: &str, member: impl FnOnce() -> Member) {
         tracing::debug!("{hostname} left");
+        // The worker that has left may have been the judge, so recovery checks whether a new one is needed.
         consumer.recovery.iter().for_each(|log| log.has_left.notify_one());
         call(&self.node_leave, hostname, member);
     }
@@ -130,6 +131,7 @@ fn call(handlers: &[NodeHandler], hostname: &str, member: impl FnOnce() -> Membe
     }
 }
 
+/// Runs the action of a won election. As in Celery, the topic `task` sends the action as a task's signature.
 async fn run(consumer: &Arc<Consumer>, handlers: &Handlers, topic: &str, action: Value) {
     if let Some(handler) = handlers.elected.get(topic) {
         if catch_unwind(AssertUnwindSafe(|| handler(consumer, action))).is_err() {

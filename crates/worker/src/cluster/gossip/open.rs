@@ -1,4 +1,5 @@
-//! Opens the mailbox for gossip by watchers, and checks that the cluster exchange can be used.
+//! Prepares gossip by watchers: opens this worker's *mailbox*, its queue on the exchange for messages between
+//! celeriac's workers, and checks that it may use this exchange.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +24,12 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Open {
     pub(super) subscriptions: Subscriptions,
     pub(super) received: mpsc::Receiver<Received>,
+    /// The leader's last heartbeat, if mingle has received one.
     pub(super) beat: Option<Beat>,
 }
 
-/// Opens the mailbox, unless mingle has opened it. In that case, the broker has accepted a message as well.
+/// Opens and tests the mailbox, unless mingle has done both, and creates the state machine of the membership. After a
+/// [`Refusal`], the caller falls back to classic gossip. With `streams`, a watcher reads heartbeats from a stream.
 pub(super) async fn open(consumer: &Arc<Consumer>, streams: bool) -> Result<Result<Open, Refusal>, Error> {
     let (mailbox, beat) = match consumer.cluster.take_mailbox() {
         Some(ClusterMailbox { mailbox, beat }) => (mailbox, beat),
@@ -46,12 +49,14 @@ pub(super) async fn open(consumer: &Arc<Consumer>, streams: bool) -> Result<Resu
         *membership = Some(Membership::Watch(Box::new(watch)));
     }
     if let Some(Membership::Watch(watch)) = &mut *membership {
+        // If the broker is not busy, few workers are starting, so this one may lead at once if there is no leader.
         watch.set_quiet_start(!consumer.cluster.is_broker_busy());
     }
     Ok(Ok(Open { subscriptions, received, beat }))
 }
 
-/// A worker whose certificate is not in its own store can sign messages, but cannot read them.
+/// Checks that this worker can decode its own messages. One whose certificate is missing from its certificate store can
+/// sign messages, but cannot verify them.
 async fn read_own_message(consumer: &Consumer) -> Result<Message, String> {
     let exchange = &consumer.cluster.exchange;
     exchange.decode(&exchange.encode(&Message::Probe { node: consumer.cluster.node }).await?).await

@@ -1,7 +1,10 @@
 //! Publishes the messages of gossip by watchers in the background.
 //!
-//! Publishing starts in order. Many messages are published concurrently, because a leader that waited for
-//! each one could not serve a thousand workers that start together. A *beat* is the leader's own heartbeat.
+//! Publishing starts in order. Many messages are published concurrently, because a leader that waited for each one
+//! could not serve a thousand workers that start together.
+//!
+//! A *beat* is the leader's own heartbeat, and the *roster* is its list of all workers. The *membership* is the state
+//! machine that decides what is sent.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,9 +34,10 @@ const CONCURRENCY: usize = 64;
 /// If the broker takes longer to accept a message, and has accepted no other one in the meantime, it was
 /// blocked.
 const BLOCKED: Duration = Duration::from_secs(1);
-/// The most beats that wait for the broker. It would deliver more of them late, and may never confirm the first.
+/// The most beats that wait for the broker's confirmation. More would only arrive late, but one is too few, because the
+/// broker may never confirm it.
 const BEATS: usize = 2;
-/// How long a beat may wait. A later one could be about a leader that is lost.
+/// How long a beat may wait before it is dropped. An older one could make a lost leader look alive.
 const STALE: Duration = Duration::from_secs(4);
 
 pub(super) enum Outgoing {
@@ -43,14 +47,14 @@ pub(super) enum Outgoing {
     Event { hostname: Arc<str>, pid: Option<i64>, clock: Option<u64>, kind: &'static str, fields: Map },
     /// The last heartbeats of all members, for a worker that has asked.
     Load(NodeId, Arc<load::Answer>),
-    /// The event `worker-online`, once more.
+    /// The event `worker-online` once more, because the others believe that this worker is gone.
     Announce,
 }
 
 /// What the membership needs to know about a published message, or the broker's refusal of the cluster exchange.
 pub(super) type Outcome = Result<Input<'static>, Refusal>;
 
-/// The last roster in encoded form.
+/// The last roster in encoded form, with the leader, term and version that identify it.
 type Roster = Mutex<Option<((NodeId, u64, u64), Encoded)>>;
 
 /// Publishes messages until it is dropped.
@@ -91,6 +95,7 @@ fn drop_one(consumer: &Consumer) {
     consumer.counters.cluster_dropped.count();
 }
 
+/// Publishes the messages of `outgoing`, each with the time when it was queued, and reports to `outcomes`.
 async fn run(
     consumer: Arc<Consumer>,
     mut outgoing: mpsc::Receiver<(Instant, Outgoing)>,
@@ -167,7 +172,7 @@ async fn send(consumer: &Arc<Consumer>, roster: &Roster, since: Instant, next: O
             None
         }
         Outgoing::Announce => {
-            // It must not come before the first `worker-online`, or after `worker-offline`.
+            // The heart has a timeout only between the first `worker-online` and `worker-offline`.
             if consumer.cluster.heart().next_timeout().is_some() {
                 heart::send(consumer, HeartInput::Start).await;
             }

@@ -4,7 +4,7 @@ use crate::shared::Consumer;
 
 /// The broker refuses the cluster exchange, or its messages cannot be read: this worker uses classic gossip instead.
 pub(super) struct Refusal {
-    /// What is refused, as a participle: `declared`.
+    /// Completes the log line "the exchange cannot be …", for example with `declared`.
     what: &'static str,
     error: String,
 }

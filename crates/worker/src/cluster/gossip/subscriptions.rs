@@ -1,5 +1,5 @@
-//! The queues that a worker consumes when it gossips by watchers: its own mailbox, and those that its role
-//! needs.
+//! The queues that a worker consumes when it gossips by watchers: its own *mailbox*, and those that it needs as a
+//! watcher or as the leader. Each subscription has a number, by which late messages of a closed one are recognized.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,10 +36,14 @@ pub(super) struct Subscriptions {
     streams: bool,
     received: mpsc::Sender<Received>,
     own: Open,
+    /// The heartbeats and other events of all workers.
     events: Option<Open>,
+    /// The messages for all watchers.
     watchers: Option<Open>,
+    /// The messages for the leader.
     lead: Option<Open>,
     tasks: JoinSet<()>,
+    /// The number of the newest subscription.
     last: u64,
 }
 

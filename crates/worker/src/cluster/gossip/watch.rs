@@ -1,4 +1,7 @@
-//! Gossip by watchers: carries out the decisions of `celeriac_cluster::membership`.
+//! Gossip by watchers: feeds the state machine `celeriac_cluster::membership`, and carries out its decisions.
+//!
+//! The *roster* is the leader's list of all workers, and a *beat* is the leader's heartbeat. Each new leader has a
+//! higher *term*, and term 0 means that no leader is known. A *probe* is a message that looks for the leader.
 
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
@@ -25,13 +28,13 @@ use crate::cluster::load::{self, Loads};
 use crate::cluster::mingle::greet;
 use crate::shared::{Consumer, Election, Membership};
 
-/// The shortest and the longest wait in seconds.
+/// The shortest and the longest sleep between two ticks, in seconds.
 const SHORTEST: f64 = 0.01;
 const LONGEST: f64 = 60.0;
 /// The seconds between two warnings about ignored messages of one kind.
 const WARNING_INTERVAL: f64 = 60.0;
-/// The seconds after which a worker gives up that has no leader, and receives messages that it cannot read.
-/// These are those of a leader with another key.
+/// If a worker receives a message that it cannot decode, and still has no leader after so many seconds, it falls back
+/// to classic gossip. Such messages come from a leader that signs with another key.
 const UNREADABLE_TIMEOUT: f64 = 15.0;
 
 /// Gossips until the step stops, or until the broker refuses it. `started` is dropped when this worker knows
@@ -83,6 +86,7 @@ pub(super) async fn run(
                 received => driver.receive(received).await,
             },
             election = elections.recv() => {
+                // The step closes this channel when it stops.
                 let Some(Election { id, topic, action }) = election else {
                     driver.handle(Input::Leaving);
                     drop(outcomes);
@@ -99,7 +103,7 @@ pub(super) async fn run(
         }
     };
     consumer.cluster.set_receives_events(false);
-    // The subscriptions must not wait for a reader.
+    // Otherwise a subscription could block on the full channel, and never close.
     drop(received);
     driver.subscriptions.close().await;
     Some(refusal)
@@ -113,13 +117,17 @@ struct Driver {
     answers: Answers,
     /// The time of the last warning about ignored messages, by kind.
     warned: HashMap<Option<Discriminant<MembershipError>>, f64>,
+    /// The tasks that ask all workers for their revoked ids with Celery's `hello`.
     greeting: JoinSet<()>,
+    /// The last heartbeat of each member, for workers that ask for the cluster's load.
     loads: Loads,
     /// The first message that could not be decoded: when it came, and the reason.
     unreadable: Option<(f64, String)>,
 }
 
 impl Driver {
+    /// Whether the worker's start may go on: a leader needs the members' events, and any other worker needs a leader or
+    /// the broker's answer to its probe.
     fn has_started(&self, is_probe_answered: bool) -> bool {
         match self.consumer.cluster.standing() {
             Some(status) if status.leads => self.consumer.cluster.receives_events(),
@@ -128,6 +136,7 @@ impl Driver {
         }
     }
 
+    /// The reason to fall back to classic gossip, once [`UNREADABLE_TIMEOUT`] has passed without a leader.
     fn gives_up(&mut self) -> Option<Refusal> {
         let now = self.consumer.steady();
         let (_, error) = self.unreadable.take_if(|(since, _)| now - *since > UNREADABLE_TIMEOUT)?;
@@ -169,6 +178,7 @@ impl Driver {
 
     async fn on_delivery(&mut self, delivery: &Delivery) {
         let consumer = self.consumer.clone();
+        // A large roster that is no news is only counted, and not decoded.
         if let Some((node, term, version)) = roster_of(&delivery.message.headers)
             && consumer.cluster.with_watch(|watch| watch.needs_snapshot(node, term, version)) != Some(true)
         {
@@ -202,7 +212,8 @@ impl Driver {
         }
     }
 
-    /// A starting worker gets a beat at once. It then knows who leads, and asks no watcher.
+    /// Queues a request to compare revoked ids. The leader first treats that of a starting worker as a probe, which it
+    /// answers with a beat. That worker then knows who leads, and asks no watcher.
     fn on_compare(&mut self, compare: Compare) {
         if compare.starts && self.consumer.cluster.standing().is_some_and(|status| status.leads) {
             self.handle(Input::Message(&Message::Probe { node: compare.node }));
@@ -216,9 +227,9 @@ impl Driver {
         let now = time(&consumer);
         let actions = match &mut *consumer.cluster.membership() {
             Some(Membership::Watch(watch)) => {
-                let has_revokes =
+                let may_change_revokes =
                     matches!(input, Input::Message(Message::Revokes(_) | Message::Delta { .. }));
-                consumer.revokes.look_at_ids(has_revokes, |revoked| watch.handle(input, revoked, now))
+                consumer.revokes.look_at_ids(may_change_revokes, |revoked| watch.handle(input, revoked, now))
             }
             _ => Vec::new(),
         };

@@ -1,4 +1,4 @@
-//! The greeting of a worker that starts: other workers answer with their clocks and revoked ids.
+//! Sends Celery's `hello`, the *greeting* of a starting worker. Other workers answer with their clocks and revoked ids.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,8 +35,8 @@ pub(super) struct Greeting {
     pub(super) news: Option<Revoked>,
 }
 
-/// Greets the workers that do not compare their revoked ids with a leader, now that this worker leads. The
-/// others compare theirs with this worker.
+/// Greets the workers that do not compare their revoked ids with a leader, such as Celery's. A new leader calls this.
+/// `watched` tells the workers that follow a leader not to answer.
 pub(in crate::cluster) async fn greet(consumer: Arc<Consumer>) {
     let mut late = JoinSet::new();
     let greeting = Greeting { watched: Some(true), news: Some(Revoked::default()) };
@@ -54,8 +54,8 @@ pub(super) fn log_errors(synced: &Synced) {
     }
 }
 
-/// Sends a `hello`, and uses the answers. If no worker can answer, it does not wait. `None` when the broker
-/// does not accept the message.
+/// Sends a `hello`, and merges the answers. If no worker can answer, it does not wait. `None` when the broker does not
+/// accept the message. A task in `late` goes on reading answers for [`LATE`].
 pub(super) async fn send_hello(
     consumer: &Arc<Consumer>,
     greeting: Greeting,
@@ -119,8 +119,8 @@ pub(crate) fn is_for_all(arguments: &Map) -> bool {
     arguments.get(OWN).and_then(|own| own.as_map()?.get("all")).is_some_and(Value::is_true)
 }
 
-/// Uses the answers one by one, since all together may be large. Like kombu, it waits until a silence (`kombu/pidbox.py`,
-/// `_collect`).
+/// Merges the answers one by one, since all together may be large. Like kombu, it stops when no answer has come for the
+/// time `silence` (`kombu/pidbox.py`, `_collect`).
 async fn gather(consumer: &Consumer, mailbox: &mut Mailbox, ticket: &str, silence: Duration) -> Synced {
     let mut synced = Synced::default();
     let (mut deadline, end) = (Instant::now() + silence, Instant::now() + LIMIT.max(silence));
@@ -131,7 +131,8 @@ async fn gather(consumer: &Consumer, mailbox: &mut Mailbox, ticket: &str, silenc
             on_reply(consumer, &delivery.message, &mut synced).await;
             deadline = Instant::now() + silence;
         }
-        // A reply that waits out a short `consumer_timeout` ends the connection, and the next one asks again.
+        // Replies are acknowledged promptly. Otherwise a short `consumer_timeout` would make RabbitMQ close the
+        // connection, and the worker would mingle again.
         if mailbox.done_with_waiting(delivery.tag).await.is_err() {
             break;
         }

@@ -40,9 +40,9 @@ const GREETER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A complete answer.
 pub(super) struct Answer {
-    /// Whether there are workers that do not share their revoked ids with its sender.
+    /// Whether there are workers that do not share their revoked ids with the worker that has answered.
     pub(super) strangers: bool,
-    /// The ids that its sender has lacked.
+    /// The revoked ids that this worker has, and the answering worker has lacked.
     pub(super) news: Revoked,
 }
 
@@ -86,7 +86,7 @@ impl<'a> Talk<'a> {
         self.reach >= Reach::Reported
     }
 
-    /// The leader's own key if it is known, because a new leader does not listen to the common one yet.
+    /// The routing key for the leader. Its own is preferred, because a new leader does not listen to `Key::Lead` yet.
     pub(super) fn leader_key(&self) -> Key {
         self.leader.as_ref().map_or(Key::Lead, |beat| Key::Node(beat.node))
     }
@@ -135,6 +135,7 @@ impl<'a> Talk<'a> {
                     Some(PAGE_TIMEOUT)
                 }
                 Some(Broadcast(Message::Beat(beat))) => self.on_beat(beat).await?.then_some(PAGE_TIMEOUT),
+                // A probe is the announcement of a greeter. It matters only while nobody has the question.
                 Some(Direct(Message::Probe { .. }) | Broadcast(Message::Probe { .. }))
                     if !self.has_receiver() =>
                 {
@@ -168,7 +169,7 @@ impl<'a> Talk<'a> {
         self.step(Phase::BehindGreeter, Phase::Searching)
     }
 
-    /// Leaves the phase `from`. Returns whether the worker was in it, and still has time to wait.
+    /// Changes the phase from `from` to `to`. Returns whether the worker was in `from`, and still has time to wait.
     fn step(&mut self, from: Phase, to: Phase) -> bool {
         if self.phase != from {
             return false;
@@ -194,6 +195,7 @@ impl<'a> Talk<'a> {
         Some(Answer { strangers: page.strangers, news })
     }
 
+    /// Handles a direct beat, by which a leader confirms that it has the question.
     fn on_confirmation(&mut self, beat: Beat) {
         if self.asked_leaders.len() < MAX_MEMBERS {
             self.asked_leaders.insert(beat.node);

@@ -41,7 +41,8 @@ impl Timeouts {
         self.stretch(if self.occasion == Occasion::Outage { TIMEOUT_AFTER_OUTAGE } else { TIMEOUT })
     }
 
-    /// Waits until the broker has taken a message. One that is short of memory must not keep the worker from consuming.
+    /// Waits for a limited time until the broker confirms a message. A broker that blocks publishers for lack of memory
+    /// must not keep the worker from consuming.
     pub(super) async fn confirmation<T>(
         self,
         consumer: &Consumer,

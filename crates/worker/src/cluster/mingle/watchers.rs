@@ -7,9 +7,12 @@
 //! | a few known members | after a reconnect, if there are no watchers, or they are silent in a large or busy cluster |
 //! | a new leader | if its beat has arrived, and nobody else answers |
 //!
-//! If nobody answers, the worker greets all. N workers that do so cost N² deliveries, so in a large cluster it first waits
-//! for a leader that may be overloaded. If there is none and the broker is busy, one goes first. It then leads with what it
-//! has learned, and the others ask it.
+//! To *greet* is to send Celery's `hello` to all workers, and a *beat* is the leader's heartbeat. The broker is *busy*
+//! if it was slow to open this worker's queue, and that time is its *lag*.
+//!
+//! If nobody answers, the worker greets. N workers that do so cost N² deliveries, so in a large cluster a worker first
+//! waits for a leader that may be overloaded. If there is no leader and the broker is busy, one worker greets first. It
+//! then leads with what it has learned, and the others ask it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +33,7 @@ const PEERS: usize = 3;
 /// The pause before a greeting on a busy broker is up to this multiple of its lag, and at most this long.
 const LAGS: u32 = 4;
 const MAX_PAUSE: Duration = Duration::from_secs(10);
-/// The number of starting workers for which that pause is made.
+/// The number of starting workers that the random pause is designed to spread out.
 const CROWD: usize = 1000;
 /// In a cluster of this size, a worker waits for a silent leader even if the broker is not busy.
 const LARGE: usize = 32;
@@ -78,6 +81,7 @@ pub(super) async fn ask(consumer: &Arc<Consumer>, occasion: Occasion) -> Result<
     found
 }
 
+/// Asks in the order of the table above. `talk.ask` returns whether the broker has reported a receiver.
 async fn search(consumer: &Consumer, talk: &mut Talk<'_>, timeouts: Timeouts) -> Result<Found, Obstacle> {
     let (short, is_busy) = (timeouts.for_answer(), consumer.cluster.is_broker_busy());
     let long =
@@ -95,6 +99,7 @@ async fn search(consumer: &Consumer, talk: &mut Talk<'_>, timeouts: Timeouts) ->
             return Ok(Found::Answer(answer));
         }
     }
+    // Neither the leader nor a watcher has answered. After a reconnect, the first member that still exists is asked.
     let peers = peers(consumer);
     let is_large = talk.cluster_size().max(peers.len() + 1) >= LARGE;
     if !peers.is_empty() && (is_busy || is_large || !talk.has_receiver()) {
@@ -105,6 +110,7 @@ async fn search(consumer: &Consumer, talk: &mut Talk<'_>, timeouts: Timeouts) ->
         }
         return Ok(Found::NoPeer);
     }
+    // Many workers may be starting, of which only one should greet.
     if is_busy
         && timeouts.occasion != Occasion::Outage
         && let Some(answer) = wait_for_greeter(consumer, talk, timeouts).await?
@@ -114,7 +120,9 @@ async fn search(consumer: &Consumer, talk: &mut Talk<'_>, timeouts: Timeouts) ->
     if !talk.has_receiver() {
         return Ok(Found::Nobody);
     }
-    if timeouts.occasion == Occasion::Outage || !is_busy && talk.cluster_size() < LARGE {
+    // Somebody has the question, but is silent. A longer wait pays only in a large or busy cluster, where a greeting is
+    // expensive. After an outage, the tasks have waited long enough.
+    if timeouts.occasion == Occasion::Outage || (!is_busy && talk.cluster_size() < LARGE) {
         return Ok(Found::Silence);
     }
     Ok(wait_for_leader(talk, timeouts).await?.map_or(Found::Silence, Found::Answer))
@@ -159,7 +167,8 @@ async fn wait_for_leader(talk: &mut Talk<'_>, timeouts: Timeouts) -> Result<Opti
     }
 }
 
-/// The members that this worker knows from before its reconnect. Each worker has others first.
+/// The members that this worker knows from before its reconnect. The order starts at its own id, so that workers ask
+/// different members.
 fn peers(consumer: &Consumer) -> Vec<NodeId> {
     let own = consumer.cluster.node;
     let mut peers = consumer.cluster.peers();

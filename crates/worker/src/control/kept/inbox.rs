@@ -1,9 +1,13 @@
-//! The backlog on RabbitMQ: a queue that is bound to the exchange of commands, so that a sender needs nothing.
-//! An exchange in between leaves out the commands that have a routing key ([`ControlSettings::address`]).
+//! Keeps revokes and pauses on RabbitMQ for workers that start later.
 //!
-//! Only its consumer can read a queue, and only its holder a ledger. Turns would take a thousand starting workers minutes. So each
-//! puts a question into the inbox, and one of them, the *reader*, answers all by their mailboxes. Any worker takes that role when the
-//! inbox has no consumer, and gives it up when no more questions come.
+//! The *inbox* is a queue that collects recent commands. It is bound to the exchange of commands, so a sender needs to
+//! do nothing more. An exchange in between leaves out the commands that have a routing key
+//! ([`ControlSettings::address`]). To *fold* is to move the commands into the *snapshot*, their summary in a ledger.
+//!
+//! Only its consumer can read a queue, and only its holder a ledger. If a thousand starting workers took turns, they
+//! would need minutes. So each puts a question into the inbox. One of them, the *reader*, folds the inbox and answers
+//! all by their *mailboxes*, the queues of remote control. Any worker takes that role when the inbox has no consumer,
+//! and gives it up when no more questions come.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,12 +30,12 @@ use crate::broker::topology::ControlSettings;
 use crate::control::request::read_request;
 use crate::shared::Consumer;
 
-/// A question, with the `node` that asks and the `digest` of the ids that it has.
+/// The method of a question. Its arguments are the `node` that asks and the `digest` of the revoked ids that it has.
 const QUESTION: &str = "celeriac_ask_for_revokes";
 /// While no worker runs, the oldest commands make room beyond these limits.
 const MAX_MESSAGES: i64 = 100_000;
 const MAX_BYTES: i64 = 64 << 20;
-/// The most messages for one snapshot.
+/// The most messages that are folded before the snapshot is saved.
 const BATCH: u16 = 1000;
 /// A batch of this size shows that more messages wait, so the reader stays.
 const BUSY: usize = 50;
@@ -92,7 +96,8 @@ pub(super) async fn ask(
     let (mut polls, mut has_asked) = (Backoff::new(POLL_INTERVALS.0, POLL_INTERVALS.1), false);
     loop {
         let load = declare(connection, control).await?;
-        // An answer is lost if another connection has this worker's mailbox.
+        // Without a reader, the question is repeated: its answer may have gone to another connection that still had
+        // this worker's mailbox.
         if !std::mem::replace(&mut has_asked, true) || load.consumers == 0 {
             let known = digest(&consumer.revokes.ids());
             let question =
@@ -114,7 +119,8 @@ pub(super) async fn needs_fold(consumer: &Consumer, connection: &dyn Connection)
     Ok(load.consumers == 0 && load.messages > 0)
 }
 
-/// Reads the inbox until it is quiet. The broker soon closes this kind of connection if its worker freezes.
+/// Acts as the reader until the inbox is quiet. It uses a connection that the broker soon closes if this worker
+/// freezes.
 pub(super) async fn take_turn(consumer: &Consumer, keeper: &Keeper) -> Result<(), Error> {
     let connection = consumer.control_broker().transport.connect_for_ledgers().await?;
     let outcome = read(consumer, keeper, &connection).await;
@@ -176,11 +182,11 @@ struct Reader<'a> {
     connection: &'a dyn Connection,
     ledger: Box<dyn Ledger>,
     snapshot: Snapshot,
-    /// Cached, so that they are signed once for all who ask, until the record changes.
+    /// The encoded answers. They are cached until the snapshot changes, so that they are signed once for all who ask.
     answers: Option<Answers>,
 }
 
-/// A worker whose ids have this digest gets the short answer.
+/// A worker whose revoked ids have this `digest` gets the answer `without_ids`. Any other gets the `whole` snapshot.
 struct Answers {
     digest: String,
     whole: Message,
@@ -192,7 +198,7 @@ impl Reader<'_> {
     async fn handle(&mut self, batch: Vec<Delivery>) -> Result<bool, Error> {
         let (mut has_changed, mut questions) = (false, Vec::new());
         for Delivery { message, .. } in batch {
-            // The mailboxes report what cannot be read.
+            // Each worker gets the same command in its mailbox, and logs there if it is invalid.
             let Ok((request, _)) = read_request(self.consumer, &message).await else { continue };
             if request.method == QUESTION {
                 questions.push(request);
@@ -230,7 +236,7 @@ impl Reader<'_> {
             let mailbox = Address::queue(control::queue(text("node"), &consumer.settings.control.namespace));
             let mut answer =
                 if text("digest") == answers.digest { &answers.without_ids } else { &answers.whole }.clone();
-            answer.properties.delivery_mode = Some(1);
+            answer.properties.delivery_mode = Some(1); // transient
             // Any other error concerns only that mailbox.
             if let Err(lost @ Error::Lost(_)) = self.connection.publish(&mailbox, answer).await {
                 return Err(lost);
@@ -241,7 +247,7 @@ impl Reader<'_> {
     }
 }
 
-/// When a command was sent. Its header has the end of the sender's timeout, which is a second by default.
+/// About when a command was sent. The header `expires` adds the sender's timeout, which is only a second by default.
 fn time_of(message: &Message) -> f64 {
     message.headers.get("expires").and_then(Value::as_f64).filter(|time| *time > 0.0).unwrap_or_else(now)
 }

@@ -1,7 +1,11 @@
-//! Collects the revokes and pauses that the mailbox receives, until `step.rs` has added them to the broker's backlog.
+//! Collects the revokes and pauses that this worker receives by remote control, until `step.rs` has stored them.
 //!
-//! On RabbitMQ every command reaches the backlog by itself, so the worker adds only what its own program does: it may
-//! *forget* revokes, which undoes them. `kept.rs` defines the other terms.
+//! They go to the *backlog*: the recent requests that the broker keeps for workers that start later. Now and then a
+//! worker *folds* the backlog into a summary, a [`Record`].
+//!
+//! On RabbitMQ the backlog is a queue, the *inbox*, which every command reaches by itself. One worker, the *reader*,
+//! answers the starting workers from it. There, a worker adds only what its own program does: the program may *forget*
+//! revokes, which undoes them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -34,11 +38,13 @@ pub(super) type Entry = (f64, Unstored);
 
 #[derive(Clone)]
 pub(super) enum Unstored {
+    /// A request as it was received, with its signature.
     Heard(Box<Message>),
+    /// A request that this worker has made.
     Own(Request),
 }
 
-/// It outlives connections.
+/// The state of keeping revokes that outlives connections.
 #[derive(Default)]
 pub(crate) struct Keeper {
     /// An entry stays until the broker has it.
@@ -47,7 +53,7 @@ pub(crate) struct Keeper {
     forgotten: Mutex<f64>,
     /// The time of the last entry that pauses or resumes a queue.
     switched: Mutex<f64>,
-    /// The pauses that the open mailbox has received. They win over the broker's answer, which may be older.
+    /// The pauses and resumes received on this connection, by queue. They win over the kept ones, which may be older.
     pub(super) heard: Mutex<BTreeMap<String, bool>>,
     /// The broker does not let this worker keep anything.
     pub(super) is_refused: AtomicBool,
@@ -61,11 +67,11 @@ pub(crate) struct Keeper {
     pub(super) needs_reader: Notify,
     /// On RabbitMQ: gets `None` for each answer, or the reason why none will come.
     pub(super) answers: watch::Sender<Option<Error>>,
-    /// On other brokers: the marks of the folds that this worker has read.
+    /// On other brokers: the notes that folds have left, as last read. While these are the same, so is the summary.
     pub(super) folds: Mutex<Vec<Note>>,
 }
 
-/// What a request of this size costs a reader, where a short one costs 1.
+/// What a request of this size costs the worker that reads the backlog, where a short one costs 1.
 pub(super) fn weight(bytes: usize) -> usize {
     1 + bytes / 1000
 }
@@ -101,6 +107,7 @@ impl Keeper {
             return None;
         }
         let (is_kept, has_inbox) = (is_kept(&request.method), has_inbox(consumer));
+        // An inbox also fills with commands that are not kept.
         if is_kept || has_inbox {
             self.grow(message);
         }
@@ -129,7 +136,8 @@ impl Keeper {
         }
     }
 
-    /// The program has undone the revokes of these ids, and `left` remain. An entry without ids undoes all.
+    /// Notes that the program has undone the revokes of these ids, while `left` ids stay revoked. If none stays and the
+    /// list is long, the request names no ids, which undoes all.
     pub(super) fn forget(&self, ids: &[String], left: usize) {
         let mut sorted = ids.to_vec();
         sorted.sort();
@@ -139,7 +147,7 @@ impl Keeper {
         *lock(&self.forgotten) = now();
     }
 
-    /// A revoke of these ids has overtaken commands, which may have undone it.
+    /// Stores a revoke again that has run before some earlier commands, if one of these may have forgotten it since.
     pub(in crate::control) fn revoke_again(&self, ids: Value) {
         if self.has_just_forgotten() {
             self.add(Unstored::Own(request("revoke", [("task_id", ids)])));

@@ -1,7 +1,11 @@
-//! The backlog on a broker whose ledgers anybody can read: their notes.
+//! Keeps revokes and pauses for workers that start later, on a broker whose ledgers anybody can read.
 //!
-//! Each worker that hears a revoke leaves the same note, so that none depends on another. A fold leaves a *mark* among the notes
-//! before it removes the others. So a reader who has seen no new mark has missed nothing, and need not read the snapshot again.
+//! The *backlog* has the recent requests, each as a note at the ledger. Now and then a worker *folds* these into the
+//! *snapshot*, their summary in the ledger itself.
+//!
+//! Each worker that hears a revoke leaves the same note, so that none depends on another. A fold leaves a *mark*, a
+//! note with a random text, before it removes the other notes. So a worker that sees no new mark has missed nothing,
+//! and need not read the snapshot again.
 
 use celeriac_broker::ledger::{Leave, Ledger, Note, Purpose, Rows};
 use celeriac_broker::lock::lock;
@@ -85,12 +89,14 @@ fn marks_and_backlog(notes: Vec<Note>) -> (Vec<Note>, Vec<Note>) {
     notes.into_iter().partition(|note| note.time == MARK_TIME)
 }
 
+/// Whether the backlog has an expired request, or is half as long as [`LONG_BACKLOG`], at which workers check this.
 fn needs_fold(consumer: &Consumer, backlog: &[Note]) -> bool {
     backlog.first().is_some_and(|oldest| has_expired(consumer, seconds(oldest)))
         || backlog.iter().map(|note| weight(note.text.len())).sum::<usize>() >= LONG_BACKLOG / 2
 }
 
-/// Applies the backlog to the snapshot, and returns the notes that can be removed. Another worker may be able to read the rest.
+/// Applies the backlog to the snapshot, and returns the notes that can be removed. A note that this worker cannot
+/// decode stays until it expires, because another worker may be able to.
 async fn replay(consumer: &Consumer, snapshot: &mut Snapshot, backlog: Vec<Note>) -> Vec<Note> {
     let (mut done, mut refusals) = (Vec::new(), Vec::new());
     for note in backlog {

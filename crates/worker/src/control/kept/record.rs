@@ -1,6 +1,7 @@
-//! Sums up a series of requests: the revoked ids and stamps, within Celery's limits, and the paused queues.
+//! A *record* sums up a series of remote control requests for workers that start later: the revoked ids and *stamps*
+//! (values of stamped headers), within Celery's limits, and the paused queues.
 //!
-//! A record is itself written as one request, [`RECORD`], so a snapshot is stored and signed like any command.
+//! A record is itself written as one request, [`RECORD`], so it is stored and signed like any command.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -17,9 +18,9 @@ use crate::request::revokes::{Revokes, SIZE, STAMPS, items, json};
 use crate::settings::Settings;
 use crate::shared::{Consumer, note_pause};
 
-/// Undoes the revokes of the ids in `task_id`, or without that those of all ids.
+/// The method that undoes the revokes of the ids in `task_id`, or of all ids if that argument is missing.
 pub(super) const FORGET: &str = "celeriac_forget_revokes";
-/// A whole record: `ids` with their `times`, `stamps` as lists of a header, JSON and a time, and `pauses`.
+/// The method that carries a record: `ids` with their `times`, `stamps` as `[header, JSON value, time]`, and `pauses`.
 pub(super) const RECORD: &str = "celeriac_kept_revokes";
 
 /// The most bytes of ids in a request. With a signature, it still fits RabbitMQ's 16 MiB.
@@ -30,9 +31,11 @@ const BYTES_BESIDE_ID: usize = 16;
 /// Which of the kept revokes a starting worker applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Extent {
-    /// The default. Apps reuse chosen ids and stamps, and rely on a restart to end the revokes of these.
+    /// Only random ids, the default. Apps reuse ids such as `nightly` and stamps, and rely on a restart to end their
+    /// revokes.
     RandomIds,
-    /// All ids, on a broker that flags their tasks anyway. Its flag does not reach the limit store.
+    /// All ids, on a broker that marks revoked tasks as it delivers them anyway. The worker still needs the ids for
+    /// tasks that come from the limit store.
     Ids,
     /// Ids and stamps, with `celeriac_keep_revokes`.
     All,
@@ -54,13 +57,14 @@ impl Extent {
 pub(super) struct Record {
     extent: Extent,
     ids: Revoked,
-    /// By header and JSON. Unlike a worker's own they expire, because no restart ends them.
+    /// The time of each revoked stamp, by header and JSON value. Unlike a worker's own stamps these expire, because no
+    /// restart ends them.
     stamps: HashMap<(String, Bytes), f64>,
     /// Whether each queue is paused. A resumed one stays, for workers that have missed the command.
     pub pauses: BTreeMap<String, bool>,
 }
 
-/// The same for equal sets of ids.
+/// A hash that is the same for equal sets of ids, whatever their order.
 pub(super) fn digest(ids: &Revoked) -> String {
     format!("{:x}", ids.iter().fold(0, |digest, (id, _)| digest ^ xxh3_64(id.as_bytes())))
 }
@@ -92,7 +96,7 @@ impl Record {
         let mut arguments = request.arguments;
         let mut take = |name| arguments.remove(name).unwrap_or_default();
         match &*request.method {
-            // Whoever gets an id passes it on by mingle, but keeps a stamp to itself.
+            // A revoke for only some workers can count too, since mingle would spread its ids. Stamps never spread.
             "revoke" | "terminate" if is_for_all || self.extent == Extent::All => {
                 ids(take("task_id")).iter().flatten().for_each(|id| self.add_id(id, time, now));
             }
@@ -118,6 +122,7 @@ impl Record {
             }
             _ => return false,
         }
+        // A purge sorts all stamps, so it waits for twice their limit.
         if self.stamps.len() > 2 * STAMPS {
             self.purge(now);
         }
@@ -139,7 +144,8 @@ impl Record {
         }
     }
 
-    /// A time in the future comes from another machine's clock.
+    /// Adds an id, or renews it if `time` is later. A time in the future is due to another machine's clock, and counts
+    /// as now.
     fn add_id(&mut self, id: &str, time: f64, now: f64) {
         if self.ids.stamp(id).is_none_or(|known| known < time) {
             self.ids.remove(id);
@@ -167,7 +173,7 @@ impl Record {
         digest(&self.ids)
     }
 
-    /// The request that has the same effect as all so far.
+    /// The record as one request, which has the same effect as all requests so far.
     pub(super) fn whole(&self) -> Request {
         let mut bytes = 0;
         let newest = self.ids.iter().rev().take_while(|(id, _)| {
@@ -185,7 +191,7 @@ impl Record {
         whole
     }
 
-    /// The same for a worker that has the ids.
+    /// Like [`whole`](Self::whole), for a worker that has the ids already.
     pub(super) fn without_ids(&self) -> Request {
         let pauses: Map =
             self.pauses.iter().map(|(queue, is_paused)| (queue.clone(), Value::from(*is_paused))).collect();

@@ -1,4 +1,5 @@
-//! Adds a client's revoke or pause to the backlog, since no worker may be running to hear it.
+//! Stores a client's revoke or pause in the broker, since no worker may be running to hear it. Starting workers read
+//! this *backlog* of requests. On RabbitMQ it is a queue, the *inbox*, and elsewhere it is the notes at a ledger.
 //! `python/celeriac/kept_revokes.py` does the same.
 
 use celeriac_broker::Error;
@@ -12,15 +13,18 @@ use crate::base::wall::now;
 use crate::broker::topology::ControlSettings;
 use crate::publish::Producer;
 
-/// Stores a command if it revokes or pauses, and workers keep those. Call it before the broadcast: a starting worker listens before it
-/// reads, so it then gets the command in one of the two ways.
+/// Stores a command if it revokes or pauses. Call it before the broadcast: a starting worker subscribes to commands
+/// before it reads the backlog, so it then gets the command in one of the two ways.
 pub async fn keep_revoke(producer: &Producer, control: &ControlSettings, method: &str, message: &Message) {
     if !is_kept(method) {
         return;
     }
+    // Unless the app has set `celeriac_keep_revokes`, a note is left only if the ledger is in use already, so that it
+    // does not pile up where no worker reads it.
     let keeps_all = producer.settings().keeps_all_revokes;
     let when = if keeps_all { Leave::Always } else { Leave::IfRead };
-    // The broadcast reaches an inbox too, unless a restart of the broker has removed its binding.
+    // The broadcast itself reaches the inbox, unless a restart of the broker has removed its binding. Only
+    // `celeriac_keep_revokes` guards against that with a direct copy.
     let has_inbox = producer.control_publisher().transport().quirks().speaks_amqp;
     if has_inbox && !keeps_all {
         return;

@@ -1,5 +1,7 @@
-//! Stores a record as a row of the ledger, and a request as text. Both are
-//! encoded like any command, so only a signed one counts in a signed app.
+//! Loads and saves the *snapshot*: the [`Record`] of all revokes and pauses that the broker keeps for starting workers.
+//!
+//! The record is written as one request, in a *row* (a key and a text) of a ledger. It is encoded like any command, so
+//! an app that signs its messages accepts only a signed one.
 
 use std::time::Duration;
 
@@ -19,17 +21,17 @@ use crate::shared::Consumer;
 
 /// What a worker can read of a ledger.
 ///
-/// A row is its time and a line break, and then a request. There is one, unless a worker could not read it, as after a change of
-/// certificates. Such a row stays until it expires.
+/// A row has its time, a line break, and a request as [`text_of`] writes it. The ledger has one row, unless a worker
+/// could not decode that, as after a change of certificates. Such a row stays beside the new one until it expires.
 pub(super) struct Snapshot {
     pub record: Record,
-    /// The key of the next row.
+    /// The key of the row that [`save`](Self::save) writes.
     key: String,
-    /// The keys of the other rows that it replaces.
+    /// The keys of the other rows that are merged or expired, which `save` deletes.
     replaced: Vec<String>,
 }
 
-/// All workers that hear the same commands share it.
+/// The name of the ledger. All workers that hear the same commands share it.
 pub(super) fn ledger_name(control: &ControlSettings) -> String {
     format!("revokes.{}", control.namespace)
 }
@@ -45,7 +47,7 @@ pub(super) async fn message_of(consumer: &Consumer, request: Request) -> Result<
     encoded.await.map_err(|reason| Error::NotAccepted(format!("cannot encode the revokes: {reason}")))
 }
 
-/// Four lines: the content type, the encoding, the compression, and the body in base64.
+/// A message as four lines: the content type, the encoding, the compression, and the body in base64.
 pub(super) fn text_of(message: &Message) -> String {
     let EncodedBody { content_type, content_encoding, compression, data } = message.encoded_body();
     [content_type, content_encoding, compression.unwrap_or_default(), STANDARD.encode(data)].join("\n")

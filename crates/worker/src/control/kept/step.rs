@@ -1,4 +1,8 @@
-//! The steps that read the kept revokes before the first task, and store further ones.
+//! The steps that read the *kept revokes* before the first task, and store further ones. These are the revokes and
+//! pauses that the broker keeps for workers that start later.
+//!
+//! Recent requests wait in a *backlog*, which a worker now and then *folds* into a summary. On RabbitMQ the backlog is
+//! a queue, the *inbox*. A starting worker puts a question there, and one worker, the *reader*, answers it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,7 +26,7 @@ use crate::shared::{Consumer, Include, Step};
 
 /// How long tasks wait for the kept revokes in an app that has set `celeriac_keep_revokes`, as for mingle.
 const LONG_WAIT: Duration = Duration::from_secs(180);
-/// How long mingle waits for them, and the tasks of any other app.
+/// How long the tasks of any other app wait for them, and how long [`ReadAhead`] delays mingle.
 const SHORT_WAIT: Duration = Duration::from_secs(20);
 /// The time between two checks whether RabbitMQ blocks the question.
 const BLOCKED: Duration = Duration::from_secs(2);
@@ -42,12 +46,13 @@ fn include(consumer: &Consumer) -> Include {
     Include::when(is_on && why_unsupported(consumer).is_none(), "celeriac_keep_revokes is off")
 }
 
+/// Whether the app has set `celeriac_keep_revokes` itself. By default revokes are kept too, but failures matter less.
 fn is_asked_for(consumer: &Consumer) -> bool {
     consumer.app.config.celeriac_keep_revokes == Some(true)
 }
 
-/// Reads before mingle, which then has only the difference to send. RabbitMQ needs no such step: its reader leaves the
-/// ids out for a worker that has them.
+/// Reads the kept revokes before mingle, so that other workers need to send only the ids that are still missing.
+/// RabbitMQ needs no such step: after mingle, its reader leaves the ids out for a worker that has them.
 pub(crate) struct ReadAhead(pub Arc<Keeper>);
 
 #[async_trait]
@@ -62,7 +67,7 @@ impl Step for ReadAhead {
     }
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
-        // The next attempt reports a failure.
+        // `KeepRevokes` reads again, and reports a failure.
         let _ = timeout(SHORT_WAIT, read(consumer, &self.0)).await;
         Ok(())
     }
@@ -70,7 +75,7 @@ impl Step for ReadAhead {
     async fn stop(&mut self) {}
 }
 
-/// Reads once the mailbox is open, so that no revoke falls between the two.
+/// Reads the kept revokes once remote control listens, so that no revoke is missed in between. Then it stores new ones.
 pub(crate) struct KeepRevokes {
     keeper: Arc<Keeper>,
     running: JoinSet<()>,
@@ -195,6 +200,7 @@ async fn store(consumer: &Consumer, (time, entry): &Entry) -> Result<(), Error> 
     sender::store(&consumer.producer, &consumer.settings.control, (*time, &message), Leave::Always).await
 }
 
+/// Becomes the reader when this worker's question finds none, and folds the backlog when it has grown.
 async fn keep_folding(consumer: &Consumer, keeper: &Keeper) {
     loop {
         let has_grown = async {
@@ -241,7 +247,8 @@ where
     }
 }
 
-/// A refusal, as by a policy, may last for good.
+/// Whether an error will pass. A refused message does not count, because its cause, such as a policy, may last for
+/// good.
 fn is_outage(error: &Error) -> bool {
     error.is_recoverable() && !matches!(error, Error::NotAccepted(_))
 }

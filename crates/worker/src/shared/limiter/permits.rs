@@ -1,7 +1,8 @@
 //! The permits that a worker holds, and what the limit store has yet to learn about them.
 //!
-//! A [`Permit`] is the right to run one task from the store, and settles that task as a delivery tag would. Its changes collect in a
-//! table, and `limits/keeper.rs` reports them with its next exchange.
+//! A [`Permit`] is the right to run one task from the store, and settles that task as a delivery tag would. Its changes
+//! collect in a table. The *keeper* (`limits/keeper.rs`) reports them, each as a [`Hold`], in its next *exchange*: one
+//! request to the store and its reply.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -18,10 +19,12 @@ use crate::acks::{AckProbe, Receipt, Transit};
 use crate::base::log_target;
 use crate::request::RequestInfo;
 
-/// Shorter tasks in a row do not wait for their acknowledgements, which would double the exchanges.
+/// If the previous permit was taken less than this long ago and has ended, an early task starts without waiting for its
+/// acknowledgement to be sent. For such short tasks, waiting would double the exchanges.
 const SHORT: Duration = Duration::from_millis(30);
 
-/// The most late tasks that are kept after their ends.
+/// The most finished late tasks that are kept for `limits/reruns.rs`, which repeats them if the broker loses what they
+/// sent.
 pub(crate) const MAX_ENDED: usize = 4_096;
 
 #[derive(Default)]
@@ -31,7 +34,7 @@ pub(crate) struct Permits {
     pub(crate) changed: Notify,
     /// Wakes the delivery loop: a permit has ended, or the store has answered.
     pub(crate) news: Notify,
-    /// Tells of a late task that has run.
+    /// Notified when [`Permits::take_ended`] has another task.
     pub(crate) has_ended: Notify,
 }
 
@@ -39,6 +42,7 @@ pub(crate) struct Permits {
 struct Table {
     /// A permit stays until the store knows its end.
     by_id: HashMap<String, Held>,
+    /// The ids of the permits that have changed since the last exchange.
     unreported: HashSet<String>,
     /// The number of [`Permit`]s.
     in_use: usize,
@@ -51,12 +55,13 @@ struct Table {
     is_away: bool,
     /// When the last successful exchange was sent.
     renewed: Option<Instant>,
-    /// The tasks that start when these are dropped, because their acknowledgements have left.
+    /// Early tasks that wait for their acknowledgements to be sent. The keeper drops a sender to start its task.
     starts: Vec<oneshot::Sender<()>>,
 }
 
 struct Held {
     hold: Hold,
+    /// Whether the permit has expired, so that the store has given its task to another worker.
     is_lost: bool,
     request: Option<Arc<RequestInfo>>,
 }
@@ -69,7 +74,7 @@ pub(crate) struct Rejected {
 }
 
 impl Permits {
-    /// Adds a permit. Its message is needed if the broker has dead letters.
+    /// Adds a permit. `message` is the task's queue and bytes, which a rejection needs if the broker has dead letters.
     pub(crate) fn add(self: &Arc<Self>, hold: Hold, message: Option<(Arc<str>, Bytes)>) -> Permit {
         let (id, mut table) = (hold.permit.clone(), lock(&self.table));
         table.by_id.insert(id.clone(), Held { hold, is_lost: false, request: None });
@@ -105,7 +110,8 @@ impl Permits {
         !lock(&self.table).starts.is_empty()
     }
 
-    /// What the next exchange reports: all permits, or those that have changed. Also the tasks that wait for that.
+    /// What the next exchange reports: all permits if it `is_complete`, and else the changed ones. Also returns the
+    /// senders that start the waiting early tasks.
     pub(crate) fn report(&self, is_complete: bool) -> (Vec<Hold>, Vec<oneshot::Sender<()>>) {
         let table = &mut *lock(&self.table);
         let changed = table.unreported.drain().filter_map(|id| table.by_id.get(&id));
@@ -115,7 +121,8 @@ impl Permits {
         (holds, std::mem::take(&mut table.starts))
     }
 
-    /// The store has taken note of these ends, and has given the entries of the `lost` permits to others.
+    /// Notes the reply to the exchange that began at `sent`. The store knows that the `ended` permits are over, and has
+    /// given the tasks of the `lost` permits to other workers.
     pub(crate) fn confirm(&self, sent: Instant, ended: &[String], lost: &[String]) {
         let mut table = lock(&self.table);
         (table.is_away, table.renewed) = (false, Some(sent));
@@ -155,10 +162,12 @@ impl Permits {
         std::mem::take(&mut lock(&self.table).rejected)
     }
 
+    /// Changes the state of a permit, and has the keeper report it.
     pub(crate) fn set(&self, id: &str, state: HoldState) {
         let table = &mut *lock(&self.table);
         let Some(held) = table.by_id.get_mut(id) else { return };
         held.hold.state = state;
+        // By default, a unique task keeps its lock for `RETRY_GAP` seconds after a retry. A long countdown needs more.
         if state == HoldState::Retried
             && let Some(info) = held.request.as_ref().filter(|info| info.locks_retries())
             && let wait = f64::from(info.progress.retry_wait.load(Ordering::Relaxed))
@@ -166,6 +175,7 @@ impl Permits {
         {
             table.long_retries.push((info.headers.id.clone(), wait + RETRY_GAP));
         }
+        // A late task that has run is kept for `take_ended`.
         let has_run = matches!(state, HoldState::Ended | HoldState::Succeeded | HoldState::Retried);
         if let Some(info) = held.request.take_if(|_| state.is_final())
             && has_run
@@ -224,13 +234,15 @@ impl Receipt for Permit {
         lock(&self.0.state).settled.get_or_insert(settled);
     }
 
-    /// While the store is away, it may never learn of an acknowledgement. After a freeze, the lease may be over.
+    /// Whether the store may give the task out again, whatever is settled here. A store that is away may never learn of
+    /// an acknowledgement, and after a freeze of this worker the lease may be over.
     fn is_void(&self) -> bool {
         let table = lock(&self.0.permits.table);
         let has_lapsed = table.renewed.is_some_and(|at| at.elapsed().as_secs_f64() > LEASE);
         table.is_away || has_lapsed || table.by_id.get(&self.0.id).is_some_and(|held| held.is_lost)
     }
 
+    /// Has the keeper send the acknowledgement at once. The returned channel closes when the task may start.
     fn send(&self) -> oneshot::Receiver<()> {
         let ((start, sent), mut table) = (oneshot::channel(), lock(&self.0.permits.table));
         let is_short = table.last_end.is_some_and(|(at, held)| at.elapsed() + held < SHORT);
@@ -245,7 +257,8 @@ impl Receipt for Permit {
         let (permits, id) = (self.0.permits.clone(), self.0.id.clone());
         AckProbe::Other(Box::new(move || {
             let table = lock(&permits.table);
-            // A task that the store returns is back before its verdict, so the answer does not matter.
+            // `Safe` does not wait for the store's reply. If the acknowledgement is lost, the store returns the task
+            // before the judge would fail it.
             if table.is_away || table.unreported.contains(&id) { Transit::Unsent } else { Transit::Safe }
         }))
     }
@@ -262,6 +275,7 @@ impl Drop for Lease {
         table.in_use -= 1;
         table.last_end = Some((Instant::now(), self.since.elapsed()));
         let progress = table.by_id.get(&self.id).and_then(|held| Some(&held.request.as_ref()?.progress));
+        // The final state follows from the settlement and from how far the task has come. Unsettled counts as requeued.
         let state = match (*settled, progress) {
             (_, Some(progress)) if progress.is_handed_over() => HoldState::HandedOver,
             (None | Some(Settled::Requeued), Some(progress)) if progress.started().is_some() => {
@@ -273,6 +287,7 @@ impl Drop for Lease {
             (_, Some(_)) => HoldState::Ended,
             (_, None) => HoldState::Skipped,
         };
+        // The keeper ends the permit of a rejected message only after it has sent the message to its queue.
         if let Some((queue, message)) = message.take().filter(|_| *settled == Some(Settled::Rejected)) {
             table.rejected.push(Rejected { permit: self.id.clone(), queue, message });
             self.permits.changed.notify_one();

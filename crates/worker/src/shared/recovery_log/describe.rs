@@ -1,5 +1,8 @@
-//! Describes a request for its record in the recovery log. An early task's record has its message, so that the judge can fail it.
-//! A late task's has only hashes, because the broker delivers its message again.
+//! Describes a request for its record in the recovery log. An early task's record has its message, so that the judge
+//! can fail it. A late task's has only hashes, because the broker delivers its message again.
+//!
+//! `embed` is the third element of a task's body, with its callbacks, errbacks, chain and chord. It is `None` for a
+//! body that only Python can decode.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +22,7 @@ const MAX_DECOMPRESSED: usize = 64 << 20;
 /// The most bytes of the calls that follow a task in its record.
 const MAX_EMBED: usize = 2 << 20;
 
-/// The hash that is [`Late::call`].
+/// A hash that identifies one attempt of a task across redeliveries ([`Late::call`]).
 pub(crate) fn call(info: &RequestInfo) -> String {
     let mut call = Xxh3::new();
     for part in [info.headers.id.as_bytes(), &info.headers.retries.to_le_bytes(), &info.body.data] {
@@ -33,8 +36,9 @@ pub(crate) fn call(info: &RequestInfo) -> String {
 
 pub(super) fn late(info: &RequestInfo, reply_to: Option<&str>) -> Late {
     let has_advanced = info.progress.has_advanced();
-    // A task that kills its worker within a second leaves no record at its first delivery. One with an ETA has far
-    // more likely returned while it waited.
+    // A redelivery counts as one death of a worker, because a task that kills its worker within a second leaves no
+    // record. That does not hold for a task with an ETA, which has far more likely returned while it waited, or for one
+    // that has stored a checkpoint since (`has_advanced`).
     let may_have_killed = info.origin.redelivered && info.headers.eta.is_none() && !has_advanced;
     Late {
         has_advanced,
@@ -45,9 +49,11 @@ pub(super) fn late(info: &RequestInfo, reply_to: Option<&str>) -> Late {
     }
 }
 
+/// The record of an early task, with its message. `None` if JSON cannot represent that.
 pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -> Option<Early> {
     let mut task = info.message();
-    // The workflow in a body that only Python reads cannot be kept without the arguments.
+    // A body that is too large loses its arguments, and keeps its `embed` if that is readable and small enough. The
+    // second limit does not apply to a body that only Python reads, because its `embed` would be lost too.
     let is_whole = info.body.data.len() <= MAX_BODY && (embed.is_none() || info.size() <= MAX_DECOMPRESSED);
     if !is_whole {
         let serializer = Serializer::from_content_type(&info.body.content_type).unwrap_or_default();
@@ -72,8 +78,9 @@ pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -
     })
 }
 
-/// What a worker must have to fail the task. Celery calls an errback in the process that stores the failure if that has its code,
-/// and else sends it only the id.
+/// What a worker must have to fail the task: the same result store, and the code of the errbacks that this worker has.
+/// Celery calls an errback directly if the process that stores the failure has its code. Otherwise it sends the errback
+/// as a task, with only the id as its argument.
 pub(super) fn needs(info: &RequestInfo, embed: Option<Part<'_>>, store: &str, known: &TaskEntries) -> Needs {
     let mut tasks = BTreeSet::new();
     match embed {

@@ -1,4 +1,4 @@
-//! What workers write to the log. Later releases have to read these: new fields need defaults.
+//! The *entries* that workers write to the recovery log. Later releases have to read these: new fields need defaults.
 
 use std::time::Duration;
 
@@ -21,21 +21,23 @@ pub(crate) const MISSED: Duration = Duration::from_secs(7);
 pub(crate) enum Entry {
     Record(Box<Record>),
     Heartbeat(Heartbeat),
-    /// The records of [young](Early::is_young) tasks. The heartbeat is read first.
+    /// The records of early tasks that have [just started](Early::is_young). The judge applies the heartbeat first.
     Starts {
         worker: String,
         heartbeat: Option<Heartbeat>,
         records: Vec<Record>,
-        /// The early [calls](Late::call) that have come to the worker of this entry after an earlier delivery.
+        /// The [calls](Late::call) of early tasks that were redelivered to this worker. Their acknowledgements were
+        /// lost, so the judge drops other workers' records of them.
         redelivered: Vec<String>,
     },
     /// The judge sends it to itself. When it returns, the judge has read all that was written before.
     Tick(String),
+    /// The judge's answer to the record with this serial number, which has asked whether its task may start.
     Answer {
         serial: u64,
         answer: Answer,
     },
-    /// Only the queue of referrals has these.
+    /// A verdict that the judge leaves to a worker that has what the task [`Needs`]. It goes to a second queue.
     Case(Box<Case>),
 }
 
@@ -46,11 +48,11 @@ pub(crate) struct Record {
     pub worker: String,
     pub serial: u64,
     pub hostname: String,
-    /// Where others can see whether the worker exists (`celeriac_broker::presence`).
+    /// Identifies the worker's machine. A judge with the same place can see whether the worker's process exists.
     pub place: Option<String>,
     /// The milliseconds of silence after which an early task fails, and a late one may start elsewhere.
     pub lost_after: Option<u64>,
-    /// The worker's `celeriac_lost_after`, if that is longer.
+    /// The milliseconds of silence after which the worker counts as dead, if that is later than `lost_after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_after: Option<u64>,
     /// In seconds since 1970.
@@ -62,9 +64,9 @@ pub(crate) struct Record {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum State {
-    /// It runs for as long as the worker's heartbeats list it.
+    /// The task runs for as long as the worker's heartbeats list its serial number.
     Open,
-    /// The worker knows that it gets no outcome.
+    /// The task has started, and its worker knows that it will get no outcome.
     Abandoned,
     /// It has ended, but the broker had taken its message back.
     Finished,
@@ -87,14 +89,14 @@ pub(crate) struct Early {
     pub envelope: String,
     /// False if its arguments were too large, and are left out.
     pub is_whole: bool,
-    /// Workers before 0.4.0 do not say it, and their judges keep no heartbeats.
+    /// `None` from workers before celeriac 0.4.0. Their judges also keep no heartbeats.
     #[serde(default)]
     pub needs: Option<Needs>,
     /// Whether it may have sent a retry without its worker's knowledge.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_retries: bool,
-    /// Whether it has only just started. Its acknowledgement may not have arrived, and so many such tasks end that a kill
-    /// often comes before the log knows it.
+    /// Whether it has run for less than 0.6 s. The record then proves little: the broker may not have the
+    /// acknowledgement yet, or the task may have ended just before a kill, without the log learning of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_young: bool,
     /// The [call](Late::call) of a young task.
@@ -125,7 +127,7 @@ pub(crate) struct Case {
 /// A task whose message the broker delivers again.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Late {
-    /// A hash of its id, retries, handovers and body.
+    /// The *call*: a hash of the task's id, retries, handovers and body, which is the same for each redelivery.
     pub call: String,
     /// The hash of its whole message, if its id is random.
     pub message: Option<String>,
@@ -140,14 +142,16 @@ pub(crate) struct Late {
 
 /// Shows that a worker lives, and closes its records up to `newest` that it does not list.
 ///
-/// The last one also shows that the broker has not restarted since: RabbitMQ would have erased it, and Redis its mark.
+/// A worker's last heartbeat also shows that the broker has not restarted since. A restart of RabbitMQ erases the
+/// heartbeat itself, and a restart of Redis erases the token that `mark` names.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     pub worker: String,
     /// Counts up, because a reconnect may change the order.
     pub number: u64,
+    /// The highest serial number that the worker has used.
     pub newest: u64,
-    /// In ascending order.
+    /// The serial numbers of its open records, in ascending order.
     pub open: Vec<u64>,
     #[serde(default)]
     pub mark: Option<String>,

@@ -3,6 +3,7 @@
 //! | term | meaning |
 //! |---|---|
 //! | open record | says that a task runs here. It has a serial number. |
+//! | heartbeat | a worker's periodic message to the log, which lists the serial numbers of its open records |
 //! | closing | tells the log that a record is void: by a heartbeat that does not list it, or by a blank |
 //! | blank | an empty record with the same serial number. It is shorter than a heartbeat that lists many others. |
 //! | leftover | the record of a late task that has succeeded. It fails nothing, so its closing waits for the next heartbeat. |
@@ -18,9 +19,9 @@ use crate::request::{End, RequestInfo};
 
 /// How often a record is written again. The judge holds it unacknowledged, which RabbitMQ allows for 30 minutes.
 pub(crate) const RENEWAL: Duration = Duration::from_secs(300);
-/// For how long a task is young. It gets a lasting record then.
+/// For so long, an early task has only a transient record. It then gets one that survives a restart of the broker.
 pub(crate) const YOUTH: Duration = Duration::from_millis(600);
-/// The size of a blank record, counted in serial numbers of a heartbeat.
+/// The size of a blank. The unit is the space that one serial number takes in a heartbeat.
 const BLANK: usize = 100;
 /// The size of a heartbeat that lists none, in the same unit.
 const EMPTY_HEARTBEAT: usize = 64;
@@ -32,8 +33,9 @@ const MAX_BLANKS: usize = 128;
 pub(crate) struct Records {
     by_serial: BTreeMap<u64, Own>,
     newest: u64,
+    /// The number of heartbeats so far.
     heartbeats: u64,
-    /// Grows whenever the log may have a record that is closed here.
+    /// Counts the closings. The writer compares it with the count at its last write, to see whether the log is behind.
     pub(crate) closings: u64,
     pub(crate) has_leftovers: bool,
     /// The records that were closed last. Each has raised `closings` by one.
@@ -42,9 +44,10 @@ pub(crate) struct Records {
 
 struct Own {
     info: Arc<RequestInfo>,
-    /// What the log has, and when that needs its renewal.
+    /// The state that the log has, and when the record needs its renewal. `None` if it has to be written now.
     written: Option<(State, Instant)>,
-    /// Whether its task is known to have stored a checkpoint, and to have met RabbitMQ's `consumer_timeout`.
+    /// Whether the task has stored a checkpoint, and whether it has met RabbitMQ's `consumer_timeout`, as of the last
+    /// update. Both affect the record, so a change has it written again.
     facts: [bool; 2],
 }
 
@@ -53,7 +56,8 @@ pub(crate) fn is_leftover(info: &RequestInfo) -> bool {
 }
 
 impl Records {
-    /// Opens a record, and returns its serial number. With `lasts`, the caller writes it, and it is renewed after that time.
+    /// Opens a record, and returns its serial number. With `lasts`, the caller writes the record itself, and
+    /// [`update`](Self::update) returns it only after that time.
     pub(crate) fn open(&mut self, info: Arc<RequestInfo>, lasts: Option<Duration>) -> u64 {
         info.progress.set_recorded(true);
         self.newest += 1;
@@ -62,7 +66,7 @@ impl Records {
         self.newest
     }
 
-    /// The serial number of a record that is never open.
+    /// Takes a serial number for a record that is written once and not tracked here.
     pub(crate) fn serial(&mut self) -> u64 {
         self.newest += 1;
         self.newest
@@ -81,7 +85,7 @@ impl Records {
         self.closed.drain(..self.closed.len().saturating_sub(MAX_BLANKS));
     }
 
-    /// Only a heartbeat can tell the log what is closed now.
+    /// Notes a closing that no blank can express, so that [`closed_since`](Self::closed_since) returns `None`.
     fn require_heartbeat(&mut self) {
         self.closings += 1;
         self.closed.clear();
@@ -95,7 +99,7 @@ impl Records {
             .then(|| self.closed.range(first..).copied().collect())
     }
 
-    /// Whether a heartbeat's list is no longer than the rest of it.
+    /// Whether so few records are open that their list at most doubles the size of a heartbeat.
     pub(crate) fn are_few(&self) -> bool {
         self.by_serial.len() <= EMPTY_HEARTBEAT
     }
@@ -105,7 +109,8 @@ impl Records {
         self.by_serial.is_empty() && !self.has_leftovers
     }
 
-    /// Closes the records of which the log needs no more, and returns those that have to be written.
+    /// Closes the records that the log no longer needs, and returns those that have to be written, with their serial
+    /// numbers.
     pub(crate) fn update(&mut self) -> Vec<(u64, State, Arc<RequestInfo>)> {
         let (mut due, mut closed, now) = (Vec::new(), Vec::new(), Instant::now());
         self.by_serial.retain(|serial, Own { info, written, facts }| {
@@ -114,6 +119,8 @@ impl Records {
                 *written = None;
             }
             let state = match info.progress.end() {
+                // A spared task still runs, but no other worker may fail it. So its record is closed as after an
+                // orderly end.
                 None if !info.progress.is_spared() => State::Open,
                 None | Some(End::Orderly) => {
                     self.has_leftovers |= is_leftover(info);
@@ -125,6 +132,7 @@ impl Records {
             };
             let is_known = written.is_some_and(|(known, at)| known == state && now < at);
             due.extend((!is_known).then(|| (*serial, state, info.clone())));
+            // A record with a final state stays until the log has that state.
             let stays = state == State::Open || !is_known;
             closed.extend((!stays).then_some(*serial));
             stays

@@ -1,4 +1,4 @@
-//! Sends and receives the cluster's messages for a starting worker, within one limit for the whole exchange.
+//! Sends a starting worker's questions for the revoked ids and receives the answers, all within one time limit.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::cluster::exchange::{is_refused, publish};
 use crate::cluster::mingle::timeouts::Timeouts;
 use crate::shared::Consumer;
 
-/// How long the whole exchange may take, whatever arrives.
+/// How long all questions and answers together may take, whatever arrives.
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Why nobody can be asked.
@@ -57,13 +57,13 @@ impl<'a> Channel<'a> {
         match self.timeouts.confirmation(self.consumer, publishing).await {
             Ok(published) => Ok(published == Published::Accepted),
             Err(error) if is_refused(&error) => Err(Obstacle::Refused),
-            // A full broker still delivers tasks.
+            // This is no failure of the start: a broker that is too full for messages still delivers tasks.
             Err(Error::NotAccepted(_)) => Err(Obstacle::Blocked),
             Err(error) => Err(Obstacle::Failed(error)),
         }
     }
 
-    /// The next message, or `None` at the deadline. It skips the roster, which follows later.
+    /// The next message, or `None` at the deadline. It skips the leader's list of all workers, which gossip gets later.
     pub(super) async fn receive(&mut self, deadline: Instant) -> Result<Option<Received>, Obstacle> {
         let (consumer, deadline) = (self.consumer, deadline.min(self.end));
         let lost = || Obstacle::Failed(Error::Lost("the queue for answers is gone".to_owned()));

@@ -1,15 +1,19 @@
-//! What a starting worker has learned from its questions. No I/O.
+//! The states of a starting worker that asks the others for their revoked ids. No I/O.
+//!
+//! A *beat* is the leader's heartbeat, and a *page* is one message of an answer. A *greeter* is another starting worker
+//! that has found no leader: it asks all workers, and then leads. The caller in `watchers.rs` *looks* at the phase
+//! after each wait, which resets the phase.
 
 /// The evidence that a worker has received a question, from the weakest to the strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::cluster::mingle) enum Reach {
     /// The broker has found no receiver.
     Nobody,
-    /// The broker also accepts messages that nobody receives, so its receipts prove nothing.
+    /// The broker reports a receiver even for messages to nobody, so its reports prove nothing.
     Unknown,
     /// The broker has reported a receiver.
     Reported,
-    /// A worker has replied, with a page or a direct beat.
+    /// A worker has replied, with a page or with a beat for this worker alone.
     Proven,
 }
 
