@@ -12,9 +12,9 @@ use self::field::{FIELDS, Values};
 use crate::error::ScheduleError;
 use crate::time::Time;
 
-/// No change of the clocks is larger.
+/// An upper bound for how far a time zone moves its clocks at once.
 const DAY: SignedDuration = SignedDuration::from_hours(24);
-/// February 29 may take 40 years to fall on the same weekday again.
+/// How far the search for a run looks ahead. February 29 may take 40 years to fall on the same weekday again.
 const MAX_YEARS: i16 = 41;
 
 /// A time zone.
@@ -78,13 +78,14 @@ impl Cron {
 
     /// The first run after a time.
     ///
-    /// A time that the clocks skip runs later by the length of the gap. One that they repeat runs the first time, and
-    /// again only if every hour matches.
+    /// Daylight saving time skips and repeats local times. A skipped time runs later by the length of the gap. A
+    /// repeated time runs at its first occurrence, and at its second one only if the crontab matches every hour.
     pub fn next_after(&self, after: Time) -> Option<Time> {
         let (zone, after) = (&self.zone.0, Timestamp::from_microsecond(after).ok()?);
         let around = [after.checked_sub(DAY).ok()?, after, after.checked_add(DAY).ok()?];
         // The search starts at the earliest time that the clocks may show for `after`.
         let mut local = around.map(|time| zone.to_offset(time)).into_iter().min()?.to_datetime(after);
+        // The earliest run found so far, as an instant and as a local time.
         let mut earliest: Option<(Timestamp, DateTime)> = None;
         // Near a change of the clocks, a later local time may be an earlier instant. So the search goes on until a match
         // is unambiguous, or a day after the best one.
@@ -116,6 +117,7 @@ impl Cron {
     /// The first matching minute on the clock that is later than this one.
     fn next_local(&self, after: DateTime) -> Option<DateTime> {
         let [minutes, hours, days, months, weekdays] = self.fields;
+        // `from` is the first hour and minute that count on `date`.
         let (mut date, mut from) = (after.date(), (after.hour(), after.minute() + 1));
         while date.year() <= after.year() + MAX_YEARS {
             if !months.has(date.month()) {

@@ -1,4 +1,4 @@
-//! Entries, and the ids that instances derive from them. All releases of celeriac must derive the same ids.
+//! Entries (periodic tasks), and the ids that scheduler instances derive from them. All releases must derive the same.
 //!
 //! During a deploy, instances may define an entry differently. Each such definition is a form of that entry.
 
@@ -18,14 +18,14 @@ pub struct Entry {
     pub schedule: Schedule,
     /// Tells it from an entry of the same name, task and schedule with other arguments or another queue.
     pub details: String,
-    /// Where its tasks go. Entries with the same name and destination are forms of one entry, of which one runs. With
-    /// `None`, it runs beside all others.
+    /// The queue, exchange and routing key of its tasks. Entries with the same name and destination are forms of one
+    /// entry, and only the newest form runs. With `None`, the entry runs beside all others of its name.
     pub destination: Option<String>,
-    /// The queue of its tasks, if that is known. It tells commands which stage of an app has the entry.
+    /// The queue of its tasks, if known. By it, commands tell the entries of staging from those of production.
     pub queue: Option<String>,
     /// The time that counts as its last run if the broker has none. By default, that is the start of the instance.
     pub start: Option<Time>,
-    /// A last run from elsewhere, and the number of runs until then. It counts if the broker has no later one.
+    /// The last run and the number of runs, taken over from another scheduler. A later run in the broker wins.
     pub imported: Option<(Time, u64)>,
 }
 
@@ -51,18 +51,20 @@ pub fn app_id(name: &str, default_queue: &str) -> String {
     if default_queue == "celery" { name.to_owned() } else { format!("{name}/{default_queue}") }
 }
 
-/// The id of the task for a run.
+/// The id of the task for a run. `entry` is the entry's id. `kind` says what the time `due` is: a scheduled time
+/// (`due`), that of an operator's request (`requested`), or the last run of a custom schedule (`after`).
 pub(crate) fn task_id(entry: &str, kind: &str, due: Time) -> String {
     uuid([entry, kind, &due.to_string()]).to_string()
 }
 
-/// The name of an app's ledger. It begins with the app, for those who look at the broker.
+/// The name of one of an app's ledgers. It includes the app's name, for operators who look at the broker. `part` is
+/// empty for the ledger of last runs, and otherwise identifies an election.
 pub(crate) fn ledger_name(app: &str, part: &str) -> String {
     let readable: String = app.chars().filter(char::is_ascii_alphanumeric).take(40).collect();
     format!("beat.{readable}.{}", digest([app, part]))
 }
 
-/// Sixteen hexadecimal digits.
+/// A hash of the parts, as sixteen hexadecimal digits.
 pub(crate) fn digest<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
     let (high, low) = uuid(parts).as_u64_pair();
     format!("{:016x}", high ^ low)

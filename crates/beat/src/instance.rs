@@ -1,6 +1,7 @@
 //! One instance of a scheduler: it connects, stands by until it is the leader, and starts over after any failure.
 //!
-//! The leader is the instance that holds the seat, a ledger that the broker gives to one process at a time.
+//! The leader is the instance that holds the seat, a ledger that the broker gives to one process at a time. Its time as
+//! leader is a [`Term`]. Only instances of one version, which means with the same schedule, compete for the same seat.
 //!
 //! | the broker refuses the seat | the instance |
 //! |---|---|
@@ -27,12 +28,12 @@ use crate::term::{Term, store};
 
 /// The first and the longest pause between two attempts to connect. A run that is due waits for them.
 const RECONNECT: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
-/// After a connection that has lasted so long, the pauses begin anew.
-const SETTLED: Duration = Duration::from_secs(30);
+/// After a connection has lasted this long, the pause before reconnecting starts again at its minimum.
+const STABLE: Duration = Duration::from_secs(30);
 /// How often the log repeats an error.
 const REPEAT: Duration = Duration::from_secs(30);
-/// How long a leader may take to end its term.
-const HANDOVER: Duration = Duration::from_secs(2);
+/// How long a leader may take to end its term once it is asked to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the broker may refuse the seat before the instance sends alone.
 const REFUSAL_GRACE: Duration = Duration::from_secs(5);
 /// How long it then sends alone.
@@ -76,7 +77,7 @@ pub struct Instance {
     transport: Arc<dyn Transport>,
     pub(crate) app: String,
     pub(crate) status: Arc<Status>,
-    /// Whether it has led or stood by. A refusal after that may pass, so it returns to the election.
+    /// Whether it has ever led or stood by. A later refusal may be temporary, so the instance then keeps trying.
     was_admitted: AtomicBool,
 }
 
@@ -86,8 +87,8 @@ impl Instance {
         Instance { transport, app, status, was_admitted: AtomicBool::new(false) }
     }
 
-    /// Competes for the right to run a scheduler of another `class`, until `stop`. `current` has the term while this
-    /// instance is the leader among those with the same class and `version`.
+    /// Competes for the right to run a Python scheduler `class`, until `stop`. While this instance is the leader among
+    /// those with the same class and `version`, `current` holds its term.
     ///
     /// # Errors
     /// When the broker cannot elect a leader, or does not let this user do so.
@@ -115,7 +116,7 @@ impl Instance {
         let deadline = async {
             stop.await;
             request.send_replace(true);
-            sleep(HANDOVER).await;
+            sleep(STOP_TIMEOUT).await;
         };
         let seat = format!("{}.leader", ledger_name(&self.app, version));
         let ended = tokio::select! {
@@ -126,6 +127,7 @@ impl Instance {
         ended
     }
 
+    /// Connects and competes for the seat, again after each failure, until the instance stops.
     async fn reconnect(&self, seat: &str, class: &str, duty: &mut dyn Duty, stop: Stop) -> Result<(), Error> {
         let mut logged: Option<(Error, Instant)> = None;
         let (mut refused_since, mut pause) = (None::<Instant>, Duration::ZERO);
@@ -157,7 +159,7 @@ impl Instance {
                 tracing::error!("beat: Connection error: {error}. Trying again...");
                 logged = Some((error, Instant::now()));
             }
-            pause = if began.elapsed() < SETTLED {
+            pause = if began.elapsed() < STABLE {
                 (2 * pause).clamp(RECONNECT.0, RECONNECT.1)
             } else {
                 RECONNECT.0
@@ -188,7 +190,8 @@ impl Instance {
             "beat: Running standalone for now, so other instances may send the same tasks: {error}"
         );
         let Ok(connection) = self.transport.connect_for_ledgers().await else { return Ok(()) };
-        // Where Celery needs fewer rights, its scheduler may succeed after a refusal.
+        // On some brokers, Celery needs fewer rights to publish. A refused message then ends the term and fails this
+        // instance, so that the caller can fall back to Celery's scheduler.
         let term = Arc::new(Term::alone(connection.clone(), self.transport.quirks().needs_more_rights));
         self.status.set_role(Role::Standalone);
         let expiring = async {
@@ -234,6 +237,7 @@ impl Instance {
             never = standing_by => never,
             () = stop.requested() => return Ok(()),
         };
+        // The broker may have lost the rows that earlier leaders have stored in the seat.
         if rows.is_empty() {
             rows = duty.backup();
             store(&*seat, rows.iter().map(|(key, value)| Change::new(key, Some(value.clone()))).collect())
@@ -261,7 +265,8 @@ impl Instance {
         }
     }
 
-    /// Keeps the app in the list of apps. Nobody holds that ledger for long, so a policy of RabbitMQ may expire it.
+    /// Keeps the app in the ledger by which commands find all apps. Nobody holds that ledger for long, so a policy of
+    /// RabbitMQ may expire it. On a broker without policies, registering once is enough.
     async fn stay_listed(&self, connection: &dyn Connection, class: &str) -> ! {
         let mut pause = RELISTING.0;
         loop {
@@ -282,7 +287,7 @@ fn is_refusal(error: &Error) -> bool {
         && !error.is_recoverable()
 }
 
-/// Leaves the work to whoever watches the `current` term.
+/// The duty for a Python scheduler class. It only publishes the term in `current`, through which the caller sends.
 struct Lease<'a> {
     current: &'a watch::Sender<Option<Arc<Term>>>,
     backup: Rows,

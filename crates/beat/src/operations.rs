@@ -1,6 +1,7 @@
 //! What an operator does with a schedule. All of it works on the broker alone, whether an instance runs or not.
 //!
-//! A version is the set of instances with identical entries, and a form is one version's definition of an entry.
+//! An entry is a periodic task. A version is the set of scheduler instances with identical entries, and a form is one
+//! version's definition of an entry. A scheduler "of another class" is a Python class in place of celeriac's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,7 @@ const SEEN: &str = "beat.seen";
 
 /// A run that is later than this has no working scheduler.
 const OVERDUE: i64 = 15 * SECOND;
-/// Forms of an entry that run for longer than this are not part of a deploy.
+/// If a form has been superseded for longer than this, the instances disagree for another reason than a deploy.
 const DISAGREEMENT: i64 = 600 * SECOND;
 
 /// An entry of a schedule.
@@ -68,7 +69,7 @@ impl Listed {
         task_id(&self.id, "due", self.record.after)
     }
 
-    /// Whether both send their tasks to different queues, as the stages of an app do.
+    /// Whether the two entries send their tasks to different queues, as staging and production of one app do.
     pub fn has_other_destination(&self, other: &Listed) -> bool {
         has_other_destination(&self.record, &other.record)
     }
@@ -95,10 +96,11 @@ pub fn disagreement<'a>(records: impl IntoIterator<Item = &'a Record>) -> Option
     })
 }
 
-/// An entry that runs beside its other forms has no identity, so its name and its task identify it.
+/// Whether two records belong to one entry. Forms normally share an `identity`, a hash of name and destination. An
+/// entry that is set to run beside its other forms has none, so its name and its task are compared instead.
 fn is_same_entry(one: &Record, other: &Record) -> bool {
     let is_alike = one.name == other.name && one.task == other.task;
-    one.is_form_of(other) || is_alike && !has_other_destination(one, other)
+    one.is_form_of(other) || (is_alike && !has_other_destination(one, other))
 }
 
 fn has_other_destination(one: &Record, other: &Record) -> bool {
@@ -125,6 +127,7 @@ pub async fn apps(connection: &dyn Connection) -> Result<BTreeMap<String, Option
     Ok(rows.into_iter().map(|(app, class)| (app, Some(class).filter(|class| !class.is_empty()))).collect())
 }
 
+/// Adds an app to [`APPS`], or updates its class there.
 pub(crate) async fn register(connection: &dyn Connection, app: &str, class: &str) -> Result<(), Error> {
     let (ledger, rows) = connection.hold(APPS, Purpose::Storage).await?;
     let change =
@@ -206,6 +209,7 @@ fn pause_in_stopped_versions(rows: &Rows, changed: &[Listed]) -> Vec<Change> {
     stopped.difference(&running.collect()).filter_map(switch).collect()
 }
 
+/// Reads a ledger's rows. If the broker shows them only to the ledger's holder, this holds it for a moment.
 async fn read(connection: &dyn Connection, name: &str) -> Result<Rows, Error> {
     if let Some(rows) = connection.peek(name).await? {
         return Ok(rows);
@@ -216,6 +220,7 @@ async fn read(connection: &dyn Connection, name: &str) -> Result<Rows, Error> {
 }
 
 fn listed(app: &str, rows: &Rows, now: Time) -> Vec<Listed> {
+    // The versions come sorted by their last sign of life, so the running ones are first.
     let mut versions = Version::all(rows, now);
     let running = versions.iter().filter(|version| version.alive_until > now).count();
     versions.truncate(running.max(1));

@@ -16,18 +16,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::{SECOND, Time};
 
-/// The key of the row that reveals a loss.
+/// The key of the row whose change shows that the broker has lost the ledger.
 pub(crate) const EPOCH: &str = "epoch";
 /// How far the clocks of two instances may differ. A time that is further ahead comes from a wrong clock.
 pub(crate) const SKEW: i64 = 60 * SECOND;
-/// How often a leader says that its version runs. That holds for three times as long.
+/// How often a leader renews the row `alive.ID`. Each renewal is valid for three times as long.
 pub(crate) const ALIVE: i64 = 30 * SECOND;
 /// How long the last runs of a version stay after it has stopped, if another version runs.
 const RETENTION: i64 = 35 * 86_400 * SECOND;
 /// The most versions that stay after they have stopped.
 const MAX_STOPPED: usize = 100;
 
-/// What the broker knows of an entry.
+/// What the broker knows of an entry, which is a periodic task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
@@ -66,10 +66,11 @@ pub struct Record {
     /// Why the last attempt has failed.
     #[serde(skip_serializing_if = "is_default")]
     pub error: Option<String>,
-    /// Whether another entry with its name and task ran at the time of its last run.
+    /// Whether another version ran a form with the same name and task at the time of the last run. If so, a restart of
+    /// this form's version does not count as a rollback.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_rival: bool,
-    /// What all forms of the entry share. A row of 0.2.0 lacks it.
+    /// A hash of the entry's name and destination, which all its forms share. Rows written by celeriac 0.2.0 lack it.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) identity: String,
     /// The queue of its tasks. A row of 0.2.0 lacks it too.
@@ -116,7 +117,7 @@ pub(crate) struct Version<'a> {
 }
 
 impl<'a> Version<'a> {
-    /// All versions, the one that has run last first.
+    /// All versions in the rows, sorted by `alive_until` with the latest first.
     pub(crate) fn all(rows: &'a Rows, now: Time) -> Vec<Self> {
         let version = |(id, entries)| {
             let time =
@@ -146,7 +147,7 @@ impl<'a> Version<'a> {
         Change::new(format!("alive.{id}"), Some(until.to_string()))
     }
 
-    /// Deletes the versions that stopped long ago, and the entries that only they have. `own` stays.
+    /// The changes that delete long-stopped versions, and the entries that only they have. The version `own` stays.
     pub(crate) fn prune(rows: &'a Rows, own: &str, own_entries: &[&'a str], now: Time) -> Vec<Change> {
         let (mut kept, mut changes) = (Vec::new(), Vec::new());
         let mut stopped = 0;

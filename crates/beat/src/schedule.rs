@@ -9,19 +9,19 @@ use crate::cron::Cron;
 use crate::error::ScheduleError;
 use crate::time::{Time, micros};
 
-/// The most runs of a crontab that are counted in one outage: each takes a search.
+/// The most missed runs of a crontab that are counted after an outage, because finding each run takes a search.
 const MAX_COUNTED: usize = 1000;
 
-/// When an entry is due.
+/// When a periodic task is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Schedule {
     /// This many microseconds after the last run was due, however late that was sent.
     Every(i64),
     /// At the times of a crontab.
     Cron(Cron),
-    /// When [`Sender::ask`](crate::Sender::ask) says so. The text describes it.
+    /// A custom schedule of the app, which is due when [`Sender::ask`](crate::Sender::ask) says so. The text names it.
     External(String),
-    /// Never, for this reason.
+    /// An invalid schedule, which is never due. The text is the reason.
     Broken(String),
 }
 
@@ -62,7 +62,8 @@ impl Schedule {
         }
     }
 
-    /// Passes over the runs after `after` and up to `until`. Returns their number, and the time to go on from.
+    /// Skips the runs after `after` and up to `until`. Returns their number, and the time from which the next run is
+    /// calculated. For an interval, that is the last skipped run, so that the runs keep their rhythm.
     pub(crate) fn pass(&self, after: Time, until: Time) -> (u64, Time) {
         if let Schedule::Every(interval) = self {
             let count = until.saturating_sub(after).max(0) / interval;

@@ -2,6 +2,8 @@
 //!
 //! The ledger is the table of last runs in the broker, which one process holds at a time. A turn is the time for which this
 //! leader holds it. Operators need it too, and so do the leaders of other versions of the schedule during a deploy.
+//! An entry is a periodic task, and a run is one time at which it is due. The [`Timetable`] decides what each due entry
+//! needs, as a [`Step`]: to send a run, to ask a custom schedule, or only to store the entry's record.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,15 +27,15 @@ use crate::term::{Outgoing, Term, store};
 use crate::time::{Time, now, until};
 use crate::timetable::{Action, Answer, Rules, Step, Timetable};
 
-/// The most runs in one commit, and so the most that a leader repeats if it dies on RabbitMQ.
+/// The most runs in one commit. On RabbitMQ, a leader that dies within a commit causes that many duplicates at most.
 const BATCH: usize = 50;
 /// A leader keeps a ledger that others need while its next run is this close, for at most [`TURN`].
 const LINGER: Duration = Duration::from_millis(100);
 const TURN: Duration = Duration::from_millis(500);
-/// The longest sleep, so that a clock that is set is noticed. It is also the pause between two looks at the ledger, for
-/// each other version that runs.
+/// The longest sleep, so that the leader notices a change of the system's clock. It is also the longest pause between
+/// two turns, multiplied by the number of other versions that run.
 const TICK: Duration = Duration::from_secs(1);
-/// How long a leader that stops waits for the ledger, to say so.
+/// How long a stopping leader waits for the ledger, in order to record there that its version has stopped.
 const SIGN_OFF: Duration = Duration::from_millis(400);
 
 /// A run to send.
@@ -78,7 +80,7 @@ pub struct Scheduler {
     /// The runs that are prepared and not committed, by their entries. Another attempt uses the same message: preparing it
     /// may have taken a lock of the app, or reported a start.
     ready: HashMap<usize, Ready>,
-    /// What the log has last said of superseded entries.
+    /// The last warning that instances define entries differently. It is kept so that the log has it only once.
     disagreement: Option<String>,
 }
 
@@ -89,7 +91,7 @@ struct Ready {
 }
 
 impl Ready {
-    /// Whether the message does not expire.
+    /// Whether the message has no expiry, so that a later attempt can still use it.
     fn lasts(&self) -> bool {
         self.outgoing.as_ref().is_none_or(|outgoing| outgoing.message.properties.expiration.is_none())
     }
@@ -118,6 +120,7 @@ impl Scheduler {
         self.timetable.records()
     }
 
+    /// Takes the ledger and reads its rows. An instance that leads without an election uses its own backup instead.
     async fn hold(&mut self, term: &Term) -> Result<(Box<dyn Ledger>, Rows), Error> {
         match term.is_alone {
             true => Ok((Unshared::open(term.connection.clone()), self.timetable.backup.rows.clone())),
@@ -138,7 +141,7 @@ impl Scheduler {
         standby::restore(&mut self.timetable, ledger, rows).await?;
         store(ledger, self.timetable.load(now())).await?;
         self.show();
-        // A policy may drop the ledger in each pause, because nobody holds it then.
+        // Never pause twice in a row: nobody holds the ledger in a pause, so a policy of the broker may drop it again.
         if let Some(end) = self.timetable.backup.recovers_until(now()).filter(|_| !has_paused) {
             return Ok(until(end, now()));
         }
@@ -149,7 +152,7 @@ impl Scheduler {
             let is_wanted = ledger.wanted().now_or_never().is_some();
             let is_shared = is_wanted || self.timetable.versions() > 1;
             let has_overstayed = is_wanted && since.elapsed() > TURN;
-            if is_shared && pause > LINGER || has_overstayed {
+            if (is_shared && pause > LINGER) || has_overstayed {
                 break;
             }
             tokio::select! {
@@ -169,7 +172,7 @@ impl Scheduler {
             if steps.is_empty() {
                 continue;
             }
-            // This process may have been frozen, and preparing a run has effects of its own.
+            // A frozen process may have lost the ledger. Check that first, as preparing a run has side effects.
             if confirmed.elapsed() > 2 * TICK {
                 ledger.confirm().await?;
             }
@@ -193,6 +196,7 @@ impl Scheduler {
         self.disagreement = lasting;
     }
 
+    /// Prepares the steps' messages, and commits them with their records. It fails if the ledger is lost.
     async fn carry_out(
         &mut self,
         term: &Term,
@@ -216,7 +220,7 @@ impl Scheduler {
                     self.finish(step);
                 }
                 Err(error @ Error::Lost(_)) => {
-                    // Its queue may be what has stalled, and must not come first again.
+                    // This run's queue may have stalled the connection, so other runs go first after reconnecting.
                     self.timetable.postpone(&step, now());
                     ended = Err(error);
                 }
@@ -329,10 +333,11 @@ impl Duty for Scheduler {
             if has_stopped {
                 return Ok(());
             }
-            // Only the ledger tells of a run that an operator has requested.
-            let look = TICK * u32::try_from(self.timetable.versions() - 1).unwrap_or(u32::MAX);
+            // The pause is short even if nothing is due, since only the ledger shows an operator's request for a run.
+            // `next_look` is the time at which an entry that was left to a newer version may have to run here again.
+            let max_pause = TICK * u32::try_from(self.timetable.versions() - 1).unwrap_or(u32::MAX);
             let next = self.timetable.next_wake().min(self.timetable.next_look());
-            let _ = timeout(until(next, now()).min(look).max(min_pause), stop.requested()).await;
+            let _ = timeout(until(next, now()).min(max_pause).max(min_pause), stop.requested()).await;
         }
     }
 

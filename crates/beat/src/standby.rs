@@ -15,7 +15,8 @@ use crate::timetable::Timetable;
 const PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(20));
 const PER_ROW: Duration = Duration::from_millis(10);
 
-/// Reads the ledger soon after each run. Returns if the broker shows it only to its holder.
+/// Keeps the timetable's backup current, by reading the ledger a second after each periodic task is due. It returns at
+/// once if the broker shows a ledger only to its holder.
 pub(crate) async fn follow(timetable: &mut Timetable, connection: &dyn Connection, name: &str) {
     loop {
         let updated = match connection.peek(name).await {
@@ -46,7 +47,8 @@ fn pause_for(rows: &Rows) -> Duration {
     PER_ROW * u32::try_from(rows.len()).unwrap_or(u32::MAX)
 }
 
-/// Adopts the rows that were read. It holds the ledger only if that lacks something.
+/// Makes the rows that were read the new backup. If they lack something that the backup has, it takes the ledger to
+/// restore that.
 async fn update(
     timetable: &mut Timetable,
     connection: &dyn Connection,
@@ -63,7 +65,7 @@ async fn update(
     restored
 }
 
-/// Makes the ledger and the backup equal.
+/// Writes to the ledger what the broker has lost, and then makes the ledger's `rows` the new backup.
 pub(crate) async fn restore(timetable: &mut Timetable, ledger: &dyn Ledger, rows: Rows) -> Result<(), Error> {
     let changes = timetable.backup.restore(&rows, now());
     if !changes.is_empty() {

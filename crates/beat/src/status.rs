@@ -1,4 +1,4 @@
-//! What an instance shows in health checks and metrics.
+//! What a scheduler instance shows in health checks and metrics. An entry is a periodic task.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -44,7 +44,7 @@ pub struct EntryStatus {
     pub is_paused: bool,
     /// Whether its last attempt has failed.
     pub is_failing: bool,
-    /// Whether a newer form of it runs in its place.
+    /// Whether a newer instance defines the entry differently, and sends it in this one's place.
     pub is_superseded: bool,
 }
 
@@ -83,7 +83,7 @@ impl Status {
         }
     }
 
-    /// Returns whether the entry has just been superseded.
+    /// Copies an entry's record from the ledger into its metrics. Returns whether the entry has just been superseded.
     pub(crate) fn show(&self, record: &Record) -> bool {
         let Record { after, next, last, late, runs, missed, paused: is_paused, .. } = *record;
         let (is_failing, is_superseded, mut is_news) =

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, watch};
 
 use crate::alone::Unshared;
 
-/// The most rows in a commit without runs.
+/// The most changes that [`store`] puts into one commit.
 const ROWS: usize = 500;
 
 /// A message with what must be declared for it.
@@ -38,7 +38,7 @@ pub struct Term {
     pub(crate) seat: Box<dyn Ledger>,
     /// Whether the instance leads without an election.
     pub(crate) is_alone: bool,
-    /// Whether the term ends if the broker refuses a message. The run stays due.
+    /// Whether the term ends if the broker refuses a message. The periodic task then stays due, instead of failing.
     ends_on_refusal: bool,
     rows: Rows,
     /// The names of the queues and exchanges in each topology that the connection has declared.
@@ -60,7 +60,7 @@ impl Term {
         }
     }
 
-    /// What earlier leaders have left by [`send`](Self::send).
+    /// The seat's rows at the start of the term, which earlier leaders have stored by [`send`](Self::send).
     pub fn rows(&self) -> &Rows {
         &self.rows
     }
@@ -86,7 +86,7 @@ impl Term {
         })
     }
 
-    /// Only the first reason counts.
+    /// Ends the term. Only the first reason is kept.
     pub(crate) fn end(&self, error: &Error) {
         self.failure.send_modify(|failure| _ = failure.get_or_insert_with(|| error.clone()));
     }
@@ -127,6 +127,7 @@ impl Term {
         for (outcome, committed) in outcomes.iter_mut().filter(|outcome| outcome.is_ok()).zip(committed) {
             *outcome = committed;
         }
+        // Such a refusal is reported as a lost connection, so that the caller tries the message again.
         for outcome in outcomes.iter_mut().filter(|_| self.ends_on_refusal) {
             if let Err(error @ Error::AccessRefused { .. }) = outcome {
                 self.end(error);
@@ -134,7 +135,7 @@ impl Term {
             }
         }
         if outcomes.iter().any(Result::is_err) {
-            // Something may have been deleted.
+            // A queue or an exchange may have been deleted, so all are declared again.
             self.declared.lock().await.clear();
         }
         outcomes

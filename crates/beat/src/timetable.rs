@@ -1,6 +1,7 @@
 //! The decisions of a leader, without I/O and without a clock.
 //!
-//! Each entry has a record in the broker's ledger. When the entry is due, it gets a [`Step`]: what to do, and the new record.
+//! Each entry (periodic task) has a record in the broker's ledger. When the entry is due, it gets a [`Step`]: what to
+//! do, and the new record. An external schedule is a custom one of the app, which has to be asked whether it is due.
 //! A version is the set of instances with identical entries, and a form is one version's definition of an entry.
 //!
 //! ```text
@@ -38,12 +39,13 @@ const MAX_ERROR: usize = 500;
 
 /// The entries of one version of a schedule, and what the broker knows of them.
 pub(crate) struct Timetable {
+    /// This instance's copy of the ledger.
     pub backup: Backup,
     slots: Vec<Slot>,
     rules: Rules,
     started: Time,
     version: String,
-    /// When each entry needs a step, except those that have one.
+    /// The time of each entry's next step, with the entry's index. An entry is absent while its step is under way.
     waiting: BTreeSet<(Time, usize)>,
     /// The number of versions that run, with this one.
     versions: usize,
@@ -54,10 +56,11 @@ pub(crate) struct Timetable {
     clock: Time,
 }
 
-/// An entry with its state.
+/// An entry with its state. It has nothing to do with the slots of a worker.
 struct Slot {
     entry: Entry,
     id: String,
+    /// A hash of the entry's name and destination, which all its forms share.
     identity: String,
     /// `None` before the first `load`.
     record: Option<Record>,
@@ -111,18 +114,18 @@ impl Timetable {
         self.slots.iter().filter_map(|slot| slot.record.as_ref())
     }
 
-    /// When the backup has the next run of this version; `None` if it lacks an entry.
+    /// The earliest next run of this version's entries, according to the backup; `None` if the backup lacks an entry.
     pub(crate) fn next_in_backup(&self) -> Option<Time> {
         let next = |slot: &Slot| Some(Record::read(&self.backup.rows, &slot.id)?.next.unwrap_or(Time::MAX));
         self.slots.iter().map(next).min().unwrap_or(Some(Time::MAX))
     }
 
-    /// When a superseded entry may have to run, which only the next `load` decides.
+    /// When the ledger must be loaded again, because an entry that was left to a newer version may have to run here.
     pub(crate) fn next_look(&self) -> Time {
         self.next_look
     }
 
-    /// Whether the steps must wait for the next `load`.
+    /// Whether a new `load` must come before further steps: `next_look` has passed, or the clock was set back.
     pub(crate) fn is_outdated(&mut self, now: Time) -> bool {
         self.clock = self.clock.max(now);
         now >= self.next_look || self.is_set_back(now)
@@ -137,7 +140,7 @@ impl Timetable {
         self.waiting.first().map_or(self.next_alive, |(time, _)| self.next_alive.min(*time))
     }
 
-    /// Says that this version runs, if it is time to.
+    /// The change that marks this version as running in the ledger, if it is time to renew that mark.
     pub(crate) fn keep_alive(&mut self, now: Time) -> Option<Change> {
         (now >= self.next_alive).then(|| {
             self.next_alive = now + ALIVE;
@@ -147,7 +150,7 @@ impl Timetable {
         })
     }
 
-    /// Says that this version has stopped.
+    /// The change that marks this version as stopped.
     pub(crate) fn sign_off(&self, now: Time) -> Change {
         Version::keep_alive(&self.version, now)
     }
@@ -164,7 +167,7 @@ impl Timetable {
         steps
     }
 
-    /// Goes on after [`Action::Ask`].
+    /// The step that follows from an external schedule's answer. The next question comes after 10 ms at the earliest.
     pub(crate) fn answer(&self, entry: usize, answer: Result<Answer, String>, now: Time) -> Step {
         let pause = answer.as_ref().map_or(i64::MAX, |answer| answer.next_in);
         let ask_at = Some(now.saturating_add(pause.min(self.rules.max_interval).max(SECOND / 100)));
@@ -178,6 +181,7 @@ impl Timetable {
 
     /// Gives up a run that can never be sent. The entry is due again at its next time.
     pub(crate) fn fail(&self, step: Step, reason: &str) -> Step {
+        // The step has counted the run as sent. Take that back, and count it as missed.
         let Record { last, late, runs, .. } = self.slots[step.entry].record.clone().unwrap_or_default();
         let record = Record { last, late, runs, missed: step.record.missed.saturating_add(1), ..step.record };
         with_error(Step { action: Action::Store, record, ..step }, reason)
@@ -220,6 +224,8 @@ impl Timetable {
         }
     }
 
+    /// Puts an entry into `waiting`: at once for a run that an operator has requested, and not at all while it is
+    /// broken or left to a newer version.
     fn enqueue(&mut self, index: usize) {
         let Slot { entry, record: Some(record), ask_at, retry, .. } = &self.slots[index] else { return };
         let time = match entry.schedule {

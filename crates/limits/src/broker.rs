@@ -1,4 +1,4 @@
-//! Tells which entries came from a client's own broker, since several brokers may share one store.
+//! Tells which entries (stored tasks) came from a client's own broker, since several brokers may share one limit store.
 //!
 //! | term | meaning |
 //! |---|---|
@@ -6,8 +6,9 @@
 //! | label | A name that a worker leaves on the broker, so that a client with another address for the same broker finds it. |
 //! | adoption | A new machine takes a name that the store already has for its broker at `localhost`. |
 //!
-//! Each machine has its own `localhost`, so the name of such a broker includes that of the machine. Without adoption, every new pod
-//! behind a sidecar would leave another label. The store remembers it, because the broker loses its labels with its data.
+//! Each machine has its own `localhost`, so the name of such a broker includes that of the machine. Without adoption,
+//! every new pod behind a sidecar would leave another label. Adoptions are kept in the store, because a broker that
+//! loses its data loses its labels too.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -21,11 +22,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::store::{self, Store};
 
-/// For so long a name whose label is missing counts as another broker's.
+/// If the broker lacks a name's label, that name counts as another broker's for this long. Then it is checked again.
 const FOREIGN: Duration = Duration::from_secs(300);
 
 /// The names of one broker.
 pub struct Broker {
+    /// The name for new entries once it has a label, unless another is adopted. Until then, they get `without_host`.
     with_host: String,
     without_host: String,
     /// For a broker at `localhost`, the name without the machine. Stored entries of releases up to 0.4.1 have it.
@@ -44,12 +46,12 @@ struct Found {
     has_recalled: bool,
     /// The other names whose labels the broker has, the oldest first.
     own: Vec<String>,
-    /// The names whose labels it lacks, with the time of the question.
+    /// The names whose labels the broker lacks, each with the time of that check.
     foreign: HashMap<String, Instant>,
 }
 
 impl Broker {
-    /// It knows only the names that follow from the address.
+    /// At first it knows only the names that follow from the transport's address.
     pub fn new(transport: &dyn Transport) -> Self {
         let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         Self::at(&transport.display_url(), transport.name(), transport.queue_prefix(), machine.trim_end())
@@ -98,7 +100,7 @@ impl Broker {
         !self.has(Some(name)) && self.found().foreign.get(name).is_none_or(|at| at.elapsed() > FOREIGN)
     }
 
-    /// Asks the store, once, which name this machine has adopted. That is its own even without a label.
+    /// Asks the store, once, which name this machine has adopted. That name counts as this broker's without a label.
     pub async fn recall(&self, store: &Store) -> Result<(), store::Error> {
         if self.without_machine.is_some() && !self.found().has_recalled {
             let adopted = store.adopted(&self.with_host).await?;
@@ -123,13 +125,15 @@ impl Broker {
         Ok(())
     }
 
+    /// The name that is already adopted. Otherwise, for a machine that the store does not know yet, the oldest name
+    /// whose label the broker has.
     fn name_to_adopt(&self) -> Option<String> {
         let found = self.found();
         let is_new = found.has_recalled && !found.is_stored && found.labelled.is_none();
         found.adopted.as_ref().or(found.own.first().filter(|_| is_new)).cloned()
     }
 
-    /// Leaves its labels, which a broker loses with its data. [`examine`](Self::examine) the store's names first.
+    /// Sets the labels of all names on the broker, which may have lost them. Call [`examine`](Self::examine) first.
     ///
     /// # Errors
     /// When the broker fails, refuses them, or has no labels.

@@ -1,5 +1,12 @@
 //! The [`Exchange`]: the one atomic request by which a client changes the store, and its [`Reply`]. Times are seconds.
-//! `lib.rs` defines entry, lane, source, permit and lease.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | entry | a task's message in the store, from its offer until the task has ended |
+//! | source | a queue together with the name of a task |
+//! | rate key | the key under which starts count for a `global_rate_limit` |
+//! | holder | the task that has the lock of a unique key |
+//! | to pass | to start before an earlier entry of the same lane, which cannot start |
 
 use std::collections::BTreeMap;
 
@@ -11,7 +18,7 @@ use crate::keys::Keys;
 
 /// The silence after which a worker loses its permits.
 pub const LEASE: f64 = 10.0;
-/// The most by which leases age between two exchanges. Each worker has to ask more often.
+/// Leases age by at most this between two exchanges, so an outage ends none. Each worker has to exchange more often.
 pub const MAX_STEP: f64 = 2.5;
 /// How long a unique task keeps its lock while its retry is in the broker, where it may get lost.
 pub const RETRY_GAP: f64 = 600.0;
@@ -24,21 +31,23 @@ pub(crate) struct Constants {
     pub lease: f64,
     pub max_step: f64,
     pub retry_gap: f64,
-    /// So much lateness of one start is made up for by the next ones.
+    /// If a rate-limited start is late, the next ones may come earlier by up to this time.
     pub catch_up: f64,
-    /// For how long, and how many, ids of offers are remembered besides those of entries.
+    /// For how long the ids of past offers are remembered to recognize repeats, and how many at most.
     pub memory: (f64, u32),
     /// When the lock of a retry that never came is deleted.
     pub lock_lifetime: f64,
-    /// Places in a line are a rank times this, plus a serial number. A float holds all of them exactly.
+    /// An entry's position in its lane is its rank times this, plus a serial number. A float holds that exactly.
     pub rank: i64,
-    /// After so long behind others, the first entry of a lane keeps its place for so long, if its rate is due by then.
+    /// Once a lane's first entry has been passed for the first time span, nothing passes it for the second one, if its
+    /// rate allows a start by then. So it cannot starve.
     pub passing: (f64, f64),
-    /// The most lanes that an exchange reviews, and that all exchanges of a second review as a precaution.
+    /// A review checks again which entry of a lane may start. These are the most reviews in one exchange, and the most
+    /// routine reviews per second.
     pub reviews: (u32, f64),
     /// For how long beyond its period a unique key remembers its last success.
     pub memo: f64,
-    /// Losses that are noticed within this time count as one.
+    /// Losses of data that are noticed within this time count as one.
     pub one_loss: f64,
     /// The most names of brokers that are listed.
     pub brokers: u32,
@@ -63,17 +72,17 @@ pub(crate) const CONSTANTS: Constants = Constants {
 /// What a client tells the store and asks of it. The store acts on the fields in their order.
 #[derive(Debug, Default, Serialize)]
 pub struct Exchange {
-    /// The names of its [broker](crate::Broker). The first marks what it stores.
+    /// The names of the client's [broker](crate::Broker). New entries are marked with the first.
     pub brokers: Vec<String>,
-    /// Rises whenever the worker gives up the retries that it has reported, which then count as held by nobody.
+    /// A counter that rises whenever the worker gives up the `retries` that it has reported. No worker has those then.
     pub term: u64,
-    /// The sources that it runs in its next free slot. Entries of others may be passed.
+    /// The sources that the worker would run in its next free slot. Entries that no worker serves may be passed.
     pub serves: Vec<Source>,
-    /// Further ones, which its own `rate_limit` or long tasks hold back for a while. They may be passed too.
+    /// The sources that it runs too, but holds back for now because of its own `rate_limit` or long tasks.
     pub rests: Vec<Source>,
     /// The state of some of its permits.
     pub holds: Vec<Hold>,
-    /// Whether these are all that it has.
+    /// Whether `holds` lists all its permits. The store then takes back any others.
     pub is_complete: bool,
     /// Ids of unique tasks whose retries it has seen, and for how long they keep their locks from now on.
     pub retries: Vec<(String, f64)>,
@@ -97,7 +106,7 @@ pub struct Exchange {
 pub struct Source {
     pub queue: String,
     pub task: String,
-    /// The name of its broker, if that of another had the same queue and task first.
+    /// The name of its broker. It is only set if another broker already has a source with this queue and task.
     pub tag: Option<String>,
 }
 
@@ -157,13 +166,15 @@ pub struct Offer {
     pub expires_in: Option<f64>,
     /// For how long the worker has had it.
     pub age: f64,
-    /// The id of the task that has sent it, and so does not do its work.
+    /// The id of the task that has sent it. A task is never a duplicate of its parent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
-    /// The id of a holder that is revoked, or may have ended before this call came.
+    /// The id of a holder that is revoked, or may have ended before this call came. It does not make the call a
+    /// duplicate, unless its `unique_period` lasts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overrides: Option<String>,
-    /// The id of a holder that had no result after this call came.
+    /// The id of a holder that still had no result after this call came. The call is dropped as its duplicate, once
+    /// that holder has succeeded or its worker has shown life.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follows: Option<String>,
     /// Where a broker in PostgreSQL has it. A store in the same database deletes that row as it stores the message.
@@ -209,13 +220,13 @@ pub enum HoldState {
     Succeeded,
     /// Its task has run and sent a retry, which gets its lock.
     Retried,
-    /// It has ended without a start, which its rate key gets back.
+    /// It has ended without starting, so it does not count against its rate.
     Skipped,
-    /// It returns to its lane without a start, which its rate key gets back.
+    /// It returns to its lane without having started, so it does not count against its rate.
     Returned,
     /// It returns to its lane after a start.
     Requeued,
-    /// The same for a task that continues from a checkpoint. It no longer expires, and its rate key gets that start back.
+    /// It returns to its lane to continue from a checkpoint. It no longer expires, and the rate does not count it.
     HandedOver,
     /// It is deleted and forgotten, so that its message can be stored anew.
     Removed,
@@ -250,15 +261,16 @@ pub struct Reply {
     pub lease: Option<f64>,
 }
 
-/// What has become of an offer.
+/// What has become of an offer. It is unrelated to the verdict on a dead worker.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// It is stored, or was before.
     Stored,
-    /// The task with this id does its work.
+    /// It is dropped, because the task with this id does the same work.
     Duplicate(String),
-    /// The task with this id has its unique key, and runs or may expire. The result store tells whether the offer overrides or follows it.
+    /// The task with this id holds its unique key, and runs or may expire. The worker asks the result store whether
+    /// that task has ended, and repeats the offer with `overrides` or `follows`.
     Running(String),
     /// The task with this id has its unique key, but may be gone. The offer has to be repeated later.
     Doubtful(String),
@@ -278,11 +290,11 @@ pub struct Taken {
     pub message: Bytes,
 }
 
-/// The entries of a source.
+/// The counts of a source's entries.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct Backlog {
     pub source: Source,
-    /// The name of its broker. Without one, it is that of any.
+    /// The name of its broker. Without one, the source belongs to every broker.
     #[serde(default)]
     pub broker: Option<String>,
     /// Whether no worker has run such tasks for a lease's time.

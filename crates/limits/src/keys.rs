@@ -1,4 +1,5 @@
-//! Reads the options of a task, and makes the keys of its calls. Python and Rust tasks both get their keys here.
+//! Reads the limit options of a task, and makes the keys of its calls. Calls with the same key share a concurrency
+//! limit, a rate, or the lock of a unique task. Python and Rust tasks both get their keys here.
 
 mod arguments;
 mod scope;
@@ -67,7 +68,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// The keys of a call that has none of its own.
+    /// The default keys, which depend only on the queue and the name of the task.
     pub fn of_source(queue: &str, task: &str) -> Self {
         let mut name = text::Key::default();
         name.push(task);
@@ -107,6 +108,7 @@ impl Limits {
         };
         let interval = per_second.map(|rate| ((1.0 / rate).min(MAX_INTERVAL) * 1e6).ceil().max(1.0) as u64);
         let rate = interval.map(|interval| key("global_rate_key").map(|key| (interval, key))).transpose()?;
+        // `None` if the task is not unique. The other `unique_*` options are only read if it is.
         let until_started = match (value("unique"), value("unique").as_str()) {
             (Value::Null | Value::Bool(false), _) => None,
             (Value::Bool(true), _) | (_, Some("until_finished")) => Some(false),
@@ -151,12 +153,14 @@ impl Limits {
         self.unique.as_ref().is_some_and(|unique| !unique.until_started)
     }
 
-    /// Its `unique_key` without the names of the fields, unless it says by a `unique_group` with whom it shares its keys.
+    /// Its `unique_key` with `{}` for each field; `None` if it has a `unique_group`. The worker compares these to find
+    /// tasks that have equal templates, but no group by which they would share their keys.
     pub fn ungrouped_unique_shape(&self) -> Option<String> {
         Some(self.unique.as_ref().filter(|unique| unique.scope.group.is_none())?.key.as_ref()?.shape())
     }
 
-    /// The first option that needs a permit for each call, so that several calls cannot share one.
+    /// The first option that needs a permit for each call. It cannot hold in `map`, `starmap` or `chunks`, where
+    /// several calls share one message.
     pub fn option_of_single_calls(&self) -> Option<&'static str> {
         match self {
             Limits { unique: Some(_), .. } => Some("option unique"),
@@ -187,6 +191,7 @@ impl Limits {
     pub fn keys_of_parts(&self, queue: &str, args: Part<'_>, kwargs: Part<'_>) -> Result<Keys, String> {
         let kwargs = kwargs.entries().into_iter().flatten().collect();
         let arguments = Arguments { parameters: &self.parameters, args, kwargs };
+        // The lane is the concurrency key if there is one, else the rate key, else the default.
         let mut keys = Keys::of_source(queue, &self.task);
         if let Some((_, key)) = &self.rate {
             keys.rate = format!("rate:{}", key.render(&arguments)?);
@@ -206,10 +211,11 @@ impl Limits {
         Ok(keys)
     }
 
-    /// Confines the unique key of a call to its app, its task and its headers, by a hash after [`SCOPE`]. Returns the
-    /// headers that count although no option names them.
+    /// Appends [`SCOPE`] and a hash of the app, the task and the headers to a call's unique key, so that only calls
+    /// that agree in these are duplicates. If the task has no `unique_headers`, it returns the names of the headers
+    /// that went into the hash, so that the worker can warn of them.
     ///
-    /// The other keys stay as they are: they guard what tasks and apps share, and they only delay a call.
+    /// The concurrency and rate keys stay as they are: tasks and apps may share them, and they never drop a call.
     ///
     /// # Errors
     /// When a header cannot be read.
@@ -226,7 +232,7 @@ impl Limits {
     }
 }
 
-/// A Python object that is no plain value arrives as its `repr`.
+/// An option's value for an error message. A Python object that is no plain value arrives as `{"__repr__": text}`.
 fn shown(value: &Value) -> String {
     let marked = value.as_map().and_then(|map| map.get("__repr__")?.as_str());
     marked.map_or_else(|| repr::value(value), str::to_owned)

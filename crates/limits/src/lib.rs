@@ -13,8 +13,8 @@
 //! | entry | A stored message. It stays until its task has ended. |
 //! | lane | The entries of a concurrency key, else of a rate key, else of a source. Only its front may start. |
 //! | front | The first entry of a lane. While that waits for its rate or has no worker, the first that can start *passes* it. |
-//! | lock | Who has a unique key. An entry whose key still runs waits in a lane with the key's name. |
-//! | source | A queue and the name of a task. It has the rule: the two numbers of the limits. |
+//! | lock | Says which task has a unique key. While that task runs, other entries of the key wait in their own lane. |
+//! | source | A queue and the name of a task. Its *rule* is its concurrency limit and its interval between starts. |
 //! | permit | The right to run an entry. Lanes whose fronts may start get permits in turn. |
 //! | lease | How long a silent worker keeps its permits. Its entries then return to their places. |
 //!
@@ -22,7 +22,7 @@
 //!
 //! | fault | why no task is lost and no limit is exceeded |
 //! |---|---|
-//! | A worker dies before it acknowledges what it has stored. | The store knows a message with a random id when it comes again. Others run twice. |
+//! | A worker dies before it acknowledges what it has stored. | The store recognizes the redelivery by the message's random id. A message without one runs twice. |
 //! | The same, with the broker in the store's database. | One transaction stores the message and deletes its row. |
 //! | A reply is lost. | The next exchange lists all permits of the worker. The store takes back the others. |
 //! | A request arrives late. | It has a lower number than the last one, and is ignored. |
@@ -31,7 +31,7 @@
 //! | A replica takes over. | No reply counts before all replicas have its changes. PostgreSQL waits for its synchronous ones. |
 //! | Redis is full. | It refuses offers only, so its tasks still run. |
 //!
-//! Data of 0.3 lacks all that was added since, so that is checked against the entries when it is read.
+//! Data written by celeriac 0.3 lacks the newer indexes and fields, so stores check these against the entries.
 //!
 //! | module | job |
 //! |---|---|

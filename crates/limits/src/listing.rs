@@ -1,4 +1,7 @@
-//! What a store shows to operators. Reading it changes nothing.
+//! What a limit store shows to operators. Reading it changes nothing.
+//!
+//! An entry is a task in the store, and a holder is an entry with a permit. A source is a queue with the name of a
+//! task, and its backlog has the counts of its entries.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,20 +10,20 @@ use crate::exchange::{Backlog, Source};
 /// What to list besides the workers and the backlogs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Query {
-    /// So many lanes, the longest first.
+    /// How many lanes to list, the longest first.
     pub lanes: u32,
-    /// So many lanes in which entries wait, those without a start for longest first.
+    /// How many stalled lanes to list: those whose entries have waited longest without any start.
     pub still: u32,
-    /// So many unique keys, the newest first.
+    /// How many unique keys to list, the newest first.
     pub locks: u32,
     /// These lanes and unique keys as well, if they exist.
     pub named: Vec<String>,
     /// The entry of the task with this id, with its lane.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_id: Option<String>,
-    /// The most holders, and the most waiting entries, of each.
+    /// The most holders, and the most waiting entries, to list for each lane.
     pub entries: u32,
-    /// The number of waiting entries that are left out at the start of each.
+    /// The number of waiting entries that are left out at the start of each lane.
     pub offset: u64,
 }
 
@@ -32,7 +35,7 @@ pub struct Listing {
     pub workers: Vec<String>,
     /// The number of all clients that have one, operators too.
     pub client_count: u64,
-    /// All sources that have entries. They have no `due_in`.
+    /// All sources that have entries. A listing leaves their field `due_in` empty.
     pub backlogs: Vec<Backlog>,
     /// The number of all lanes.
     pub lane_count: u64,
@@ -41,7 +44,8 @@ pub struct Listing {
     pub locks: Vec<Lock>,
     /// The entry of the query's task.
     pub found: Option<Entry>,
-    /// The names of all brokers, the oldest first. The unique keys of the others end with `@` and their name.
+    /// The names of the brokers that share the store, the oldest first. Except for that one, a broker's unique keys end
+    /// with `@` and its name.
     pub brokers: Vec<String>,
     /// When the store last turned out to have lost data, in seconds since 1970.
     pub lost_at: Option<f64>,
@@ -56,7 +60,7 @@ pub struct Lock {
     pub task_id: String,
     /// That task, unless it has succeeded or waits for its retry.
     pub entry: Option<Entry>,
-    /// The seconds that are left of the period of a task that has succeeded.
+    /// After that task has succeeded, the seconds that are left of its `unique_period`.
     pub period: Option<f64>,
 }
 
@@ -98,6 +102,7 @@ pub struct Entry {
     pub lane: String,
     #[serde(default)]
     pub unique: Option<String>,
+    /// The key under which its start counts for a rate limit.
     pub rate: String,
     /// The worker that has its permit.
     #[serde(default)]

@@ -21,7 +21,7 @@ pub use self::postgres::Target as PostgresTarget;
 use crate::exchange::{Exchange, Reply};
 use crate::listing::{Listing, Query};
 
-/// Whether this `celeriac_limits_url` says that the options of tasks are no limits.
+/// Whether this value of `celeriac_limits_url` switches limits off, so that the tasks' options for them are ignored.
 pub fn is_off(url: Option<&str>) -> bool {
     url.is_some_and(|url| url.eq_ignore_ascii_case("false"))
 }
@@ -61,7 +61,7 @@ impl Store {
         let scheme = url.split(':').next().unwrap_or_default().to_ascii_lowercase();
         match &*scheme {
             "memory" => Store::in_memory().map(Some),
-            // Other lists name separate servers, each of which would have its own counts.
+            // Several URLs name separate servers, each with its own counts, unless they are sentinels or a cluster.
             _ if scheme != "sentinel" && !scheme.ends_with("+cluster") && split(url).len() > 1 => Ok(None),
             #[cfg(feature = "redis")]
             _ if celeriac_redis_client::serves(url) => {
@@ -107,10 +107,12 @@ impl Store {
         self.0.list(query).await
     }
 
+    /// The name that a machine uses for its broker in place of `own`, the name that follows from its address.
     pub(crate) async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
         self.0.adopted(own).await
     }
 
+    /// Records such a name. `broker.rs` explains the names.
     pub(crate) async fn adopt(&self, own: &str, name: &str) -> Result<(), Error> {
         self.0.adopt(own, name).await
     }
@@ -121,7 +123,7 @@ impl Store {
     }
 }
 
-/// Somebody who holds permits.
+/// A worker or an operator's command that uses the store. It has a lease, and may hold permits.
 pub struct Client {
     store: Store,
     sender: Sender,
@@ -131,10 +133,12 @@ impl Client {
     /// Renews its lease, and carries out a request.
     ///
     /// # Errors
-    /// When the store is unavailable. It may have acted, so the next request has to be complete.
+    /// When the store is unavailable. It may have acted all the same, so the next request must list all permits.
     pub async fn exchange(&mut self, request: Exchange) -> Result<Reply, Error> {
         self.sender.number += 1;
         let (sender, leaves) = (self.sender.clone(), request.leaves);
+        // The next request repeats the end of the lease, by which the store notices a loss of its data. A client that
+        // leaves has no lease any more.
         self.sender.lease.take_if(|_| leaves);
         let reply = self.store.0.exchange(sender, request).await?;
         self.sender.lease = reply.lease.filter(|_| !leaves);

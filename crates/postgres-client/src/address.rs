@@ -1,4 +1,4 @@
-//! Reads a URL. Its parameters and the environment variables have libpq's names.
+//! Reads a PostgreSQL URL into all that connecting needs. Its parameters and environment variables have libpq's names.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -19,10 +19,12 @@ pub struct Address {
     pub(crate) login: Config,
     /// The file that is asked for a password if `login` has none.
     pub(crate) password_file: Option<String>,
-    /// The user for which it is asked.
+    /// The user name that is looked up in that file.
     pub(crate) user: String,
+    /// The methods of authentication that `require_auth` allows.
     pub(crate) methods: Methods,
     pub(crate) encryption: Encryption,
+    /// All parameters, from the URL, the service file and the environment.
     given: HashMap<String, String>,
     /// The time for each step of connecting.
     pub connect_timeout: Duration,
@@ -32,7 +34,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Reads a URL that may have `further` parameters, and the environment. The error says what is wrong with the URL.
+    /// Reads a URL and the environment. `further` names the parameters that the caller allows beside libpq's.
     pub fn read(url: &BrokerUrl, further: &[&str]) -> Result<Self, String> {
         Self::read_with(url, further, &|name| std::env::var(name).ok())
     }
@@ -48,6 +50,7 @@ impl Address {
         let connect_timeout =
             number("connect_timeout", text("connect_timeout").filter(|text| *text != "0"), 10)?;
         let mut tcp = TcpOptions::default();
+        // No `TCP_USER_TIMEOUT` applies unless the caller asks for it by `watch_host`.
         tcp.user_timeout = Duration::ZERO;
         Ok(Address {
             hosts: Hosts::read(&given)?,
@@ -65,8 +68,10 @@ impl Address {
         })
     }
 
-    /// Lets TCP find a dead host, by libpq's parameters. A caller whose statements have time limits does not need that.
+    /// Sets TCP's keepalives and user timeout from libpq's parameters, so that a dead host is detected. A caller whose
+    /// statements have time limits does not need that.
     pub fn watch_host(&mut self) -> Result<(), String> {
+        // libpq's name of each parameter, and its name in `TcpOptions`.
         let names = [
             ("keepalives_idle", "tcp_keepidle"),
             ("keepalives_interval", "tcp_keepintvl"),
@@ -113,7 +118,8 @@ fn number(name: &str, text: Option<&str>, default: u16) -> Result<u16, String> {
 
 fn login(given: &HashMap<String, String>) -> Result<Config, String> {
     let mut login = Config::new();
-    // The driver leaves all of TLS to `stream.rs` then.
+    // With these settings the driver negotiates nothing itself, and passes the socket straight to `stream.rs`. Whether
+    // TLS is really used depends on `Encryption`.
     login.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct);
     login.application_name(given.get("fallback_application_name").map_or("celeriac", String::as_str));
     for (name, value) in given {

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use celeriac_tls::Tls;
 
-/// OpenSSL's `TRUSTED_FIRST` and `PARTIAL_CHAIN`, which are the default, with `CRL_CHECK` and `CRL_CHECK_ALL`.
+/// OpenSSL's flags for checking revocation lists: the defaults `TRUSTED_FIRST` and `PARTIAL_CHAIN`, plus `CRL_CHECK`
+/// and `CRL_CHECK_ALL`.
 const REVOCATION_FLAGS: u32 = 0x8000 | 0x8_0000 | 0x4 | 0x8;
 
 /// Whether one attempt to connect asks for TLS.
@@ -33,6 +34,7 @@ impl Encryption {
         home: Option<&str>,
         ignored: &mut Vec<String>,
     ) -> Result<Self, String> {
+        // The file that a parameter names, or else libpq's default file if that exists.
         let file = |parameter: &str, usual: &str| {
             let usual = home.map(|home| format!("{home}/.postgresql/{usual}"));
             given.get(parameter).cloned().or(usual.filter(|path| Path::new(path).exists()))
@@ -86,10 +88,11 @@ impl Encryption {
             }
             Some(other) => return Err(format!("sslnegotiation must be postgres or direct, not {other:?}")),
         }
+        // Certificate revocation lists come as one file or as a folder. The default file applies only without a folder.
         let folder = given.get("sslcrldir").cloned();
         let list = if folder.is_some() { given.get("sslcrl").cloned() } else { file("sslcrl", "root.crl") };
         let [list, folder] = [("sslcrl", list), ("sslcrldir", folder)].map(|(name, path)| {
-            // libpq goes on without it too.
+            // Like libpq, ignore a revocation list that cannot be used.
             let reason = match &path {
                 Some(_) if authorities.is_none() || trusts_system => "needs a file in sslrootcert",
                 Some(path) if !Path::new(path).exists() => "does not exist",

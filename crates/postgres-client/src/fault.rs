@@ -5,15 +5,15 @@ use std::io;
 
 use tokio_postgres::error::SqlState;
 
-/// The server's source files in which an exceeded limit is about its own state: it stops writing before its transaction
-/// ids or multixacts wrap around, or a table is full. The code is that of a value that is too large, and the text may be
-/// translated.
+/// "Limit exceeded" (SQLSTATE class 54) usually means that a value is too large. From these source files of the server,
+/// it means that transaction ids or multixacts are about to wrap around, or that a table is full. Only the file tells
+/// the cases apart, since the code is the same and the text may be translated.
 const SERVER_LIMITS: [&str; 4] = ["varsup.c", "multixact.c", "md.c", "bufmgr.c"];
 const REFUSALS: [SqlState; 3] =
     [SqlState::INVALID_PASSWORD, SqlState::INVALID_CATALOG_NAME, SqlState::INSUFFICIENT_PRIVILEGE];
-/// PgBouncer has one code for all its errors.
+/// PgBouncer reports all its errors as protocol violations, so its refusals are recognized by their texts.
 const POOLER_REFUSALS: [&str; 3] = ["authentication failed", "no such database", "no such user"];
-/// Behind a pooler, what one client sets for its session would reach the others.
+/// The advice when a pooler rejects a startup option. It does so because the setting would reach its other clients.
 const NO_OPTIONS: &str = "set it for the role instead, as by ALTER ROLE ... SET role";
 
 /// Why an operation has failed.
@@ -52,7 +52,7 @@ impl From<tokio_postgres::Error> for Fault {
         } else if is_of_pooler && message.starts_with("unsupported startup parameter") {
             Fault::Refused(format!("{message}; {NO_OPTIONS}"))
         } else if REFUSALS.contains(code)
-            || is_of_pooler && POOLER_REFUSALS.iter().any(|text| message.contains(text))
+            || (is_of_pooler && POOLER_REFUSALS.iter().any(|text| message.contains(text)))
         {
             Fault::Refused(message)
         } else if is_about_data(code, answer.file()) {
@@ -63,7 +63,7 @@ impl From<tokio_postgres::Error> for Fault {
     }
 }
 
-/// Data exceptions and exceeded limits, such as an id that is too long for its column or index.
+/// Whether the data is at fault: a data exception (class 22), or an exceeded limit (class 54) such as too long an id.
 fn is_about_data(code: &SqlState, file: Option<&str>) -> bool {
     match code.code().get(..2) {
         Some("22") => true,

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 /// Where Debian's and Red Hat's libpq look for the socket.
 const DEFAULT_HOST: &str = "/var/run/postgresql";
-/// The values of `target_session_attrs`, with their conditions in SQL.
+/// The values of `target_session_attrs`, each with one SQL condition for every pass over the servers.
 const TARGETS: [(&str, &[Option<&str>]); 6] = [
     ("any", &[None]),
     ("read-write", &[Some("current_setting('transaction_read_only') = 'off'")]),
@@ -26,7 +26,7 @@ pub(crate) enum Endpoint {
     Socket(PathBuf),
 }
 
-/// An endpoint, and what TLS and the password file call it.
+/// An endpoint, with the host name and port that are used to verify its certificate and to look up its password.
 #[derive(Clone, Copy)]
 pub(crate) struct Server<'a> {
     pub(crate) endpoint: &'a Endpoint,
@@ -36,7 +36,7 @@ pub(crate) struct Server<'a> {
 
 pub(crate) struct Hosts {
     pub(crate) endpoints: Vec<Endpoint>,
-    /// The host and port of each. With `hostaddr`, that host is not dialled.
+    /// The host name and port of each endpoint. They differ from it for a socket, or if `hostaddr` gives the address.
     names: Vec<(String, u16)>,
     /// What a server must meet, for each pass over the endpoints. `None` accepts any.
     conditions: &'static [Option<&'static str>],
@@ -81,12 +81,14 @@ impl Hosts {
         let servers = self.endpoints.iter().zip(&self.names);
         let mut servers: Vec<_> =
             servers.map(|(endpoint, (name, port))| Server { endpoint, name, port: *port }).collect();
+        // Random keys shuffle the servers. Otherwise all keys are `None`, and the order stays.
         servers.sort_by_cached_key(|_| self.is_shuffled.then(Uuid::new_v4));
         self.conditions.iter().flat_map(|condition| servers.iter().map(|one| (*one, *condition))).collect()
     }
 }
 
-/// As in SQLAlchemy, a host may have its own port.
+/// One server's endpoint, and its name and port. Empty texts mean "not given". As in SQLAlchemy, `host` may end with
+/// its own port, as in `db:5433` or `[::1]:5433`.
 fn server(host: &str, address: &str, port: &str) -> Result<(Endpoint, (String, u16)), String> {
     let own = host.rsplit_once(':').filter(|(name, _)| name.ends_with(']') || !name.contains(':'));
     let (host, port) = own.unwrap_or((host, port));
@@ -102,6 +104,7 @@ fn server(host: &str, address: &str, port: &str) -> Result<(Endpoint, (String, u
         "" => Endpoint::Tcp(host.to_owned(), port),
         _ => Endpoint::Tcp(address.to_owned(), port),
     };
+    // As in libpq, the password file calls the default socket `localhost`.
     Ok((endpoint, (if host == DEFAULT_HOST { "localhost" } else { host }.to_owned(), port)))
 }
 

@@ -16,17 +16,18 @@ use crate::session::Session;
 /// The installation in one schema.
 pub struct Installation {
     pub schema: Schema,
-    /// Whether this process has found it installed. If it is missing after that, a restore may be about to create it.
+    /// Whether this process has found the schema installed. If it is missing later, the database may be in the middle
+    /// of a restore from a dump, which installing would disturb.
     was_seen: AtomicBool,
     is_installing: AtomicBool,
 }
 
-/// Who wants the schema.
+/// Why the schema is checked or installed.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Occasion {
     /// A process connects. It changes nothing that could disturb others in the database.
     Start,
-    /// A user asks for it.
+    /// A user runs `celeriac postgres migrate`.
     Command,
 }
 
@@ -48,7 +49,7 @@ impl Installation {
         constants().find(|(name, _)| *name == "version").map_or("", |(_, number)| number)
     }
 
-    /// Installs or migrates the schema if necessary, and returns what it was like.
+    /// Installs or migrates the schema if necessary, and returns its state before that.
     ///
     /// # Errors
     /// As [`look`](Self::look), and [`Fault::Unavailable`] while others keep its tables locked.
@@ -69,7 +70,7 @@ impl Installation {
         self.is_installing.load(Ordering::Relaxed)
     }
 
-    /// Looks at the schema, as `sql/state.sql` does.
+    /// Checks the schema by `sql/state.sql`, whose row has what to do, the reason, and the installed version.
     ///
     /// # Errors
     /// [`Fault::Invalid`] if it needs an operator, and [`Fault::Unavailable`] if a restore may be under way.

@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// With the codes of their `Authentication` messages. The driver has no OAuth, so SASL can only be SCRAM.
+/// The methods, with the codes of their `Authentication` messages. 10 is SASL, which without OAuth can only be SCRAM.
 const METHODS: [(&str, Option<u32>); 7] = [
     ("none", Some(0)),
     ("password", Some(3)),
@@ -12,13 +12,13 @@ const METHODS: [(&str, Option<u32>); 7] = [
     ("scram-sha-256", Some(10)),
     ("oauth", None),
 ];
-/// The type, the length and the code of such a message.
+/// The bytes at the start of such a message: one for its type, four for its length, and four for its code.
 const HEAD: usize = 9;
 
 /// Checks the server's first message, before the driver answers it. The default allows all.
 #[derive(Clone, Default)]
 pub(crate) struct Methods {
-    /// `None` if there is nothing to check, or no longer.
+    /// The codes of the allowed methods; `None` if all are allowed, or the check has passed.
     allowed: Option<Vec<u32>>,
     head: Vec<u8>,
 }
@@ -36,11 +36,12 @@ impl Methods {
         Ok(Methods { allowed: Some(allowed.filter_map(|(_, code)| *code).collect()), head: Vec::new() })
     }
 
-    /// Takes the next bytes from the server.
+    /// Collects the first bytes from the server, and fails if they ask for a method that is not allowed.
     pub(crate) fn check(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some(allowed) = &self.allowed else { return Ok(()) };
         self.head.extend(bytes.iter().take(HEAD - self.head.len()));
         let [kind, _, _, _, _, a, b, c, d] = self.head[..] else { return Ok(()) };
+        // `R` is an `Authentication` message. `E` is an error, which the driver reports itself.
         let code = (kind == b'R').then_some(u32::from_be_bytes([a, b, c, d]));
         if kind == b'E' || code.is_some_and(|code| allowed.contains(&code)) {
             self.allowed = None;

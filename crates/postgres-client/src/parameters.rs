@@ -40,7 +40,7 @@ const LIBPQ: [(&str, &str); 30] = [
     ("gssencmode", "PGGSSENCMODE"),
     ("target_session_attrs", "PGTARGETSESSIONATTRS"),
     ("load_balance_hosts", "PGLOADBALANCEHOSTS"),
-    // It is that of the driver's own strings, and changes nothing that is stored.
+    // It is accepted without effect: it only concerns a driver's own strings, and changes nothing that is stored.
     ("client_encoding", ""),
 ];
 /// libpq's other variables.
@@ -59,10 +59,11 @@ const UNSUPPORTED: [&str; 10] = [
 /// Where Debian's libpq looks for the services of all users.
 const SYSTEM_FOLDER: &str = "/etc/postgresql-common";
 
-/// The parameters override the other parts of the URL, these its service, and that the environment.
+/// Merges all parameters. The URL's query takes precedence, then the rest of the URL, then the service that is named
+/// in `service`, and last the environment. `further` names the parameters that the caller allows beside libpq's.
 ///
-/// The URL has to be valid, and may have `further` parameters of the caller's own. The rest also serves other programs,
-/// so what does not apply is only added to `ignored`.
+/// An unknown parameter in the URL is an error. Other programs share the service file and the environment, so an
+/// unsupported setting there is only added to `ignored`.
 pub(crate) fn gather(
     url: &BrokerUrl,
     further: &[&str],
@@ -75,6 +76,7 @@ pub(crate) fn gather(
     ignored.extend(unsupported.map(|name| format!("{name}, which it does not support")));
 
     let mut given = HashMap::new();
+    // This is libpq's old variable, which `PGSSLMODE` overrides.
     if variable("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
         given.insert("sslmode".to_owned(), "require".to_owned());
     }
@@ -102,7 +104,7 @@ pub(crate) fn gather(
 }
 
 fn of_url(url: &BrokerUrl, further: &[&str]) -> Result<HashMap<String, String>, String> {
-    // libpq takes JDBC's spelling.
+    // Like libpq, accept JDBC's `ssl=true`.
     let query = Vec::from_iter(url.query.iter().map(|(name, value)| match (&**name, &**value) {
         ("ssl", "true") => ("sslmode".to_owned(), "require".to_owned()),
         _ => (name.clone(), value.clone()),
@@ -133,7 +135,8 @@ fn is_of_libpq(name: &str) -> bool {
     is_of_tcp || LIBPQ.iter().any(|(known, _)| *known == name)
 }
 
-/// Its lines in the first file that has it, in reverse, because libpq takes the first of two equal keys.
+/// The settings of a service, from the user's service file or else the system's. They are reversed, because the caller
+/// keeps the last of two equal keys, whereas libpq takes the first.
 fn service(name: &str, variable: Environment<'_>) -> Option<Vec<(String, String)>> {
     let of_user = variable("PGSERVICEFILE").or_else(|| Some(variable("HOME")? + "/.pg_service.conf"));
     let of_system = variable("PGSYSCONFDIR").unwrap_or_else(|| SYSTEM_FOLDER.to_owned()) + "/pg_service.conf";

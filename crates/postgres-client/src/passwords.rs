@@ -19,6 +19,7 @@ fn is_exposed(file: &fs::Metadata) -> bool {
     std::os::unix::fs::MetadataExt::mode(file) & 0o077 != 0
 }
 
+/// The password in the first matching line of the form `host:port:database:user:password`. A `*` matches any value.
 fn find(text: &str, wanted: &[String; 4]) -> Option<String> {
     text.lines().filter(|line| !line.starts_with('#')).find_map(|mut line| {
         for value in wanted {
@@ -32,7 +33,7 @@ fn find(text: &str, wanted: &[String; 4]) -> Option<String> {
     })
 }
 
-/// The first one without its backslashes, and what follows its colon.
+/// Splits off a line's first field and unescapes it. Returns the field, and the rest after its colon.
 fn field(line: &str) -> (String, Option<&str>) {
     let (mut letters, mut field) = (line.chars(), String::new());
     while let Some(letter) = letters.next() {

@@ -39,7 +39,7 @@ impl Schema {
         sql.replace("@schema@", &self.quoted)
     }
 
-    /// The same for a whole statement, which then reaches the primary.
+    /// The same for a whole statement, with [`ON_PRIMARY`] before it. A `CALL` reaches the primary without that.
     pub fn statement(&self, sql: &str) -> String {
         let sql = self.apply(sql);
         if sql.starts_with("CALL") { sql } else { format!("{ON_PRIMARY}{sql}") }

@@ -24,7 +24,7 @@ use crate::turns::Turns;
 
 /// The message `SSLRequest`: its length, and the code 1234 5679.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
-/// How long a connection that was dropped may take to say goodbye.
+/// How long a dropped session may take to close its connection in order.
 const LINGER: Duration = Duration::from_secs(1);
 /// The time for cancelling its statement after that.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ const NOTIFICATIONS: usize = 128;
 /// Dropping it cancels its statement and closes the connection, which rolls back its transaction.
 pub struct Session {
     pub client: Client,
-    /// When the server has last been at work.
+    /// When the server has last sent or accepted bytes.
     pub progress: Progress,
     /// The payloads of notifications.
     pub notifications: broadcast::Sender<String>,
@@ -46,11 +46,12 @@ pub struct Session {
     pub process: Option<i32>,
     /// Behind a pooler, each call waits for the answer to the last one (`turns.rs`).
     takes_turns: Arc<AtomicBool>,
+    /// Dropping it tells the task that drives the socket to close the connection.
     _in_use: oneshot::Sender<()>,
 }
 
 impl Session {
-    /// Connects to the first server that will do, which `prepare` decides too.
+    /// Connects to the first server that meets `target_session_attrs`, and on whose session `prepare` succeeds.
     ///
     /// # Errors
     /// Why none does. It is [`Fault::Refused`] if all have refused.
@@ -89,7 +90,8 @@ impl Session {
         false
     }
 
-    /// A name may stand for a primary and its standbys. So if one server of it will not do, each is tried.
+    /// Connects to one host. Its name may resolve to a primary and its standbys. So if the server that answers first is
+    /// unsuitable, each of the name's addresses is tried.
     async fn connect_to_name<T, F>(
         address: &Address,
         server: Server<'_>,
@@ -131,9 +133,9 @@ impl Session {
         Ok(self)
     }
 
-    /// The id of the process that the login has named. A pooler makes one up.
+    /// The process id that the server has announced at login. A pooler makes one up, which differs from the real one.
     async fn named_process(&self) -> Option<i32> {
-        // The driver shows it only in a request to cancel, behind that message's length and code.
+        // The driver shows the id only in a cancel request. So one is written to a buffer, where bytes 8 to 11 have it.
         let mut request = tokio::io::join(tokio::io::empty(), Vec::new());
         self.client.cancel_token().cancel_query_raw(&mut request, Binding::default()).await.ok()?;
         Some(i32::from_be_bytes(request.writer().get(8..12)?.try_into().ok()?))
@@ -144,6 +146,7 @@ fn dialer(address: &Address) -> Dialer {
     Dialer::new(address.connect_timeout, address.tcp.clone())
 }
 
+/// Logs in at one server. `sslmode` may allow a second attempt, with or without TLS.
 async fn open(address: &Address, server: Server<'_>) -> Result<Session, Fault> {
     let mut login = address.login.clone();
     if let Some(file) = address.password_file.clone() {
@@ -198,6 +201,7 @@ async fn attempt(
     dialer.step(handshake).await
 }
 
+/// Logs in on an open socket, and spawns the task that drives it. `certificate` is a hash for channel binding.
 async fn log_in(
     address: &Address,
     endpoint: &Endpoint,
@@ -231,7 +235,7 @@ async fn log_in(
         }
         // The driver would wait forever for the answer of a server that is gone.
         if timeout(LINGER, &mut connection).await.is_err() {
-            // PgBouncer passes the request on only while the connection is open.
+            // Keep driving the connection meanwhile, since PgBouncer forwards a cancel request only while it is open.
             let _ =
                 timeout(CANCEL_TIMEOUT, async { tokio::join!(cancel(&endpoint, token), connection) }).await;
         }
@@ -239,8 +243,8 @@ async fn log_in(
     Ok(Session { client, progress, notifications, end, process: None, takes_turns, _in_use: in_use })
 }
 
-/// A statement that waits for a lock outlasts its connection, and enough of them leave none for the app. As in libpq
-/// before 17, the request is not encrypted.
+/// Cancels a dropped session's statement. One that waits for a lock would keep its server process, and enough of them
+/// would use up the server's connections. As in libpq before 17, the request is not encrypted.
 async fn cancel(endpoint: &Endpoint, token: CancelToken) -> Result<(), Fault> {
     let (dialer, binding) = (Dialer::new(CANCEL_TIMEOUT, TcpOptions::default()), Binding::default());
     let sent = match endpoint {

@@ -1,8 +1,8 @@
-//! Wraps a socket whose TLS is already negotiated. The driver takes it for the result of its own handshake, which is the only way
-//! to give it a channel binding.
+//! Wraps a socket whose TLS is already negotiated. The wrapper poses as the TLS connector of `tokio_postgres`, which is
+//! the only way to give that driver the certificate's hash for SCRAM's channel binding.
 //!
-//! The wrapper also sees all bytes. So it records the server's [`Progress`], checks the method of login (`methods.rs`), and holds
-//! calls back behind a pooler (`turns.rs`).
+//! The wrapper also sees all bytes. So it records the server's [`Progress`], checks that `require_auth` allows the
+//! server's login method (`methods.rs`), and behind a pooler sends one call at a time (`turns.rs`).
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -19,7 +19,7 @@ use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 use crate::methods::Methods;
 use crate::turns::Turns;
 
-/// When the server has last shown that it works on a connection: it has sent bytes, or made room for those that waited.
+/// When the server has last shown activity on a connection: it has sent bytes, or has let a blocked write continue.
 #[derive(Clone, Default)]
 pub struct Progress(Arc<Mutex<Option<Instant>>>);
 

@@ -1,5 +1,5 @@
-//! Switches pipelining off behind a pooler: a call leaves only when the one before it is answered. Supavisor gives its server
-//! to another client at the first complete answer, and drops the rest.
+//! Switches pipelining off behind a pooler: a call is only sent when the one before it is answered. The pooler
+//! Supavisor gives its server connection to another client after the first complete answer, and drops later answers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,7 +45,8 @@ impl Turns {
     }
 }
 
-/// A place in a stream of messages. Each has a byte for its kind, and then its length, which counts itself.
+/// A cursor in a stream of protocol messages. Each has a byte for its kind, and four for its length, which includes
+/// these four but not the kind.
 #[derive(Default, Clone)]
 struct Messages {
     kind: u8,
@@ -55,7 +56,8 @@ struct Messages {
 }
 
 impl Messages {
-    /// Goes through the data up to the end of a message of one of these kinds, and returns where that is.
+    /// Advances through `data` to the end of the first message of one of these kinds, and returns that offset. Without
+    /// such an end, it consumes all of `data`.
     fn pass(&mut self, data: &[u8], kinds: &[u8]) -> Option<usize> {
         let mut at = 0;
         while let Some(&byte) = data.get(at) {
@@ -66,6 +68,7 @@ impl Messages {
                 _ => step = (self.length + 1 - self.passed).min(data.len() - at),
             }
             (at, self.passed) = (at + step, self.passed + step);
+            // The message is complete. `max` keeps a partly read length from ending it early.
             if self.passed > self.length.max(4) {
                 self.passed = 0;
                 if kinds.contains(&self.kind) {

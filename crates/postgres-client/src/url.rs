@@ -7,12 +7,12 @@ use celeriac_broker::url::UrlError;
 pub const BROKER_OPTIONS: [&str; 4] =
     ["schema", "visibility_timeout", "priority_order", "queue_order_strategy"];
 
-/// Several hosts become the parameter `host`.
+/// Parses a URL. A list of hosts, as in `postgresql://a,b/db`, moves into the query parameter `host`.
 pub fn parse_url(url: &str) -> Result<BrokerUrl, UrlError> {
     let Some((scheme, rest)) = url.split_once("://") else { return BrokerUrl::parse(url) };
     let (login, rest) = rest.split_at(end_of_login(rest));
     let (hosts, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    // With an `@` in the path, these may be letters of a password, which errors must still hide.
+    // An `@` in the path suggests a password with a `/`. `hosts` is then a part of it, which errors must not show.
     let are_several = hosts.contains(',') && !rest.split('?').next().is_some_and(|path| path.contains('@'));
     let plain = format!("{scheme}://{}{}{rest}", escaped(login), if are_several { "" } else { hosts });
     let mut url = BrokerUrl::parse(&plain)?;
@@ -30,7 +30,8 @@ pub fn display_url(url: &BrokerUrl) -> String {
     }
 }
 
-/// The position behind the `@`, or 0. A password may have a question mark, but one before a parameter begins the query.
+/// The position after the `@` that ends `user:password`, or 0 without one. A password may contain `?`, so a `?` only
+/// begins the query if `name=` follows it.
 fn end_of_login(rest: &str) -> usize {
     let begins_query = |at: usize| {
         let name = rest[at + 1..].split_once('=').map(|(name, _)| name);
@@ -38,11 +39,11 @@ fn end_of_login(rest: &str) -> usize {
             !name.is_empty() && name.chars().all(|one| one.is_alphanumeric() || one == '_')
         })
     };
-    let end = rest.char_indices().find(|&(at, letter)| letter == '/' || letter == '?' && begins_query(at));
+    let end = rest.char_indices().find(|&(at, letter)| letter == '/' || (letter == '?' && begins_query(at)));
     rest[..end.map_or(rest.len(), |(at, _)| at)].rfind('@').map_or(0, |at| at + 1)
 }
 
-/// As in Python, a percent sign that begins no escape stands for itself.
+/// Escapes `user:password` for the URL parser: each `?`, and each `%` that begins no escape, which Python accepts too.
 fn escaped(login: &str) -> String {
     let is_escape = |at: usize| {
         login.get(at + 1..at + 3).is_some_and(|two| two.bytes().all(|one| one.is_ascii_hexdigit()))
@@ -64,6 +65,7 @@ fn add_hosts(url: &mut BrokerUrl, hosts: &str) -> Result<(), UrlError> {
     };
     let servers = hosts.split(',').map(parse).collect::<Result<Vec<_>, _>>()?;
     let (has_hosts, has_ports) = (url.parameter("host").is_some(), url.parameter("port").is_some());
+    // A server's item in the new parameter: only its port if the URL has its own `host`, and else its host and port.
     let spell = |server: &BrokerUrl| match server.port.filter(|_| !has_ports) {
         Some(port) if has_hosts => port.to_string(),
         None if has_hosts => String::new(),

@@ -15,7 +15,7 @@ pub use self::facts::{ConnectionLimit, Facts, Holder};
 use crate::link::{Parameter, Target, column};
 use crate::transport::PostgresTransport;
 
-/// Counting stops here, because it reads an entry of an index for each message.
+/// The most messages that are counted in a queue, because counting reads one index entry for each.
 pub const MOST_COUNTED: i32 = 100_000;
 
 /// A connection to the primary, on the caller's runtime.
@@ -41,10 +41,10 @@ impl Admin {
         Ok(Admin { target, session, is_pooled: backend.process.is_none() })
     }
 
-    /// Installs or migrates the schema if necessary, and returns what it was like.
+    /// Installs or migrates the schema if necessary, and returns its state before that.
     ///
     /// # Errors
-    /// When the role may not, or the schema is too new.
+    /// When the role lacks the permission, or the schema is too new.
     pub async fn migrate(&self) -> Result<Found, Error> {
         self.target.install(&self.session, Occasion::Command).await
     }

@@ -1,7 +1,8 @@
-//! The trait [`Connection`] on PostgreSQL. Most calls are one routine of the schema, on the link for requests.
+//! The trait [`Connection`] on PostgreSQL. Most calls run one routine of the schema on a *link*, a socket that the
+//! transport's connections share. The connection's [`Life`] gives that link while it is open, and an error afterwards.
 //!
-//! A connection registers as an *owner* (`consume.rs`) when it first consumes or declares an exclusive queue; that of a worker
-//! does so at once.
+//! A connection registers as an *owner*, which has a lease on the messages and queues that it holds, when it first
+//! consumes or declares an exclusive queue. A worker's connection registers at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,7 @@ use crate::row::{self, Outgoing};
 use crate::server::{IO, Server};
 use crate::topology;
 
-/// Counting reads each message's entry in an index. A worker asks often, and only has to know whether many wait.
+/// The most messages that are counted, as each costs an index read. A worker asks often, and only whether many wait.
 const MOST_COUNTED: i32 = 1_000_000;
 const MOST_COUNTED_BY_WORKER: i32 = 2000;
 /// After so many messages, the procedure `purge` has to be called again.
@@ -41,7 +42,7 @@ struct Shared {
     server: Arc<Server>,
     lost: Arc<LostOwners>,
     life: Arc<Life>,
-    /// Only a worker's connection has terms.
+    /// How a worker's messages return after its silence or death. It is `None` unless this is a worker's connection.
     terms: Option<LeaseTerms>,
     /// A connection that only sends has none.
     owner: OnceCell<Arc<Owner>>,
@@ -58,6 +59,7 @@ impl PostgresConnection {
         let life = Life::begin(link.clone(), Outbox::start(server.clone(), link.clone()));
         let connection =
             PostgresConnection(Arc::new(Shared { server, lost, life, terms, owner: OnceCell::new() }));
+        // Requeues what lost connections of this process have held, without waiting for their leases to end.
         connection.0.lost.release_clients(&link).await?;
         if terms.is_some() {
             connection.owner().await?;
@@ -82,6 +84,7 @@ impl PostgresConnection {
         self.0.life.link()?.rows(sql, parameters).await
     }
 
+    /// Reads messages without taking them: those that are due, or else the countdowns, which wait for their ETA.
     async fn messages(&self, queue: &str, are_countdowns: bool, limit: usize) -> Result<Vec<Message>, Error> {
         let limit = i32::try_from(limit).unwrap_or(i32::MAX);
         let parameters: [Parameter<'_>; 3] =
@@ -121,6 +124,7 @@ impl Connection for PostgresConnection {
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let sending =
             self.0.life.outbox()?.send(Outgoing::new(address, message, self.0.server.target.order)?);
+        // The answer is the number of queues that the message has reached.
         Ok(if sending.await? == 0 && address.mandatory { Published::Returned } else { Published::Accepted })
     }
 
@@ -214,13 +218,14 @@ impl Connection for PostgresConnection {
         }
     }
 
+    /// For how long the server has owed an answer, on the link for requests or on the owner's link for polls.
     fn silence(&self) -> Duration {
         let of_polls = self.0.owner.get().map(|owner| owner.silence());
         self.0.life.link().map_or(Duration::ZERO, |link| link.silence().max(of_polls.unwrap_or_default()))
     }
 
     fn abort(&self) {
-        // Calls that wait on a silent link end only with that.
+        // The link must end too, or calls that wait for its answers would never return.
         if let Ok(link) = self.0.life.link() {
             link.end(life::closed());
         }
@@ -241,6 +246,7 @@ impl Connection for PostgresConnection {
     }
 }
 
+/// A mark changes when the server restarts, and a stamp is a stored number. Both reveal that a server has lost commits.
 #[async_trait]
 impl Marks for PostgresConnection {
     async fn mark(&self) -> Result<Option<String>, Error> {
@@ -258,6 +264,7 @@ impl Marks for PostgresConnection {
     }
 }
 
+/// A label is a name by which clients of a limit store recognize this broker. It is stored as an exchange.
 #[async_trait]
 impl Labels for PostgresConnection {
     async fn set_label(&self, name: &str) -> Result<(), Error> {

@@ -5,7 +5,8 @@ use celeriac_broker::StandardFeature::ArgumentChecks;
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters, Quirks};
 use celeriac_postgres_client::BROKER_OPTIONS;
 
-/// A worker changes the arguments of its queues, so that a deployment needs no new queue for that.
+/// The broker's description. It lacks `ArgumentChecks`: declaring a queue with other arguments is not refused. A
+/// worker's declaration changes them instead, so that a deploy needs no new queue.
 pub static DESCRIPTION: Description = Description {
     title: "PostgreSQL",
     schemes: &["postgresql", "postgres"],
@@ -14,6 +15,7 @@ pub static DESCRIPTION: Description = Description {
         priorities: true,
         durable: true,
         fanout_queues: true,
+        // An acknowledged delivery can go on counting against the prefetch limit.
         kept_places: true,
         ledgers: true,
         ..Capabilities::NONE
@@ -25,17 +27,19 @@ pub static DESCRIPTION: Description = Description {
         suits_disabled_prefetch: true,
         celery_has_event_loop: true,
         celery_confirms_sends: true,
+        // Tasks wait for their ETA in the database, which also stores revokes and flags revoked tasks on delivery.
         holds_countdowns: true,
         flags_revoked: true,
         joins_transactions: true,
         is_polled: true,
+        // Only the worker can tell that a priority has no effect.
         may_ignore_priorities: true,
         ..Quirks::NONE
     },
 };
 
-/// `broker_transport_options` that hold without a parameter. Every send is confirmed, and the retries are those of kombu's
-/// publishers, which tasks still use.
+/// The `broker_transport_options` that need neither a parameter nor a warning. Every send is confirmed anyway, and the
+/// retry options configure kombu's publishers, which tasks still use.
 const MET: [&str; 6] = [
     "confirm_publish",
     "connect_retries_timeout",
@@ -45,6 +49,7 @@ const MET: [&str; 6] = [
     "max_retries",
 ];
 
+/// Turns the app's settings into parameters of the URL, and reports the options that have no effect.
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     let url = parameters.url();
     let is_in_url = |name: &str| ["?", "&"].iter().any(|mark| url.contains(&format!("{mark}{name}=")));
@@ -53,11 +58,12 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
             let reason = "it does not apply to PostgreSQL; put sslmode=verify-full into the URL".to_owned();
             return Err(InvalidSetting::new("broker_use_ssl", reason));
         }
-        // During a move, the app's other broker needs it.
+        // It is only a warning, since an app that is moving from another broker still needs the setting for that one.
         parameters
             .unsupported
             .push("broker_use_ssl has no effect on PostgreSQL, which follows sslmode".to_owned());
     }
+    // The URL keeps its own parameters beside those that are added here.
     parameters.keeps_own = true;
     if let Some(timeout) = app.connect_timeout()?.filter(|_| !is_in_url("connect_timeout")) {
         // libpq takes whole seconds, and at least two.
@@ -65,7 +71,7 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
     }
     for (name, value) in Parameters::entries(app.options()) {
         if BROKER_OPTIONS.contains(&name) {
-            // As in Python, the URL comes first.
+            // As in the Python transport, a parameter in the URL overrides the option.
             if !is_in_url(name) {
                 parameters.add_value("", name, value)?;
             }

@@ -24,7 +24,9 @@ const STANDBY: Duration = Duration::from_secs(1);
 pub(crate) struct PostgresCandidate {
     life: Arc<Life>,
     name: String,
+    /// Whether the server deletes the ledger once it is unused, as it does for those of elections.
     expires: bool,
+    /// The random id by which the server knows this candidate.
     token: String,
 }
 
@@ -34,7 +36,7 @@ impl PostgresCandidate {
         PostgresCandidate { life, name: name.to_owned(), expires, token }
     }
 
-    /// Each procedure begins with the ledger and the token.
+    /// The parameters for a procedure: the ledger's name and the token, followed by `others`.
     fn with<'a>(&'a self, others: &[Parameter<'a>]) -> Vec<Parameter<'a>> {
         let own: [Parameter<'_>; 2] = [(&self.name, Type::TEXT), (&self.token, Type::TEXT)];
         [&own, others].concat()
@@ -43,6 +45,7 @@ impl PostgresCandidate {
 
 #[async_trait]
 impl Candidate for PostgresCandidate {
+    /// Tries to take the ledger. A candidate that is next in line stays so for [`PLACE`] after its last attempt.
     async fn take(&self) -> Result<Attempt, Error> {
         let (link, [lease, place]) = (self.life.link()?, [LEASE, PLACE].map(|time| time.as_secs_f64()));
         let parameters =
@@ -55,6 +58,7 @@ impl Candidate for PostgresCandidate {
         })
     }
 
+    /// Renews the lease, and returns whether another process waits for the ledger.
     async fn renew(&self) -> Result<bool, Error> {
         let lease = LEASE.as_secs_f64();
         let parameters = self.with(&[(&lease, Type::FLOAT8)]);
@@ -63,6 +67,7 @@ impl Candidate for PostgresCandidate {
         is_wanted.ok_or_else(taken_over)
     }
 
+    /// Sets or deletes a row, and publishes the change's message in the same transaction.
     async fn commit(&self, change: Change) -> Result<(), Error> {
         let Change { key, value, message, .. } = change;
         let order = self.life.link()?.target.order;
@@ -98,6 +103,7 @@ pub(crate) async fn rows(link: &Link, ledger: &str) -> Result<Rows, Error> {
 #[async_trait]
 impl Notes for Life {
     async fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> Result<(), Error> {
+        // Unless `when` is `Always`, the server stores the note only if the ledger has notes, such as the empty one.
         let parameters: [Parameter<'_>; 4] = [
             (&ledger, Type::TEXT),
             (&note.text.as_bytes(), Type::BYTEA),
@@ -108,7 +114,8 @@ impl Notes for Life {
     }
 
     async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error> {
-        // The empty note shows senders that somebody reads the others. With the latest time, it is never dropped as the oldest.
+        // A reader leaves an empty note, so that the server stores conditional notes from now on. That note has the
+        // latest possible time, so it is never dropped as the oldest.
         self.leave_note(ledger, &Note { time: i64::MAX, text: String::new() }, Leave::Always).await?;
         let sql = "SELECT millis, text FROM @schema@.notes($1)";
         let rows = self.link()?.rows(sql, &[(&ledger, Type::TEXT)]).await?;

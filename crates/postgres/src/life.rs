@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use crate::link::Link;
 use crate::outbox::Outbox;
 
-/// What an open connection uses.
+/// What an open connection uses: the link, and the outbox that sends its messages in batches.
 #[derive(Clone)]
 struct Open {
     link: Arc<Link>,
@@ -19,7 +19,7 @@ struct Open {
 pub(crate) struct Life(watch::Sender<Result<Open, Error>>);
 
 impl Life {
-    /// It ends with its link at the latest. Call it on the transport's runtime.
+    /// Starts a life, which ends at the latest when its link does. Call it on the transport's runtime.
     pub(crate) fn begin(link: Arc<Link>, outbox: Outbox) -> Arc<Self> {
         let life = Arc::new(Life(watch::Sender::new(Ok(Open { link: link.clone(), outbox }))));
         let watched = life.clone();
@@ -41,7 +41,7 @@ impl Life {
         self.0.borrow().as_ref().map(|open| open.outbox.clone()).map_err(Error::clone)
     }
 
-    /// Only the first reason counts.
+    /// Ends the connection. Only the first reason is kept.
     pub(crate) fn end(&self, reason: Error) {
         self.0.send_if_modified(|state| state.is_ok() && std::mem::replace(state, Err(reason)).is_ok());
     }

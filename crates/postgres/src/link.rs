@@ -1,7 +1,7 @@
 //! A *link*: one socket to the server, which several connections share. Without a pooler, calls follow each other without
 //! waiting for answers.
 //!
-//! A pooler may give each call another server process. So no statement has a name, and nothing outlasts a call.
+//! A pooler may give each call another server process. So no statement is prepared by name, and no call leaves state.
 
 mod silence;
 mod target;
@@ -21,11 +21,12 @@ use tokio_postgres::types::{FromSql, ToSql, Type};
 pub(crate) use self::target::Target;
 use self::unanswered::Unanswered;
 
-/// A frozen listener must not hold back the server's queue of notifications.
+/// The timeout makes the server drop a frozen listener, which would otherwise block its queue of notifications.
 const LISTEN: &str = "SET tcp_user_timeout = 30000; LISTEN @schema@";
-/// The server has become a standby, or the schema is gone. A new connection looks for a primary that has it.
+/// The errors that end a link: the server has become a standby, or the schema is gone. A new link then looks for a
+/// primary that has the schema.
 const ENDS: [SqlState; 5] = [
-    // A restore has yet to add a key.
+    // A restore from a dump has created a table, but not yet its unique key.
     SqlState::INVALID_COLUMN_REFERENCE,
     SqlState::READ_ONLY_SQL_TRANSACTION,
     SqlState::INVALID_SCHEMA_NAME,
@@ -39,6 +40,7 @@ pub(crate) struct Link {
     pub target: Arc<Target>,
     /// The session while it is open, and then why it has ended.
     state: watch::Sender<Result<Arc<Session>, Error>>,
+    /// The server's process behind the socket. Its id is unknown behind a pooler.
     backend: Backend,
     unanswered: Mutex<Unanswered>,
 }
@@ -97,7 +99,7 @@ impl Link {
         Ok(notifications)
     }
 
-    /// For how long the server has done nothing for it although an answer is due.
+    /// For how long the server has owed this link an answer without sending or accepting any bytes.
     pub(crate) fn silence(&self) -> Duration {
         let progress = self.session().ok().and_then(|session| session.progress.last());
         lock(&self.unanswered).silence(progress)
@@ -126,6 +128,7 @@ impl Link {
         self.state.borrow().clone()
     }
 
+    /// Waits for a call's answer or for the end of the link. Meanwhile, the call counts for [`silence`](Self::silence).
     async fn answer<T>(
         &self,
         call: impl Future<Output = Result<T, tokio_postgres::Error>>,
@@ -158,7 +161,7 @@ impl Link {
             fault if is_full => Error::Storage(fault.to_string()),
             Fault::Refused(reason) => self.target.refusal(&reason),
             Fault::Unfit(reason) => Error::unfit(reason),
-            // A time limit may have struck just after the commit.
+            // The outcome is unknown, since a statement timeout may have struck just after the commit.
             fault => Error::Lost(fault.to_string()),
         }
     }

@@ -1,4 +1,4 @@
-//! Sends all messages that wait in one transaction, so that they share its wait for the disk.
+//! Publishes messages in batches. All waiting messages go into one transaction, so that they share one flush to disk.
 
 use std::slice;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const MAX_MESSAGES: usize = 500;
 /// A transaction takes no further message once it has so many bytes.
 const MAX_BYTES: usize = 4 << 20;
 
-/// A message, and who waits for the number of its copies.
+/// A message, and the channel that gets the number of queues that it has reached.
 type Parcel = (Outgoing, oneshot::Sender<Result<u32, Error>>);
 
 #[derive(Clone)]
@@ -41,10 +41,10 @@ impl Outbox {
         Outbox(sender)
     }
 
-    /// The message takes its place in line at once. The answer is the number of queues that it has reached.
+    /// Enqueues the message at once, before the future is polled. The future gives the number of queues it has reached.
     pub(crate) fn send(&self, message: Outgoing) -> impl Future<Output = Result<u32, Error>> + use<> {
         let (reply, answer) = oneshot::channel();
-        let _ = self.0.send((message, reply)); // there is no answer then
+        let _ = self.0.send((message, reply)); // after a failure, the future reports the error
         async {
             answer.await.unwrap_or_else(|_| Err(Error::Lost("the transport's runtime has ended".to_owned())))
         }
@@ -53,7 +53,8 @@ impl Outbox {
 
 async fn deliver(server: &Server, link: &Link, batch: Vec<Parcel>) {
     let together = publish(server, link, &batch).await;
-    // If the server refuses one of them, such as a name that its encoding lacks, it stores none. Each is then sent alone.
+    // If the server refuses one message, as for a character that its encoding lacks, it stores none. Each is then
+    // sent alone.
     let goes_alone = batch.len() > 1 && matches!(together, Err(Error::NotAccepted(_)));
     for (index, parcel) in batch.into_iter().enumerate() {
         let copies = match goes_alone {
@@ -72,8 +73,9 @@ async fn publish(server: &Server, link: &Link, batch: &[Parcel]) -> Result<Vec<i
     let Batch { facts, bytes } = Batch::of(batch.iter().map(|(message, _)| message))?;
     let answer =
         link.row("CALL @schema@.send_all($1, $2)", &[(&facts, Type::TEXT), (&bytes, Type::BYTEA)]).await?;
+    // Wakes this process's own consumers of the queues that got messages.
     for queue in column::<Vec<String>>(&answer, 1)? {
-        let _ = server.sent.send(queue); // nobody consumes here
+        let _ = server.sent.send(queue); // it fails if this process has no consumer
     }
     column(&answer, 0)
 }

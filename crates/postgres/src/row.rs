@@ -1,4 +1,5 @@
-//! A message as the schema takes and gives it. `python/celeriac/postgres/row.py` writes and reads the same.
+//! Converts between messages and what the broker's SQL procedures take and return. A stored message has kombu's
+//! envelope and the body in separate columns. `python/celeriac/postgres/row.py` writes and reads the same.
 
 use std::sync::Once;
 
@@ -27,12 +28,16 @@ pub(crate) struct Outgoing {
     order: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     task_id: Option<String>,
+    /// The task's ETA, in seconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     due: Option<f64>,
+    /// The task's Celery stamps, by which it can be revoked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stamps: Vec<(String, serde_json::Value)>,
+    /// Whether it is the reply to a task.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_result: bool,
+    /// The type of the exchange, and below its pairs of a queue and a routing key. See [`carrying`](Self::carrying).
     #[serde(skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -55,7 +60,8 @@ impl Outgoing {
         let (body, headers, properties) =
             (std::mem::take(&mut message.body), &message.headers, &message.properties);
         let id = headers.get("task").and(headers.get("id")).and_then(Value::to_name);
-        // Protocol 1 has no headers. Its properties have the id, and unlike those of a result they name a queue for that.
+        // A task of protocol 1 has no headers, and its id is the `correlation_id`. A result has one too, but no
+        // `reply_to`.
         let id = id.or_else(|| properties.reply_to.as_ref().and(properties.correlation_id.clone()));
         let of_task = |name| id.as_ref().and(headers.get(name));
         let eta = of_task("eta").and_then(Value::as_str).and_then(time::parse);
@@ -78,13 +84,13 @@ impl Outgoing {
         ensure_fits(outgoing.size()).map(|()| outgoing)
     }
 
-    /// A transient message that returns to its queue.
+    /// A requeued transient message. The server has deleted it on delivery, so it is sent to its queue anew.
     pub(crate) fn again(queue: &str, envelope: Bytes, body: Bytes) -> Self {
         Outgoing { routing_key: queue.to_owned(), envelope, body, ..Outgoing::default() }
     }
 
-    /// Adds its sender's declaration of its exchange and bindings, for a caller's transaction, which declares nothing itself.
-    /// Auto-delete queues are left out, since they exist only with a worker.
+    /// Attaches the declared exchange and bindings, by which the server can route the message in a caller's
+    /// transaction, where nothing is declared. Auto-delete queues are left out, since they exist only with a worker.
     pub(crate) fn carrying(mut self, declared: &Topology) -> Self {
         let is_lasting =
             |name: &str| declared.queues.iter().any(|queue| queue.name == name && !queue.auto_delete);
@@ -145,7 +151,7 @@ pub(crate) fn read(envelope: Bytes, body: Bytes, added_headers: Option<&str>) ->
     envelope
 }
 
-/// Without an order, only what a running task sends may have a priority.
+/// A message's priority, or 0. It warns once if a priority is used although the app has not set `priority_order`.
 fn priority(priority: Option<u8>, order: &str) -> u8 {
     static WARNING: Once = Once::new();
     if order.is_empty() && priority > Some(0) {

@@ -9,7 +9,7 @@ use tokio::sync::{Mutex, broadcast};
 use crate::consume::Strategy;
 use crate::link::{Link, Target};
 
-/// By default it has a thread of its own, so that a task that blocks the program's threads delays no renewal.
+/// The runtime for all I/O. By default it has its own thread, so that a blocking task delays no renewal of a lease.
 pub(crate) static IO: IoRuntime = IoRuntime::new("celeriac-postgres", None);
 
 /// Serves all connections on the current runtime, unless another one does already. Nothing may block this runtime.
@@ -22,9 +22,10 @@ pub fn serve_here() {
 
 pub(crate) struct Server {
     pub target: Arc<Target>,
+    /// The order in which consumers poll their queues.
     pub strategy: Strategy,
-    /// The queues that this process has sent to; an empty name stands for all. Its own heartbeats have to come back at
-    /// once, and they notify nobody.
+    /// Wakes this process's consumers with the name of each queue that it has sent to; an empty name stands for all. A
+    /// worker must get its own heartbeats back at once, and the server sends no notification for those.
     pub sent: broadcast::Sender<String>,
     requests: Mutex<Weak<Link>>,
     polls: Mutex<Weak<Link>>,

@@ -1,4 +1,4 @@
-//! Declares exchanges, queues and bindings. Each has its own transaction, so no two declarations wait for each other in a circle.
+//! Declares exchanges, queues and bindings. Each declaration is its own transaction, so they cannot deadlock.
 
 use std::sync::Once;
 
@@ -14,7 +14,8 @@ pub(crate) async fn declare_exchange(link: &Link, exchange: &Exchange) -> Result
     outcome(link, "CALL @schema@.declare_exchange($1, $2, $3)", &parameters, "", name).await
 }
 
-/// Only the declaration of a worker changes the arguments of an existing queue.
+/// Declares a queue. `exclusive_to` is the id of the connection that an exclusive queue belongs to. Only a worker's
+/// declaration changes the arguments of an existing queue.
 pub(crate) async fn declare_queue(
     link: &Link,
     queue: &Queue,
@@ -53,7 +54,7 @@ pub(crate) async fn bind(link: &Link, binding: &Binding) -> Result<(), Error> {
     outcome(link, "CALL @schema@.bind($1, $2, $3)", &parameters, queue, exchange).await
 }
 
-/// Calls a procedure that answers with a word for its outcome.
+/// Calls a procedure that answers with a word for its outcome. `queue` and `exchange` only go into error messages.
 pub(crate) async fn outcome(
     link: &Link,
     sql: &str,
@@ -74,12 +75,12 @@ pub(crate) async fn outcome(
     })
 }
 
-/// The error of an owner or a ledger's holder that others have taken for dead.
+/// The error of a consumer or a ledger's holder whose lease has run out, so that others have taken it for dead.
 pub(crate) fn lapsed() -> Error {
     Error::Lost("the lease of this connection has ended".to_owned())
 }
 
-/// Warns once if a queue exists with another order of priorities.
+/// Warns once if an existing queue orders priorities the other way than the option `priority_order` says.
 async fn compare_order(link: &Link, queue: &str) -> Result<(), Error> {
     static WARNING: Once = Once::new();
     let parameters: [Parameter<'_>; 2] = [(&queue, Type::TEXT), (&link.target.order, Type::TEXT)];

@@ -21,22 +21,34 @@ use self::statement::{ask, no_transaction};
 use crate::row::{Batch, Outgoing, ensure_fits};
 use crate::server::{IO, Server};
 
-/// Outside a transaction, it stores nothing and answers with `null`.
+/// Stores the messages. `Destination::of` has given the transaction an id before. If there is none now, the connection
+/// commits each statement by itself, so this stores nothing and answers with `null`.
 const SEND: &str = "CASE WHEN pg_current_xact_id_if_assigned() IS NULL THEN 'null' ELSE @schema@.send_in($1::text, $2::bytea) END";
 
 /// The answer of the function `send_in`.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Sent {
-    Stored { transaction: String, queues: Vec<String> },
-    Missing { missing: String },
-    Unseen { unseen: String },
+    Stored {
+        transaction: String,
+        queues: Vec<String>,
+    },
+    /// This exchange does not exist.
+    Missing {
+        missing: String,
+    },
+    /// This exchange has no queue for a message, but the transaction's snapshot may be too old to show one.
+    Unseen {
+        unseen: String,
+    },
 }
 
 /// What a transport keeps for the transactions of its callers.
 pub(crate) struct Transactions {
     server: Arc<Server>,
+    /// Finds out which database the broker is in.
     identity: Identity,
+    /// Wakes workers once a caller's transaction has committed.
     commits: OnceLock<Commits>,
 }
 
@@ -54,15 +66,17 @@ impl Transactions {
         let mut messages = Vec::new();
         for Joining { address, message, declared } in tasks {
             let outgoing = Outgoing::new(address, message.clone(), order)?;
+            // The transaction declares nothing, so each message carries its exchange's bindings.
             messages.push(declared.iter().fold(outgoing, Outgoing::carrying));
         }
         ensure_fits(messages.iter().map(Outgoing::size).sum())?;
         let Batch { facts, bytes } = Batch::of(&messages)?;
 
-        // The broker's first connection installs the schema, so it comes before the question.
+        // The caller's connection must lead to the broker's database. The broker is asked first, because its first
+        // connection installs the schema, which the check of the caller's permissions needs.
         let known = self.identity.known_or_asked().await?;
         let destination = Destination::of(transaction, schema).await?;
-        // The server may have restarted since.
+        // A database is identified by its server's start time. So after a mismatch, ask again in case of a restart.
         let broker =
             if known.as_ref() == Some(&destination.database) { known } else { self.identity.ask().await? };
         destination.ensure_can_send(broker.as_ref(), &self.server.target)?;

@@ -34,6 +34,7 @@ const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(3600);
 #[derive(Clone)]
 pub struct PostgresTransport {
     pub(crate) server: Arc<Server>,
+    /// The consumers whose connections were lost. A later connection releases or takes over their messages.
     lost: Arc<LostOwners>,
     transactions: Arc<Transactions>,
     /// The silence after which the messages of Celery's worker return.
@@ -122,6 +123,7 @@ impl Transport for PostgresTransport {
 
     fn quirks(&self) -> Quirks {
         let (mut quirks, order) = (DESCRIPTION.quirks, self.server.target.order);
+        // With `lowest_first`, priorities work as on Redis: every queue has 0 to 9, and 0 comes first.
         quirks.has_priority_steps = order == LOWEST_FIRST;
         quirks.lacks_priority_order = order.is_empty();
         quirks
@@ -136,7 +138,8 @@ impl Transport for PostgresTransport {
     }
 
     async fn connect_for_tasks(&self, mut terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
-        // Without an early return or a usable `lost_after`, a silent worker keeps its messages for as long as Celery's does.
+        // Normally a worker's messages return after it has been silent for `lost_after`. If that cure is off, or the
+        // time is zero or unlimited, they return after the visibility timeout, like those of Celery's worker.
         if !terms.returns_early || [Duration::ZERO, Duration::MAX].contains(&terms.lost_after) {
             terms.lost_after = self.visibility_timeout;
         }

@@ -25,7 +25,7 @@ pub(super) const FIELDS: [Field; 5] = [
     Field { name: "day_of_week", min: 0, max: 6, words: WEEKDAYS },
 ];
 
-/// A set of numbers below 64.
+/// A set of numbers below 64, with one bit for each.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Values(u64);
 
@@ -82,6 +82,7 @@ impl Field {
         };
         let step = step.map_or(Some(1), |step| step.parse().ok().filter(|step| *step > 0));
         let step = step.ok_or_else(|| format!("a step must be a number above 0, not {part:?}"))?;
+        // A range such as `fri-mon` wraps around.
         let values: Vec<_> = match first <= last {
             true => (first..=last).collect(),
             false => (first..=self.max).chain(self.min..=last).collect(),
@@ -91,6 +92,7 @@ impl Field {
         Ok(values.into_iter().step_by(step).map(wrapped).collect())
     }
 
+    /// Reads a number, or a name that may be cut down to three letters.
     fn value(self, text: &str) -> Result<i8, String> {
         let word = text.to_lowercase();
         let named = (self.min..).zip(self.words).find(|(_, name)| word.len() >= 3 && name.starts_with(&word));

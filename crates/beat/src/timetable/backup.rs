@@ -2,8 +2,8 @@
 //!
 //! | the broker has lost | the instance sees that by | it restores |
 //! |---|---|---|
-//! | the whole ledger | no rows, or another `epoch` | all rows, and merges those that others have written since |
-//! | its latest writes | an entry whose last run is earlier than in the copy | the record of that entry |
+//! | the whole ledger | no rows, or a new value in the row `epoch` | all rows, merged with those written since |
+//! | its latest writes | a periodic task whose last run is earlier than in the copy | that task's row, `entry.ID` |
 
 use celeriac_broker::ledger::{Change, Rows};
 
@@ -32,27 +32,27 @@ impl Backup {
         let is_lost = self.is_lost(stored);
         let restore = |(key, own): (&String, &String)| match (stored.get(key), key.strip_prefix("entry.")) {
             (Some(value), _) if value == own => None,
-            // The row was pruned.
+            // The ledger is intact, so a leader has deleted this row on purpose.
             (None, _) if !is_lost => None,
             (_, Some(id)) => {
                 let record = Record::read(stored, id);
                 let merged = merge(Record::read(&self.rows, id)?, record.clone(), is_lost, now);
                 (Some(&merged) != record.as_ref()).then(|| merged.change(id))
             }
-            // A row about a version is only restored if it is missing.
+            // The other rows say which schedules are running. Such a row is only restored if it is missing.
             (value, None) => value.is_none().then(|| Change::new(key, Some(own.clone()))),
         };
         self.rows.iter().filter(|(key, _)| *key != EPOCH).filter_map(restore).collect()
     }
 
-    /// Adopts the rows of the broker, which has made the changes of [`restore`](Self::restore) since.
+    /// Replaces the copy by the broker's rows plus `restored`, the changes from [`restore`](Self::restore).
     pub(crate) fn replace(&mut self, stored: Rows, restored: &[Change], now: Time) {
         self.lost_at = self.is_lost(&stored).then_some(now).or(self.lost_at);
         self.rows = stored;
         self.apply(restored);
     }
 
-    /// Until when other instances may still restore later runs.
+    /// After a recent loss, the time until which nothing is sent, since other instances may still restore later runs.
     pub(crate) fn recovers_until(&self, now: Time) -> Option<Time> {
         self.lost_at.filter(|at| (0..RECOVERY).contains(&(now - at))).map(|at| at + RECOVERY)
     }
@@ -64,12 +64,12 @@ impl Backup {
 
 /// The record that the broker should have, from an instance's own copy and what is stored.
 ///
-/// The record with the later run wins, so that no run is sent twice. Counts never go back. A request for a run is only
-/// taken from the broker, because another instance may have sent it.
+/// The record with the later run wins, so that no run is sent twice. Counts never go back. An operator's request for a
+/// run is only taken from the broker, because another instance may have sent that run since the copy was made.
 fn merge(own: Record, stored: Option<Record>, is_lost: bool, now: Time) -> Record {
     let Some(stored) = stored else { return Record { requested: None, ..own } };
     let is_ahead = match (own.last, stored.last) {
-        // Neither has run. After a loss the broker's record starts anew, which would put the first run off.
+        // Neither has run, so `after` is when the wait for the first run began. After a loss, the earlier time wins.
         (None, None) => is_lost && own.after < stored.after,
         // A run in the future comes from a wrong clock.
         (own, stored) => own > stored && own <= Some(now + SKEW),
@@ -77,7 +77,7 @@ fn merge(own: Record, stored: Option<Record>, is_lost: bool, now: Time) -> Recor
     if !is_lost && !is_ahead {
         return stored;
     }
-    // After a loss, the later pause or resume of an operator wins. Without one, the broker has the latest.
+    // `switched` is the time of an operator's last pause or resume. The copy's can only be later after a loss.
     let has_later_switch = is_lost && (own.switched, own.paused) > (stored.switched, stored.paused);
     let last_switched = if has_later_switch { &own } else { &stored };
     Record {

@@ -1,4 +1,5 @@
-//! What becomes of one entry when it is due: it is sent, sent once for several runs, or skipped.
+//! What becomes of an entry (a periodic task) when it is due: it is sent, sent once for several runs, or skipped.
+//! An external schedule is a custom one of the app, whose times only the app can calculate.
 //!
 //! | the run | what happens |
 //! |---|---|
@@ -13,8 +14,8 @@ use crate::rows::Record;
 use crate::schedule::Schedule;
 use crate::time::{SECOND, Time};
 
-/// Every run is sent that is at most this late and came due while the instance ran. That covers a takeover and a restart
-/// of the broker. All others are missed.
+/// A run is timely if it is at most this late, and came due after this scheduler started. That covers a change of the
+/// leader and a restart of the broker. All other runs are missed.
 const GRACE: i64 = 60 * SECOND;
 
 /// The settings of a scheduler. Durations are in microseconds.
@@ -37,7 +38,7 @@ impl Default for Rules {
 /// The answer of an external schedule. Durations are in microseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Answer {
-    /// Since how long it is due, if it is.
+    /// For how long it has been due; `None` if it is not due.
     pub overdue: Option<i64>,
     /// When to ask again.
     pub next_in: i64,
@@ -60,7 +61,7 @@ pub(crate) struct Step {
     pub entry: usize,
     pub action: Action,
     pub record: Record,
-    /// The number of runs that this step passes over.
+    /// The number of missed runs for which no task is sent.
     pub missed: u64,
     /// When the external schedule that has answered is asked next.
     pub ask_at: Option<Time>,
@@ -72,13 +73,17 @@ pub(super) struct Decision<'a> {
     pub id: &'a str,
     pub schedule: &'a Schedule,
     pub record: Record,
+    /// Whether another running scheduler defines this entry differently. It is only copied into the record.
     pub has_rival: bool,
     pub rules: &'a Rules,
+    /// When this scheduler has started.
     pub started: Time,
     pub now: Time,
 }
 
 impl Decision<'_> {
+    /// Applies the table above. `record.after` is the time up to which all runs are sent or skipped, and
+    /// `schedule.pass` counts the runs between two times.
     pub(super) fn when_due(mut self) -> Step {
         let (after, now) = (self.record.after, self.now);
         if let Some(requested) = self.record.requested.take() {
@@ -89,6 +94,7 @@ impl Decision<'_> {
             return Step { action: Action::Ask(after), ..self.unchanged() };
         };
         let deadline = self.rules.cron_deadline.filter(|_| matches!(self.schedule, Schedule::Cron(_)));
+        // Runs before `oldest` are past the crontab's deadline, and are not even caught up.
         let oldest = deadline.map_or(Time::MIN, |deadline| now.saturating_sub(deadline.max(SECOND)));
         let timely = self.first_timely().max(oldest);
         let has_run_within_deadline = || due >= oldest || self.schedule.pass(oldest - 1, now).0 > 0;
@@ -110,13 +116,14 @@ impl Decision<'_> {
         }
     }
 
+    /// The same decision for an external schedule that has answered.
     pub(super) fn when_answered(mut self, answer: Answer) -> Step {
         self.record.next = self.now.checked_add(answer.next_in);
         let Some(overdue) = answer.overdue else {
             self.record.error = None;
             return self.unchanged();
         };
-        // Only the last run is the same for all instances.
+        // The id comes from the time of the last run, since each scheduler would calculate another due time.
         let task_id = task_id(self.id, "after", self.record.after);
         let due = self.now.saturating_sub(overdue);
         self.record.after = self.now;
@@ -131,6 +138,7 @@ impl Decision<'_> {
         self.skip(0)
     }
 
+    /// The earliest due time that still counts as timely.
     fn first_timely(&self) -> Time {
         self.started.min(self.now).max(self.now - GRACE)
     }

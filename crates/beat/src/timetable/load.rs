@@ -1,4 +1,5 @@
-//! How a leader takes over the rows of the ledger: where each entry goes on from, and whether it runs.
+//! How a leader reads the ledger: from which time each entry (periodic task) continues, and whether it runs.
+//! A record's `after` is the time up to which all runs are sent or skipped.
 //!
 //! A version is the set of instances with identical entries, and a form is one version's definition of an entry. For each
 //! of its own forms, the leader does this:
@@ -18,13 +19,14 @@ use crate::rows::{ALIVE, EPOCH, Record, SKEW, Version};
 use crate::schedule::Schedule;
 use crate::time::{SECOND, Time};
 
-/// An instance that takes longer to become the leader cannot assume that nobody has sent its new entries meanwhile.
+/// An instance that becomes the leader within this time counts new entries from its own start. A later leader counts
+/// them from now, because another instance may have sent them meanwhile.
 const STARTUP: i64 = 15 * SECOND;
 /// A clock that is set back by less than this does not repeat a single run of a crontab.
 const CORRECTION: i64 = 3600 * SECOND;
 
 impl Timetable {
-    /// Goes on from the rows of the backup. Returns the changes that add this version to the ledger.
+    /// Applies the five steps to the backup, this instance's copy of the ledger. Returns the changes for the ledger.
     pub(crate) fn load(&mut self, now: Time) -> Vec<Change> {
         let is_set_back = self.is_set_back(now);
         (self.started, self.clock, self.next_look) = (self.started.min(now), now, Time::MAX);
@@ -34,11 +36,13 @@ impl Timetable {
         let has_stopped = own.is_none_or(|own| own.alive_until <= now);
         let ids: Vec<_> = self.slots.iter().map(|slot| slot.id.clone()).collect();
         let ids: Vec<_> = ids.iter().map(String::as_str).collect();
+        // The forms that other versions have for the same names.
         let namesakes = Namesakes::new(rows, &versions, &self.version, &ids.iter().copied().collect(), now);
         // A new entry is first due after this time.
         let first_after = if now - started < STARTUP { started } else { now };
         let descriptions: Vec<_> = self.slots.iter().map(|slot| slot.describe(Record::default())).collect();
         let is_first_load = self.slots.iter().any(|slot| slot.record.is_none());
+        // The versions that share an entry with this one, and so are releases of the same schedule.
         let releases = if is_first_load {
             namesakes.releases(ids.iter().copied().zip(&descriptions))
         } else {
@@ -48,19 +52,21 @@ impl Timetable {
         for (slot, description) in self.slots.iter_mut().zip(&descriptions) {
             let stored = Record::read(rows, &slot.id);
             let known = stored.clone().or(slot.record.take());
-            // A stopped version that starts again is a rollback, unless its form ran beside the others and was only down.
+            // A stopped version that starts again is a rollback, and continues from the form that had replaced it. But
+            // if its form last ran side by side with another (`has_rival`), the version was only down.
             let has_returned =
                 known.as_ref().is_some_and(|own| is_first_load && has_stopped && !own.has_rival);
             let furthest = namesakes.furthest(description, known.is_none(), has_returned);
-            // A standby of a form that runs owes the runs that came due while it waited.
-            let begins =
+            // A form that was not superseded is responsible for all runs since this instance started, even on standby.
+            let responsible_since =
                 if known.as_ref().is_some_and(|own| own.superseded.is_none()) { started } else { now };
             let is_inherited = known.is_some() || furthest.is_some();
             let mut record = slot.describe(known.unwrap_or_else(|| slot.first_record(furthest, first_after)));
+            // `None` unless a newer version runs its own form in place of this one.
             let until = namesakes.superseded_until(&slot.id, description, (started, &self.version));
             let takes_over = until.is_none() && (is_first_load || record.superseded.is_some());
             if let Some(furthest) = furthest {
-                slot.go_on_from(&mut record, furthest, takes_over.then_some(begins));
+                slot.go_on_from(&mut record, furthest, takes_over.then_some(responsible_since));
             }
             if is_first_load
                 && is_inherited
@@ -78,6 +84,7 @@ impl Timetable {
             slot.record = Some(record);
             self.next_look = self.next_look.min(until.unwrap_or(Time::MAX));
         }
+        // The remaining rows describe versions: this one is registered, and those that stopped long ago are deleted.
         changes.extend(own.is_none().then(|| Version::announce(&self.version, &ids)));
         changes.extend(
             own.is_none_or(|own| own.started != started).then(|| Version::start(&self.version, started)),
@@ -88,6 +95,7 @@ impl Timetable {
         changes.extend(Version::prune(rows, &self.version, &ids, now));
         let is_other = |version: &&Version<'_>| version.id != self.version && version.alive_until > now;
         self.versions = 1 + versions.iter().filter(is_other).count();
+        // The mark that this version runs lasts for three times `ALIVE`, and is renewed after the first third.
         self.next_alive = own.map_or(now, |own| own.alive_until.saturating_sub(2 * ALIVE).min(now + ALIVE));
         self.waiting.clear();
         (0..self.slots.len()).for_each(|index| self.enqueue(index));
@@ -112,7 +120,7 @@ impl Slot {
         }
     }
 
-    /// The record of a form that the broker does not know.
+    /// The record of a form that the broker does not know. With `Time::MIN`, the imported or inherited run will win.
     fn first_record(&self, furthest: Option<&Record>, first_after: Time) -> Record {
         let Entry { start, imported, .. } = self.entry;
         let is_new = imported.is_none() && furthest.is_none();
@@ -120,7 +128,7 @@ impl Slot {
         Record { after, paused: furthest.is_some_and(|form| form.paused), ..Record::default() }
     }
 
-    /// Adopts the runs of another form. `takeover` is the time, if this form begins to run.
+    /// Adopts the runs of another form. If this form begins to run now, `takeover` says since when it is responsible.
     fn go_on_from(&self, record: &mut Record, other: &Record, takeover: Option<Time>) {
         if other.after < record.after {
             return;
@@ -129,7 +137,7 @@ impl Slot {
             (record.after, record.last, record.late) = (other.after, other.last, other.late);
             (record.runs, record.missed) = (record.runs.max(other.runs), record.missed.max(other.missed));
         }
-        // A moved crontab has missed nothing while the other form owed no run.
+        // A crontab whose times have changed must not catch up on times at which the old form had no run due.
         if let (Schedule::Cron(_), Some(begins), Some(next)) = (&self.entry.schedule, takeover, other.next)
             && other.schedule != record.schedule
         {
@@ -137,14 +145,15 @@ impl Slot {
         }
     }
 
-    /// Adds the imported run, corrects the time of a wrong clock, and calculates the next run.
+    /// Adds the last run that was imported from another scheduler, corrects a wrong clock, and calculates the next run.
     fn complete(&mut self, record: &mut Record, now: Time) {
         let Entry { schedule, start, imported, .. } = &mut self.entry;
         if let Some((time, runs)) = imported.take().filter(|(time, _)| *time > record.after) {
             (record.after, record.runs) = (time, runs.max(record.runs));
             record.last = record.last.max((runs > 0).then_some(time));
         }
-        // A last run far in the future would silence the entry. A crontab that it costs one run at most keeps it.
+        // A last run in the future comes from a wrong clock and would stop the entry until then, so it is reset to now.
+        // A crontab keeps it if that is within `CORRECTION` and skips one run at most. A configured `start` stays too.
         let is_silenced = record.after > now + SKEW
             && (record.after > now + CORRECTION
                 || !matches!(schedule, Schedule::Cron(_))

@@ -1,8 +1,9 @@
-//! The forms of an entry in other versions: the same name, with other arguments or another schedule. A version is the set of
-//! instances with identical entries, and a destination is a queue or an exchange with a routing key.
+//! Compares this scheduler's entries (periodic tasks) with those of the same name in other versions. A version is the
+//! set of instances with identical entries, and a form is one version's definition of an entry, with an id of its own.
+//! A destination is a queue or an exchange with a routing key. `Record::is_form_of` means: same name and destination.
 //!
-//! Of the forms with one destination, only that of the newest version runs, and all of them share their progress. The
-//! others run side by side, but a new one goes on from the form that it replaces.
+//! Of the forms with one destination, only that of the newest version runs, and all of them share their last run. Forms
+//! with different destinations run side by side, but a new one continues from the last run of the one it replaces.
 
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
@@ -27,14 +28,14 @@ pub(super) struct Namesakes<'a> {
     versions: &'a [Version<'a>],
     /// The forms that this version does not have, with their ids, by their names.
     forms: HashMap<String, Vec<(&'a str, Record)>>,
-    /// The newest of the other versions that run, for each id that they have.
+    /// For each id of a form, the newest other running version that has it.
     running: HashMap<&'a str, Version<'a>>,
-    /// The version that ran last, for each id. It is only needed at the start.
+    /// For each id of a form, the version with it that ran last. It is only needed at the start.
     last: OnceCell<HashMap<&'a str, Version<'a>>>,
 }
 
 impl<'a> Namesakes<'a> {
-    /// `versions` has the one that ran last first.
+    /// `versions` is sorted with the one that ran last first. `own` is this version's id, and `ids` are its forms.
     pub(super) fn new(
         rows: &'a Rows,
         versions: &'a [Version<'a>],
@@ -44,7 +45,7 @@ impl<'a> Namesakes<'a> {
     ) -> Self {
         let mut forms = HashMap::<_, Vec<_>>::new();
         for (id, record) in Record::all(rows, |id| !ids.contains(id)) {
-            // Otherwise a clock that was ahead would hold the entry back.
+            // A last run in the future comes from a wrong clock. Continuing from it would delay the entry.
             if record.after <= now + SKEW {
                 forms.entry(record.name.clone()).or_default().push((id, record));
             }
@@ -60,14 +61,15 @@ impl<'a> Namesakes<'a> {
         self.of(own).any(|(id, form)| form.task == own.task && self.running.contains_key(id))
     }
 
-    /// The form that has got furthest. One that `is_new` or `has_returned` also goes on from a form that it replaces,
-    /// although both would run side by side.
+    /// The form with the latest run, from which `own` continues. Normally only forms with its destination count. If
+    /// `own` is new to the ledger, or has returned by a rollback, so does a form of the same task that it replaces.
     pub(super) fn furthest(&self, own: &Record, is_new: bool, has_returned: bool) -> Option<&Record> {
-        let has_own_forms = self.of(own).any(|(_, form)| form.is_form_of(own));
+        let has_same_destination = self.of(own).any(|(_, form)| form.is_form_of(own));
         let counts = |(id, form): &&(&str, Record)| {
-            // A form with another destination may belong to another stage of the app, such as staging.
-            let is_other_stage =
-                !form.identity.is_empty() && (has_own_forms || !is_new && self.running.contains_key(id));
+            // A form that states another destination (`identity`) is not replaced, but belongs to a stage such as
+            // staging, if `own` has a predecessor at its own destination, or is not new while that form still runs.
+            let is_other_stage = !form.identity.is_empty()
+                && (has_same_destination || (!is_new && self.running.contains_key(id)));
             let is_replaced = (is_new || has_returned) && form.task == own.task && !is_other_stage;
             form.is_form_of(own) || is_replaced
         };
@@ -77,6 +79,7 @@ impl<'a> Namesakes<'a> {
 
     /// Until when a newer form runs in the place of this one: until its run is overdue, or its version counts as stopped.
     pub(super) fn superseded_until(&self, id: &str, own: &Record, own_rank: Rank<'_>) -> Option<Time> {
+        // A newer version may have the very same form, which then has that version's rank.
         let own_rank = self.running.get(id).map_or(own_rank, |version| rank(*version).max(own_rank));
         let until = |(id, form): &(&str, Record)| {
             let version = self.running.get(id).filter(|version| rank(**version) > own_rank)?;
@@ -88,7 +91,8 @@ impl<'a> Namesakes<'a> {
         self.of(own).filter_map(until).filter(|until| *until > self.now).max()
     }
 
-    /// The versions that have one of these entries in any form. Celery's own entries are in every schedule.
+    /// The releases of this schedule: the versions that have one of these entries in any form. Celery's built-in
+    /// entries do not count, since every schedule has them.
     pub(super) fn releases<'b>(
         &self,
         entries: impl Iterator<Item = (&'b str, &'b Record)>,
@@ -101,8 +105,9 @@ impl<'a> Namesakes<'a> {
         self.versions.iter().copied().filter(|version| version.entries().any(|id| ids.contains(id))).collect()
     }
 
-    /// Whether one of the `releases` had removed an entry before this process has `started`: the last version with the entry
-    /// had stopped by then, and that release has replaced it.
+    /// Whether a deploy had removed an entry before this process `started`, so that its missed runs are not caught up.
+    /// That is so if the last version with the entry had stopped by then, and one of the `releases` had replaced it: by
+    /// starting later, outlasting it, and overlapping with it for less than [`DEPLOY`].
     pub(super) fn was_removed(
         &self,
         id: &str,
@@ -132,7 +137,7 @@ fn rank(version: Version<'_>) -> Rank<'_> {
     (version.started, version.id)
 }
 
-/// The last of these versions that has it, for each id of an entry.
+/// Maps the id of each form to the last of these versions that has the form.
 fn by_entry<'a>(versions: impl IntoIterator<Item = Version<'a>>) -> HashMap<&'a str, Version<'a>> {
     versions.into_iter().flat_map(|version| version.entries().map(move |id| (id, version))).collect()
 }

@@ -39,24 +39,26 @@ pub(super) struct Arguments<'a> {
 impl<'a> Arguments<'a> {
     pub(super) fn by_name(&self, name: &str) -> Option<Part<'a>> {
         let Parameters { named, positional, .. } = self.parameters;
-        let place = named.iter().position(|parameter| parameter.name == name);
-        let by_position = place.filter(|place| place < positional).and_then(|place| self.args.at(place));
+        let index = named.iter().position(|parameter| parameter.name == name);
+        let by_position = index.filter(|index| index < positional).and_then(|index| self.args.at(index));
         let given = by_position.or_else(|| self.kwargs.get(name).copied());
-        given.or_else(|| named[place?].default.as_ref().map(Part::from))
+        given.or_else(|| named[index?].default.as_ref().map(Part::from))
     }
 
-    pub(super) fn by_position(&self, place: usize) -> Option<Part<'a>> {
-        let parameter = self.parameters.named.get(place).filter(|_| place < self.parameters.positional);
-        self.args.at(place).or_else(|| self.by_name(&parameter?.name))
+    pub(super) fn by_position(&self, index: usize) -> Option<Part<'a>> {
+        let parameter = self.parameters.named.get(index).filter(|_| index < self.parameters.positional);
+        self.args.at(index).or_else(|| self.by_name(&parameter?.name))
     }
 
-    /// A hash that is equal for two calls exactly if they mean the same.
+    /// A hash of all arguments, the default unique key. It is the same whether a value comes by position, by name or as
+    /// a default: named parameters are hashed by name, after the values that go to `*args`.
     pub(super) fn hash(&self) -> Result<String, String> {
         let Parameters { named, positional, .. } = self.parameters;
         let mut all = self.kwargs.clone();
         all.extend(named.iter().filter_map(|one| Some((Cow::from(&one.name), self.by_name(&one.name)?))));
         let mut args = self.args.items().into_iter().flatten();
-        // A parameter that is positional only may have the name of a further keyword argument.
+        // In `f(a, /, **kwargs)`, the call `f(1, a=2)` has two values named `a`. `all` has the first, and `shadowed`
+        // gets the second. Counting also consumes the named positional arguments, which leaves `*args` in `args`.
         let shadowed = named.iter().take(args.by_ref().take(*positional).count());
         let shadowed = shadowed.filter_map(|one| Some((Cow::from(&one.name), *self.kwargs.get(&*one.name)?)));
         let by_name = all.into_iter().chain(shadowed).map(|(name, value)| (Some(name), value));

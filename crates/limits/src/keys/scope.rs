@@ -9,7 +9,8 @@ use celeriac_protocol::{Map, Value};
 
 use super::text::{Key, quoted};
 
-/// The headers that say nothing about the work, in lower case, with `-` for `_` and without `x-`. A `*` stands for any end.
+/// The headers that vary between equal calls. They are written in lower case, with `-` for `_`, and without the prefix
+/// `x-`. A final `*` matches any rest.
 const VARYING: &[&str] = &[
     // Celery, its schedulers, celeriac and the brokers
     "acquired-count",
@@ -61,7 +62,7 @@ pub(super) struct Scope {
 }
 
 impl Scope {
-    /// The headers of a call that count, by name.
+    /// The headers that go into a call's unique key: those that `unique_headers` names, or else all that do not vary.
     pub(super) fn counted<'a>(&self, all: &[&'a Map]) -> BTreeMap<&'a str, Value> {
         let all = all.iter().flat_map(|headers| headers.iter()).filter(|(_, value)| !value.is_null());
         match &self.headers {
@@ -86,11 +87,11 @@ impl Scope {
     }
 }
 
-/// What is left of a header without all that is known to vary.
+/// A header's value without the parts that are known to vary; `None` if nothing is left.
 fn steady_part(name: &str, value: &Value) -> Option<Value> {
     match (name, value) {
         _ if varies(name) => None,
-        // Sentry and Datadog put their headers into this one too.
+        // Sentry and Datadog also nest their headers in a header named `headers`.
         ("headers", Value::Map(inner)) => {
             let steady = |(name, value): (&str, _)| Some((name.to_owned(), steady_part(name, value)?));
             Some(inner.iter().filter_map(steady).collect::<Map>())

@@ -1,4 +1,5 @@
-//! Templates of keys: a part of the syntax of Python's `str.format`.
+//! Templates such as `crm:{account}`, which make a limit's key from a call's arguments. The syntax is a subset of
+//! Python's `str.format`.
 
 use celeriac_protocol::outline;
 
@@ -42,6 +43,7 @@ impl Template {
         while let Some(at) = rest.find(['{', '}']) {
             let (brace, after) = rest[at..].split_at(1);
             parts.push(Part::Text(rest[..at].to_owned()));
+            // A doubled brace stands for the character.
             if let Some(after) = after.strip_prefix(brace) {
                 parts.push(Part::Text(brace.to_owned()));
                 rest = after;
@@ -108,6 +110,7 @@ impl Field {
         Ok(Field { whole: whole.to_owned(), argument: argument.to_owned(), path })
     }
 
+    /// The field's value in a call.
     fn find<'a>(&self, arguments: &Arguments<'a>) -> Result<outline::Part<'a>, String> {
         let value = match self.argument.parse() {
             Ok(place) => arguments.by_position(place),
@@ -115,6 +118,7 @@ impl Field {
         };
         let mut value = value.ok_or_else(|| format!("the call has no argument {}", self.argument))?;
         for key in &self.path {
+            // An instance of a subclass of `dict` or `list` is indexed like its plain value.
             value = text::without_class(value)?;
             value = match value.get(key).or_else(|| value.at(key.parse().ok()?)) {
                 Some(item) => item,

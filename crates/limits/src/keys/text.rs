@@ -1,4 +1,5 @@
-//! Values as text in keys. Workers of different releases share keys, so these forms must not change.
+//! Writes a call's arguments as text, for the keys of limits. Workers of different releases share keys, so these forms
+//! must not change. A [`Part`] is an argument, or a piece of one, that may still be encoded.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,8 +10,8 @@ use celeriac_protocol::{Value, repr};
 use uuid::Uuid;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The key of a dict that stands for an object which only Python can read. Its value is the object's type, a hash and,
-/// for a subclass of a plain type, the plain value.
+/// An object that only Python can read arrives as `{OBJECT: [type, hash]}`. For a subclass of a plain type such as
+/// `str`, the list has the plain value as a third item.
 pub const OBJECT: &str = "__celeriac_object__";
 /// The most bytes of a key that are kept as they are.
 const MAX_KEY: usize = 200;
@@ -18,7 +19,7 @@ const MAX_KEY: usize = 200;
 /// The text of a key. Only its start and its hash are kept, because arguments may be large.
 #[derive(Default)]
 pub(super) struct Key {
-    /// At most one byte more than [`MAX_KEY`].
+    /// The first bytes. One more than [`MAX_KEY`] is kept, to show that the key is too long.
     start: Vec<u8>,
     hasher: Xxh3,
 }
@@ -29,7 +30,7 @@ impl Key {
         self.hasher.update(text.as_ref());
     }
 
-    /// Adds what a field is replaced by: mostly Python's `str(value)`.
+    /// Adds the text for a template's field such as `{account}`: mostly Python's `str(value)`.
     pub(super) fn plain(&mut self, part: Part<'_>) -> Result<(), String> {
         let part = without_class(part)?;
         if part.items().is_some() || part.entries().is_some() {
@@ -64,7 +65,7 @@ impl Key {
         Ok(())
     }
 
-    /// Adds values with commas between them. One that has a name follows that and the `sign`.
+    /// Adds values with commas between them. A value with a name is written as the quoted name, `sign` and the value.
     pub(super) fn list<'a>(
         &mut self,
         items: impl Iterator<Item = (Option<Cow<'a, str>>, Part<'a>)>,
@@ -121,7 +122,8 @@ impl Write for Key {
     }
 }
 
-/// The plain value of an object. Its hash cannot stand in, because equal objects may have different ones.
+/// Unwraps an [`OBJECT`] to its plain value, and returns any other part as it is. An object without a plain value is
+/// an error: its hash is no substitute, because equal objects may have different hashes.
 pub(super) fn without_class(part: Part<'_>) -> Result<Part<'_>, String> {
     let object: Vec<_> = part.get(OBJECT).and_then(Part::items).into_iter().flatten().take(4).collect();
     match (&object[..], object.first().and_then(|kind| kind.text())) {

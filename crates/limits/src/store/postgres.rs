@@ -13,7 +13,7 @@ use super::backend::{Backend, Error, Sender};
 use crate::exchange::{Exchange, Reply};
 use crate::listing::{Listing, Query};
 
-/// Other roles see the standbys, but not their states.
+/// Checks the server for risky settings. It only asks whether standbys exist, as ordinary roles cannot see their state.
 const RISKS: &str = "
     SELECT current_setting('fsync') = 'off',
         EXISTS (SELECT FROM pg_stat_replication)
@@ -56,6 +56,7 @@ impl Backend for Postgres {
             self.0.ask("CALL @schema@.limit_exchange($1, $2, $3)", &parameters, Access::Change).await?;
         let answer = answer.ok_or_else(|| self.error("it has no answer"))?;
         let json: Option<&str> = answer.try_get(0).map_err(|error| self.error(error))?;
+        // The answer is null if the store has already seen a later request of this sender.
         let json = json.ok_or_else(|| self.error("it has answered a later request"))?;
         let mut reply: Reply = text::from_json(json).map_err(|error| self.error(error))?;
         let messages: Vec<Option<Vec<u8>>> = answer.try_get(1).map_err(|error| self.error(error))?;
@@ -66,6 +67,7 @@ impl Backend for Postgres {
     }
 
     async fn list(&self, query: Query) -> Result<Listing, Error> {
+        // Such a query may read all tasks, so it gets a longer timeout.
         let searches = query.lanes > 0 || query.locks > 0 || query.task_id.is_some();
         let access = if searches { Access::Search } else { Access::Read };
         let (sql, query) = ("SELECT @schema@.limit_list($1::jsonb)::text", text::to_json(&query));
@@ -76,6 +78,7 @@ impl Backend for Postgres {
         text::from_json(json).map_err(|error| self.error(error))
     }
 
+    /// The name that a machine uses for its broker in place of `own`.
     async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
         let answer =
             self.0.ask("SELECT @schema@.limit_adopted($1)", &[(&own, Type::TEXT)], Access::Read).await?;

@@ -1,7 +1,7 @@
 //! The store in Redis. Each request is one call of a script; `redis/keys.lua` lists the keys.
 //!
-//! A change counts only once the replicas have it (`replicas.rs`). Behind sentinels, a client that knows no replica cannot notice a
-//! failover by that, so it asks the sentinels for the master again and again.
+//! A change counts only once the replicas have it (`replicas.rs`), so a missing replica reveals a failover. A client
+//! that knows of no replica lacks that sign. If it uses Sentinel, it therefore keeps asking for the current master.
 
 mod replicas;
 
@@ -50,7 +50,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_TIMEOUT: Duration = Duration::from_secs(96);
 /// The time between two counts of the replicas, and between two questions to the sentinels.
 const RECOUNT: Duration = Duration::from_secs(2);
-/// How long a request waits for the sentinels. The next question takes a later answer.
+/// How long a request waits for the sentinels. The attempt goes on after that, and a later request takes its result.
 const SENTINEL_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct Redis {
@@ -61,8 +61,9 @@ pub(super) struct Redis {
 #[derive(Default)]
 struct Link {
     connection: Option<Connection>,
+    /// The attempt to connect, which outlasts a caller's timeout.
     attempt: Attempt,
-    /// For the next request with messages.
+    /// The timeout for the next request with messages.
     timeout: Duration,
     replicas: Replicas,
     /// When the replicas were counted on this connection, and when they first were on any.
@@ -92,7 +93,7 @@ impl Redis {
         Ok(Redis { target, link: Mutex::new(Link { timeout: TIMEOUT, ..Link::default() }) })
     }
 
-    /// Uses the connection, and replaces it after any failure.
+    /// Runs a request, and for a change waits until the replicas have it. After any failure, the connection is dropped.
     async fn ask<T, F: Future<Output = RedisResult<T>>>(
         &self,
         ask: impl FnOnce(Connection) -> F,
@@ -104,7 +105,7 @@ impl Redis {
         if is_first_change && self.target.is_sentinel() {
             let _ = timeout(TIMEOUT, link.replicas.count(&mut connection)).await;
             if !link.replicas.are_expected() {
-                // A master without replicas may just have been replaced by its replica, which the sentinels learn in this time.
+                // This master may just have been replaced by its replica. Give the sentinels time to learn that.
                 tokio::time::sleep(TIMEOUT).await;
                 connection = self.connect(link).await.map_err(|error| self.error(error))?;
             }
@@ -133,8 +134,8 @@ impl Redis {
         Ok(answer)
     }
 
-    /// The open connection, or a new one. The sentinels are asked again while no missing replica would show a failover: the master
-    /// has none, or this client may have started during one.
+    /// The open connection, or a new one. With Sentinel, it reconnects to the current master after each [`RECOUNT`] for
+    /// as long as a failover could go unnoticed: the master has no replicas, or this client may have begun during one.
     async fn connection(&self, link: &mut Link) -> RedisResult<Connection> {
         let Some(connection) = link.connection.take() else {
             link.counted = None;
@@ -156,7 +157,7 @@ impl Redis {
         link.attempt.connect(&self.target, TIMEOUT, None).await
     }
 
-    /// A script takes and returns JSON, followed by messages.
+    /// Runs a script. Both its arguments and its answer are one JSON text, followed by the messages of tasks.
     async fn run<T: DeserializeOwned>(
         &self,
         script: &Script,
@@ -188,6 +189,7 @@ impl Backend for Redis {
 
     async fn exchange(&self, sender: Sender, request: Exchange) -> Result<Reply, Error> {
         let offered = request.offers.iter().map(|offer| &offer.message[..]).collect();
+        // `offers` are stored, `room` is how many tasks the worker takes, and `seizes` are tasks that it takes by id.
         let has_messages = request.offers.len() + request.room + request.seizes.len() > 0;
         let access = if has_messages { Access::Messages } else { Access::Change };
         let (mut reply, messages) = self.run::<Reply>(&EXCHANGE, (sender, &request), offered, access).await?;
@@ -199,6 +201,7 @@ impl Backend for Redis {
         Ok(self.run(&LIST, query, Vec::new(), Access::Read).await?.0)
     }
 
+    /// The name that a machine uses for its broker in place of `own`.
     async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
         let key = format!("{}celeriac.limits.adopted:{own}", self.target.prefix());
         let get =
@@ -216,6 +219,7 @@ impl Backend for Redis {
                 Err(error) if lacks_command(&error) => return Ok(None),
                 info => info?,
             };
+            // These two calls have no effect. They only show whether the commands are allowed.
             let waited = redis::cmd("WAIT").arg(0).arg(1).exec_async(&mut *connection).await;
             let unused = format!("{}celeriac.limits.nothing", self.target.prefix());
             let persisted = redis::cmd("PERSIST").arg(unused).exec_async(&mut *connection).await;
@@ -243,7 +247,7 @@ impl Backend for Redis {
         if policy.starts_with("allkeys") {
             risks.push((deletes("waiting tasks"), "Set maxmemory-policy to noeviction."));
         } else if policy.starts_with("volatile") && cannot_persist {
-            // Only then do keys have lifetimes (`redis/deadlines.lua`).
+            // This policy evicts only keys with a TTL, which the scripts set only without `PERSIST` (`deadlines.lua`).
             let advice = "Allow the command PERSIST, or set maxmemory-policy to noeviction.";
             risks.push((deletes("the times of the last starts"), advice));
         }

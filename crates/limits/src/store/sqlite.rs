@@ -29,8 +29,9 @@ use crate::listing::{Listing, Query};
 pub(super) struct Sqlite {
     url: String,
     path: PathBuf,
+    /// The value of `PRAGMA synchronous`.
     synchronous: &'static str,
-    /// The same for an exchange with offers. The broker forgets these after the reply, so a power cut must not undo it.
+    /// Its value for a request that stores tasks. The broker then forgets them, so a power cut must not undo the write.
     with_offers: &'static str,
     connection: Arc<Mutex<Option<Open>>>,
 }
@@ -54,7 +55,7 @@ impl Sqlite {
         })
     }
 
-    /// Whether the file has the tables. One that cannot be read counts, so that its use reports why.
+    /// Whether the file has the tables. An unreadable file counts as having them, so that using it reports the error.
     async fn exists(&self) -> bool {
         let (shared, path) = (self.connection.clone(), self.path.clone());
         let looking = tokio::task::spawn_blocking(move || {
@@ -64,8 +65,8 @@ impl Sqlite {
         looking.await.unwrap_or(true)
     }
 
-    /// Uses the file on a thread that may block, and opens it again after a failure. A file that is deleted or replaced
-    /// would go on taking tasks that no other process sees.
+    /// Runs `work` on a thread that may block. The file is opened anew after a failure, and when its inode has changed:
+    /// a connection to a deleted or replaced file would go on storing tasks that no other process sees.
     async fn with<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Connection) -> rusqlite::Result<T> + Send + 'static,
@@ -102,6 +103,7 @@ impl Backend for Sqlite {
         .await
     }
 
+    /// The name that a machine uses for its broker in place of `own`. The column `kept` says when that record expires.
     async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
         if !self.exists().await {
             return Ok(None);

@@ -13,8 +13,8 @@ use crate::session::Session;
 /// The sequence of an identity column. Only `pg_dump` needs a permission on it.
 const IDENTITY: &str = "message_id_seq";
 
-/// It reads only catalogs, since even the name of a table needs a permission on its schema. The parameters are the schema, and
-/// the names of the tables, of the sequences and of the routines.
+/// Lists the permissions that the current role lacks. It reads only catalogs, since even naming a table needs a
+/// permission on its schema. The parameters are the schema, and the names of the tables, sequences and routines.
 const LACKING: &str = "
     SELECT ARRAY(SELECT 'USAGE on the schema' WHERE NOT has_schema_privilege(own.oid, 'USAGE'))
         || ARRAY(
@@ -31,11 +31,11 @@ const LACKING: &str = "
 /// Whether the role can use the schema.
 #[derive(Debug)]
 pub enum SchemaState {
-    /// It has this version, or 0, and a start brings it up to date.
+    /// The schema has this old version, or 0 if it is not installed. A connecting process brings it up to date.
     Outdated(i32),
     /// The role lacks these permissions.
     Forbidden(Vec<String>),
-    /// It has this version, which suits.
+    /// The schema has this version, which this client can use.
     Ready(i32),
 }
 
@@ -66,6 +66,7 @@ impl Installation {
     pub fn script(&self, address: &Address, role: Option<&str>) -> Result<String, String> {
         let role = match role {
             Some(role) => role,
+            // With an option such as `-c role=app`, the session's role is not the user of the URL.
             None if address.text("options").is_some_and(|options| options.contains("role")) => {
                 return Err("the options of the URL may set a role".to_owned());
             }
@@ -87,7 +88,8 @@ impl Installation {
     }
 }
 
-/// The names of the tables and views, of the sequences and of the routines. The view of the version is left out.
+/// The names of the tables and views, of the sequences and of the routines, read from the `CREATE` lines of the install
+/// script. The view `version` is left out, as it is only read.
 fn objects() -> [Vec<&'static str>; 3] {
     let tables = ["TABLE", "UNLOGGED TABLE", "OR REPLACE VIEW"];
     [&tables[..], &["SEQUENCE"], &["OR REPLACE FUNCTION", "OR REPLACE PROCEDURE"]].map(|kinds| {
@@ -100,6 +102,7 @@ fn objects() -> [Vec<&'static str>; 3] {
     })
 }
 
+/// A role's name as an SQL identifier.
 fn quoted(role: &str) -> Result<String, String> {
     // Even in quotes, `public` stands for all roles. The server would shorten a long name to that of another role.
     if role == "public" || !(1..64).contains(&role.len()) || role.contains(char::is_control) {

@@ -1,4 +1,4 @@
-//! The state of a server, as far as an ordinary role sees it. Nothing here changes anything.
+//! The state of a server for `celeriac check`, as far as an ordinary role sees it. Nothing here changes anything.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use celeriac_postgres_client::SchemaState;
 use super::Admin;
 use crate::link::column;
 
+/// The columns are the version, the encoding, the use of TLS, and the three fields of [`Facts`] from `switched_off` on.
 const SETTINGS: &str = "
     SELECT current_setting('server_version'), current_setting('server_encoding'),
         (SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()),
@@ -17,7 +18,8 @@ const SETTINGS: &str = "
         (SELECT count(*) FROM pg_stat_replication WHERE backend_xmin IS NULL AND pid NOT IN (
             SELECT active_pid FROM pg_replication_slots WHERE active_pid IS NOT NULL AND (slot_type = 'logical' OR xmin IS NOT NULL)))";
 
-/// The kind of other roles' processes is hidden, but only clients have both a database and a role.
+/// Finds the [`ConnectionLimit`]. A role cannot see the type of other roles' processes, so clients are recognized by
+/// having both a database and a role.
 const CONNECTION_LIMIT: &str = "
     WITH client AS (SELECT * FROM pg_stat_activity WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()),
         login AS (SELECT * FROM pg_roles WHERE rolname = session_user)
@@ -31,8 +33,9 @@ const CONNECTION_LIMIT: &str = "
             FROM pg_database AS own, login WHERE datname = current_database() AND datconnlimit >= 0 AND NOT rolsuper
     ) AS limits (name, most, used, reserved) ORDER BY most - used - reserved LIMIT 1";
 
-/// A transaction that writes to another database counts too, because each snapshot here reaches back to it. Those snapshots
-/// are as old as their cause, so the order puts the cause first. Vacuums keep nothing.
+/// Finds the oldest [`Holder`]. A transaction that writes to another database counts too, because it holds back every
+/// snapshot in this one. Such snapshots have the same age as that transaction, so the column `place` sorts the
+/// transaction first. Vacuums are left out, since they keep no dead rows.
 const OLDEST_HOLDER: &str = "
     SELECT name, transactions, extract(epoch FROM clock_timestamp() - since)::float8 FROM (
         SELECT format('the prepared transaction %L of the role %s', gid, owner), age(transaction), prepared, 1 FROM pg_prepared_xacts
@@ -56,9 +59,9 @@ pub struct Facts {
     pub encoding: String,
     /// Which of `autovacuum`, `fsync` and `track_counts` are off.
     pub switched_off: Vec<String>,
-    /// Such as `statement_timeout is 5s`. Only a pooler keeps the broker from turning them off.
+    /// Such as `statement_timeout is 5s`. The broker turns these off for its sessions, except behind a pooler.
     pub time_limits: Vec<String>,
-    /// How many standbys do not report their snapshots.
+    /// How many standbys do not report their snapshots to the primary, as `hot_standby_feedback` would.
     pub silent_standbys: i64,
     /// Whether a pooler is in between.
     pub is_pooled: bool,
@@ -83,7 +86,7 @@ pub struct ConnectionLimit {
 /// What keeps the server from removing dead rows.
 #[derive(Debug)]
 pub struct Holder {
-    /// It has no text of a query.
+    /// A description of the transaction, replication slot or standby. It never includes the text of a query.
     pub name: String,
     /// How many transactions have begun since.
     pub transactions: i32,

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use celeriac_broker::{Prefetch, Settlement};
 
-/// Where the message of a delivery is.
+/// Where the message of a delivery is stored. This is not a place within the prefetch count.
 #[derive(Debug)]
 pub(super) enum Place {
-    /// In a row. With `fresh`, the JSON of further headers, its return does not count as a redelivery.
+    /// In a row of the database. `publication` is the unique id that its sender gave it. If `fresh` is set, a requeue
+    /// adds the headers in that JSON object instead of marking the message as redelivered.
     Row { id: i64, publication: String, fresh: Option<String> },
-    /// Only here, because its delivery has deleted it.
+    /// Only in memory: it is a transient message, such as an event, which the server deletes as it delivers it.
     Here { envelope: Bytes, body: Bytes },
-    /// It is acknowledged, and only takes a slot.
+    /// Deleted by [`Settlement::Keep`]. The delivery still counts against the prefetch limit until it is settled again.
     Nowhere,
 }
 
@@ -33,7 +34,8 @@ pub(super) struct Held {
     /// The session takes no messages, so that others get those that it returns.
     pub stands_back: bool,
     deliveries: BTreeMap<u64, (Arc<str>, Place)>,
-    /// By queue, the deliveries that take a slot. Exemptions may end after their deliveries, so it can be negative.
+    /// By queue, how many deliveries count against the prefetch limit. The worker can exempt deliveries from it, and
+    /// may settle one before it ends the exemption, so a count can be negative for a while.
     counted: HashMap<Arc<str>, isize>,
     last_tag: u64,
 }
@@ -44,7 +46,7 @@ impl Held {
         Held { prefetch, stands_back: false, deliveries, counted, last_tag: 0 }
     }
 
-    /// The number of free slots for a queue.
+    /// How many more messages of a queue the prefetch limit allows.
     pub(super) fn room(&self, queue: &str) -> usize {
         if self.stands_back {
             return 0;
@@ -53,7 +55,7 @@ impl Held {
         self.prefetch.room(self.counted.values().map(count).sum(), self.counted.get(queue).map_or(0, count))
     }
 
-    /// Returns the tag of a new delivery. Without a place, it needs no settlement.
+    /// Returns the tag of a new delivery. `place` is `None` for a `no_ack` delivery, which is not tracked.
     pub(super) fn add(&mut self, queue: &Arc<str>, place: Option<Place>) -> u64 {
         self.last_tag += 1;
         if let Some(place) = place {
@@ -63,7 +65,7 @@ impl Held {
         self.last_tag
     }
 
-    /// Changes how many deliveries of a queue take a slot.
+    /// Changes how many deliveries of a queue count against the prefetch limit.
     pub(super) fn count(&mut self, queue: &Arc<str>, change: isize) {
         let count = self.counted.entry(queue.clone()).or_default();
         *count = count.saturating_add(change);

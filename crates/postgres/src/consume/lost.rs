@@ -1,5 +1,6 @@
-//! Releases the owners whose connections are lost, from a later connection of the same process. Other workers would have to wait
-//! for the end of their leases.
+//! Releases the owners whose connections are lost, from a later connection of the same process. Otherwise their
+//! messages would stay blocked until their leases end. An *owner* is a connection that consumes, and each message that
+//! it holds is a row with its id.
 //!
 //! A worker's next owner is the *heir* of the lost one, and *carries* the rows of its sessions until their tasks end. If they were
 //! simply requeued, a task that has ended would run again, and one that still runs would start beside itself.
@@ -18,7 +19,7 @@ use crate::link::{Link, Parameter, column};
 #[derive(Default)]
 pub(crate) struct LostOwners {
     clients: Mutex<Vec<i64>>,
-    /// These wait for a worker's connection, because a worker hands over its sessions before it connects again.
+    /// Only a worker's next connection releases these, since the worker has added its `sessions` by then.
     workers: Mutex<Vec<i64>>,
     pub(super) sessions: Mutex<Vec<Carried>>,
 }
@@ -27,10 +28,11 @@ pub(crate) struct LostOwners {
 pub(super) struct Carried {
     /// The ids of its rows, by tag.
     pub rows: BTreeMap<u64, i64>,
+    /// Asks the worker what has become of each delivery by now.
     pub unsettled: AskUnsettled,
     /// The server's marks in the time of the session.
     pub marks: Marks,
-    /// Whether its owner has only been silent for too long.
+    /// Whether the owner has ended because its lease ran out, rather than by a broken connection.
     pub has_lapsed: bool,
 }
 
@@ -117,14 +119,16 @@ pub(super) async fn release(
 }
 
 impl Carried {
-    /// Its rows, each with its end. Those without one belong to tasks that still run. `now` has the server's marks.
+    /// The id of each row, with how to settle it; `None` while its task still runs. `now` has the current server's
+    /// marks. Without `keeps_running`, the rows of running tasks are requeued.
     pub(super) fn ends(&self, now: &Marks, keeps_running: bool) -> impl Iterator<Item = (i64, Option<End>)> {
         let Unsettled { mut acknowledged, provisional, failed, held, .. } = (self.unsettled)();
-        // Another server may lack what these tasks have written.
+        // `provisional` tasks have ended, but must run again if a failover may have lost what they wrote.
         if self.marks.is_replicated || self.marks.timeline == now.timeline {
             acknowledged.extend(provisional);
         }
-        // Behind a pooler, a restart ends a lease too, and may be why they have failed.
+        // A `failed` task may have failed because the server was away, and then runs again. A lapsed lease alone does
+        // not rule that out, since behind a pooler a restart looks the same. So the mark must be unchanged too.
         if self.has_lapsed && self.marks.mark == now.mark {
             acknowledged.extend(failed);
         }

@@ -6,7 +6,8 @@
 //! | claim | the time up to which it has certainly not lapsed, so that its worker may start tasks |
 //! | carried | rows of a lost connection of the same worker, whose tasks still run (`lost.rs`) |
 //!
-//! Sessions change its [`State`], and one background task (`polling.rs`) turns that into polls.
+//! Sessions change its [`State`], and one background task (`polling.rs`) turns that into *polls*: calls that settle
+//! rows, take new messages and renew the lease. Polls use one *link* (socket), and all other requests use another.
 
 mod carrying;
 mod polling;
@@ -39,7 +40,8 @@ const SLOW_POLL: Duration = Duration::from_millis(1500);
 /// The longest time for which the link for requests is unused. A server or a gateway may end an idle connection.
 const IDLE: Duration = Duration::from_secs(20);
 
-/// A closed connection proves no death, so the presence lasts as long as the process.
+/// This process's random name, and a socket of that name by which other workers of the machine see that it lives. The
+/// socket lasts as long as the process, because a closed connection does not mean that its tasks have stopped.
 static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
     let name = Uuid::new_v4().simple().to_string();
     let presence = Presence::claim(&name);
@@ -48,13 +50,14 @@ static PROCESS: LazyLock<(String, Option<Presence>)> = LazyLock::new(|| {
 
 pub(crate) struct Owner {
     pub id: i64,
+    /// Whether the connection is open. While it is, this gives the link for requests.
     pub(super) life: Arc<Life>,
     pub(super) claim: Arc<Claim>,
     /// Subscriptions change one at a time, so that the server and the state agree.
     pub(super) subscribing: tokio::sync::Mutex<()>,
     schema: Schema,
     terms: Option<LeaseTerms>,
-    /// Only a worker reads the server's marks.
+    /// Values that change when the server restarts or fails over. Only a worker, an owner with `terms`, reads them.
     marks: Mutex<Marks>,
     state: Mutex<State>,
     /// The state has changed, so a poll may be due.
@@ -138,7 +141,7 @@ impl Owner {
         self.confirmed().await
     }
 
-    /// One of its rows, as others in the database name it.
+    /// The full address of one of its rows, by which a limit store in the same database can delete that row.
     pub(super) fn held_row(&self, id: i64) -> Option<HeldRow> {
         let (schema, database) = (self.schema.name().to_owned(), lock(&self.marks).database.clone()?);
         Some(HeldRow { database, schema, owner: self.id, id })
@@ -148,7 +151,8 @@ impl Owner {
         self.polls.upgrade().map_or(Duration::ZERO, |link| link.silence())
     }
 
-    /// Has the next connection carry the rows of a session, if this one is lost or may be.
+    /// If this connection is lost, leaves a session's rows for the next one to carry. A connection that has been silent
+    /// for [`SLOW_POLL`] is given up first. `unsettled` asks the worker what has become of each delivery.
     pub(super) fn hand_over(&self, session: u64, unsettled: AskUnsettled) {
         if self.silence() >= SLOW_POLL {
             self.life.end(Error::Lost("the server has not confirmed the last acknowledgements".to_owned()));
@@ -160,7 +164,8 @@ impl Owner {
         }
     }
 
-    /// Requeues all that it holds, and ends its queues. If that fails, its next connection or the sweep does it.
+    /// Requeues all that it holds, and ends its temporary queues. If that fails, the process's next connection does it,
+    /// or the server's cleanup after the lease.
     pub(crate) async fn leave(&self) {
         let leaving = async {
             self.life.link()?;
@@ -179,6 +184,7 @@ impl Owner {
         }
     }
 
+    /// Polls until the connection ends. Unless the owner has left in order, a later connection has to release it.
     async fn run(self: Arc<Self>, link: Arc<Link>, wakeups: Wakeups) {
         let reason = tokio::select! {
             biased;
@@ -200,9 +206,10 @@ impl Owner {
 /// The end of a connection whose owner has left in order.
 static LEFT: LazyLock<Error> = LazyLock::new(|| Error::Lost(format!("{} in order", life::closed())));
 
-/// Returns whether the owner may listen.
+/// Registers an owner at the server. Returns whether it may `LISTEN` for notifications of new messages.
 async fn register(link: &Link, id: i64, terms: Option<LeaseTerms>) -> Result<bool, Error> {
     let (process, presence) = &*PROCESS;
+    // With the machine (`place`) and the process on record, other workers there release this owner as soon as it dies.
     let is_recognizable = presence.is_some() && terms.is_none_or(|terms| terms.returns_early);
     let parameters: [Parameter<'_>; 6] = [
         (&id, Type::INT8),

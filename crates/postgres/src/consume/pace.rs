@@ -1,9 +1,10 @@
-//! When a queue is polled next. Polling alone finds every message, and a notification only ends a pause early.
+//! When a consumer polls a queue next. Polling alone finds every message. A *wakeup*, which is a `NOTIFY` or a send of
+//! this process, only ends a pause early.
 //!
 //! | the last poll has found | the pause after it |
 //! |---|---|
 //! | as many messages as there was room for | none |
-//! | fewer tasks | [`SHORT_PAUSE`], or [`FIRST_PAUSE`] for an owner that gets no notifications |
+//! | fewer tasks | [`SHORT_PAUSE`], or [`FIRST_PAUSE`] for a consumer that gets no notifications |
 //! | transient messages, such as heartbeats | [`SHORT_PAUSE`]; a longer pause stays if a wakeup has announced them |
 //! | nothing | twice the last one if that was below [`SHORT_PAUSE`], and else the longest |
 //!
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// The pause after a subscription, and without notifications after a task. It doubles with each empty poll.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// The pause after other deliveries. Heartbeats notify nobody, so this is the pace of their watchers.
+/// The pause after other deliveries. Heartbeats cause no notification, so watchers get them at this interval.
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
 /// The longest pause with notifications, and without. `celery inspect` waits a second for its answers.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -25,6 +26,7 @@ const LONGEST_UNNOTIFIED_PAUSE: Duration = Duration::from_millis(500);
 pub(super) enum Found {
     /// As much as there was room for, so there may be more.
     Enough,
+    /// Stored messages, such as tasks.
     Rows,
     TransientMessages,
     Nothing,
@@ -42,6 +44,7 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn new(now: Instant) -> Self {
+        // The first empty poll doubles this pause to `FIRST_PAUSE`.
         Pace { due: now, unnotified_until: None, pause: FIRST_PAUSE / 2, is_woken: false }
     }
 
@@ -63,7 +66,8 @@ impl Pace {
         }
     }
 
-    /// Plans the next poll after one that began at `asked`. It comes after `wait` at the latest.
+    /// Plans the next poll after one that began at `asked`. `wait` is the time after which the server expects more
+    /// messages, and `listens` says whether the consumer gets notifications.
     pub(super) fn polled(&mut self, asked: Instant, found: Found, wait: Option<Duration>, listens: bool) {
         self.unnotified_until.take_if(|until| *until <= asked);
         let was_woken = std::mem::take(&mut self.is_woken);

@@ -1,4 +1,5 @@
 //! One call of the procedure `poll`, which settles rows, claims messages and renews the lease (`sql/broker/polling.sql`).
+//! A row is a stored message. The owner is the consuming connection, and it claims a message by taking it for delivery.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use tokio_postgres::types::{FromSql, Type};
 use crate::link::{Link, Parameter, column};
 use crate::topology::lapsed;
 
-/// The end of a row that the owner holds.
+/// How a row that the owner holds is settled.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum End {
     Acknowledged,
@@ -24,7 +25,7 @@ pub(super) enum End {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Room {
     Own(usize),
-    /// What the queue before it leaves.
+    /// The room that the previous queue of the poll has not used, since both share one prefetch limit.
     Rest,
 }
 
@@ -36,11 +37,11 @@ pub(super) struct Poll {
 
 #[derive(Debug, Default)]
 pub(super) struct Answer {
-    /// For each queue of the poll, its messages and the time after which it has more.
+    /// For each queue of the poll, its messages, and the time after which the server expects to have more.
     pub queues: Vec<(Vec<Claimed>, Option<Duration>)>,
     /// After a renewal, the queues that the owner still consumes.
     pub consumed: Option<Vec<String>>,
-    /// The silent owners of this machine, with their processes, which may be gone.
+    /// The ids and process names of this machine's silent owners. The caller checks whether these processes are gone.
     pub suspects: Vec<(i64, String)>,
     /// After a renewal, whether commits wait for a standby.
     pub is_replicated: Option<bool>,
@@ -48,7 +49,7 @@ pub(super) struct Answer {
 
 #[derive(Debug, Default)]
 pub(super) struct Claimed {
-    /// A transient message has none.
+    /// The id of its row. A transient message, such as an event, is deleted on delivery and has none.
     pub id: Option<i64>,
     pub is_redelivered: bool,
     pub added_headers: Option<String>,
@@ -87,6 +88,7 @@ fn read(row: &Row) -> Result<Answer, Error> {
     fn list<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<impl Iterator<Item = T>, Error> {
         Ok(column::<Option<Vec<T>>>(row, index)?.into_iter().flatten())
     }
+    // The first column is false if the owner's lease has ended.
     if !column::<bool>(row, 0)? {
         return Err(lapsed());
     }

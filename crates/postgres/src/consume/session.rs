@@ -1,5 +1,6 @@
-//! The trait [`Session`] on PostgreSQL. A session is a part of its owner's state: a settlement changes that state, and waits until
-//! the next poll has carried it out.
+//! The trait [`Session`] on PostgreSQL. A session's data is a part of the state of its *owner*, the connection that
+//! consumes. A settlement changes that state, and waits until the owner's next poll of the server has carried it out.
+//! A delivered task stays in a row of the database until then, whereas a transient message exists only in memory.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -36,15 +37,16 @@ impl PostgresSession {
         Ok((PostgresSession(Handle { owner, id }), inbox))
     }
 
+    /// Settles deliveries, and sets the prefetch limit if one is given. Requeued transient messages are sent anew.
     async fn settle_with(&self, settlements: &[Settlement], limit: Option<Prefetch>) -> Result<(), Error> {
         let Handle { owner, id } = &self.0;
-        let (has_rows, again) = owner.change(|state| {
+        let (has_rows, resends) = owner.change(|state| {
             let held = &mut state.session(*id)?.held;
             held.prefetch = limit.unwrap_or(held.prefetch);
             let ended = held.settle(settlements);
             Ok((ended.iter().any(|ended| matches!(ended.place, Place::Row { .. })), state.end(*id, ended)))
         })?;
-        for message in again {
+        for message in resends {
             let sending = owner.life.outbox()?.send(message);
             sending.await?;
         }
@@ -55,7 +57,7 @@ impl PostgresSession {
 impl Handle {
     async fn subscribe(self, subscription: Subscription) -> Result<(), Error> {
         let (Handle { owner, id }, queue) = (&self, &subscription.queue);
-        let _alone = owner.subscribing.lock().await;
+        let _one_at_a_time = owner.subscribing.lock().await;
         if owner.change(|state| Ok(state.session(*id)?.sources.has(queue)))? {
             return Ok(());
         }
@@ -71,13 +73,13 @@ impl Handle {
     }
 
     async fn unsubscribe(self, queue: String) -> Result<(), Error> {
-        let _alone = self.owner.subscribing.lock().await;
+        let _one_at_a_time = self.owner.subscribing.lock().await;
         self.owner.change(|state| state.session(self.id).map(|session| session.sources.remove(&queue)))?;
         self.remove_consumer(&queue).await
     }
 
     async fn close(self) -> Result<(), Error> {
-        let _alone = self.owner.subscribing.lock().await;
+        let _one_at_a_time = self.owner.subscribing.lock().await;
         let queues = self.owner.change(|state| Ok(state.close(self.id)))?;
         self.owner.drained().await?;
         for queue in queues {
@@ -122,7 +124,7 @@ impl Session for PostgresSession {
         self.settle_with(settlements, None).await
     }
 
-    /// A settlement may wait here for the end of a poll, so only its answer shows that it has left.
+    /// A settlement may have to wait for the current poll, so a task that needs it sent must wait for `settle`.
     fn settles_without_round_trip(&self) -> bool {
         true
     }
@@ -135,6 +137,7 @@ impl Session for PostgresSession {
         Some(self)
     }
 
+    /// The time until which the owner's lease is certainly valid.
     fn claim(&self) -> Option<Arc<Claim>> {
         Some(self.0.owner.claim.clone())
     }
@@ -149,12 +152,14 @@ impl Session for PostgresSession {
 }
 
 impl Polling for PostgresSession {
+    /// While this is on, the session takes no messages, so that other consumers get those that it returns.
     fn stand_back(&self, is_on: bool) {
         let Handle { owner, id } = &self.0;
         // A closed session fails the next call.
         let _ = owner.change(|state| state.session(*id).map(|session| session.held.stands_back = is_on));
     }
 
+    /// Makes a requeue of this delivery add `header` instead of marking it as redelivered. Returns whether it will.
     fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {
         let mut state = self.0.owner.state();
         let Ok(Some(Place::Row { fresh, .. })) =
@@ -166,11 +171,12 @@ impl Polling for PostgresSession {
         fresh.is_some()
     }
 
-    /// Countdowns wait in their rows, where they hold nothing up.
+    /// Nothing to do: tasks with an ETA wait in the database, where they delay no other message.
     fn pass_countdowns(&self) {}
 }
 
 impl Leases for PostgresSession {
+    /// The unique id that the sender has given the message.
     fn publication(&self, tag: u64) -> Option<String> {
         match self.0.owner.state().session(self.0.id).ok()?.held.place(tag)? {
             Place::Row { publication, .. } => Some(publication.clone()).filter(|id| !id.is_empty()),
@@ -191,6 +197,7 @@ impl Leases for PostgresSession {
         true
     }
 
+    /// Leaves the deliveries of a lost session to the worker's next connection.
     fn hand_over(&self, unsettled: AskUnsettled) {
         self.0.owner.hand_over(self.0.id, unsettled);
     }

@@ -1,4 +1,5 @@
-//! The subscriptions of a session, here called *sources*, and which of them a poll looks into.
+//! The subscriptions of a session, here called *sources*, and which of them the next poll of the server asks for
+//! messages. Each has a [`Pace`], its timer for polls, and *room*: how many messages the prefetch limit still allows.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use super::poll::Room;
 
 /// The most messages that one poll takes from a queue.
 const MAX_CLAIMED: usize = 512;
-/// For so long after its last task, a queue is polled whenever a task ends, which may have sent the next step there.
+/// A queue is *busy* for this long after it has delivered a task. It is then polled whenever a task ends, because that
+/// task may have sent its next step there.
 const BUSY: Duration = Duration::from_secs(10);
 
 /// The option `queue_order_strategy`.
@@ -71,7 +73,8 @@ impl Sources {
         self.all.retain(|source| *source.queue != *queue);
     }
 
-    /// Removes those up to `last_id` that the server no longer lists, and returns their queues.
+    /// Removes the sources whose queues the server no longer lists as `consumed`, and returns these queues. Sources
+    /// with an id above `last_id` stay, since they are newer than the server's list.
     pub(super) fn keep_only(&mut self, consumed: &HashSet<String>, last_id: u64) -> Vec<Arc<str>> {
         let is_gone = |source: &mut Source| source.id <= last_id && !consumed.contains(&*source.queue);
         self.all.extract_if(.., is_gone).map(|source| source.queue).collect()
@@ -81,13 +84,13 @@ impl Sources {
         self.all.into_iter().map(|source| source.queue).collect()
     }
 
-    /// See [`Pace::wake`]. An empty name stands for all queues.
+    /// Makes a queue due now, or all queues for an empty name. No further notification comes for the time `quiet`.
     pub(super) fn wake(&mut self, queue: &str, now: Instant, quiet: Duration) {
         let woken = self.all.iter_mut().filter(|source| queue.is_empty() || *source.queue == *queue);
         woken.for_each(|source| source.pace.wake(now, quiet));
     }
 
-    /// When the first one with room is due, if that is before `latest`.
+    /// When the first source with room is due, or `latest` if that is earlier.
     pub(super) fn due(&self, held: &Held, latest: Instant) -> Instant {
         let earlier = |due: Instant, source: &Source| {
             if source.pace.due() < due && source.room(held) > 0 { source.pace.due() } else { due }
@@ -95,17 +98,17 @@ impl Sources {
         self.all.iter().fold(latest, earlier)
     }
 
-    /// Those that a poll looks into now: they have room, and are nearly due, or busy while the session `has_settled` a task.
-    /// The ones that share the session's prefetch count come last, and each gets the room that the one before it leaves.
+    /// The sources to poll now: they have room, and are nearly due, or are busy while the session `has_settled` a task.
+    /// Sources that share the session's prefetch count come last, and each gets the room that the previous one leaves.
     pub(super) fn wanted(&self, held: &Held, has_settled: bool, now: Instant) -> Vec<(&Source, Room)> {
         let is_wanted =
-            |source: &&Source| source.pace.goes_along(now) || has_settled && now < source.busy_until;
+            |source: &&Source| source.pace.goes_along(now) || (has_settled && now < source.busy_until);
         let is_shared = |source: &Source| !source.no_ack && matches!(held.prefetch, Prefetch::Session(1..));
         let with_room = self.all.iter().filter(is_wanted).map(|source| (source, source.room(held)));
         let (shared, own): (Vec<_>, Vec<_>) =
             with_room.filter(|(_, room)| *room > 0).partition(|(source, _)| is_shared(source));
         let own = own.into_iter().map(|(source, room)| (source, Room::Own(room)));
-        let share = |(place, (source, room))| (source, if place == 0 { Room::Own(room) } else { Room::Rest });
+        let share = |(index, (source, room))| (source, if index == 0 { Room::Own(room) } else { Room::Rest });
         own.chain(shared.into_iter().enumerate().map(share)).collect()
     }
 
@@ -116,10 +119,10 @@ impl Sources {
 
     /// A source has given tasks. Unless the strategy fixes the order, the others come before it from now on.
     pub(super) fn note_tasks(&mut self, id: u64, now: Instant) {
-        let Some(place) = self.all.iter().position(|source| source.id == id) else { return };
-        self.all[place].busy_until = now + BUSY;
+        let Some(index) = self.all.iter().position(|source| source.id == id) else { return };
+        self.all[index].busy_until = now + BUSY;
         if self.strategy == Strategy::RoundRobin {
-            self.all[place..].rotate_left(1);
+            self.all[index..].rotate_left(1);
         }
     }
 }

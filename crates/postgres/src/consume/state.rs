@@ -1,4 +1,8 @@
-//! The sessions of an owner, without any I/O. [`State::next`] plans a poll, and [`State::apply`] delivers its answer.
+//! The sessions of an *owner*, a connection that consumes, without any I/O. [`State::next`] plans a *poll*, the one
+//! call that settles messages, takes new ones and renews the lease. [`State::apply`] delivers its answer.
+//!
+//! A *source* is a session's subscription to a queue, and its *inbox* is the channel that gets its deliveries. A task
+//! stays in a *row* until it is settled, whereas a *transient* message, such as an event, is deleted on delivery.
 //!
 //! | a poll is due | when |
 //! |---|---|
@@ -24,12 +28,13 @@ use crate::row::{self, Outgoing};
 const MAX_SETTLED: usize = 2048;
 /// The longest time between two polls. The server renews a lease that is 1.5 s old.
 const RENEWAL: Duration = Duration::from_millis(1600);
-/// An empty poll that takes longer shows a server in trouble, as behind an old snapshot. The owner then rests.
+/// An empty poll that takes longer shows a server in trouble, as when an old snapshot keeps dead rows. The owner then
+/// rests for four times that poll's duration, or [`RENEWAL`] at most. Meanwhile only a settlement causes a poll.
 const SLOW: Duration = Duration::from_millis(100);
 
 pub(super) struct State {
     sessions: BTreeMap<u64, SessionState>,
-    /// Only a worker acts on the flag of revoked tasks. Others could pass it on.
+    /// The server marks revoked tasks by a header. It is removed for consumers other than workers, who might resend it.
     is_worker: bool,
     listens: bool,
     strategy: Strategy,
@@ -62,7 +67,7 @@ pub(super) struct Round {
     /// The ids of the session and of the source, for each queue of the poll.
     takers: Vec<(u64, u64)>,
     asked: Instant,
-    /// Later sources may be missing in the answer's list of consumed queues.
+    /// The highest id when the poll began. Newer sources may be missing in the answer's list of consumed queues.
     last_id: u64,
 }
 
@@ -164,7 +169,7 @@ impl State {
         (self.confirmed + self.unconfirmed.len() as u64, self.confirmed)
     }
 
-    /// See [`Sources::wake`].
+    /// Makes a queue with new messages due at once. See [`Sources::wake`].
     pub(super) fn wake(&mut self, queue: &str, now: Instant, quiet: Duration) {
         self.sessions.values_mut().for_each(|session| session.sources.wake(queue, now, quiet));
     }
@@ -261,7 +266,8 @@ impl SessionState {
     }
 }
 
-/// What a poll has found in each of its queues. A queue after which no room is left may have more, even if it has given nothing.
+/// What a poll has found in each of its queues. A queue that leaves no room counts as `Enough`, even if earlier queues
+/// used up the shared room and it gave nothing, because it may have more.
 fn findings(poll: &Poll, answer: &Answer) -> Vec<Found> {
     let mut left = 0;
     let finding = |((_, room), (messages, _)): (&(_, Room), &(Vec<Claimed>, _))| {

@@ -5,14 +5,14 @@ use std::time::Duration;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
-/// The queue, or an empty name for all, and for how long no further notification comes for it.
+/// The queue, or an empty name for all, and the time for which senders suppress further notifications for it.
 pub(super) type Wakeup = (String, Duration);
 
 /// Stands for wakeups that a slow reader has missed, and for an unreadable one. They may have been for any queue.
 const MISSED: Wakeup = (String::new(), Duration::from_millis(100));
 
 pub(super) struct Wakeups {
-    /// The payloads that `sql/broker/waking.sql` describes.
+    /// The payloads of the server's `NOTIFY`, which [`read`] parses; `None` for a connection that does not listen.
     pub notifications: Option<Receiver<String>>,
     /// The queues that this process has sent to.
     pub sent: Receiver<String>,
@@ -33,7 +33,7 @@ impl Wakeups {
         }
     }
 
-    /// The next one, if it has arrived.
+    /// The next wakeup if one has arrived, without waiting.
     pub(super) fn arrived(&mut self) -> Option<Wakeup> {
         match (self.sent.try_recv(), &mut self.notifications) {
             (Ok(queue), _) => Some((queue, Duration::ZERO)),

@@ -1,4 +1,4 @@
-//! Finds the primary of a URL, and makes sure of its schema.
+//! Finds the primary server of a URL, and installs or migrates the broker's schema there.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,7 +17,7 @@ const SCHEMA_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Target {
     pub address: Address,
     pub installation: Installation,
-    /// The option `priority_order`, or nothing.
+    /// The option `priority_order`; empty if it is not set.
     pub order: &'static str,
     pub display_url: String,
     /// After one login has succeeded, a refusal counts as temporary: the password may just be changing.
@@ -52,7 +52,7 @@ impl Target {
         })
     }
 
-    /// Installs or migrates the schema if necessary, and returns what it was like.
+    /// Installs or migrates the schema if necessary, and returns its state before that.
     pub(crate) async fn install(&self, session: &Session, occasion: Occasion) -> Result<Found, Error> {
         let late = || Err(Fault::Unavailable(format!("its schema has been locked for {SCHEMA_TIMEOUT:?}")));
         let version = timeout(SCHEMA_TIMEOUT, self.installation.install(session, occasion)).await;
@@ -66,7 +66,8 @@ impl Target {
         Error::AccessRefused { broker: self.display_url.clone(), reason }
     }
 
-    /// Whether a primary answers, and does not say that it is at work for this backend.
+    /// Whether a silent connection to the server process `backend` is dead. A new connection must reach a primary, and
+    /// find that the server has restarted or been replaced, or that the process works on no call.
     pub(super) async fn has_forgotten(&self, backend: &Backend) -> bool {
         let Ok((session, other)) = self.connect_to_primary().await else { return false };
         if other.server_started != backend.server_started {

@@ -1,8 +1,8 @@
 //! Wakes workers once a caller's transaction has committed.
 //!
-//! A notification within the transaction would keep commits from sharing a flush, and drivers have no hook after theirs. So
-//! the server is asked, after pauses of half the time since the last send. Workers poll in any case, so whatever fails or does not
-//! fit here is forgotten.
+//! A `NOTIFY` within the transaction would keep commits from sharing a flush, and drivers have no hook that runs after
+//! a commit. So a background task asks the server which transactions have committed, pausing for half the time since
+//! the last send. Workers poll in any case, so after an error or beyond the limits below, wakeups are simply dropped.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 /// For how long after its last send a transaction is watched.
 const MAX_WATCH: Duration = Duration::from_secs(30);
 const MAX_TRANSACTIONS: usize = 4096;
-/// As in the function `wakeup_names`, the empty name stands for more queues than these.
+/// Beyond this many queues, one empty name replaces them and wakes all queues, as in the SQL function `wakeup_names`.
 const MAX_QUEUES: usize = 8;
 
 #[derive(Default)]
@@ -53,7 +53,7 @@ impl Commits {
     pub(super) fn watch(&self, transaction_id: String, names: Vec<String>) {
         let mut queues = Queues::default();
         queues.add(names);
-        let _ = self.0.try_send((transaction_id, queues)); // workers poll
+        let _ = self.0.try_send((transaction_id, queues)); // if the channel is full, workers find the tasks by polling
     }
 }
 
@@ -94,6 +94,8 @@ impl Watcher {
         }
     }
 
+    /// Has the server notify workers for the committed transactions. It answers with the transactions that are still
+    /// open, and with the queues that it has woken, for which this process then wakes its own consumers.
     async fn wake_for_committed(&mut self) -> Result<(), Error> {
         let pairs =
             self.open.iter().flat_map(|(id, (queues, _))| queues.0.iter().map(move |queue| (id, queue)));
@@ -103,7 +105,7 @@ impl Watcher {
         let open = HashSet::<String>::from_iter(column::<Vec<_>>(&answer, 0)?);
         self.open.retain(|id, _| open.contains(id));
         for name in column::<Vec<String>>(&answer, 1)? {
-            let _ = self.server.sent.send(name); // nobody consumes here
+            let _ = self.server.sent.send(name); // it fails if this process has no consumer
         }
         Ok(())
     }

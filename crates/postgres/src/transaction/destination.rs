@@ -8,7 +8,8 @@ use serde::Deserialize;
 use super::statement::{ask, no_transaction};
 use crate::link::{Link, Target, column};
 
-/// The server's start, which tells it from its clones; the system identifier would not. No setting changes this text.
+/// The server's start time as a text that no setting changes. It tells a server from its clones, which share its system
+/// identifier.
 const STARTED: &str = "to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')";
 
 /// One database of one running server.
@@ -25,6 +26,7 @@ impl Database {
     }
 }
 
+/// Where a caller's connection leads, and what it may do there.
 #[derive(Deserialize)]
 pub(super) struct Destination {
     pub database: Database,
@@ -36,7 +38,8 @@ pub(super) struct Destination {
 }
 
 impl Destination {
-    /// The transaction has an id afterwards, by which the next statement knows that it is in the same one.
+    /// Examines the caller's connection. This gives its transaction an id. If the next statement finds no id, the
+    /// connection commits each statement by itself, and has no open transaction.
     pub(super) async fn of(
         transaction: &mut dyn CallerTransaction,
         schema: &Schema,
@@ -44,6 +47,7 @@ impl Destination {
         Self::with_rights(transaction, &schema.apply(MAY_SEND)).await
     }
 
+    /// `may_send` is an SQL expression for whether the role has the permissions to send.
     async fn with_rights(transaction: &mut dyn CallerTransaction, may_send: &str) -> Result<Self, JoinError> {
         let facts = format!(
             "json_build_object(
@@ -56,7 +60,8 @@ impl Destination {
         ask(transaction, &facts, "", &[]).await
     }
 
-    /// `broker` is `None` until the broker's own connection has answered. Any database with its name and schema then counts.
+    /// Checks that this is the broker's database, and that the role may send there. `broker` is `None` until the
+    /// broker's own connection has answered. Until then, any database with the right name and schema is accepted.
     pub(super) fn ensure_can_send(
         &self,
         broker: Option<&Database>,

@@ -1,7 +1,7 @@
 //! Asks the broker's own connection which database it leads to, so that a caller's transaction can be compared with it.
 //!
-//! Callers may hold all connections of a pooler, and the question would then wait for them. So they wait only for
-//! [`TIMEOUT`], or for as long as the schema is being installed.
+//! The callers' open transactions may use up all connections of a pooler, so that the question and its callers would
+//! wait for each other. A caller therefore waits only for [`TIMEOUT`], or for as long as the schema is being installed.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) struct Identity {
     last: Mutex<Option<Question>>,
 }
 
-/// It goes on when its callers have stopped waiting.
+/// A query in a background task, which goes on even when its callers have stopped waiting.
 #[derive(Clone)]
 struct Question {
     deadline: Instant,
@@ -39,7 +39,7 @@ impl Identity {
         if known.is_some() { Ok(known) } else { self.ask().await }
     }
 
-    /// `None` without an answer in time.
+    /// Asks the server anew, or joins a question that is under way. Returns `None` if no answer comes in time.
     pub(super) async fn ask(&self) -> Result<Option<Database>, Error> {
         let Question { mut deadline, mut answer } = self.open_question()?;
         loop {

@@ -13,7 +13,7 @@ use crate::store::backend::Error;
 
 /// How long an answer may take at first. A worker has time for a second attempt within its lease.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// A request that is repeated goes to the end of the server's line. So each timeout doubles the time, up to this.
+/// Each timeout doubles the next one, up to this, because a repeated request has to queue at the server anew.
 const MAX_TIMEOUT: Duration = Duration::from_secs(96);
 
 /// What a statement needs.
@@ -23,7 +23,7 @@ pub(super) enum Access {
     Server,
     /// The tables, if they exist. An operator must not create tables that the workers' role cannot use.
     Read,
-    /// The same, and much time: it may read all tasks. No worker does that, because its exchanges would wait.
+    /// Like `Read`, with the longest timeout, as it may read all tasks. Workers avoid it: it would block their link.
     Search,
     /// The tables, which are installed if necessary.
     Change,
@@ -52,7 +52,8 @@ impl Link {
         Link { target, state: Mutex::new(State { open: None, timeout: TIMEOUT }) }
     }
 
-    /// The row with which a statement answers. `@schema@` stands for the schema. A read has none without the tables.
+    /// Runs a statement, in which `@schema@` stands for the schema, and returns its row. A read returns `None` if the
+    /// tables are not installed.
     pub(super) async fn ask(
         &self,
         sql: &str,
@@ -85,16 +86,18 @@ impl Link {
             return Err(self.error(format!("no answer in {time:.0?}")));
         };
         let row = answer.map_err(|fault| self.error(fault))?;
-        // It shrinks slowly, since quick requests lie between those with large messages.
+        // The next timeout is twice this request's time. It shrinks by an eighth at most, since quick requests
+        // alternate with slow ones that carry large messages.
         let shortest = TIMEOUT.max(state.timeout - state.timeout / 8);
         *state = State { open: Some(open), timeout: (2 * asked.elapsed()).clamp(shortest, MAX_TIMEOUT) };
         Ok(row)
     }
 
-    /// Returns whether the tables are there.
+    /// Checks the schema, and installs or migrates it for a change. Returns whether the tables exist.
     async fn prepare(&self, session: &Session, access: Access) -> Result<bool, Fault> {
         let installation = &self.target.installation;
         match installation.state(session).await? {
+            // Version 0 means that nothing is installed.
             SchemaState::Outdated(0) if access != Access::Change => Ok(false),
             SchemaState::Outdated(version) if access != Access::Change => Err(Fault::Refused(format!(
                 "its schema has the old version {version}; run `celeriac postgres migrate`"

@@ -1,4 +1,4 @@
-//! Where the store is. It shares its installation with the broker.
+//! The address and the schema of a limit store in PostgreSQL. Its tables are installed together with the broker's.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::store::backend::Error;
 
-/// A worker has time for another host within its lease.
+/// It is short, so that a worker can try another host before its lease ends.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const MIGRATION_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const MIGRATE: &str =
@@ -37,6 +37,7 @@ impl Target {
         }
         // The broker's options are allowed, so that its URL names the store too.
         let mut address = Address::read(&url, &BROKER_OPTIONS).map_err(fail)?;
+        // Turns on TCP keepalives, which detect a dead host.
         address.watch_host().map_err(fail)?;
         if address.text("connect_timeout").is_none() {
             address.connect_timeout = CONNECT_TIMEOUT;
@@ -45,7 +46,7 @@ impl Target {
         Ok(Target { address, installation, display_url })
     }
 
-    /// Installs or migrates the store if necessary, and returns what it was like.
+    /// Installs or migrates the store if necessary, and returns the version that it had before.
     ///
     /// # Errors
     /// When no primary accepts the login, the role may not create it, or it is too new.

@@ -11,10 +11,11 @@ use tokio::time::Instant;
 
 /// How long replicas have for a change, in milliseconds.
 const CONFIRMATION: u64 = 1_000;
-/// For how long a replica is missed behind sentinels, and elsewhere. Other failovers end the writes to the old master first.
+/// For how long a missing replica makes changes fail: with Sentinel, and without. The second time is shorter, because
+/// other kinds of failover stop the writes to the old master first.
 pub(super) const FAILOVER: Duration = Duration::from_secs(15);
 const ABSENCE: Duration = Duration::from_secs(2);
-/// For so long afterwards no replica is added. One that lags would otherwise stop all changes again at once.
+/// After a missing replica is given up, none is added for this long. One that lags would otherwise fail changes again.
 const COOLDOWN: Duration = Duration::from_secs(60);
 /// How often replicas that `INFO` does not list are counted, and how many milliseconds they have to show up.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -22,13 +23,13 @@ const PROBE_TIMEOUT: u64 = 100;
 
 #[derive(Default)]
 pub(super) struct Replicas {
-    /// It changes when a replica becomes the master.
+    /// The server's replication id, which changes when a replica becomes the master.
     master: String,
     expected: usize,
     missed_since: Option<Instant>,
     given_up: Option<Instant>,
     probed: Option<Instant>,
-    /// The end of the stream of changes at the last count.
+    /// The master's replication offset at the last count.
     offset: u64,
     /// The server or the user lacks `WAIT`.
     is_refused: bool,
@@ -66,7 +67,8 @@ impl Replicas {
         if (listed(&info) == 0 || are_hidden(&info))
             && self.probed.is_none_or(|at| at.elapsed() > PROBE_INTERVAL)
         {
-            // Most servers that claim to have none are right, and asking for none takes no time.
+            // Hidden replicas are counted by waiting for more than can exist. A server that reports no replicas is
+            // mostly right, so it is asked to wait for 0, which returns the count at once.
             let wanted = if are_hidden(&info) { u8::MAX } else { 0 };
             match cmd("WAIT").arg(wanted).arg(PROBE_TIMEOUT).query_async(&mut **connection).await {
                 Err(error) if is_lost(&error) => return Err(error),
@@ -77,7 +79,7 @@ impl Replicas {
         Ok(())
     }
 
-    /// Fails unless they have all that this connection has written.
+    /// Fails unless the expected replicas have all writes of this connection. It gives up one that stays missing.
     pub(super) async fn wait(&mut self, connection: &mut Connection, has_sentinels: bool) -> RedisResult<()> {
         if !self.are_expected() {
             return Ok(());
@@ -108,6 +110,7 @@ pub(super) fn are_hidden(info: &str) -> bool {
     number(info, "connected_slaves:").is_none_or(|count| count > listed(info))
 }
 
+/// The number of replicas for which `INFO` has a line.
 fn listed(info: &str) -> u64 {
     info.lines().filter(|line| line.contains(",state=") && line.contains(",offset=")).count() as u64
 }

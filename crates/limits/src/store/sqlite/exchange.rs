@@ -1,5 +1,14 @@
-//! Answers an [`Exchange`] in one transaction: [`Step::answer`] goes through its fields in their order. `redis/exchange.lua` has the
-//! same steps, and the crate's `lib.rs` the terms.
+//! Answers an [`Exchange`], a client's request to the limit store, in one transaction. [`Step::answer`] goes through
+//! its fields in their order. `redis/exchange.lua` has the same steps.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | offer, entry | a task's message that a worker hands in, and that message while it is stored |
+//! | source, rule | a queue with the name of a task, and its concurrency limit and interval between starts |
+//! | want | a source that the client runs, with the number of entries that it takes |
+//! | hold | a permit, with what has become of its entry |
+//! | to place a lane | to work out again which entry is next in it, and its *turn* among the lanes that may start |
+//! | to charge, to refund | to count a start against a rate limit, and to take that back |
 
 use std::collections::HashSet;
 
@@ -13,7 +22,7 @@ use super::unique::{Locks, runner_of};
 use crate::exchange::{CONSTANTS, Exchange, Hold, HoldState, Offer, Reply, Taken, Verdict, Want};
 use crate::store::backend::Sender;
 
-/// It reads `wall` once it has the lock, so that the times of all processes are in order.
+/// `wall` is the system's clock. It is read under SQLite's write lock, so that the times of all processes are in order.
 pub(super) fn run(
     connection: &mut Connection,
     wall: &dyn Fn() -> f64,
@@ -58,13 +67,15 @@ struct Entry {
     lane: String,
     rate: String,
     unique: Option<String>,
+    /// When it was stored.
     since: f64,
     /// For how long a worker had it before that.
     age: f64,
     permit: Option<String>,
     is_redelivered: bool,
-    /// Whether it gives up its lock when it is taken.
+    /// Whether it gives up its unique key when it is taken: it is unique until started, or has expired.
     unlocks: bool,
+    /// False once it is acknowledged, after which it cannot return to its lane.
     has_message: bool,
 }
 
@@ -89,6 +100,7 @@ impl Step<'_> {
     }
 
     fn answer(&mut self, mut request: Exchange) -> Result<()> {
+        // A complete request lists all permits of the client. Any others went out in a reply that was lost.
         if request.is_complete {
             self.reply.brokers = sources::brokers(self.db, request.brokers.first())?;
             let listed: HashSet<_> = request.holds.iter().map(|hold| &hold.permit).collect();
@@ -110,6 +122,7 @@ impl Step<'_> {
             self.lanes.place(lane, true)?;
         }
         while self.reply.taken.len() < request.room && self.take_next(&mut request.wants)? {}
+        // These entries are taken whatever their limits are.
         for id in &request.seizes {
             if let Some(entry) = self.entry(id)?.filter(|entry| entry.permit.is_none()) {
                 self.take(&entry)?;
@@ -144,6 +157,7 @@ impl Step<'_> {
         })
     }
 
+    /// A client's permits, each in the state that applies if the client is gone.
     fn holds(&self, client: &str) -> Result<Vec<Hold>> {
         self.db.all("SELECT id, entry, lane FROM celeriac_limit_permit WHERE client = ?1", [client], |row| {
             Ok(Hold {
@@ -174,6 +188,7 @@ impl Step<'_> {
         self.lanes.place(&hold.lane, false)
     }
 
+    /// Records the id of a message or a delivery, so that a repeated offer is recognized.
     fn remember(&self, id: &str) -> Result<()> {
         let sql = "INSERT OR REPLACE INTO celeriac_limit_stored (id, at) VALUES (?1, ?2)";
         self.db.change(sql, params![id, self.now]).map(drop)
@@ -184,6 +199,7 @@ impl Step<'_> {
         self.db.exists(sql, [id])
     }
 
+    /// Gives the sender a new permit for an entry, and adds the entry to the reply.
     fn take(&mut self, entry: &Entry) -> Result<()> {
         let permit = format!("{}:{}:{}", self.sender.id, self.sender.number, self.reply.taken.len());
         let hold =
@@ -202,6 +218,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Deletes an entry that has ended.
     fn finish(&self, entry: &Entry, state: HoldState) -> Result<()> {
         self.locks.end(&entry.id, &entry.task_id, state)?;
         self.db.change("DELETE FROM celeriac_limit_entry WHERE id = ?1", [&entry.id])?;
@@ -214,6 +231,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Ends a permit. Depending on the hold's state, its entry returns to its lane or is deleted.
     fn release(&self, hold: &Hold) -> Result<()> {
         use HoldState::{HandedOver, Requeued, Returned, Skipped};
         self.db.change("DELETE FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?;
@@ -246,6 +264,7 @@ impl Step<'_> {
         self.lanes.place(&hold.lane, true)
     }
 
+    /// Removes a client, and requeues its entries.
     fn dismiss(&self, client: &str) -> Result<()> {
         self.holds(client)?.iter().try_for_each(|hold| self.release(hold))?;
         self.db.change("DELETE FROM celeriac_limit_client WHERE id = ?1", [client]).map(drop)
@@ -283,6 +302,7 @@ impl Step<'_> {
                    RETURNING waiting";
         let (name, rule) = (String::from(want.source.clone()), want.rule);
         let params = params![name, rule.concurrency, rule.interval.cast_signed(), self.sender.id];
+        // The rule has changed while entries wait, so they may be able to start now.
         if self.db.value::<i64>(sql, params)? > Some(0) {
             self.db.change(
                 "UPDATE celeriac_limit_ready SET due = ?2 WHERE source = ?1",
@@ -294,10 +314,11 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A twin, a new delivery with a known id, is stored under the id of its delivery.
+    /// Stores an offer, unless it is stored already or another task has its unique key. A twin is an offer whose
+    /// message id is known. Unless redelivered, it was sent twice, and is stored under its delivery's id.
     fn store(&self, offer: &Offer, brokers: &[String]) -> Result<Verdict> {
         let (Offer { task_id, keys, .. }, is_twin) = (offer, self.is_known(&offer.id)?);
-        if is_twin && offer.is_redelivered || self.is_known(&offer.delivery)? {
+        if (is_twin && offer.is_redelivered) || self.is_known(&offer.delivery)? {
             return Ok(Verdict::Stored);
         }
         let id = if is_twin { &offer.delivery } else { &offer.id };
@@ -342,16 +363,18 @@ impl Step<'_> {
         };
         let Entry { id, source, lane, rate, unique, since, .. } = &entry;
         if lane.starts_with("unique:") || *source != String::from(want.source.clone()) {
+            // The lane's turn is out of date.
             self.lanes.place(lane, true)?;
         } else if let Some(unique) = unique
             && runner_of(self.db, unique)?.is_some()
         {
+            // Another task with this unique key still runs, so the entry waits in the lane of that key.
             self.lanes.shift(id, source, lane, unique)?;
             self.lanes.place(unique, true)?;
             self.lanes.place(lane, false)?;
         } else {
             want.count -= 1;
-            // First, because the lane's next front depends on it.
+            // The charge comes before `take`, which places the lane, because it decides which entry can start next.
             self.lanes.charge(id, source, rate, due.max(self.now - CONSTANTS.catch_up).max(*since))?;
             self.take(&entry)?;
             self.lanes.look_again(source, rate, self.now)?;

@@ -1,7 +1,11 @@
 //! Decides which lane may start a task next.
 //!
-//! To *place* a lane is to note the source and the rate key of its front entry, and to give it a *turn*: its position among the
-//! lanes that wait for nothing but that rate key. A lane without a free permit has no turn.
+//! An *entry* is a stored task, and a lane's *front* is the entry that starts next. A *source* is a queue with the name
+//! of a task, and a *rate key* is the key under which starts count for a rate limit.
+//!
+//! To *place* a lane is to note the source and the rate key of its front, and to give the lane a *turn*: its position
+//! among the lanes that wait for nothing but that rate key. A lane without a free permit has no turn. The table `ready`
+//! has the rate keys for which lanes wait, and the table `passing` has the time at which a lane is placed again.
 
 use std::cell::Cell;
 
@@ -15,6 +19,7 @@ use crate::exchange::CONSTANTS;
 pub(super) struct Lanes<'a> {
     pub db: &'a Connection,
     pub now: f64,
+    /// The counter from which positions and turns are made.
     pub serial: Cell<i64>,
 }
 
@@ -35,13 +40,13 @@ pub(super) struct Ready {
 }
 
 impl Lanes<'_> {
-    /// The last place of a rank.
+    /// A new position or turn, behind all others of this rank. The rank is the task's priority, and lower comes first.
     pub(super) fn next_place(&self, rank: i64) -> i64 {
         self.serial.set(self.serial.get() + 1);
         rank * CONSTANTS.rank + self.serial.get()
     }
 
-    /// Changes the numbers of entries.
+    /// Adds to the counts of waiting and running entries. `still` is since when a lane has waited without a start.
     pub(super) fn count(&self, source: &str, lane: &str, waiting: i64, running: i64) -> Result<()> {
         let sql =
             "UPDATE celeriac_limit_source SET waiting = waiting + ?2, running = running + ?3 WHERE name = ?1";
@@ -52,7 +57,8 @@ impl Lanes<'_> {
         self.db.change(sql, params![lane, waiting, self.now]).map(drop)
     }
 
-    /// Moves an entry to the lane of its unique key, or back to its home. The caller places both.
+    /// Moves an entry to the lane of its unique key, or back to its `home`, the lane it came from. The caller then
+    /// places both lanes.
     pub(super) fn shift(&self, id: &str, source: &str, from: &str, to: &str) -> Result<()> {
         let sql =
             "UPDATE celeriac_limit_entry SET lane = ?2, home = iif(substr(?2, 1, 7) = 'unique:', coalesce(home, lane), NULL)
@@ -62,7 +68,7 @@ impl Lanes<'_> {
         self.count(source, to, 1, 0)
     }
 
-    /// The entries in the lane of a unique key go home when that has no runner.
+    /// Entries wait in the lane of a unique key while another task with that key runs. Once none does, they go home.
     fn place_unique(&self, lane: &str) -> Result<()> {
         let db = self.db;
         if runner_of(db, lane)?.is_none() {
@@ -77,7 +83,7 @@ impl Lanes<'_> {
         db.change(sql, [lane])?;
         self.undo_passing(lane)?;
         if db.change("UPDATE celeriac_limit_lane SET turn = NULL WHERE name = ?1", [lane])? > 0 {
-            // The review frees these if their runner vanishes without an end.
+            // Entries still wait. Look again soon, in case the running task vanishes without reporting its end.
             let sql = "INSERT INTO celeriac_limit_passing (lane, review) VALUES (?1, ?2)";
             db.change(sql, params![lane, self.now + CONSTANTS.max_step])?;
         }
@@ -91,7 +97,7 @@ impl Lanes<'_> {
         lanes.iter().try_for_each(|lane: &String| self.place(lane, true))
     }
 
-    /// Gives a lane that has changed a turn, if a permit is free. Unless it `keeps_turn`, that is the last one.
+    /// Gives a changed lane a turn, if a permit is free. It goes behind all others unless it `keeps_turn`.
     pub(super) fn place(&self, lane: &str, keeps_turn: bool) -> Result<()> {
         if lane.starts_with("unique:") {
             return self.place_unique(lane);
@@ -100,13 +106,15 @@ impl Lanes<'_> {
         let running: i64 =
             db.value("SELECT count(*) FROM celeriac_limit_permit WHERE lane = ?1", [lane])?.unwrap_or(0);
         let turn = db.value("SELECT turn FROM celeriac_limit_lane WHERE name = ?1", [lane])?;
+        // An entry that can start may move ahead of those that cannot (`passing.rs`).
         let turn = self.arrange(lane, running, turn.filter(|_| keeps_turn))?;
         let sql = "SELECT source, rate, position, concurrency FROM celeriac_limit_entry JOIN celeriac_limit_source ON name = source
                    WHERE lane = ?1 AND permit IS NULL ORDER BY position LIMIT 1";
-        let head: Option<(String, String, i64, i64)> = db.one(sql, [lane], |row| row.try_into())?;
-        match head {
+        let front: Option<(String, String, i64, i64)> = db.one(sql, [lane], |row| row.try_into())?;
+        match front {
             None if running == 0 => db.change("DELETE FROM celeriac_limit_lane WHERE name = ?1", [lane]),
             Some((source, rate, position, limit)) if limit == 0 || running < limit => {
+                // A kept turn keeps its serial number, but takes the rank of the new front.
                 let rank = position / CONSTANTS.rank;
                 let kept = turn.map(|turn| rank * CONSTANTS.rank + turn % CONSTANTS.rank);
                 db.change(
@@ -161,6 +169,7 @@ impl Lanes<'_> {
         })
     }
 
+    /// Sets the time at which [`first`](Self::first) next checks whether this rate key allows a start.
     pub(super) fn look_again(&self, source: &str, rate: &str, at: f64) -> Result<()> {
         let sql = "UPDATE celeriac_limit_ready SET due = ?3 WHERE source = ?1 AND rate = ?2";
         self.db.change(sql, params![source, rate, at]).map(drop)

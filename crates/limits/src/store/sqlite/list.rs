@@ -1,4 +1,4 @@
-//! Answers a [`Query`].
+//! Answers a [`Query`], by which operators see the limit store's workers, lanes, unique keys and entries (tasks).
 
 use rusqlite::{Connection, Params, Result, Row, params};
 
@@ -17,11 +17,13 @@ pub(super) fn run(connection: &mut Connection, wall: f64, query: &Query) -> Resu
         [query.lanes],
         name,
     )?;
+    // The lanes that have gone longest without a start. The column `still` has the time at which that began.
     let still = db.all(
         "SELECT name FROM celeriac_limit_lane WHERE waiting > 0 AND still >= 0 ORDER BY still LIMIT ?1",
         [query.still],
         name,
     )?;
+    // The newest unique keys: those of entries, then other locks, then those in the period after a success (`memo`).
     let sql = "SELECT key FROM (
                    SELECT key, ?2 AS at FROM celeriac_limit_lock
                    UNION ALL SELECT unique_key, ?2 + since FROM celeriac_limit_entry WHERE unique_key IS NOT NULL
@@ -50,6 +52,7 @@ pub(super) fn run(connection: &mut Connection, wall: f64, query: &Query) -> Resu
     })
 }
 
+/// The counts and limits of each source, which is a queue with the name of a task.
 pub(super) fn backlogs(db: &Connection) -> Result<Vec<Backlog>> {
     let sql = "SELECT name, broker, is_unserved, concurrency, interval, waiting, running FROM celeriac_limit_source";
     db.all(sql, [], |row| {
@@ -92,6 +95,7 @@ fn lane(db: &Connection, name: &str, query: &Query, now: f64) -> Result<Option<L
     }))
 }
 
+/// Who has a unique key: the task that runs, else the one with the lock, else a success whose `unique_period` lasts.
 fn lock(db: &Connection, name: &str, now: f64) -> Result<Option<Lock>> {
     if let Some((task_id, entry)) = runner_of(db, name)?.or(lock_holder(db, name, now)?) {
         let entry = entries(db, "id = ?1", [entry], now)?.pop();

@@ -51,7 +51,7 @@ impl Backend for InMemory {
         self.with(|connection, wall| list::run(connection, wall, &query))
     }
 
-    /// It ends with its process, so no other machine's name can reach it.
+    /// Adoption lets machines share one name for their broker. This store serves a single process, so it needs none.
     async fn adopted(&self, _: &str) -> Result<Option<String>, Error> {
         Ok(None)
     }

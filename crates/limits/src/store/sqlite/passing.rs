@@ -1,14 +1,17 @@
-//! Lets an entry that can start pass those of its lane that cannot.
+//! Lets an entry (a stored task) that can start pass the entries before it in its lane that cannot.
+//!
+//! A *source* is a queue with the name of a task, and a *rate key* is the key under which starts count for a rate
+//! limit. A lane's *turn* is its position among the lanes that may start.
 //!
 //! | term | meaning |
 //! |---|---|
 //! | group | the entries of a lane with the same source and rate key; a lane with one group needs no passing |
 //! | head | the first entry of a lane |
 //! | front | the entry that passes the head, and for that has a position just before it |
-//! | review | the time at which the lane is placed again, since the head or the front may be due by then |
+//! | review | the time at which the lane is arranged again, since the head or the front may be due by then |
 //!
-//! A head that waits for its rate, or has no worker, is passed by the entry that can start soonest. It keeps its turn. After a
-//! long time behind others, it is not passed for a moment if its rate is due by then (`CONSTANTS.passing`).
+//! A head that waits for its rate, or has no worker, is passed by the entry that can start soonest. The lane's turn is
+//! saved for the head. A head that was passed for long is protected for a moment, if its rate is due by then.
 
 use rusqlite::{Result, Row, params};
 
@@ -16,10 +19,12 @@ use super::lanes::Lanes;
 use super::schema::Statements;
 use crate::exchange::CONSTANTS;
 
+/// The due time of an entry that no worker would take now.
 const NEVER: f64 = 1e15;
-/// One of so many first entries usually can start. Otherwise the first of each group is read.
+/// A search first tries this many entries from the start of the lane. If none can start, it reads each group's first.
 const NEAR: u32 = 16;
-/// That takes long with many groups. So for these seconds afterwards, so many entries behind the last front are tried first.
+/// Reading all groups is slow if there are many. So for this many seconds afterwards, a search resumes at the position
+/// of the last front, and tries this many entries there before it reads all groups again.
 const RESUMED: (f64, u32) = (1.0, 128);
 
 struct Waiting {
@@ -37,7 +42,8 @@ fn waiting(row: &Row<'_>) -> Result<Waiting> {
 impl Lanes<'_> {
     /// Chooses the front of a lane. Returns its turn: a head that was passed has kept its own.
     pub(super) fn arrange(&self, lane: &str, running: i64, turn: Option<i64>) -> Result<Option<i64>> {
-        let (db, now, (longest, window)) = (self.db, self.now, CONSTANTS.passing);
+        let (db, now, (max_passed, window)) = (self.db, self.now, CONSTANTS.passing);
+        // A recent search can be resumed, unless a change among the workers has set `review` to 0.
         let sql = "SELECT cursor, searched FROM celeriac_limit_passing WHERE lane = ?1 AND searched > ?2 AND review > 0";
         let mut resumed = db.one(sql, params![lane, now - RESUMED.0], |row| row.try_into())?;
         let passed = self.undo_passing(lane)?;
@@ -46,13 +52,16 @@ impl Lanes<'_> {
             return Ok(turn);
         }
         let head = self.entries_from(lane, 0, 1)?.pop().unwrap_or(group);
+        // Since when this head has been passed, and its saved turn.
         let mut passed = passed.filter(|(id, ..)| *id == head.id).map(|(_, since, turn)| (since, turn));
         let (due, mut front, mut review) = (self.due(&head)?, None, NEVER);
         let sql = "SELECT concurrency = 0 OR concurrency > ?2 FROM celeriac_limit_source WHERE name = ?1";
+        // Passing only helps if the head has no worker, or has a free permit and so waits for its rate alone.
         if due == NEVER || db.value(sql, params![head.source, running])? == Some(true) {
-            // Other lanes may take each start of its rate before it is due here.
+            // Other lanes with the same rate key may take every start while a front runs here. So a head that was
+            // passed for long gets a `since` in the future, until which nothing passes it.
             if let Some((since, _)) =
-                passed.as_mut().filter(|(since, _)| now >= *since + longest && due <= now + window)
+                passed.as_mut().filter(|(since, _)| now >= *since + max_passed && due <= now + window)
             {
                 *since = now + window;
             }
@@ -60,6 +69,7 @@ impl Lanes<'_> {
                 front = self.search(lane, &mut resumed)?.filter(|(sooner, _)| *sooner < due);
             }
             if front.is_some() || self.interval(&head.source)? > 0.0 {
+                // The more lanes need reviews, the later each comes, which bounds the reviews per second.
                 let count: f64 = db.value("SELECT count(*) FROM celeriac_limit_passing", [])?.unwrap_or(0.0);
                 review =
                     front.as_ref().map_or(due, |(sooner, _)| *sooner) + window + count / CONSTANTS.reviews.1;
@@ -79,7 +89,7 @@ impl Lanes<'_> {
         Ok(kept.filter(|_| front.is_none()).or(turn))
     }
 
-    /// Gives the front its own position. Returns the head that was passed, since when, and its turn.
+    /// Moves the front back to its original position. Returns the head that was passed, since when, and its turn.
     pub(super) fn undo_passing(&self, lane: &str) -> Result<Option<(String, f64, i64)>> {
         let sql = "SELECT front, position, head, since, turn FROM celeriac_limit_passing WHERE lane = ?1";
         let Some((front, position, head, since, turn)) = self.db.one(sql, [lane], |row| {
@@ -137,7 +147,8 @@ impl Lanes<'_> {
         self.db.all(sql, params![lane, position, count], waiting)
     }
 
-    /// The first entry of the group after this one's. With `>`, SQLite would step through all entries of that.
+    /// The first entry of the group that sorts after that of `after`. Appending a null character gives the next
+    /// possible rate key. With `>` instead, SQLite would step through all entries of the current group.
     fn next_group(&self, lane: &str, after: Option<&Waiting>) -> Result<Option<Waiting>> {
         let (source, rate) =
             after.map(|entry| (&*entry.source, format!("{}\0", entry.rate))).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Opens the file, and creates its tables. It may be that of the broker or of the results.
+//! Opens the limit store's SQLite file, and creates its tables. The broker or the result store may use the same file.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -7,8 +7,15 @@ use rusqlite::{CachedStatement, Connection, OpenFlags, OptionalExtension, Params
 
 use crate::exchange::CONSTANTS;
 
-/// Times are seconds on the store's own clock. A lane has a turn while it waits for nothing but its rate key, which is
-/// then ready, with a time before which it allows no start.
+/// The tables as of celeriac 0.3. Times are seconds on the store's own clock, and `kept` is when a row expires.
+///
+/// | table | rows |
+/// |---|---|
+/// | `entry`, `stored` | the tasks in the store, and the ids of recent messages, by which repeats are recognized |
+/// | `source` | the limits and counts for each pair of a queue and a task's name |
+/// | `lane`, `ready` | each lane's turn among those that wait only for a rate limit, and when that limit is next due |
+/// | `rate`, `lock` | the last start under each rate limit, and the task that has each unique key |
+/// | `adopted` | the name that a machine uses for its broker in place of its own |
 const SCHEMA: &str = "
     BEGIN IMMEDIATE;
     CREATE TABLE IF NOT EXISTS celeriac_limit_clock (version, wall, time, lease, serial);
@@ -38,8 +45,8 @@ const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS celeriac_limit_adopted (own TEXT PRIMARY KEY, name, kept) WITHOUT ROWID;
 ";
 
-/// What a file of 0.3 lacks. Its lanes are placed anew, because they may have several groups.
-/// `redis/keys.lua` and `redis/passing.lua` explain the columns.
+/// What was added after 0.3; `redis/keys.lua` and `redis/passing.lua` explain the columns. `passing` lets a task
+/// overtake blocked ones in its lane, and existing lanes get a row there so that they are checked for that at once.
 const ADDITIONS: &str = "
     CREATE TABLE celeriac_limit_state (own, older, lost);
     INSERT INTO celeriac_limit_state DEFAULT VALUES;
@@ -99,7 +106,7 @@ pub(super) fn open(path: &Path, synchronous: &str) -> std::result::Result<Connec
     }
 }
 
-/// Creates the tables that are missing, and returns the version of the data.
+/// Creates the missing tables, and returns the version of the data. It commits the transaction that [`SCHEMA`] begins.
 pub(super) fn install(connection: &Connection) -> Result<Option<u32>> {
     connection.set_prepared_statement_cache_capacity(128);
     connection.execute_batch(SCHEMA)?;
@@ -119,7 +126,8 @@ pub(super) fn is_installed(path: &Path) -> Result<bool> {
     connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'celeriac_limit_clock'")?.exists([])
 }
 
-/// SQLite's own handler soon waits for a hundred milliseconds at a time, while a slot is free.
+/// Sleeps briefly, and returns whether to try for the lock again: for about 3 s in all. SQLite's own handler soon
+/// sleeps for 100 ms at a time, during which a worker's slot would stay idle.
 fn wait_for_lock(tries: i32) -> bool {
     std::thread::sleep(Duration::from_micros(if tries < 30 { 100 } else { 1_000 }));
     tries < 3_000
@@ -134,8 +142,9 @@ pub(super) fn wall() -> f64 {
 pub(super) struct Clock {
     pub wall: f64,
     pub now: f64,
-    /// The time by which leases end. It advances by at most `max_step` between two exchanges.
+    /// The clock for leases. It advances by at most `max_step` between two requests, so an outage ends no lease.
     pub lease: f64,
+    /// The counter from which positions in lanes are made.
     pub serial: i64,
 }
 

@@ -1,11 +1,13 @@
-//! Keeps the sources of different brokers apart, and records which sources have workers.
+//! Keeps the sources of different brokers apart, and records which sources have workers. A source is a queue with the
+//! name of a task. A broker may have several names, which a request lists in `brokers`.
 
 use rusqlite::{Connection, Result, params};
 
 use super::schema::{Clock, Statements};
 use crate::exchange::{CONSTANTS, Exchange, Source};
 
-/// The names of all brokers, the oldest first, after this one has joined them.
+/// Registers the name `own`, and returns the names of all brokers, the oldest first. If there are too many, old names
+/// are deleted, but never the first.
 pub(super) fn brokers(db: &Connection, own: Option<&String>) -> Result<Vec<String>> {
     if let Some(own) = own
         && db.change("INSERT OR IGNORE INTO celeriac_limit_broker (name) VALUES (?1)", [own])? > 0
@@ -16,7 +18,8 @@ pub(super) fn brokers(db: &Connection, own: Option<&String>) -> Result<Vec<Strin
     db.all("SELECT name FROM celeriac_limit_broker ORDER BY seq", [], |row| row.get(0))
 }
 
-/// Adds the name of the request's broker to each source that another broker has, and to all unique keys unless it is the oldest.
+/// Rewrites a request so that it cannot collide with those of other brokers. A source that belongs to another broker
+/// gets this broker's name as its tag. Unique keys get `@` and that name, unless this is the store's oldest broker.
 pub(super) fn make_own(db: &Connection, request: &mut Exchange) -> Result<()> {
     let Exchange { brokers: own, serves, rests, wants, offers, .. } = request;
     let offered = offers.iter_mut().map(|offer| &mut offer.source);
@@ -37,7 +40,8 @@ pub(super) fn make_own(db: &Connection, request: &mut Exchange) -> Result<()> {
     Ok(())
 }
 
-/// Gives a source its broker. Entries of 0.3 stay those of any, unless there is only one.
+/// Assigns a source without a broker to the broker with the names `own`. If the source has tasks that celeriac 0.3
+/// stored, their broker is unknown, so it is only assigned if the store knows no other broker.
 pub(super) fn claim(db: &Connection, source: &str, own: &[String]) -> Result<()> {
     let sql = "SELECT waiting + running = 0 FROM celeriac_limit_source WHERE name = ?1 AND broker IS NULL";
     if let Some(is_empty) = db.value::<bool>(sql, [source])?
@@ -51,8 +55,9 @@ pub(super) fn claim(db: &Connection, source: &str, own: &[String]) -> Result<()>
     Ok(())
 }
 
-/// Records which sources the client runs (`served`), and which of these it does not hold back (`wanted`). A source is unserved if
-/// no worker has run it for a lease's time. Its entries are passed then, and while all workers hold it back.
+/// Records when a worker last ran each source (`served`), and when one last did so without holding it back (`wanted`).
+/// The request's `rests` are the sources that it holds back. A source is unserved if no worker has run it for a lease's
+/// time. Then, or while all workers hold it back, it `is_passed`: other tasks of a lane may overtake its tasks.
 pub(super) fn note_service(db: &Connection, clock: &Clock, request: &Exchange) -> Result<()> {
     let lapsed = clock.lease - CONSTANTS.lease;
     db.change(
@@ -60,6 +65,7 @@ pub(super) fn note_service(db: &Connection, clock: &Clock, request: &Exchange) -
         [clock.lease],
     )?;
     let wanted = request.wants.iter().filter(|want| want.count > 0).map(|want| &want.source);
+    // These times are written once a second at most.
     for source in wanted.chain(&request.serves).map(Source::clone).map(String::from) {
         let sql =
             "UPDATE celeriac_limit_source SET served = ?2, wanted = ?2 WHERE name = ?1 AND wanted + 1 <= ?2";
@@ -74,6 +80,7 @@ pub(super) fn note_service(db: &Connection, clock: &Clock, request: &Exchange) -
     let sql = "UPDATE celeriac_limit_source SET (is_unserved, is_passed) = (served < ?1, served < ?1 OR served > wanted + ?2)
                WHERE (is_unserved, is_passed) != (served < ?1, served < ?1 OR served > wanted + ?2)";
     if db.change(sql, [lapsed, CONSTANTS.max_step + 1.0])? > 0 {
+        // A flag has changed, so the order within the lanes is checked again at once.
         db.change("UPDATE celeriac_limit_passing SET review = 0", [])?;
     }
     Ok(())

@@ -1,4 +1,11 @@
-//! Decides whether another task does the work of a call. `redis/unique.lua` has the same rules.
+//! Decides whether a call of a unique task is a duplicate. `redis/unique.lua` has the same rules.
+//!
+//! A worker *offers* the call, and it becomes an *entry* if it is stored. The *holder* is the task that has the call's
+//! unique key, and its *period* is its `unique_period`. After the verdict *running*, the worker asks the result store
+//! about the holder, and offers the call again: it `follows` a holder without a result, and `overrides` one that has
+//! ended or is revoked. After *doubtful*, the worker repeats the offer later.
+//!
+//! The table `memo` has each key's last success, and the table `held` says which worker has a holder's retry.
 //!
 //! | the *holder* of the call's unique key | the verdict |
 //! |---|---|
@@ -24,8 +31,10 @@ pub(super) struct Locks<'a> {
 
 /// The id of a task, and that of its entry unless it waits for its retry.
 pub(super) type Holder = (String, Option<String>);
+/// A variant of [`Verdict`] that still lacks the holder's id.
 type Kind = fn(String) -> Verdict;
 
+/// The task whose lock on a key is valid: it runs, or else it waits (as an entry or for its retry) and has not expired.
 pub(super) fn lock_holder(db: &Connection, unique: &str, now: f64) -> Result<Option<Holder>> {
     let sql = "SELECT lock.task_id, entry FROM celeriac_limit_lock lock LEFT JOIN celeriac_limit_entry ON id = entry
                WHERE key = ?1
@@ -40,16 +49,17 @@ pub(super) fn runner_of(db: &Connection, unique: &str) -> Result<Option<Holder>>
 }
 
 impl Locks<'_> {
-    /// The verdict on an offer that is not to be stored now.
+    /// The verdict on an offer; `None` if it is to be stored.
     pub(super) fn judge(&self, offer: &Offer) -> Result<Option<Verdict>> {
         let (db, unique) = (self.db, &offer.keys.unique);
         let is_other = |id: &String| *id != offer.task_id && Some(id) != offer.parent.as_ref();
         let holder = match (lock_holder(db, unique, self.clock.now)?, runner_of(db, unique)?) {
+            // A task that has given up its lock at its start still holds the key during its period.
             (None, Some(runner)) if self.is_in_period(&runner, offer)? => Some(runner),
             (holder, _) => holder,
         };
         if let Some((task_id, entry)) = &holder {
-            // An entry of 0.3 lacks its key.
+            // An entry that celeriac 0.3 has stored lacks its key.
             let sql = "UPDATE celeriac_limit_entry SET unique_key = ?2 WHERE id = ?1 AND unique_key IS NULL";
             db.change(sql, params![entry, unique])?;
             if !is_other(task_id) {
@@ -65,15 +75,17 @@ impl Locks<'_> {
         }
     }
 
+    /// The last four rows of the table above.
     fn judge_by(&self, offer: &Offer, holder @ (task_id, entry): &Holder) -> Result<Option<Kind>> {
         if offer.overrides.as_ref() == Some(task_id) {
-            // Its period counts if it has succeeded, which its worker is about to say.
+            // The holder's period only counts if it has succeeded. Its worker gets a lease's time to report that.
             return Ok((offer.age < CONSTANTS.lease && self.is_in_period(holder, offer)?)
                 .then_some(Verdict::Doubtful));
         }
         let sql =
             "SELECT permit, worker IS '', is_unserved, coalesce(expires < ?2, 0) FROM celeriac_limit_entry
                    JOIN celeriac_limit_source ON name = source WHERE id = ?1";
+        // A holder that expires before this time might never do the call's work.
         let soon = self.clock.now + offer.expires_in.unwrap_or(f64::MAX).min(CONSTANTS.retry_gap - offer.age);
         // Its permit, whether an operator has that, whether its source is unserved, and whether it may expire.
         let state: Option<(Option<String>, bool, bool, bool)> =
@@ -84,9 +96,11 @@ impl Locks<'_> {
             Some((None, _, _, false)) => Ok(Some(Verdict::Duplicate)),
             // An operator is removing it.
             Some((_, true, ..)) => Ok(Some(Verdict::Doubtful)),
+            // The id of a permit begins with that of its client.
             Some((permit, ..)) if offer.follows.as_ref() == Some(task_id) => self
                 .by_life_of(permit.unwrap_or_default().split(':').next().unwrap_or_default(), offer)
                 .map(Some),
+            // `followed` makes the holder's success go into `memo`, where the repeated offer finds it.
             Some(_) => {
                 self.db.change(
                     "UPDATE celeriac_limit_entry SET followed = 1 WHERE id = ?1 AND NOT followed",
@@ -100,6 +114,7 @@ impl Locks<'_> {
     /// A retry counts only while a worker has it: in its queue, it may have been purged.
     fn judge_retry(&self, offer: &Offer, task_id: &str) -> Result<Option<Kind>> {
         let sql = "SELECT id FROM celeriac_limit_held LEFT JOIN celeriac_limit_client ON id = client WHERE task_id = ?1";
+        // No worker has reported the retry yet; its worker is gone or has given it up; or a worker has it.
         Ok(match self.db.one(sql, [task_id], |row| row.get::<_, Option<String>>(0))? {
             None => (offer.age < CONSTANTS.retry_gap).then_some(Verdict::Doubtful),
             Some(None) => (offer.age < CONSTANTS.lease).then_some(Verdict::Doubtful),
@@ -107,7 +122,8 @@ impl Locks<'_> {
         })
     }
 
-    /// The holder's client must have been heard since the offer reached its worker. A longer time may span an outage.
+    /// Duplicate if the holder's client has been heard since the offer reached its worker, and else doubtful. A silence
+    /// near `max_step` never counts as heard, since the lease clock shortens an outage of the store to that time.
     fn by_life_of(&self, client: &str, offer: &Offer) -> Result<Kind> {
         let ends = self.db.value::<f64>("SELECT lease FROM celeriac_limit_client WHERE id = ?1", [client])?;
         let silence = ends.map_or(f64::MAX, |ends| self.clock.lease + CONSTANTS.lease - ends);
@@ -127,6 +143,8 @@ impl Locks<'_> {
         self.db.change(sql, params![offer.keys.unique, offer.task_id, entry, expires]).map(drop)
     }
 
+    /// Records the retries that the client has, each with the seconds for which it keeps its lock. When the client's
+    /// `term` has risen, it has given up the retries that it reported before.
     pub(super) fn note_retries(&self, retries: &[(String, f64)], term: i64) -> Result<()> {
         let (db, client) = (self.db, self.client);
         db.change(
@@ -148,17 +166,17 @@ impl Locks<'_> {
         self.db.change("DELETE FROM celeriac_limit_lock WHERE entry = ?1", [entry]).map(drop)
     }
 
-    /// A retry with other arguments leaves its first key behind.
+    /// Deletes the locks that a task has kept for its retry. A retry with other arguments has another key.
     fn unlock_retries(&self, task_id: &str) -> Result<()> {
         self.db
             .change("DELETE FROM celeriac_limit_lock WHERE task_id = ?1 AND +entry IS NULL", [task_id])
             .map(drop)
     }
 
-    /// An entry is about to be deleted.
+    /// Updates the lock of an entry that has ended: it is kept for a retry, and else deleted. A success may be noted.
     pub(super) fn end(&self, entry: &str, task_id: &str, state: HoldState) -> Result<()> {
         if state == HoldState::Retried {
-            // The worker that has received the retry may have been faster.
+            // The worker that has received the retry may have set `kept` already.
             let sql =
                 "UPDATE celeriac_limit_lock SET entry = NULL, kept = coalesce(kept, ?2) WHERE entry = ?1";
             return self.db.change(sql, params![entry, self.clock.now + CONSTANTS.retry_gap]).map(drop);
@@ -173,6 +191,7 @@ impl Locks<'_> {
         self.unlock(entry)
     }
 
+    /// Makes a unique key forget its holder and its period.
     pub(super) fn free(&self, unique: &str) -> Result<()> {
         self.db.change("DELETE FROM celeriac_limit_lock WHERE key = ?1", [unique])?;
         self.db.change("DELETE FROM celeriac_limit_memo WHERE key = ?1", [unique])?;

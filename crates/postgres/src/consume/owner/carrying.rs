@@ -1,4 +1,5 @@
-//! Carries the rows of a worker's lost sessions: this owner holds them until their tasks end, and then settles them (`lost.rs`).
+//! After a worker reconnects, its new connection (the owner) *carries* the message rows of its lost sessions: it holds
+//! them until their tasks end, and then settles them. So a running task is not delivered to another worker.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use crate::consume::poll::End;
 const LOOK: Duration = Duration::from_millis(50);
 
 impl Owner {
-    /// Takes over from the lost connections of this worker.
+    /// Takes over from the lost connections of this worker. Rows of finished tasks are acknowledged, rows of running
+    /// tasks are kept, and all others return to their queues.
     pub(super) async fn inherit(self: &Arc<Self>) -> Result<(), Error> {
         let sessions = std::mem::take(&mut *lock(&self.lost.sessions));
         *lock(&self.carried) = sessions;
@@ -28,7 +30,7 @@ impl Owner {
                 None => inheritance.kept.push(id),
             }
         }
-        // After a long silence, others have requeued the rest.
+        // The server may hand over fewer rows than were asked for: after a long silence, it has requeued them already.
         let kept = self.lost.release_workers(&*self.life.link()?, &inheritance).await?;
         self.carry_only(|id| kept.contains(&id));
         let owner = self.clone();
@@ -54,10 +56,11 @@ impl Owner {
         Ok(())
     }
 
-    /// Each row with its end, or with `None` while its task runs.
+    /// The id of each carried row with how to settle it, or with `None` while its task runs.
     fn carried_rows(&self) -> Vec<(i64, Option<End>)> {
-        // Celery requeues the messages of its running tasks when it reconnects.
+        // A worker that does not renew its leases acts like Celery, which requeues running tasks when it reconnects.
         let keeps_running = self.terms.is_some_and(|terms| terms.renews);
+        // The marks show whether the server has restarted or failed over, in which case some tasks must run again.
         let marks = lock(&self.marks).clone();
         lock(&self.carried).iter().flat_map(|session| session.ends(&marks, keeps_running)).collect()
     }

@@ -1,4 +1,7 @@
-//! The background work of an owner: it runs each poll that its state asks for, keeps its lease, and deals with dead workers.
+//! The background work of an owner, a connection that consumes: it polls, keeps its lease, and releases dead workers.
+//!
+//! A *poll* is one call that settles messages, takes new ones and renews the lease. Each answered call extends the
+//! *claim*, the time for which the lease is certainly valid. Polls use one *link* (socket), and other requests another.
 
 use std::time::{Duration, Instant};
 
@@ -16,14 +19,15 @@ use crate::consume::wakeups::Wakeups;
 use crate::link::Link;
 use crate::topology::lapsed;
 
-/// The pause after a poll for which the server had no room, and between two warnings of that.
+/// The pause after a poll that found the server out of disk space or memory, and the pause between two such warnings.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 /// The most dead owners that one poll releases.
 const MAX_RELEASED: usize = 8;
 
 impl Owner {
-    /// Returns only with an error.
+    /// Runs each poll that is due, and otherwise waits for a change or for a wakeup. A wakeup names a queue with new
+    /// messages, and the `quiet` time for which no further wakeup comes. It returns only with an error.
     pub(super) async fn keep_polling(&self, link: &Link, mut wakeups: Wakeups) -> Result<(), Error> {
         let mut warned_at = None;
         loop {
@@ -64,7 +68,7 @@ impl Owner {
             match renewing.await {
                 Ok(true) => self.claim.extend((asked + CLAIM).into()),
                 Ok(false) => return lapsed(),
-                // The end of a link ends the connection, and a poll meets any other trouble too.
+                // The error needs no handling here: a broken link ends the connection, and polls report other errors.
                 Err(error) => tracing::debug!("cannot renew the lease: {error}"),
             }
         }
@@ -80,7 +84,8 @@ impl Owner {
         }
     }
 
-    /// Runs a poll. A server that has no room gets it again with only its settlements, which need none. Reconnecting would not help.
+    /// Runs a poll, and renews the lease on the other link if it is slow. If the server lacks space, reconnecting would
+    /// not help. The poll is then repeated with only its settlements, which need no space.
     async fn poll(
         &self,
         link: &Link,
@@ -106,9 +111,10 @@ impl Owner {
     }
 }
 
-/// Ends the silent owners of this machine whose processes are certainly gone.
+/// Ends the silent owners of this machine whose processes are certainly gone. `suspects` has their ids and the names of
+/// their processes. A living process binds a socket of its name, so being able to claim that name proves its death.
 async fn release_dead(link: &Link, suspects: Vec<(i64, String)>) -> Result<(), Error> {
-    // Each worker here has the same list, so each takes only a few of them.
+    // All workers of the machine get the same list, so each takes a few, from a random start.
     let start = Uuid::new_v4().as_u128() as usize % suspects.len().max(1);
     let in_turn = suspects.iter().cycle().skip(start).take(suspects.len());
     let dead: Vec<_> =
@@ -125,7 +131,8 @@ async fn release_dead(link: &Link, suspects: Vec<(i64, String)>) -> Result<(), E
     Ok(())
 }
 
-/// Adds the header [`ABANDONED_AT`] to the tasks of the owners that are about to count as lost, and of the one that is `gone`.
+/// Adds the header [`ABANDONED_AT`] to the tasks of the owner that is `gone`, and of those about to count as lost. By
+/// that header, the next worker tells a dead worker's tasks from those that a living one has returned.
 async fn mark_abandoned(link: &Link, gone: Option<i64>) -> Result<(), Error> {
     let sql = "CALL @schema@.mark_abandoned($1, $2)";
     let marked = link.rows(sql, &[(&ABANDONED_AT, Type::TEXT), (&gone, Type::INT8)]).await;
