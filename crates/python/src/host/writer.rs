@@ -51,8 +51,7 @@ struct State {
     unclaimed: Vec<(String, Writes)>,
     /// The processes that write to the broker and to the store. Each ends with the last batch that needs it.
     processes: [Weak<Subprocess>; 2],
-    /// The kinds of the running *probes*: batches without data, which only check whether the broker takes messages
-    /// again.
+    /// The kinds of the running *probes*: batches without data, which check whether the broker takes messages again.
     probes: Vec<Kind>,
 }
 
@@ -108,8 +107,7 @@ impl Writer {
             self.probe(batch, kind, outbox, &shutdown);
             return Some(());
         }
-        // Starts all needed processes now, since a start takes a moment, and a result should follow its messages
-        // closely.
+        // Starts all needed processes now: that takes a moment, and a result should follow its messages closely.
         let processes = Vec::from_iter(batch.writes.iter().filter_map(|write| self.process_for(write.kind)));
         let (sender, outcome) = oneshot::channel();
         let has_messages = batch.writes.iter().any(|write| write.kind == Kind::Message);

@@ -231,8 +231,7 @@ impl Interrupts {
             self.settle(state, token, Unfinished::TimedOut(limit));
         } else if let Some(held) = state.requests.get_mut(token) {
             held.timed_out = Some(Box::new(limit)); // settled by its answer, see `interrupted`
-            // In Celery, a greenlet that does not yield can still succeed, so only adaptive delivery follows up with
-            // signals.
+            // In Celery, a greenlet that does not yield can still succeed, so only adaptive delivery sends signals.
             if self.parts.app.policy.is_adaptive {
                 self.repeat_for_greenlet(state, token, Interrupt::HardLimit);
             }

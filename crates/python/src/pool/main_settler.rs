@@ -35,8 +35,7 @@ pub(crate) struct MainSettler {
 struct Stored {
     why: Unfinished,
     actions: Result<Vec<Action>, HostError>,
-    /// The exception, if the task's code has never run. The message is then kept as one that was rejected without a
-    /// run.
+    /// The exception, if the task's code has never run. The message is then kept as rejected without a run.
     unrun: Option<String>,
 }
 
@@ -72,9 +71,8 @@ impl MainSettler {
         self.settle_soon(held, Unfinished::PastLimit(invalid_task(&error.to_string())));
     }
 
-    /// Rejects a request whose body is refused or broken. Its failure is stored only if `parts.unrun.is_final` says
-    /// that a rejection ends a task for good. That is not so if the worker imitates Celery, or the broker delivers it
-    /// again.
+    /// Rejects a request whose body is refused or broken. Its failure is stored only if a rejection is final
+    /// (`parts.unrun.is_final`), which it is not if the worker imitates Celery, or the broker redelivers it.
     pub(crate) fn refuse_unreadable(self: &Arc<Self>, held: HeldRequest, error: &dyn Display) {
         settle::note_invalid(&self.parts, &held.request.info, error);
         self.settle_soon(held, Unfinished::Unreadable(error.to_string()));

@@ -1,7 +1,7 @@
 //! Decides which child runs which job, and when something has to be checked. It does no I/O and reads no clock: events and
 //! the time go in, [`Action`]s come out, and the driver carries them out.
 //!
-//! A *job* is a request as a child gets it, a *token* is its number, and an *answer* is the outcome that the child reports.
+//! A *job* is a request as a child gets it, a *token* is its number, and an *answer* is the child's report of its end.
 //!
 //! - An idle child gets the job that has waited longest.
 //! - With adaptive delivery, jobs of tasks that were measured short are sent ahead, so that a child always has something
