@@ -25,7 +25,7 @@ pub(crate) struct Autoscaler {
 /// Decides when to resize and to which size. A pure state machine.
 struct Scale {
     bounds: Autoscale,
-    /// When all slots were last in use, or a task has [kept them](Autoscaler::keep).
+    /// When the keepalive began: the last time that all slots were in use, or [`Autoscaler::keep`] was called.
     needed: Instant,
 }
 
@@ -38,7 +38,7 @@ impl Scale {
         }
         let wanted = load.max(min).min(max);
         let may_shrink = current > max || now.saturating_duration_since(self.needed) > keepalive;
-        (wanted > current || wanted < current && may_shrink).then_some(wanted)
+        (wanted > current || (wanted < current && may_shrink)).then_some(wanted)
     }
 }
 
@@ -72,7 +72,7 @@ impl Autoscaler {
         self.turn();
     }
 
-    /// Starts the keepalive anew.
+    /// Restarts the keepalive, the time before the pool may shrink. Celery 5.7 does that for every task.
     pub(crate) fn keep(&self) {
         lock(&self.scale).needed = Instant::now();
     }

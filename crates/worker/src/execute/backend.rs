@@ -12,7 +12,7 @@ use crate::request::{Origin, Request, RequestInfo};
 pub enum Dismissal {
     /// Another task, with this id, holds its unique key. It is stored as revoked.
     Duplicate(String),
-    /// The keys of its limits cannot be made, for this reason. It fails.
+    /// The keys by which its limits count cannot be made from its message, for this reason. The task fails.
     Unfit(String),
 }
 
@@ -62,8 +62,9 @@ pub trait Backend: Send + Sync {
     /// Reports and stores the failure of a task whose message is invalid. The caller logs and rejects it.
     async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str);
 
-    /// Stores tasks as revoked that no worker reports as such. Returns those for which it wants another call. `is_late`
-    /// says that they have waited for an outage.
+    /// Stores the state `REVOKED` for ids of a revoke command that no worker reports itself. It may handle only some,
+    /// and returns the rest for another call. `is_late` says that the ids have waited for an outage of the store to
+    /// end.
     async fn mark_revoked(&self, ids: Vec<String>, is_late: bool) -> Vec<String>;
 
     /// Fails a task of a dead worker with `WorkerLostError`. Returns false if it had a final state, and an error if

@@ -50,12 +50,12 @@ pub trait Executor: Send + Sync {
         false
     }
 
-    /// When this pool keeps Celery's consumer from talking to the broker.
+    /// When Celery's pool of this kind would keep its consumer from talking to the broker.
     fn blocking(&self) -> Blocking {
         Blocking::Never
     }
 
-    /// The first time limit that it enforces for a request.
+    /// The shortest time limit that it enforces for a request. By default, it enforces both the soft and the hard one.
     fn time_limit(&self, info: &RequestInfo) -> Option<Duration> {
         info.policy.first_limit(true, true)
     }
@@ -99,7 +99,7 @@ pub trait Executor: Send + Sync {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Blocking {
-    /// It has a queue.
+    /// The pool queues the tasks that find no slot.
     Never,
     /// At the first task that finds no slot.
     WhenFull,
@@ -146,6 +146,7 @@ pub struct ExecutorContext {
     pub settings: Settings,
     /// The settings of its app.
     pub app: Arc<AppSettings>,
+    /// Saves the messages of failed tasks in the broker, for `celeriac failed`.
     pub(crate) keeper: Option<Arc<Keeper>>,
     pub events: Arc<Dispatcher>,
     pub revokes: Arc<Revokes>,
@@ -153,7 +154,7 @@ pub struct ExecutorContext {
     pub producer: Arc<Producer>,
     /// Says whether the worker shuts down.
     pub shutdown: ShutdownHandle,
-    /// Keeps the writes that a server has not taken.
+    /// Repeats the writes to the broker and the result store until they succeed.
     pub outbox: Arc<Outbox>,
     /// Keeps the messages that are rejected without a run.
     pub unrun: Arc<Unrun>,
@@ -170,13 +171,14 @@ pub struct HostedExecutor {
 pub(crate) type ExecutorFactory = Box<dyn FnOnce(ExecutorContext) -> HostedExecutor + Send>;
 
 impl ExecutorContext {
-    /// Keeps the message of a task that has failed for good, if `celeriac_keep_failed` is set. Call it before a late
-    /// acknowledgement, so that the broker always has the message. Returns false if a shutdown has given that up, so that the
-    /// message must not be settled.
+    /// Saves the message of a task that has failed for good, if `celeriac_keep_failed` is set. Call it before a late
+    /// acknowledgement, so that the broker always has the message. Returns false if a shutdown has cancelled the
+    /// saving. The caller must then not settle the message.
     pub async fn keep_failed(&self, info: &Arc<RequestInfo>, exception: &str, traceback: &str) -> bool {
         let (keeper, outbox, kept) = (self.keeper.clone(), self.outbox.clone(), info.clone());
         let [worker, exception, traceback] =
             [&self.settings.hostname, exception, traceback].map(str::to_owned);
+        // An estimate of the memory that the waiting write holds, copies included.
         let size = 3 * (info.body.data.len() + traceback.len());
         let keep = async move {
             if let Some(keeper) = keeper.filter(|keeper| keeper.keeps_failed) {
@@ -184,6 +186,7 @@ impl ExecutorContext {
                 keeper.keep_with_retries(&outbox, kept.message(), failed).await;
             }
         };
+        // A settlement has to wait for the write. After one, the write may go on in the background.
         if !info.is_settled() {
             return self.outbox.in_slot(keep).await.is_some();
         }

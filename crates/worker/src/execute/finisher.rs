@@ -23,13 +23,14 @@ use super::tracer::Tracer;
 
 /// The longest run of a task that leaves its slot. A longer one gains little.
 const SHORT: Duration = Duration::from_millis(20);
-/// So many tasks are finished at once. Further ones keep their slots.
+/// The most tasks whose results are stored at once. Further ones keep their slots.
 const MAX_TASKS: usize = 2_000;
 /// The most bytes of a task's message and of its result. They are encoded on the thread that sends heartbeats.
 const SMALL: usize = 16 << 10;
 /// When no task has finished for so long, the store is in trouble, and further tasks stay with the broker.
 const STALL: Duration = Duration::from_millis(100);
 
+/// A task that has left its slot, its result, and the guard that keeps it in the executor's load.
 type Finishing = Box<(Running, Success, Loaded)>;
 
 pub(super) struct Finisher {
@@ -63,6 +64,7 @@ impl Finisher {
             && let Ok(place) = self.sender.try_reserve()
             && self.enter()
         {
+            // The result replaces a progress state that still waits for the store.
             running.status().forget_delayed();
             return place.send(Box::new((running, success, self.load.add())));
         }
@@ -84,12 +86,12 @@ impl Finisher {
 fn may_leave_slot(tracer: &Tracer, running: &Running, success: &Success) -> bool {
     let policy = &running.info.policy;
     let stores = !policy.ignore_result && tracer.store.name() != "disabled";
-    let outlasts_kill = policy.acks_late && !running.info.is_settled();
-    // A second copy of a workflow's step looks for this result, so that the rest of the workflow runs once.
+    let is_redelivered_after_kill = policy.acks_late && !running.info.is_settled();
+    // A workflow's step keeps its slot: a second delivery looks for its result, so that the later steps run once.
     let in_workflow =
         !running.embed.chain.is_empty() || running.embed.chord.is_some() || running.may_be_repeated();
     let is_small = || running.info.body.data.len() <= SMALL && room_after(&success.value, SMALL).is_some();
-    stores && outlasts_kill && !in_workflow && success.runtime < SHORT && is_small()
+    stores && is_redelivered_after_kill && !in_workflow && success.runtime < SHORT && is_small()
 }
 
 /// Estimates the bytes of a value.

@@ -1,4 +1,4 @@
-//! The executor of native tasks.
+//! The executor of native tasks, those written in Rust.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -33,21 +33,25 @@ use crate::request::{Request, RequestInfo};
 pub(crate) struct NativeExecutor {
     shared: Arc<Shared>,
     tracer: Arc<Tracer>,
+    /// Tells the runners to cancel their late tasks, whose messages the broker delivers again.
     cancel_late: watch::Sender<()>,
     threads: Threads,
 }
 
 struct Shared {
+    /// The requests that wait. Each counts in `load` until its `Loaded` is dropped.
     queue: RunQueue<(Box<Request>, Loaded)>,
     load: Arc<Load>,
+    /// Stores the results of short tasks outside their slots.
     finisher: Arc<Finisher>,
+    /// Bounds the threads of blocking tasks that run on after a time limit or a revoke.
     overruns: Overruns,
     /// The wanted number of runners. Surplus ones end.
     concurrency: AtomicUsize,
     /// The current number of runners.
     running: AtomicUsize,
-    /// The runners and the finisher. Locked while either number changes, so that concurrent resizes agree on the number of
-    /// runners.
+    /// The async tasks of the runners and the finisher. Locked while `concurrency` or `running` changes, so that
+    /// concurrent resizes agree on the number of runners.
     runners: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -96,6 +100,7 @@ impl Executor for NativeExecutor {
     fn submit(&self, request: Box<Request>) {
         // If the runners were cancelled, dropping the request returns its delivery.
         drop(self.shared.queue.push((request, self.shared.load.add())));
+        // Separate threads start with the first task, and the runners with them.
         if self.threads.start() {
             self.resize(self.concurrency());
         }
@@ -115,6 +120,7 @@ impl Executor for NativeExecutor {
 
     fn take_waiting(&self) -> Vec<Box<Request>> {
         let taken = self.shared.queue.with_waiting(|waiting| {
+            // `ack_batch` has acknowledged the requests at the front. They cannot return to their queues, and stay.
             let acknowledged = waiting.iter().take_while(|(request, _)| request.info.is_settled()).count();
             waiting.split_off(acknowledged)
         });
@@ -143,6 +149,7 @@ impl Executor for NativeExecutor {
             let _ = runner.await;
         }
         self.discard_waiting();
+        // The acknowledged requests never run now, so the judge has to fail them.
         for (acknowledged, _) in self.shared.queue.with_waiting(std::mem::take) {
             acknowledged.info.progress.abandon();
         }
@@ -189,6 +196,7 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
         }
         let info = request.info.clone();
         let pace = &info.task.task.pace;
+        // `pace` is the task's typical duration. The next request must not wait behind a long task.
         if !pace.is_short() {
             queue.wake();
         }
@@ -198,10 +206,12 @@ async fn runner(shared: Arc<Shared>, tracer: Arc<Tracer>, mut cancelled: watch::
             let (ending, info) = (tracer.clone(), info.clone());
             tracer.outbox.finish(0, async move { ending.announce_cancelled(&info).await }).await;
         }
+        // A request that the broker took back before its start says nothing about the duration.
         if !aftermath.was_unclaimed {
             pace.note(begun.elapsed().saturating_sub(aftermath.waited));
         }
         drop(counted);
+        // The task's writes go on in the background, so the delivery loop has to learn that the slot is free.
         if aftermath.has_left {
             tracer.outbox.vacated.notify_one();
         }
@@ -234,6 +244,7 @@ async fn run_or_cancel(
     }
     // The task waits for something: wake another runner for the next request.
     shared.queue.wake();
+    // `cancel_late` applies only to tasks that the broker delivers again after a lost connection.
     if !needs_broker {
         running.await;
         return true;

@@ -1,6 +1,7 @@
-//! Ends the native tasks that do not run here: revoked, unfit and unknown ones, and those of dead workers.
+//! Ends the Rust tasks that do not run here: revoked, duplicate, invalid and unknown ones, and those of dead workers.
 //!
-//! Their messages are settled as soon as the outbox has their writes, because discarding a backlog makes room in a full broker.
+//! The *outbox* repeats a task's last writes until they succeed, if need be in the background. Messages are settled as
+//! soon as it has these writes, because discarding many waiting tasks makes room in a full broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,7 @@ impl Backend for Arc<Tracer> {
         let (size, tracer) = (info.body.data.len(), self.clone());
         let end = async move {
             tracer.announce_revoked(&info, revocation.state(), None, revocation.is_expired()).await;
+            // An operator has cancelled the task in the limit store. Unlike a revoke, that calls its errbacks.
             if info.headers.other.get(celeriac_limits::CANCELLED).is_some() {
                 let meta = TaskMeta::revoked(&info.headers.id, revocation.state());
                 tracer.call_errbacks_of(&info, &meta).await;
@@ -45,6 +47,7 @@ impl Backend for Arc<Tracer> {
 
     async fn dismiss(&self, mut request: Box<Request>, why: Dismissal) {
         let is_duplicate = matches!(why, Dismissal::Duplicate(_));
+        // The keys of its limits may be missing only because Rust cannot decode its body.
         if !is_duplicate
             && let Err(error) =
                 offload::decode(&request.info.body, &self.accept, EncodedBody::decode_lazily).await
@@ -67,6 +70,7 @@ impl Backend for Arc<Tracer> {
             tracer.end_workflow(Ended { settled: true, ..ended(&info) }, body, &meta).await;
             tracer.call_errbacks_of(&info, &meta).await;
             tracer.events.task("task-failed", &info, |fields| _ = fields.insert("exception", &*shown));
+            // Saves the message for `celeriac failed`.
             tracer.unrun.keep_request(&info, &shown, true).await;
         };
         if self.outbox.finish(size, end).await != Finish::GivenUp {
@@ -111,7 +115,7 @@ impl Backend for Arc<Tracer> {
         let stores_errors = !headers.ignore_result;
         let exception = Exception::new("WorkerLostError", "billiard.exceptions", reason);
         let stored = match self.stored(&headers.id).await {
-            // Only a final state has a value that may be unreadable here.
+            // Only a final state has a value that Rust may be unable to read, so the task has ended.
             Err(Error::Invalid { .. }) => return Ok(false),
             stored => stored.map_err(|error| error.to_string())?,
         };
@@ -126,7 +130,7 @@ impl Backend for Arc<Tracer> {
         let stored = TaskMeta { extended, ..meta.clone() };
         let reply_to = reply_to(headers, properties);
         let report = Report::new(headers, &reply_to);
-        // The record of the task stays in the log meanwhile, and other verdicts must go on.
+        // The wait has a limit, because other verdicts must go on. After an error, the judge tries this one again.
         let is_stored =
             async { !self.store(stored, report).await.is_some_and(|error| error.is_recoverable()) };
         if stores_errors && timeout(VERDICT_TIMEOUT, is_stored).await != Ok(true) {

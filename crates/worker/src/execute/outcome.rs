@@ -26,10 +26,11 @@ pub(super) struct Running {
     pub(super) task: Task,
     pub(super) info: Arc<RequestInfo>,
     pub(super) request: Box<Request>,
+    /// The workflow in its message: callbacks, errbacks, the rest of its chain, and the body of its chord.
     pub(super) embed: Embed,
     pub(super) span: OptionalSpan,
     pub(super) started: Instant,
-    /// [`sends::count`] before its start, which shows afterwards whether it may have sent a task.
+    /// How many tasks this process had sent at its start. If that is the same at its end, it has sent none.
     pub(super) sends: u32,
     /// Whether its result could not be stored or counted in its chord. Its message goes back to the queue
     /// then.
@@ -39,6 +40,7 @@ pub(super) struct Running {
 /// The result of a task whose callbacks and next step are sent, and which is not stored yet.
 pub(super) struct Success {
     pub(super) value: Value,
+    /// The tasks that it has sent as callbacks or as its next step, in Celery's form for results.
     children: Vec<Value>,
     pub(super) runtime: Duration,
 }
@@ -70,6 +72,7 @@ impl Running {
         }
     }
 
+    /// Whether this is a step of a chain that another delivery may have run too.
     pub(super) fn may_be_repeated(&self) -> bool {
         repeats::may_be_repeated(&self.info, &self.embed)
     }
@@ -86,6 +89,7 @@ impl Running {
         self.embed = embed;
         match followed {
             Ok(children) => {
+                // A run that has sent nothing need not be repeated if the broker loses recent messages.
                 if sends::count() == self.sends {
                     self.info.progress.sent_nothing();
                 }
@@ -110,7 +114,7 @@ impl Running {
             meta.children = children;
             match self.store(tracer, meta).await {
                 _ if self.is_unstored => return self.request.end(Outcome::Unstored, &tracer.events),
-                // That store has told the caller by itself.
+                // `rpc://` is left out, because it has already sent the encoding error to the caller.
                 Some(error @ Error::Encode { .. }) if tracer.store.name() != "rpc" => {
                     return Box::pin(self.fail_to_encode(tracer, &error)).await;
                 }
@@ -159,7 +163,8 @@ impl Running {
             span.set_failure(&failure);
         });
         if let Some(checkpoints) = self.checkpoints() {
-            Box::pin(checkpoints.save(true)).await;
+            let is_final = true;
+            Box::pin(checkpoints.save(is_final)).await;
         }
         let (shown, traceback) = (failure.repr(), traceback(&self.label(), &tracer.hostname, &failure));
         log_failure(&self.label(), &tracer.hostname, failure.clone());
@@ -172,6 +177,7 @@ impl Running {
         }
         let Embed { errbacks, chain, chord, .. } = std::mem::take(&mut self.embed);
         let ended = ended(&self.info);
+        // The failure counts in the task's chord, and the later steps of its chain are stored as failed.
         self.is_unstored = !(tracer.end_part(ended, chord, &meta).await
             && (chain.is_empty() || tracer.chords.abandon(ended, chain, &meta).await));
         if self.is_unstored {
@@ -180,7 +186,7 @@ impl Running {
         tracer.call_errbacks(self.headers(), &self.info.origin, &self.info.body, &meta, errbacks).await;
         let runs_again = self.request.ending(outcome).settlement == Some(Settlement::Requeue);
         if !runs_again {
-            tracer.keep(&self.info, &shown, &traceback).await;
+            tracer.keep(&self.info, &shown, &traceback).await; // for `celeriac_keep_failed`
         }
         self.request.end(outcome, &tracer.events);
         self.request.report(outcome, &tracer.events, |fields| {
@@ -233,7 +239,7 @@ impl Running {
 }
 
 fn log_failure(label: &str, hostname: &str, mut failure: Failure) {
-    // The text of the program's own error stays as it is.
+    // The worker's own errors may quote arguments, which must stay out of the log. Other errors are logged whole.
     if matches!(&*failure.kind, "TypeError" | "MaxRetriesExceededError") {
         failure.message = without_values(&failure.message).to_owned();
     }

@@ -1,7 +1,7 @@
 //! Bounds the threads of blocking tasks that run on after their hard time limit or a revoke.
 //!
-//! Each slot has one spare place for such a thread. Without a free place, the slot waits. It does not wait for long: a thread
-//! that hangs forever costs only memory, and must not stop the worker.
+//! The worker tolerates as many such threads as it has slots. Beyond that, a slot waits before its next task. It does
+//! not wait for long: a thread that hangs forever costs only memory, and must not stop the worker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,14 +32,15 @@ impl Overruns {
                 label()
             );
         }
-        let place = tokio::select! {
+        let allowance = tokio::select! {
             _ = &mut thread => return,
-            place = self.0.clone().acquire_owned() => place,
+            allowance = self.0.clone().acquire_owned() => allowance,
             () = tokio::time::sleep(MAX_WAIT) => {
                 return tracing::error!("Task {} hangs: only a restart of the worker frees its thread", label());
             }
         };
-        tokio::spawn(async move { drop((thread.await, place)) });
+        // The thread counts against the bound until it ends.
+        tokio::spawn(async move { drop((thread.await, allowance)) });
     }
 }
 

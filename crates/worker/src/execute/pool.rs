@@ -20,7 +20,7 @@ pub(crate) struct Pool {
     pub(crate) autoscaler: Option<Arc<Autoscaler>>,
     /// Stores the state of tasks that the executor does not run.
     pub(crate) backend: Arc<dyn Backend>,
-    /// Keeps what the ends of tasks write until its server takes it.
+    /// Repeats the last writes of tasks, such as results and callbacks, until they succeed.
     pub(crate) outbox: Arc<Outbox>,
     /// Whether the prefetch count may follow the durations of the tasks.
     pub(crate) prefetches_by_time: bool,

@@ -5,8 +5,8 @@
 //! **Chains.** A step sends the next one and then stores its result, so a second delivery could start the rest of the chain twice:
 //!
 //! - If its result is stored, it is skipped.
-//! - If not, its first run may still have sent the next step. So it marks the one that it sends, and a marked step stops as
-//!   soon as its *twin*, the other copy, has succeeded.
+//! - If not, its first run may still have sent the next step. So the second run marks the step that it sends, and a
+//!   marked step stops as soon as its *twin*, the other copy, has succeeded.
 //! - A broker that rolls back may lose the next step together with the acknowledgement. There, a step is skipped only if it
 //!   has no callbacks, and the next step has a state.
 
@@ -22,20 +22,23 @@ const AGAIN: &str = "celeriac_again";
 /// How long a task waits for the store. Without an answer, it runs.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether a task with an ETA, or one that was handed over, is stored as revoked. An id that is not random may be that of an
-/// earlier call. A task that ignores its result must not wait for the store.
+/// Whether a task that has waited long, for its ETA or in a handover, is stored as revoked.
 pub(super) async fn is_revoked(tracer: &Tracer, info: &RequestInfo) -> bool {
-    let has_waited = info.headers.eta.is_some() && !info.policy.ignore_result || info.handovers() > 0;
-    let trusts_state = info.key.is_some() || info.origin.redelivered && tracer.app.policy.skips_repeats;
+    // A task that ignores its result must not wait for the store, unless it is resumable and needs it anyway.
+    let has_waited = (info.headers.eta.is_some() && !info.policy.ignore_result) || info.handovers() > 0;
+    // Only a message with a random id has a `key`. The state under any other id may be that of an earlier call, and
+    // counts only for a redelivery.
+    let trusts_state = info.key.is_some() || (info.origin.redelivered && tracer.app.policy.skips_repeats);
     let is_revoke = |meta: TaskMeta| {
         meta.state == State::Revoked && meta.exception().is_none_or(|reason| reason.text() != "expired")
     };
     has_waited && trusts_state && stored(tracer, &info.headers.id).await.is_some_and(is_revoke)
 }
 
-/// Whether this is a step of a chain that may have run before. A part of a chord may not be counted yet, so it runs again.
+/// Whether this is a step of a chain that may have run before, and whose stored result would prove that. A part of a
+/// chord is left out: it may not be counted yet, so it runs again.
 pub(super) fn may_be_repeated(info: &RequestInfo, embed: &Embed) -> bool {
-    let may_have_twin = info.origin.redelivered && !embed.chain.is_empty() || is_marked(info);
+    let may_have_twin = (info.origin.redelivered && !embed.chain.is_empty()) || is_marked(info);
     may_have_twin && embed.chord.is_none() && info.key.is_some() && !info.policy.ignore_result
 }
 
@@ -44,11 +47,12 @@ pub(super) async fn has_succeeded(tracer: &Tracer, request: &Request, embed: &Em
     let info = &request.info;
     let next = embed.chain.last().filter(|next| next.subtask_type.is_none());
     let next = next.and_then(|next| next.options.get("task_id")?.as_str());
-    let needs_arrival = info.origin.redelivered && request.ack.may_roll_back();
-    if needs_arrival && !(embed.callbacks.is_empty() && has_arrived(tracer, next).await) {
+    let may_have_lost_next = info.origin.redelivered && request.ack.may_roll_back();
+    if may_have_lost_next && !(embed.callbacks.is_empty() && has_arrived(tracer, next).await) {
         return false;
     }
     stored(tracer, &info.headers.id).await.is_some_and(|TaskMeta { state, children, .. }| {
+        // The children of a result name the tasks that it has sent. If the next id is unknown, any child counts.
         let has_sent =
             !children.is_empty() && repr::value(&children.into()).contains(next.unwrap_or_default());
         state == State::Success && (has_sent || embed.chain.is_empty())

@@ -22,6 +22,7 @@ impl Running {
     /// Handles a failure: with `autoretry`, the task runs again while a retry is left.
     pub(super) async fn fail_or_retry(&mut self, tracer: &Tracer, failure: Failure) {
         let countdown = self.options().automatic_retry_delay(self.task.retries());
+        // A task that has moved to Rust also obeys the `autoretry_for` of the Python task with its name.
         let is_retried =
             self.options().autoretry || tracer.environment.python.retries(self.task.name(), &failure);
         if countdown.is_none() || !is_retried {
@@ -44,7 +45,7 @@ impl Running {
         let mut message = self.info.message();
         message.headers.retries = message.headers.retries.saturating_add(1);
         message.headers.eta = Some(eta);
-        forget_delay(&mut message.headers.other);
+        forget_delay(&mut message.headers.other); // with the headers of an earlier delay, RabbitMQ may drop it
         if self.checkpoints().is_some() {
             message.headers.expires = None; // a resumable task would expire when it is half done
         }
@@ -55,6 +56,7 @@ impl Running {
         self.info.note_retry_eta(eta);
         let (origin, write) =
             (&self.info.origin, Write::to_queue(&self.info.origin.queue, "retry", self.headers()));
+        // `insist` repeats the write while the broker is away.
         let sent =
             tracer.outbox.writes.insist(write, |_| tracer.producer.forward(origin, message.clone())).await;
         if let Err(error) = sent {
@@ -73,7 +75,8 @@ impl Running {
             span.set_state(&State::Retry);
             span.set_retry_reason(&reason);
         });
-        // The caller of `rpc://` keeps the last reply, so a late `RETRY` would replace the outcome of a retry that is due.
+        // The caller of `rpc://` keeps the last reply. A retry that is due at once may end before `RETRY` arrives,
+        // which would then replace its outcome.
         let may_be_outdated = tracer.store.name() == "rpc" && eta <= tracer.producer.now() + SKEW;
         if !self.info.policy.ignore_result && !may_be_outdated {
             let exception = Exception::new("Retry", "celery.exceptions", &reason);

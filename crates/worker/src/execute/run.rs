@@ -31,8 +31,8 @@ use crate::task::{
     Warnings,
 };
 
-/// A task that usually takes so long gets its record for recovery before it starts. A shorter one would wait longer for that
-/// than it runs.
+/// A task that usually takes this long is written to the recovery log before it starts. A shorter one would wait longer
+/// for that write than it runs.
 const AWAITS_RECORD: Duration = Duration::from_millis(2);
 
 /// What a run tells its runner.
@@ -42,7 +42,7 @@ pub(super) struct Aftermath {
     pub(super) waited: Duration,
     /// It has not started, because the broker has taken its message back. Its time says nothing about its task.
     pub(super) was_unclaimed: bool,
-    /// Its writes wait in the outbox for a server, outside its slot.
+    /// Its last writes wait for the broker or the result store in the background, so its slot is free.
     pub(super) has_left: bool,
     /// The thread of blocking code, which may still run.
     pub(super) thread: Option<ThreadEnd>,
@@ -70,7 +70,7 @@ pub(super) async fn run(
     span.around(pin!(run_steps(span.clone(), tracer, finisher, request, aftermath))).await;
 }
 
-/// The way of a native task, from its message to its settlement.
+/// Decodes the body of a Rust task, runs its code unless it need not run, and handles its outcome.
 async fn run_steps(
     span: OptionalSpan,
     tracer: &Arc<Tracer>,
@@ -78,6 +78,7 @@ async fn run_steps(
     request: Box<Request>,
     aftermath: &mut Aftermath,
 ) {
+    // A large body is decoded on another thread, unless this thread only runs tasks and may be busy.
     let body = match may_be_large(&request.info.body) && !IS_TASK_THREAD.get() {
         true => Box::pin(decode(&request.info.body, &tracer.accept, EncodedBody::decode_lazily)).await,
         false => request.info.body.decode_lazily(&tracer.accept),
@@ -107,7 +108,7 @@ async fn run_steps(
     let reserved = OptionFuture::from(tracked.as_ref().map(|task| task.request().status.reserve())).await;
     let is_long = !running.info.task.task.pace.is_below(AWAITS_RECORD);
     if is_long {
-        OUTPUT.catch_up();
+        OUTPUT.catch_up(); // the buffered log lines are written first, since the task may print or crash
     }
     // Without `acks_late`, the code runs only when the acknowledgement is sent. Blocking code gets its thread first, and
     // waits there at a gate.
@@ -138,8 +139,8 @@ async fn run_steps(
         let run = pin!(time_limits::run(&running.task, code, blocks, &running.info, soft_limit));
         running.status().during(running.headers(), run, |exit| matches!(exit, Exit::Returned(_))).await
     };
-    // A stop at a checkpoint ends the task with an error, which does not count. With middleware, the stop is a success,
-    // and an error is that of the middleware.
+    // A task that stops at a checkpoint returns an error, which is no failure. If the app has middleware, that sees the
+    // stop as a success, so an error comes from the middleware itself and does fail the task.
     if let Some(checkpoints) = running.checkpoints()
         && let Some(stop) = Box::pin(checkpoints.end()).await
         && matches!(&exit, Exit::Returned(returned) if returned.is_ok() || !running.task.has_middleware())
@@ -215,7 +216,8 @@ fn checkpoints_of(tracer: &Tracer, info: &Arc<RequestInfo>) -> Checkpoints {
 }
 
 impl Running {
-    /// Makes all writes of its end, and settles its message. That may go on after this has freed its slot.
+    /// Stores the outcome, sends what follows the task, and settles its message. While a server is away, the outbox
+    /// continues that in the background.
     async fn end(
         mut self,
         tracer: &Arc<Tracer>,
@@ -224,13 +226,15 @@ impl Running {
         aftermath: &mut Aftermath,
     ) {
         let result = if let Exit::Returned(Ok(value)) = &exit { finisher::size(value) } else { 0 };
-        // The outbox counts its memory. The body and the result are also in the messages and the states that wait.
+        // The outbox bounds the memory of waiting writes. The factor covers the copies in their messages and states.
         let size = (self.info.body.data.len() + result).saturating_mul(3);
+        // For a settled message, the state machine learns of the task's end when this returns, even if writes go on.
         let _place = self.request.ack.take_place();
         let (ending, finisher) = (tracer.clone(), finisher.clone());
         let end = async move {
             let (span, task) = (self.span.clone(), self.task.clone());
             span.around(pin!(self.conclude(&ending, &finisher, exit))).await;
+            // Stores a progress state that still waits, if no outcome has replaced it.
             task.request().status.catch_up(&task.request().headers).await;
         };
         aftermath.has_left = tracer.outbox.finish(size, end).await == Finish::Later;
@@ -271,7 +275,8 @@ impl Running {
     /// Puts the span and the middleware around the code. Also returns whether the task's own code blocks.
     fn add_middleware(&self, code: Run, aftermath: &mut Aftermath) -> (Run, bool) {
         let code = match self.span.around_blocking(code) {
-            // A thread goes on after its time limit or a revoke.
+            // A thread goes on after its time limit or a revoke. It holds its permit until it ends, and signals that
+            // end.
             Run::Blocking(code) => {
                 let ((running, end), permit) = (oneshot::channel(), self.request.keep_permit());
                 aftermath.thread = Some(end);
@@ -295,6 +300,7 @@ impl Running {
         }
     }
 
+    /// Lets a resumable task warn if it has ended without reaching the checkpoint at which its last run stopped.
     fn on_return(&self) {
         if let Some(checkpoints) = self.checkpoints() {
             checkpoints.on_return();

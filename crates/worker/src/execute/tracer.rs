@@ -1,4 +1,5 @@
-//! What the ends of native tasks share: storing a state, ending a workflow, calling errbacks, and reporting a revoke.
+//! Steps that several outcomes of Rust tasks share: storing a state, ending a workflow, calling errbacks, reporting a
+//! revoke.
 
 use std::sync::Arc;
 
@@ -29,11 +30,14 @@ pub(crate) struct Tracer {
     pub(crate) pid: u32,
     pub(crate) accept: Accept,
     pub(crate) result_extended: bool,
+    /// Repeats writes to the broker and the result store until they succeed.
     pub(crate) outbox: Arc<Outbox>,
+    /// Saves the messages that are rejected without a run.
     pub(crate) unrun: Arc<Unrun>,
     pub(crate) store: Arc<dyn ResultStore>,
     pub(crate) chords: Chords,
     pub(crate) app: Arc<AppSettings>,
+    /// Saves the messages of failed tasks, for `celeriac failed`.
     pub(crate) keeper: Option<Arc<Keeper>>,
     pub(crate) producer: Arc<Producer>,
     pub(crate) counters: Arc<Counters>,
@@ -67,14 +71,16 @@ impl Tracer {
         self.end_workflow(Ended { settled: true, ..ended(info) }, &info.body, &meta).await;
     }
 
-    /// Passes the end of a task that has no outcome of its own to its chord and to the rest of its chain.
+    /// For a task that is revoked, lost or cannot run: counts it in its chord, and gives the later steps of its chain
+    /// its state.
     pub(super) async fn end_workflow(&self, ended: Ended<'_>, body: &EncodedBody, meta: &TaskMeta) {
         if let Ok(body) = self.decode(body).await {
             self.end_part(ended, body.embed.chord, meta).await;
-            // An earlier delivery that has succeeded has sent the next step.
+            // If the task was delivered before (`again`) and succeeded then, the next step is sent, and the chain goes
+            // on.
             let has_succeeded =
                 async || self.store.fetch(&meta.id).await.is_ok_and(|meta| meta.state == State::Success);
-            let is_continued = body.embed.chain.is_empty() || ended.again && has_succeeded().await;
+            let is_continued = body.embed.chain.is_empty() || (ended.again && has_succeeded().await);
             if !is_continued {
                 self.chords.abandon(ended, body.embed.chain, meta).await;
             }
@@ -100,12 +106,14 @@ impl Tracer {
         let (reply_to, again) = (properties.reply_to.as_deref(), origin.redelivered);
         self.end_workflow(Ended { headers, reply_to, again, settled: true, stores_errors }, &body, &meta)
             .await;
+        // Errbacks are left out in Celery's mode of delivery, and where the broker delivers a rejected message again.
         if self.unrun.is_final {
             self.call_errbacks_in(headers, origin, &body, &meta).await;
         }
     }
 
-    /// Counts a task in the chord with this body. Returns false if it should run again for that.
+    /// Counts a task in the chord with this body. Returns false if the store has failed, so that the task should run
+    /// again.
     pub(super) async fn end_part(
         &self,
         ended: Ended<'_>,
@@ -160,7 +168,8 @@ impl Tracer {
 
     /// Stores the state of a task. Returns an error that it has logged.
     ///
-    /// That is recoverable only if the settings limit the retries. An unsettled message should then go back to its queue.
+    /// The write is repeated during an outage, so the error is a recoverable one only if the settings limit the
+    /// attempts. An unsettled message should then go back to its queue.
     pub(super) async fn store(&self, mut meta: TaskMeta, report: Report<'_>) -> Option<Error> {
         let headers = report.headers;
         self.complete(&mut meta, headers);
@@ -202,7 +211,7 @@ impl Tracer {
 
     /// The stored state of a task; `None` if the store cannot say.
     pub(super) async fn stored(&self, id: &str) -> Result<Option<TaskMeta>, Error> {
-        // Replies go to the caller.
+        // `rpc://` sends each state to the caller, so a worker cannot read it.
         if self.store.name() == "rpc" {
             return Ok(None);
         }
@@ -240,7 +249,8 @@ impl Tracer {
     }
 }
 
-/// A body that can be read: this one, or else one with its workflow alone.
+/// The body itself if Rust can decode it. Otherwise a copy with empty arguments, which keeps only the third item of
+/// `[args, kwargs, embed]`: the workflow.
 fn readable_part(body: &EncodedBody, accept: &Accept) -> Option<EncodedBody> {
     if body.decode(accept).is_ok() {
         return Some(body.clone());

@@ -10,9 +10,10 @@ use crate::base::arguments::without_values;
 use crate::base::outbox::Write;
 use crate::request::{Outcome, Request, RequestInfo};
 
-/// Marks a message that was passed on, so that it does not go round.
+/// Marks a message that was passed on to Python's workers, so that it is passed on only once.
 const PASSED_ON: &str = "celeriac_passed_on";
 
+/// Passes the message on to Python's workers, or else fails its task. The outbox repeats these writes during an outage.
 pub(super) async fn settle(tracer: &Arc<Tracer>, request: Box<Request>, reason: String) {
     let (size, ending) = (request.info.body.data.len(), tracer.clone());
     tracer.outbox.finish(size, async move { end(&ending, request, &reason).await }).await;
@@ -30,6 +31,7 @@ async fn end(tracer: &Tracer, mut request: Box<Request>, reason: &str) {
     let shown = exception.repr();
     let stores_errors = info.policy.store_errors;
     tracer.fail_unrun(&info.message(), &info.origin, (exception, shown.clone()), stores_errors).await;
+    // Saves the message for `celeriac failed`, before it is rejected.
     tracer.unrun.keep_request(&info, &shown, true).await;
     request.end(Outcome::Unreadable, &tracer.events);
 }

@@ -1,5 +1,5 @@
-//! Keeps the messages that a worker rejects without running them. Nothing else remains of their work, so this does not depend on
-//! `celeriac_keep_failed`.
+//! Saves the messages that a worker rejects without running them, for `celeriac failed`. Nothing else remains of their
+//! work, so they are saved also without `celeriac_keep_failed`.
 
 use std::sync::Arc;
 
@@ -18,17 +18,20 @@ pub struct Unrun {
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) hostname: String,
     pub(crate) accept: Accept,
-    /// Whether it is kept, and its workflow ends. Celery does neither, and some brokers deliver a rejected message again.
+    /// Whether such a message is saved and its errbacks are called. It is false with `CELERIAC_DELIVERY=celery`, since
+    /// Celery does neither, and on a broker that delivers a rejected message again.
     pub is_final: bool,
 }
 
 impl Unrun {
-    /// Keeps the message of a request. Call it before the settlement. `may_reject` says that this may reject the message.
+    /// Saves the message of a request. Call it before the settlement. `may_reject` says that the settlement may be a
+    /// reject.
     pub async fn keep_request(&self, info: &RequestInfo, exception: &str, may_reject: bool) {
         self.keep(info.message(), &info.origin, exception, may_reject && !info.is_settled()).await;
     }
 
-    /// Only `celeriac_keep_failed` waits for a broker that is full, because the message holds up others meanwhile.
+    /// Saves a message, unless the broker dead-letters it. There is one attempt, because the message holds up others
+    /// meanwhile. With `celeriac_keep_failed`, it is always saved, and the write waits for a broker that is full.
     pub(crate) async fn keep(
         &self,
         message: TaskMessage,
@@ -37,6 +40,7 @@ impl Unrun {
         is_rejected: bool,
     ) {
         let Some(keeper) = &self.keeper else { return };
+        // A message without an earlier delivery, retry or handover has no checkpoints. For others, that is unknown.
         let had_checkpoints = (!origin.redelivered && is_original(&message.headers)).then_some(false);
         let failed = Failed {
             lacks_outcome: true,
@@ -51,7 +55,7 @@ impl Unrun {
         }
     }
 
-    /// It does not see a dead-letter exchange that a policy of RabbitMQ sets, so those messages are kept as well.
+    /// Whether the queue declares a dead-letter exchange. One that a policy of RabbitMQ sets is invisible here.
     fn has_dead_letters(&self, queue: &str) -> bool {
         self.producer.publisher().transport().capabilities().dead_letters
             && self.producer.settings().queues.queue(Some(queue)).has_dead_letters()

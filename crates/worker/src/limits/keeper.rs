@@ -1,7 +1,9 @@
-//! Talks to the limit store for the worker's whole life, one exchange at a time. `celeriac-limits` defines the terms.
+//! Talks to the limit store for the worker's whole life, one *exchange* (a request and its reply) at a time.
 //!
-//! Each exchange renews the lease and reports the permits that have changed. It also carries the delivery loop's *round*, if
-//! there is one: the messages that it offers, and its free slots.
+//! Each exchange renews the lease and reports the permits that have changed. It also carries the delivery loop's
+//! *round*, if there is one: the messages that the loop offers for storing, and its free slots. A *source* is a queue
+//! with the name of a task, and its *backlog* counts its tasks in the store. The *view* is the last reply, as others
+//! read it.
 //!
 //! | the next exchange comes | when |
 //! |---|---|
@@ -36,7 +38,7 @@ const PULSE: Duration = Duration::from_secs(2);
 /// The same while the store has, or lately had, tasks of the worker's queues: another worker may leave one to it.
 const QUICK_PULSE: Duration = Duration::from_millis(250);
 const LATELY: Duration = Duration::from_secs(10);
-/// How long the end of a permit waits for a round to go with.
+/// How long the end of a permit waits, so that it can share an exchange with a round.
 const LINGER: Duration = Duration::from_millis(2);
 /// The longest wait of an early task for the exchange that acknowledges it. A kill in a longer wait would lose it.
 const MAX_ACK_WAIT: Duration = Duration::from_millis(1);
@@ -109,7 +111,7 @@ impl Keeper<'_> {
                 }
                 backoff.reset();
             } else if self.has_permits {
-                // The store may have lost them, and others take tasks again after `GRACE`.
+                // The store may have lost these permits. They must be restored before others take tasks after `GRACE`.
                 pause = backoff.pause().min(GRACE.mul_f64(0.25 + 0.25 * random()));
             } else {
                 pause = backoff.pause();
@@ -128,6 +130,7 @@ impl Keeper<'_> {
         self.exchange(true).await
     }
 
+    /// Returns when the next exchange is due, by the first two rows of the table above.
     async fn wait_for_work(&mut self) {
         let limiter @ Limiter { permits, outbox, asked, is_labelled, .. } = self.limiter;
         let must_register = || is_labelled.load(Ordering::Relaxed) && !limiter.is_registered();
@@ -154,6 +157,8 @@ impl Keeper<'_> {
     /// Returns whether the store has answered. `leaves` says that this is the worker's last exchange.
     async fn exchange(&mut self, leaves: bool) -> bool {
         let (limiter, now) = (self.limiter, Instant::now());
+        // `retries` are the ids of unique tasks whose retries wait here and keep their keys locked. `term` rises when
+        // the worker gives up all that it has reported.
         let (round, mut retries, term) = {
             let outbox = &mut *lock(&limiter.outbox);
             (outbox.round.take(), std::mem::take(&mut outbox.retries), outbox.term)
@@ -161,18 +166,21 @@ impl Keeper<'_> {
         let (round, answer) = round.filter(|(_, answer)| !answer.is_closed()).unzip();
         let Round { offers, wants, room } = round.unwrap_or_default();
         let (was_away, room) = (limiter.permits.is_store_away(), if now < self.takes_at { 0 } else { room });
+        // The store may learn the broker's name only after `brokers.rs` has left a label with it on the broker.
         let is_labelled = limiter.is_labelled.load(Ordering::Relaxed);
         // A complete exchange lists all permits, so that a store which has lost some gets them back.
         let is_complete =
             leaves || !limiter.is_registered() || self.completed.is_none_or(|at| now >= at + PULSE);
-        let (holds, starts) = limiter.permits.report(is_complete);
-        // On other brokers, the worker that receives a retry reports it.
+        // `holds` are the states of permits. Dropping `early_tasks` starts those that wait for their acknowledgement.
+        let (holds, early_tasks) = limiter.permits.report(is_complete);
+        // No worker holds a retry that waits in the broker, so its sender reports it. Elsewhere, its receiver does.
         let holds_countdowns = self.consumer.broker.transport.quirks().holds_countdowns;
         retries.extend(limiter.permits.take_long_retries().into_iter().filter(|_| holds_countdowns));
         self.has_permits = !holds.is_empty();
         let ended: Vec<_> =
             holds.iter().filter(|hold| hold.state.is_final()).map(|hold| hold.permit.clone()).collect();
-        let is_pulse = is_complete || wants.is_empty() && holds.is_empty();
+        // Only a complete or an otherwise empty exchange lists the sources that this worker serves.
+        let is_pulse = is_complete || (wants.is_empty() && holds.is_empty());
         let (rests, serves) = if is_pulse { self.served() } else { Default::default() };
         let request = Exchange {
             brokers: if is_labelled { limiter.broker.names() } else { Vec::new() },
@@ -189,10 +197,10 @@ impl Keeper<'_> {
             ..Exchange::default()
         };
         let start = async {
-            if !starts.is_empty() {
+            if !early_tasks.is_empty() {
                 sleep(MAX_ACK_WAIT).await;
             }
-            drop(starts);
+            drop(early_tasks);
             std::future::pending().await
         };
         let reply = tokio::select! {
@@ -208,7 +216,8 @@ impl Keeper<'_> {
                 }
                 self.completed = self.completed.filter(|_| !is_complete).or(Some(now));
                 if holds_countdowns && !retries.is_empty() {
-                    // They keep their locks, but only the broker can tell whether they still exist.
+                    // The retries keep their locks, but this worker does not hold them: only the broker knows if they
+                    // exist.
                     limiter.forget_retries();
                 }
                 limiter.permits.confirm(now, &ended, &reply.lost);
@@ -220,13 +229,13 @@ impl Keeper<'_> {
             }
             Err(error) => {
                 let is_recent = |at: Option<Instant>| at.is_some_and(|at| now < at + LOG_PAUSE);
-                // The first may only find that an idle connection is closed.
+                // A single failure is not logged, because it may only show that an idle connection was closed.
                 if is_recent(self.failed.replace(now)) && !is_recent(self.logged) {
                     tracing::error!("Cannot use the limit store, so limited tasks wait: {error}");
                     self.logged = Some(now);
                 }
                 self.completed = None;
-                limiter.permits.doubt();
+                limiter.permits.doubt(); // the store counts as away until it answers
                 let outbox = &mut *lock(&limiter.outbox);
                 outbox.retries.splice(..0, retries.into_iter().filter(|_| outbox.term == term));
                 drop(answer);
@@ -236,7 +245,8 @@ impl Keeper<'_> {
         !limiter.permits.is_store_away()
     }
 
-    /// The sources whose tasks the worker would take: those for later, and those for its next free slot.
+    /// The sources whose tasks the worker would take: first those that it holds back for a while (`rests`), then those
+    /// for its next free slot.
     fn served(&self) -> (Vec<Source>, Vec<Source>) {
         let view = lock(&self.limiter.view).clone().filter(|_| self.consumer.lifecycle.state().consumes());
         let sources = view.iter().flat_map(|view| &view.backlogs).map(|backlog| &backlog.source);
@@ -259,6 +269,7 @@ impl Keeper<'_> {
         let queues = self.consumer.queues.lock();
         backlogs.retain(|backlog| queues.iter().any(|queue| queue.name() == backlog.source.queue));
         drop(queues);
+        // The backlogs of other brokers are dropped. Their names go to `brokers.rs`, which `answered` wakes.
         let others = backlogs.extract_if(.., |backlog| !limiter.broker.has(backlog.broker.as_ref()));
         let strangers: Vec<_> = others.filter_map(|backlog| backlog.broker).collect();
         let has_news = is_complete || strangers.iter().any(|name| limiter.broker.is_unknown(name));
@@ -270,6 +281,8 @@ impl Keeper<'_> {
         }
     }
 
+    /// Turns a task from the store into a delivery, its permit, the seconds that it has waited, and the limited task's
+    /// name.
     fn accept(&self, taken: Taken) -> Option<(Delivery, Permit, f64, String)> {
         let (permits, queue) = (&self.limiter.permits, Arc::<str>::from(taken.source.queue));
         let has_dead_letters = self.consumer.broker.transport.capabilities().dead_letters;
@@ -289,6 +302,7 @@ impl Keeper<'_> {
         }
     }
 
+    /// Starts to dead-letter the rejected messages from the store. Each keeps its permit until it is sent.
     fn reject(&mut self) {
         while self.rejecting.try_join_next().is_some() {}
         for rejected in self.limiter.permits.take_rejected() {

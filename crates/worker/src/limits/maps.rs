@@ -1,7 +1,7 @@
-//! `map`, `starmap` and `chunks` send one of Celery's own tasks, which calls the function of the app's for each item.
+//! `map`, `starmap` and `chunks` send one of Celery's own tasks, which calls a task of the app for each item.
 //!
-//! The items run one after another, so one permit of the called task covers them all. Its other limits apply to single calls,
-//! which the store never sees, so such a map fails.
+//! The items run one after another, so one permit of the called task's concurrency limit covers them all. Its other
+//! limits apply to single calls, which the limit store never sees, so `offer.rs` fails a map of a task that has those.
 
 use celeriac_limits::OBJECT;
 use celeriac_protocol::outline::Part;
@@ -32,7 +32,7 @@ pub(crate) async fn note_called(consumer: &Consumer, info: &RequestInfo) -> bool
 
 fn called(args: Part<'_>, kwargs: Part<'_>) -> Option<String> {
     let signature = kwargs.get("task").or_else(|| args.at(0))?;
-    // A pickled signature is an object, whose plain value is the dict.
+    // A pickled signature arrives as `{OBJECT: [type, hash, plain value]}`, and the plain value is its dict.
     let signature = signature.get(OBJECT).and_then(|object| object.at(2)).unwrap_or(signature);
     Some(signature.get("task")?.text()?.into_owned())
 }

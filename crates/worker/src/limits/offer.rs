@@ -14,14 +14,14 @@ use crate::request::{RequestInfo, TaskEntry};
 use crate::settings::Settings;
 use crate::shared::Consumer;
 
-/// The most headers that get a warning. Senders may make up their names.
+/// The most headers that get a warning. Senders may use ever new names.
 const MAX_NAMED_HEADERS: usize = 100;
 
 /// Why a request cannot be offered.
 pub(crate) enum NoOffer {
     /// It never can, for this reason.
     Unfit(String),
-    /// The process that decodes it has failed.
+    /// The Python process that decodes its arguments has failed. A later attempt may succeed.
     NotNow,
 }
 
@@ -37,7 +37,8 @@ pub(crate) fn rule(task: &TaskEntry) -> Rule {
     Rule { concurrency, interval }
 }
 
-/// `publication` is the broker's id of the message. By it, the store recognizes one that comes again without a mark.
+/// Builds the offer. `publication` is the broker's id of the message, by which the store recognizes a second delivery
+/// that is not flagged as redelivered. `row` is the message's row in a PostgreSQL broker, which the store may delete.
 pub(crate) async fn offer(
     consumer: &Consumer,
     info: &RequestInfo,
@@ -46,6 +47,7 @@ pub(crate) async fn offer(
 ) -> Result<Offer, NoOffer> {
     let (origin, task) = (&info.origin, &info.limiting_task().name);
     let limits = &info.limiting_task().task.limits;
+    // `called` is set for a map. It gets one permit for all items, so it cannot obey a limit on single calls.
     if info.called.get().is_some()
         && let Some(option) = limits.iter().flatten().find_map(Limits::option_of_single_calls)
     {
@@ -54,6 +56,7 @@ pub(crate) async fn offer(
         return Err(NoOffer::Unfit(reason));
     }
     let mut keys = match limits {
+        // A task without limits of the cluster has only the key of its queue and name.
         Ok(None) => Keys::of_source(&origin.queue, task),
         Ok(Some(limits)) if limits.needs_arguments() => {
             let (entry, queue) = (info.task.clone(), origin.queue.clone());
@@ -68,6 +71,8 @@ pub(crate) async fn offer(
     };
     if let Ok(Some(limits)) = limits {
         let app = consumer.app.recovery.as_ref().map_or("", |settings| &settings.app);
+        // `confine` adds the app, the task and the custom headers to a unique key. It returns the headers that it has
+        // added by default.
         let headers = [&info.headers.other, &info.headers.stamps];
         warn_of_headers(consumer, task, limits.confine(&mut keys, app, &headers).map_err(NoOffer::Unfit)?);
     }
@@ -81,11 +86,12 @@ pub(crate) async fn offer(
     let message = envelope
         .encode()
         .map_err(|error| NoOffer::Unfit(format!("its message cannot be stored: {error}")))?;
+    // `info.key` identifies a message across its deliveries. Where one of the two ids is missing, a random one serves.
     let delivery = match info.key.zip(publication.and_then(|id| Uuid::try_parse(&id).ok())) {
         Some((key, id)) => format!("{key}{}", id.simple()),
         None => Uuid::new_v4().simple().to_string(),
     };
-    // The key is the same for each delivery of a message, but it cannot tell two equal messages apart.
+    // The key cannot tell two equal messages ("twins") apart, so the store does not get it if there are such.
     let key = info.key.filter(|key| !consumer.requests.acknowledged.has_twins(*key));
     Ok(Offer {
         id: key.map_or_else(|| delivery.clone(), |key| key.to_string()),
@@ -98,6 +104,7 @@ pub(crate) async fn offer(
         expires_in: info.headers.expires.map(|expires| (expires - consumer.producer.now()).as_seconds_f64()),
         // The next step of a chain may arrive before its predecessor has given up the key.
         parent: info.headers.parent_id.clone(),
+        // `consume/admission.rs` sets `overrides` and `follows` if another task turns out to hold the unique key.
         age: 0.0,
         overrides: None,
         follows: None,
@@ -126,7 +133,8 @@ pub(super) async fn with_arguments<T: Send + 'static>(
     info: &RequestInfo,
     read: impl Fn(Part<'_>, Part<'_>) -> Result<T, String> + Clone + Send + Sync + 'static,
 ) -> Result<T, NoOffer> {
-    // The outer error says that Rust cannot read the arguments, so the app's serializer gets a try. The inner one is final.
+    // An outer error lets the app's serializer try next, and an inner one is final. An error of `read` is final only if
+    // Rust has decoded the whole body.
     let attempt = |body: EncodedBody, accept: Accept| {
         let read = read.clone();
         offload::run(offload::may_be_large(&body), move || {
@@ -159,9 +167,10 @@ fn unreadable(reason: impl std::fmt::Display) -> NoOffer {
     NoOffer::Unfit(format!("its arguments cannot be read: {reason}"))
 }
 
-/// The priority as the broker orders by it, lowest first.
+/// The task's rank in the store, where the lowest comes first. It gives the order that the broker's priorities would.
 pub(crate) fn rank(consumer: &Consumer, info: &RequestInfo) -> u8 {
     let (transport, priority) = (&consumer.broker.transport, info.properties.priority);
+    // As on Redis, every queue has the priorities 0 to 9, and 0 comes first.
     if transport.quirks().has_priority_steps {
         return priority.unwrap_or(0).min(9);
     }
@@ -171,5 +180,6 @@ pub(crate) fn rank(consumer: &Consumer, info: &RequestInfo) -> u8 {
         let declared = queue.arguments.get("x-max-priority").and_then(|max| max.as_i64()?.try_into().ok());
         queue.max_priority.or(declared).or((queue.kind == QueueKind::Quorum).then_some(u8::MAX))
     });
+    // As on RabbitMQ, the highest priority comes first, up to the queue's maximum. Without a maximum, all are equal.
     highest.map_or(0, |highest| u8::MAX - priority.unwrap_or(0).min(highest))
 }

@@ -15,13 +15,14 @@ use crate::cluster::Question;
 use crate::shared::Consumer;
 use crate::shared::limiter::Limiter;
 
-/// The time between two looks at the known members, which cost no message.
+/// The time between two looks at the members, the workers known by gossip. A look costs no message.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long other workers have to answer.
 const REPLIES: Duration = Duration::from_secs(3);
 /// How often a member that does not answer is asked. It may be busy, or have no remote control.
 const ATTEMPTS: u8 = 3;
-/// About so many workers examine a new member. Each reads the names of all, and its question reaches all.
+/// About this many workers examine a new member. More would be costly: each reads all workers' names from the store,
+/// and its question reaches all workers.
 const EXAMINERS: f64 = 8.0;
 
 /// The warning about a worker whose answer to `active_queues` has one of these queues.
@@ -44,6 +45,7 @@ pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> ! {
         {
             continue;
         }
+        // The store's last answer says how many workers use it.
         let Some(workers) = lock(&limiter.view).as_ref().map(|view| view.clients) else { continue };
         if lot * workers as f64 > EXAMINERS {
             continue;
@@ -64,7 +66,7 @@ pub(super) async fn warn(consumer: &Consumer, limiter: &Limiter) -> ! {
     }
 }
 
-/// Asks these workers, or all, and warns of those that the store knows neither before nor after.
+/// Asks these workers, or all, for their queues. It warns only of those that the store lists neither before nor after.
 /// Returns those that have not answered; `None` if the store or the broker has failed.
 async fn examine(
     consumer: &Consumer,
@@ -93,7 +95,7 @@ async fn examine(
             names.retain(|silent| silent != name);
             warnings.extend(disobeying(name, reply, &queues).map(|warning| (name.to_owned(), warning)));
         }
-        let _ = mailbox.done(delivery.tag).await; // a lost mailbox ends
+        let _ = mailbox.done(delivery.tag).await; // after an error, the next `recv` ends the loop
     }
     mailbox.close().await;
     let after = obeying().await?;

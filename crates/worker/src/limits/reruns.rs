@@ -1,8 +1,8 @@
-//! Runs a late task from the store again if its run is *spoiled*: the broker may have lost the messages that it has sent.
+//! Runs a late task from the limit store again if its run is *spoiled*: the broker may have lost what the task sent.
 //!
-//! With Celery, such a fault also loses the task's acknowledgement, so the task runs again (`acks/rerun.rs`). Here the store
-//! has the acknowledgement. So after tasks have ended, the worker writes their running count to the broker, as a *stamp*.
-//! A task is sent to its queue again in two cases:
+//! With Celery, such a fault also loses the task's acknowledgement, so the task runs again (`acks/rerun.rs`). Here the
+//! store has the acknowledgement. So the worker numbers the tasks that end, and writes the latest number to the broker,
+//! as a *stamp*. A task is sent to its queue again in two cases:
 //!
 //! - The broker returns an older stamp than the task's. It has rolled back.
 //! - The connection is lost before the task's stamp is written, and the task may have sent something.
@@ -24,11 +24,11 @@ use crate::shared::Consumer;
 use crate::shared::limiter::Limiter;
 use crate::shared::limiter::permits::MAX_ENDED;
 
-/// The least time between two stamps, and the most: while tasks are kept, and otherwise.
+/// The least time between two stamps. The most is `CHECK` while stamped tasks are remembered, and `IDLE` otherwise.
 const PAUSE: Duration = Duration::from_millis(50);
 const CHECK: Duration = Duration::from_secs(1);
 const IDLE: Duration = Duration::from_secs(3_600);
-/// How long counted tasks are kept for a rollback, and the most bytes of them.
+/// How long stamped tasks are remembered in case of a rollback, and the most bytes of their bodies.
 const KEPT: Duration = Duration::from_secs(20);
 const MAX_BYTES: usize = 16 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,6 +55,7 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> ! {
         let connection = history.connection();
         let first_spoiled = ended.iter().find(|info| info.progress.may_be_spoiled());
         let (mut has_failed, mut pauses) = (false, Backoff::new(CHECK, LONGEST_RETRY));
+        // The stamp that the broker had before this one; `None` if it keeps none.
         let before = loop {
             match timeout(TIMEOUT, stamp(consumer, &name, count + ended.len() as u64, first_spoiled)).await {
                 Ok(Err(Error::Connect { .. } | Error::Lost(_))) | Err(_) => has_failed = true,
@@ -62,6 +63,7 @@ pub(super) async fn watch(consumer: &Consumer, limiter: &Limiter) -> ! {
             }
             sleep(pauses.pause()).await;
         };
+        // A stamp has failed, and the consuming connection was replaced or is down.
         let was_lost =
             has_failed && (history.connection() != connection || !consumer.lifecycle.state().consumes());
         let mut spoiled = take_forgotten(&mut kept, before);
@@ -113,8 +115,8 @@ fn drop_old(kept: &mut VecDeque<Counted>) {
     kept.drain(..old);
 }
 
-/// Writes a stamp, and returns the one before it. If a run may be spoiled, a broker without stamps gets another request,
-/// which shows whether the connection holds.
+/// Writes a stamp, and returns the one before it. `spoiled` is a task whose run may be spoiled. If the broker has no
+/// stamp then, it is asked for the length of that task's queue, only to see whether the connection holds.
 async fn stamp(
     consumer: &Consumer,
     name: &str,

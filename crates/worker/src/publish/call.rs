@@ -7,7 +7,8 @@ use chrono::{DateTime, Utc};
 
 use super::canvas::signatures::signatures;
 
-/// The option and header that counts replacements. [`CallOptions`] carries it among the further headers.
+/// The option and header that counts how often `Task.replace` has led to this call. [`CallOptions`] has it in
+/// `headers`.
 const NESTING: &str = "replaced_task_nesting";
 /// The option and header that names the stamps. In a signature, each stamp is an option of its own.
 const STAMPED: &str = "stamped_headers";
@@ -175,7 +176,8 @@ impl Call {
         headers.root_id = options.root_id.or(headers.root_id);
         headers.parent_id = options.parent_id;
         headers.ignore_result = options.ignore_result.unwrap_or_default();
-        // In Celery 5.7, a header would override the option of a next step, which this worker may not know.
+        // A call that another task sends leaves the header out unless it is asked for. In Celery 5.7, the header would
+        // override the called task's own option, which this worker may not know.
         headers.ignore_result_unsaid = options.ignore_result.is_none() && headers.parent_id.is_some();
         headers.argsrepr = Some(repr::args(&args));
         headers.kwargsrepr = Some(repr::kwargs(&kwargs));

@@ -33,15 +33,16 @@ impl Delays {
         Delays { kind: QueueKind::Quorum, possible: AtomicBool::new(capabilities.quorum_queues) }
     }
 
-    /// Has the broker hold a task until its ETA, if it can. Only quorum queues need that: workers can hold
-    /// any number of tasks of other queues.
+    /// Prepares a task to wait for its ETA in the broker, and returns its address for that. `None` if a worker is to
+    /// hold it instead. Only quorum queues need the delay, since workers can prefetch any number of tasks from other
+    /// queues.
     pub(super) fn of(&self, queue: &Queue, task: &mut TaskMessage) -> Option<Delayed> {
         let eta = task.headers.eta.filter(|_| queue.kind == QueueKind::Quorum)?;
         let delay = (eta - Utc::now()).to_std().ok().filter(|_| self.possible.load(Ordering::Relaxed))?;
         let address = delayed::address(&queue.name, delay + SLACK)?;
         // A time to live would end the delay. The worker checks `expires`.
         task.properties.expiration = None;
-        forget_delay(&mut task.headers.other);
+        forget_delay(&mut task.headers.other); // with the headers of an earlier delay, RabbitMQ may drop it
         Some(Delayed { queue: queue.clone(), address })
     }
 

@@ -8,7 +8,7 @@ use celeriac_broker::{Queue, QueueKind, Transport};
 
 use super::route::Route;
 
-/// A program may make up the names of its queues.
+/// The most queues that get a warning. A program may use ever new names.
 const MAX_NAMED: usize = 1_000;
 
 /// The queues that a warning has named.
@@ -35,16 +35,19 @@ impl IgnoredPriorities {
     }
 }
 
+/// The reason for the warning, or `None` if priorities work in this queue.
 fn why_ignored(transport: &dyn Transport, queue: &Queue) -> Option<&'static str> {
     let quirks = transport.quirks();
     let argument = || queue.arguments.get("x-max-priority")?.as_i64().filter(|_| quirks.speaks_amqp);
     match queue.kind {
+        // As on Redis, every queue has priorities without declaring them.
         _ if quirks.has_priority_steps => None,
         _ if !transport.capabilities().priorities => Some("The broker has none."),
         QueueKind::Stream => Some("A stream has none."),
-        // They have priorities since RabbitMQ 4, without a setting.
+        // Quorum queues have priorities since RabbitMQ 4, without a setting.
         QueueKind::Quorum if quirks.speaks_amqp => None,
         _ if queue.max_priority.map(i64::from).or_else(argument) > Some(0) => None,
+        // The broker can order priorities either way, and the app has not chosen one.
         _ if quirks.lacks_priority_order => Some(
             "They need priority_order=lowest_first for the order of Redis, or task_queue_max_priority for that of \
              RabbitMQ.",

@@ -40,6 +40,7 @@ pub struct Producer {
 impl Producer {
     pub fn new(publisher: Arc<PublisherConnection>, settings: ProducerSettings) -> Self {
         let capabilities = publisher.transport().capabilities();
+        // The type of the exchange for `task-sent` depends on the broker.
         let sent_events = settings.sent_events.map(|events| events.suited(capabilities));
         let settings = ProducerSettings { sent_events, ..settings };
         Producer {
@@ -73,7 +74,8 @@ impl Producer {
         self
     }
 
-    /// Sets what completes each call of a Rust program by the name of its task, and warns of priorities without effect.
+    /// Sets the router, which adds a task's own options and its route to each call. It also turns on the warnings about
+    /// priorities that the broker ignores.
     #[must_use]
     pub fn route_by(mut self, router: Router) -> Self {
         self.router = router;
@@ -170,6 +172,7 @@ impl Producer {
     ) -> Result<(Topology, Address, Message, impl Future<Output = ()> + Send + use<>), SendError> {
         let (mut task, route) = self.message(id, call, Sender::Scheduler)?;
         let (producer, event) = (self.clone(), self.sent_event(&task, &route.address));
+        // The span only adds the tracing headers to the message, and ends at once.
         drop(OptionalSpan::sending(&mut task, &route.address));
         let address = self.delayed_address(&route).await.map_err(SendError::Broker)?;
         let address = address.unwrap_or(&route.address).clone();
@@ -191,7 +194,8 @@ impl Producer {
         self.deliver(self.route(&mut options), task).await
     }
 
-    /// Sends a copy of a message that its sender still holds. There is one attempt, because each one may leave a copy.
+    /// Sends a copy of a message that this worker still holds unsettled. There is no retry, because each attempt may
+    /// leave a copy.
     pub(crate) async fn copy_to(&self, queue: &str, task: TaskMessage) -> Result<(), SendError> {
         self.deliver_within(0, Route::to_existing(queue), task).await
     }

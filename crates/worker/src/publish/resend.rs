@@ -1,4 +1,4 @@
-//! Sends the message of a task again that has not ended. What the end of a task sends waits in the outbox instead.
+//! Sends the message of an unfinished task again. Retries and callbacks go through `base/outbox.rs` instead.
 //!
 //! An attempt that fails without an answer may still have left a copy, so each further attempt risks a second run. Giving
 //! up risks a loss, unless the worker still holds the delivery and can requeue that.
@@ -10,8 +10,8 @@
 //! | [`Resend::Continuation`] | only after a refusal, and if the task can expire | requeues the delivery |
 //! | [`Resend::Countdown`] | none | keeps the delivery |
 //!
-//! Only the last two are mandatory, so that a missing queue is an error. `request/headers.rs` has the headers that a copy loses.
-//! An unknown task is never copied: its own delivery returns to its queue.
+//! The last two are published with AMQP's flag `mandatory`, so that a missing queue is an error. `request/headers.rs`
+//! has the headers that a copy loses. An unknown task is never copied: its own delivery returns to its queue.
 
 use std::time::Duration;
 
@@ -32,11 +32,11 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 pub(crate) enum Resend<'a> {
     /// A message from the limit store, to this queue. It is not announced as a new call.
     FromStore(&'a str, &'a Message),
-    /// A copy that counts the deaths of its task, to the end of its queue.
+    /// A copy whose header counts the workers that have died with its task, to the end of its queue.
     Counted(&'a Origin, &'a TaskMessage),
     /// A copy that continues a task from its checkpoint, to the end of its queue.
     Continuation(&'a RequestInfo),
-    /// A copy of a countdown that the delivery limit of this queue would drop.
+    /// A fresh copy of a task that waits for its ETA, before the delivery limit of this queue drops the message.
     Countdown(&'a str, Box<Message>),
 }
 
@@ -72,7 +72,8 @@ async fn send_from_store(producer: &Producer, queue: &str, message: &Message) ->
     }
 }
 
-/// Only a refusal is tried again, because any other failure may have left a copy.
+/// Only a refusal is tried again, because any other failure may have left a copy. A task without `expires` does not
+/// wait for that, since its caller can requeue the delivery instead.
 async fn send_continuation(producer: &Producer, info: &RequestInfo) -> Result<(), SendError> {
     let (mut has_warned, mut pauses) = (false, Backoff::new(PAUSE, LONGEST_PAUSE));
     loop {

@@ -31,7 +31,8 @@ impl Router {
         for (name, task) in registry.sorted() {
             let mut options = own(&task.options);
             let invalid = |reason| ConfigError::setting("tasks", format!("{name}: {reason}"));
-            included([&options.serializer, &options.compression]).map_err(invalid)?;
+            check_formats([&options.serializer, &options.compression]).map_err(invalid)?;
+            // The task's own options win over its route. The merged options replace the route under its name.
             router.apply(name, &mut options);
             if options != CallOptions::default() {
                 router.names.insert(name.to_owned(), options);
@@ -68,7 +69,7 @@ impl Router {
         self.names.values().chain(self.patterns.iter().map(|(_, options)| options))
     }
 
-    /// Sends a call where those of another task go, unless it has an address.
+    /// Gives a call the queue or exchange of another task's calls, unless it has its own.
     pub(super) fn follow(&self, task: &str, call: &mut CallOptions) {
         self.find(task).into_iter().for_each(|route| address(route, call));
     }
@@ -98,7 +99,8 @@ fn own(task: &TaskOptions) -> CallOptions {
     CallOptions { queue, priority, expires, serializer, compression, ..CallOptions::default() }
 }
 
-fn included(formats: [&Option<String>; 2]) -> Result<(), &'static str> {
+/// Fails if this build leaves out the serializer or the compression.
+fn check_formats(formats: [&Option<String>; 2]) -> Result<(), &'static str> {
     formats.into_iter().flatten().try_for_each(|name| check_included(name))
 }
 
@@ -110,7 +112,7 @@ fn options(route: Route) -> Result<CallOptions, String> {
     if let Some(name) = compression.as_deref().filter(|name| Compression::from_name(name).is_none()) {
         return Err(format!("unknown compression {name:?}"));
     }
-    included([&serializer, &compression])?;
+    check_formats([&serializer, &compression])?;
     let expires = expires.map(Duration::try_from_secs_f64).transpose();
     let expires = expires.map_err(|_| "expires must be a number of seconds, 0 or more")?.map(Expires::After);
     Ok(CallOptions {

@@ -1,5 +1,5 @@
-//! Asks the judge about a redelivered task. The question is the task's record too, so its start counts even if it kills
-//! the worker at once.
+//! Asks the judge whether another worker has run a redelivered task. The question goes to the recovery log, where it is
+//! also the *record* that this worker runs the task. So the start counts even if the task kills the worker at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::{Entry, MISSED, State};
 use crate::shared::recovery_log::records::RENEWAL;
 
-/// With `celeriac_wait_for_first_run`: how long a question waits for its answer, and how long an answer holds.
+/// With `celeriac_wait_for_first_run`: how long a question waits for its answer, and how long an answer holds. Without
+/// it, both are [`MISSED`], the time of three missed heartbeats.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const VALIDITY: Duration = Duration::from_secs(120);
 /// After a question that has failed and taken longer than `SLOW`, none is asked for `PAUSE`.
@@ -56,7 +57,8 @@ impl Asker {
         self.answered.is_some_and(|at| at.elapsed() < limit)
     }
 
-    /// `None` if there is no answer within `limit`. The task's record stays only if `runs` is true of the answer.
+    /// Returns the judge's answer, or `None` if none comes within `limit`. `runs` says whether the task starts after an
+    /// answer. If it does not, its record is closed again.
     pub(crate) async fn ask(
         &mut self,
         info: &Arc<RequestInfo>,
@@ -83,6 +85,7 @@ impl Asker {
         if answer.is_some() {
             self.answered = Some(Instant::now());
         } else if info.progress.end().is_none() {
+            // The task still waits, so the question has failed. The next one gets a new queue for answers.
             (self.answers, self.paused) = (None, (asked.elapsed() > SLOW).then(Instant::now));
         }
         if !answer.is_some_and(runs) {
@@ -102,7 +105,7 @@ impl Asker {
         let question = log.record(serial, State::Open, info, Some(&answers.queue)).ok_or_else(lost)?;
         log.write(&question).await?;
         while info.progress.end().is_none() {
-            log.wanted.notify_one();
+            log.wanted.notify_one(); // makes this worker the judge if there is none
             match timeout(CHECK, answers.inbox.recv()).await {
                 Ok(Some(Event::Delivery(delivery))) => {
                     if let Ok(Entry::Answer { serial: asked, answer }) = log.read(&delivery.message).await

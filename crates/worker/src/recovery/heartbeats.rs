@@ -1,5 +1,7 @@
-//! Writes this worker's heartbeats to the recovery log. Each shows that the worker lives, and closes the records that it
-//! does not list. A *pulse* is the longest time between two of them. `recovery.rs` defines the other terms.
+//! Writes this worker's heartbeats to the recovery log. A *record* there says that a task runs here. Each heartbeat
+//! shows that the worker lives, and *closes* the records that it does not list. A *pulse* is the longest time between
+//! two heartbeats. A *mark* is a token on the broker that a restart erases, by which the judge sees that entries may be
+//! lost.
 
 use std::sync::{Arc, Mutex};
 
@@ -22,12 +24,13 @@ pub(super) struct Heartbeats {
 /// What the log has learned so far.
 #[derive(Default)]
 struct Written {
-    /// `Records::closings` at the last heartbeat that was written.
+    /// How many closings of records the log knows of. `Records::closings` counts all of them.
     closings: u64,
     written_at: Option<Instant>,
     has_failed: bool,
-    /// When a heartbeat has last woken the poller.
+    /// When a heartbeat last had this worker check that the log has a judge.
     polled_at: Option<Instant>,
+    /// Whether a heartbeat has said that the worker shuts down.
     was_draining: bool,
     /// The mark that heartbeats name, and when it was left.
     mark: Option<String>,
@@ -69,7 +72,7 @@ impl Heartbeats {
         !self.is_due() || self.write(Entry::Heartbeat).await
     }
 
-    /// Writes the records of young tasks. They bring a heartbeat, which closes those before them, unless that would be long.
+    /// Writes the records of early tasks that have just started. A heartbeat goes with them if it is short, or due.
     pub(super) async fn write_starts(&self, records: Vec<Record>, redelivered: Vec<String>) {
         let worker = self.log.worker.clone();
         let starts = |heartbeat| Entry::Starts { worker, heartbeat, records, redelivered };
@@ -81,7 +84,8 @@ impl Heartbeats {
         }
     }
 
-    /// Closes a few of many records by blanks, since a heartbeat would list all others. If that fails, a heartbeat is still due.
+    /// Closes a few of many records by *blanks*, empty records that replace them, since a heartbeat would list all
+    /// others. If that fails, a heartbeat is still due.
     pub(super) async fn write_blanks(&self) {
         let (log, written) = (&self.log, lock(&self.written).closings);
         if self.is_pulse_due() || !log.has_written() {
@@ -99,6 +103,7 @@ impl Heartbeats {
         }
     }
 
+    /// Writes an entry with a new heartbeat, after renewing the mark if need be. Returns whether the log has it.
     async fn write(&self, entry: impl FnOnce(Heartbeat) -> Entry) -> bool {
         let (log, is_draining) = (&self.log, self.is_draining());
         // A log that the broker denies, and that has no record of this worker, counts as up to date.
@@ -125,7 +130,7 @@ impl Heartbeats {
             (written.written_at, written.closings) =
                 (written.written_at.max(Some(now)), written.closings.max(closings));
             written.was_draining |= is_draining;
-            // Each poll is a request to the broker.
+            // Checking for a judge costs a request to the broker, so it happens once in a pulse.
             if written.polled_at.is_none_or(|at| now - at >= pulse(log.settings.lost_after)) {
                 written.polled_at = Some(now);
                 log.wanted.notify_one();
@@ -148,13 +153,15 @@ impl Heartbeats {
             let records = log.records();
             (records.is_empty(), records.has_leftovers)
         };
-        if self.are_behind() || is_draining && has_leftovers {
+        // Leftovers, the records of late tasks that have succeeded, wait for the next pulse except in a shutdown.
+        if self.are_behind() || (is_draining && has_leftovers) {
             return true;
         }
         if !is_empty {
             return self.is_pulse_due() || is_draining != lock(&self.written).was_draining;
         }
-        // A replaced connection may still deliver a closed record, so the judge must remember a heartbeat that closes it.
+        // A write that got no answer may still arrive, and reopen a closed record. The judge ignores it only while it
+        // remembers a later heartbeat, so heartbeats go on meanwhile.
         let is_older = |age| lock(&self.written).written_at.is_none_or(|at| at.elapsed() >= age);
         log.may_have_stragglers()
             && log.settings.lost_after.is_some_and(|silence| is_older(silence.min(REMEMBERED) / 3))

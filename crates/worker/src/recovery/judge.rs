@@ -1,7 +1,9 @@
 //! Decides which workers are dead, and what that means for their tasks. It has no I/O and no clock.
 //!
-//! A *tick* is an entry that the judge writes to itself. It decides only when one has come back, and only then does a worker's silence grow.
-//! So a broker that is away, blocked or behind makes nobody look dead, and neither does a pause of the judge.
+//! A *record* in the recovery log says that a worker runs a task, until a heartbeat of that worker *closes* it. A
+//! *tick* is an entry that the judge writes to itself. The judge decides only when a tick has come back, and only then
+//! does a worker's silence grow. So a broker that is away, blocked or behind makes nobody look dead, and neither does a
+//! pause of the judge.
 
 #[cfg(test)]
 mod tests;
@@ -33,9 +35,11 @@ const MAX_VERDICTS: usize = 16;
 #[derive(Default)]
 pub(super) struct Judge {
     workers: HashMap<String, Worker>,
-    /// The records whose workers wait for an answer, each with the queue for it. A reconnect may replace the record.
+    /// The *questions*: records of redelivered late tasks whose workers wait to hear if they may start. Each has the
+    /// queue for its answer. Only the id is kept, because a reconnect may replace the record.
     questions: Vec<(RecordId, String)>,
     bytes: usize,
+    /// The number of verdicts that are being carried out.
     verdicts: usize,
     /// The tags of the entries that can be acknowledged, in this order.
     pub(super) settled: Vec<u64>,
@@ -53,7 +57,7 @@ pub(super) enum Decision {
         hostname: String,
         task: Early,
         evidence: Evidence,
-        /// Whether it is certain to be tried again, if it is postponed.
+        /// Whether the verdict has attempts left, so that postponing it cannot lose it.
         may_postpone: bool,
     },
     Answer {
@@ -88,6 +92,7 @@ impl Judge {
         let (id, has_room) = ((record.worker.clone(), record.serial), self.has_room());
         let is_news = self.hear(&id.0, now).is_some_and(|worker| {
             let is_closed = worker.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.closes(&record));
+            // A newer record replaces an open one, unless the verdict on that is being carried out.
             let is_replaceable = |held: &Held| held.record.state == State::Open && held.verdict_at.is_some();
             !is_closed && worker.records.get(&id.1).is_none_or(is_replaceable)
         });
@@ -121,7 +126,8 @@ impl Judge {
         self.settled.extend(outdated);
     }
 
-    /// Drops other workers' records of these young calls. They are redelivered, so their acknowledgements were lost.
+    /// Drops other workers' records of these early calls, which `receiver` got as redeliveries. Their acknowledgements
+    /// were lost, so the calls run again and need no verdict.
     pub(super) fn redelivered(&mut self, receiver: &str, calls: &[String]) {
         if calls.is_empty() {
             return;
@@ -139,7 +145,8 @@ impl Judge {
         moved.iter().for_each(|id| self.remove(id));
     }
 
-    /// Returns whether a tick is needed. Deaths are noted before it, so that it returns after the worker's last entry.
+    /// Returns whether a tick is needed. `is_gone` says whether a record's process has ended, if that is visible from
+    /// here. It is asked before the tick is sent, so that the tick returns after the last entry of a dead worker.
     pub(super) fn prepare_tick(&mut self, now: Instant, is_gone: impl Fn(&Record) -> Option<bool>) -> bool {
         let is_due = |worker: &Worker| worker.records.values().any(|held| worker.needs_tick(held, now));
         let is_needed = self.has_questions() || self.workers.values().any(is_due);
@@ -161,6 +168,7 @@ impl Judge {
     pub(super) fn ticked(&mut self, now: Instant) -> Vec<Decision> {
         let mut decisions = Vec::new();
         for (name, worker) in &mut self.workers {
+            // A pulse is the time between two heartbeats. A tick that took long adds at most two of them.
             let pulse = pulse(worker.records.values().next().and_then(|held| lost_after(&held.record)));
             worker.silence += (now - std::mem::replace(&mut worker.counted, now)).min(2 * pulse);
             let due = worker.records.iter().filter(|(_, held)| worker.awaits_verdict(held, now));
@@ -213,7 +221,8 @@ impl Judge {
         self.workers.retain(|_, worker| !worker.records.is_empty() || now - worker.heard < REMEMBERED);
     }
 
-    /// What other workers' records say about a late call: it has finished, it still runs, or so many have died with it.
+    /// What other workers' records say about a late call: it has finished, it still runs, or how many workers have died
+    /// with it.
     /// This changes nothing, because the next judge answers the same questions again.
     fn answer(&self, asker: &str, asked: &Late) -> Answer {
         let (mut deaths, mut is_running, mut first_deaths) = (0, false, 0);
@@ -230,17 +239,21 @@ impl Judge {
                 let Task::Late(late) = &record.task else { continue };
                 match record.state {
                     _ if late.call != asked.call => {}
+                    // Only the same message counts as finished. An equal call in another message has to run.
                     State::Finished if late.message.is_some() && late.message == asked.message => {
                         return Answer::Finished;
                     }
                     State::Finished => {}
+                    // The record's `lost_after` says for how long others wait for its silent worker.
                     State::Open if worker.may_live(record) => {
                         is_running |=
                             record.lost_after.is_none_or(|wait| worker.silence < Duration::from_millis(wait));
                     }
+                    // A kill during a shutdown is not the task's fault.
                     State::Open if worker.is_draining() => {}
                     _ if record.written < advanced => {}
-                    // These workers have taken the return for a death.
+                    // A live worker gave the message back, and the next one wrongly counted that as a death in
+                    // `deaths`. So such records count as one death each.
                     State::Open | State::Abandoned if is_returned && late.deaths <= 1 => first_deaths += 1,
                     State::Open | State::Abandoned => deaths = deaths.max(late.deaths.saturating_add(1)),
                 }

@@ -16,7 +16,8 @@ use crate::settings::recovery::declaration;
 use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::pulse;
 
-/// How long the queue outlasts the silence of its worker, and the time between two declarations.
+/// How long the queue outlasts `celeriac_lost_after` if its worker never deletes it, and the time between two
+/// declarations.
 const KEPT: Duration = Duration::from_secs(86_400);
 const RENEWAL: Duration = Duration::from_secs(30);
 /// The queue outlasts the lag by so many times as long as its declaration has taken.
@@ -30,7 +31,7 @@ pub(super) struct Lag {
 }
 
 impl Lag {
-    /// Runs an attempt, which returns whether it has succeeded.
+    /// Runs an attempt to write to the log, which returns whether it has succeeded. A lag lasts until one does.
     pub(super) async fn measure(&self, write: impl Future<Output = bool>) -> bool {
         lock(&self.since).get_or_insert_with(Instant::now);
         self.has_begun.notify_one();
@@ -39,7 +40,7 @@ impl Lag {
         is_written
     }
 
-    /// Keeps the queue declared for as long as a heartbeat is missing.
+    /// Keeps the queue declared while the lag is longer than a *pulse*, the time between two heartbeats.
     pub(super) async fn show(&self, log: &RecoveryLog) -> ! {
         let (name, lost_after) = (name(&log.worker), log.settings.lost_after);
         let expires = Some(KEPT + lost_after.unwrap_or_default());
@@ -71,7 +72,7 @@ impl Lag {
     }
 }
 
-/// Whether the log may lack the last entries of a worker.
+/// Whether the queue of a worker exists, so that the log may lack its last entries.
 pub(super) async fn is_shown(connection: &dyn Connection, worker: &str) -> Result<bool, Error> {
     match connection.queue_len(&name(worker)).await {
         Err(error) if error.is_recoverable() => Err(error),

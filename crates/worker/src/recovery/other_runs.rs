@@ -1,12 +1,14 @@
-//! Looks for another call with the id of a lost task before that fails. Its caller would take the failure for its own.
+//! Before a dead worker's task fails, looks for another call with its id. That call's sender would take the failure for
+//! its own.
 //!
-//! Remote control finds those that Celery's workers hold too. Nobody can look into a queue, so an id that the app has
-//! chosen counts as unused only while its queue is empty. So does that of a task which may have sent its retry unnoticed,
-//! and that of a young task, which may also have replaced itself or lost its acknowledgement.
+//! Remote control finds the calls that workers hold, Celery's too. Nobody can look into a queue, so some ids count as
+//! unused only while their queue is empty: an id that the app has chosen, that of a task which may have sent its retry
+//! unnoticed, and that of a *young* task, which had only just started and may have replaced itself or lost its
+//! acknowledgement.
 //!
 //! A broker that holds countdowns is asked for them before and after the workers, because a task moves between the two.
 //!
-//! Every worker answers every question, so all tasks that are lost at the time share one.
+//! Every worker answers every question, so all tasks that are lost at the same time share one *search*.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -36,7 +38,7 @@ const VALIDITY: Duration = Duration::from_secs(5);
 const VALIDITY_IF_CHOSEN: Duration = Duration::from_millis(500);
 /// The most tasks of one search.
 const MAX_TASKS: usize = 10_000;
-/// The most open questions about countdowns. The worker's own requests wait behind them.
+/// The most concurrent requests to the broker about countdowns. The worker's own requests wait behind them.
 const AT_ONCE: usize = 64;
 
 /// Whether an id has another run.
@@ -65,6 +67,8 @@ impl Searches {
     ) -> Arc<Search> {
         let id_of = |task: &Early| Some(task.read(&consumer.settings.accept).ok()?.0.headers.id);
         let mut search =
+            // An app may ask for verdicts although the queue may hold another call. Queues then count only for young
+            // tasks.
             Search { checks_queues: !log.settings.policy.fails_unknown_outcomes, ..Search::default() };
         let Some(id) = id_of(task) else { return Arc::new(search) };
         if let Some((search, unused)) = self.0.as_mut().filter(|(search, _)| search.is_valid(&id))
@@ -149,6 +153,7 @@ impl Search {
             busy.extend(may_have_messages(consumer, queue).await?.then(|| queue.clone()));
         }
         let held = match consumer.settings.enable_remote_control {
+            // A queue with messages postpones its verdicts anyway, so countdowns matter only if one is empty.
             true => unless_refused(ask_workers(consumer, &self.ids, busy.len() < self.queues.len()).await)?,
             false => None,
         };
@@ -160,6 +165,7 @@ fn may_be_queued(id: &str, task: &Early) -> bool {
     is_chosen(id) || task.hides_retries || task.is_young
 }
 
+/// Whether the app has chosen the id, which is so unless it is a random UUID (version 4 or 7).
 fn is_chosen(id: &str) -> bool {
     !matches!(
         Uuid::try_parse(id).ok().and_then(|id| id.get_version()),
@@ -187,11 +193,13 @@ async fn may_have_messages(consumer: &Consumer, queue: &str) -> Result<bool, Err
     }
 }
 
+/// Turns a permanent error into `None`.
 fn unless_refused<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
     outcome.map(Some).or_else(|error| if error.is_recoverable() { Err(error) } else { Ok(None) })
 }
 
-/// Before Celery 5.7, `query_task` misses countdowns. Their list may be long, so it is asked for only `with_countdowns`.
+/// Returns the ids that workers hold. Before Celery 5.7, `query_task` misses countdowns. The answer to `scheduled` has
+/// them, but may be long, so it is asked for only `with_countdowns`.
 async fn ask_workers(
     consumer: &Consumer,
     ids: &HashSet<String>,
@@ -232,7 +240,7 @@ async fn read_held(
         let delivery = delivery.ok_or_else(|| Error::Lost("the queue for replies is gone".to_owned()))?;
         let body =
             decode(consumer.codec.as_deref(), &delivery.message, &consumer.settings.control.accept).await;
-        let _ = mailbox.done_soon(delivery.tag).await; // a lost mailbox ends
+        let _ = mailbox.done_soon(delivery.tag).await; // after an error, the next `recv` fails
         let by_worker = body.as_ref().ok().and_then(|(body, _)| body.as_map());
         let named = by_worker.into_iter().flat_map(Map::iter).flat_map(|(_, reply)| named(reply));
         held.extend(named.filter_map(|id| ids.get(id).cloned()));
@@ -240,6 +248,7 @@ async fn read_held(
     Ok(held)
 }
 
+/// The task ids in a worker's reply: a list for `scheduled`, or a map by id for `query_task`.
 fn named(reply: &Value) -> Vec<&str> {
     match reply {
         Value::List(countdowns) => countdowns

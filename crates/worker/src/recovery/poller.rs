@@ -122,8 +122,10 @@ impl<'a> Poller<'a> {
         if !needs_judge(log.load(&log.settings.queue).await?) {
             return Ok(Outcome::Done);
         }
+        // A shutdown waits for this lock, so that running verdicts can finish.
         let _judging = log.judging.read().await;
-        // The usual connection would keep the records for a minute or more when the judge is frozen or cut off.
+        // The broker frees this kind of connection soon when the judge is frozen or cut off. The usual kind would keep
+        // the log's entries from the next judge for a minute or more.
         let connection = log.broker.transport.connect_for_ledgers().await?;
         let has_judged = take_turn(self.consumer, log, &connection).await;
         connection.close().await;
@@ -170,7 +172,8 @@ impl<'a> Poller<'a> {
         self.short_delay() + self.alert_interval.mul_f64(random() * intervals as f64)
     }
 
-    /// A connection takes several round trips, in which every other worker may find the log without a judge too.
+    /// A random wait before connecting as the judge. A connection takes several round trips, in which every other
+    /// worker may find the log without a judge too. `late_share` lets only a few of them draw a short wait.
     fn connect_jitter(&self, round_trip: Duration) -> Duration {
         let consumer = self.consumer;
         let size = if consumer.settings.gossip { consumer.cluster.peers().len() + 1 } else { UNKNOWN_SIZE };

@@ -1,7 +1,8 @@
 //! Reads the log as its judge, and gives that role up when no entries are left.
 //!
-//! The judge is the log's exclusive consumer, and acknowledges a record only when it is done with it. So the broker hands
-//! all that is open to the next judge.
+//! The judge is the recovery log's exclusive consumer. It acknowledges the *record* of a running task only when it is
+//! done with it, so the broker hands all open ones to the next judge. [`Judge`] makes the decisions, and only when a
+//! *tick* has come back: an entry that the judge writes to itself, to know that it has read all earlier ones.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ const STEP: Duration = Duration::from_millis(200);
 const TICK_TIMEOUT: Duration = Duration::from_secs(5);
 const LINGER: Duration = Duration::from_secs(10);
 
-/// Judges until the log is empty. Returns false if it has a judge.
+/// Judges until the log is empty. Returns false if another worker is the judge.
 pub(super) async fn take_turn(
     consumer: &Arc<Consumer>,
     log: &Arc<RecoveryLog>,
@@ -51,7 +52,7 @@ pub(super) async fn take_turn(
                 verdicts: JoinSet::new(),
                 sending: JoinSet::new(),
                 searches: Searches::default(),
-                parts: HashMap::new(),
+                pieces: HashMap::new(),
             };
             turn.run(inbox).await.map(|()| true)
         }
@@ -69,18 +70,19 @@ struct Turn<'a> {
     connection: &'a Arc<dyn Connection>,
     session: &'a dyn Session,
     judge: Judge,
-    /// The tick that is on its way.
+    /// The id of the tick that is on its way, and when it was sent.
     tick: Option<(String, Instant)>,
     /// When the last entry was read.
     heard: Instant,
     /// The number of ignored entries, of which ever fewer are logged.
     complaints: u64,
     verdicts: JoinSet<(RecordId, bool)>,
-    /// Ticks and answers. Each returns its id and its error if it is a tick that the broker cannot take at the moment.
+    /// The writes of ticks and of answers to workers. A tick that fails for the moment returns its id and the error.
     sending: JoinSet<Option<(String, Error)>>,
+    /// The search for other calls with the ids of lost tasks, which several verdicts share.
     searches: Searches,
-    /// For each entry that has several parts, the number of those that the judge still needs.
-    parts: HashMap<u64, usize>,
+    /// By delivery tag: how many pieces of an [`Entry::Starts`] the judge still needs. The last one acknowledges it.
+    pieces: HashMap<u64, usize>,
 }
 
 impl Turn<'_> {
@@ -107,7 +109,8 @@ impl Turn<'_> {
                 }
                 Some(Ok((id, is_done))) = self.verdicts.join_next() => {
                     self.judge.judged(&id, is_done, Instant::now());
-                    // Further verdicts may wait for its place, and the search that they share gets old.
+                    // Only a few verdicts run at once. The next ones need a tick soon, before their shared search is
+                    // too old.
                     if self.verdicts.is_empty() {
                         self.send_tick();
                     }
@@ -134,8 +137,8 @@ impl Turn<'_> {
             Ok(Entry::Record(record)) => return self.record(tag, *record),
             Ok(Entry::Starts { worker, heartbeat, records, redelivered }) => {
                 self.judge.redelivered(&worker, &redelivered);
-                // The entry itself is a part, which is settled below.
-                self.parts.insert(tag, 1 + usize::from(heartbeat.is_some()) + records.len());
+                // The heartbeat and each record are pieces. One more stands for the entry itself, and is settled below.
+                self.pieces.insert(tag, 1 + usize::from(heartbeat.is_some()) + records.len());
                 heartbeat.into_iter().for_each(|heartbeat| self.judge.heartbeat(tag, heartbeat, self.heard));
                 records.into_iter().for_each(|record| self.record(tag, record));
             }
@@ -193,6 +196,8 @@ impl Turn<'_> {
                 let (connection, worker) = (self.connection.clone(), id.0.clone());
                 let search = self.searches.of(&consumer, &log, &task, self.judge.lost_tasks());
                 self.verdicts.spawn(async move {
+                    // A worker that could not write to the log has left a queue or a file. Its task may then have
+                    // ended.
                     let Ok(is_behind) = lag::is_shown(&*connection, &worker).await else {
                         return (id, false);
                     };
@@ -212,13 +217,13 @@ impl Turn<'_> {
     }
 
     async fn settle(&mut self) -> Result<(), Error> {
-        let is_last_part = |tag: &u64| {
-            let left = self.parts.remove(tag).map_or(0, |parts| parts - 1);
-            self.parts.extend((left > 0).then_some((*tag, left)));
+        let is_last_piece = |tag: &u64| {
+            let left = self.pieces.remove(tag).map_or(0, |pieces| pieces - 1);
+            self.pieces.extend((left > 0).then_some((*tag, left)));
             left == 0
         };
         let settlements: Vec<_> =
-            self.judge.settled.drain(..).filter(is_last_part).map(Settlement::Ack).collect();
+            self.judge.settled.drain(..).filter(is_last_piece).map(Settlement::Ack).collect();
         if settlements.is_empty() { Ok(()) } else { self.session.settle(&settlements).await }
     }
 }

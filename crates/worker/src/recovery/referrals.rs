@@ -1,5 +1,5 @@
-//! Takes over the verdicts that a judge cannot carry out, because it lacks the task's result store or errbacks. The judge
-//! *refers* such a *case* to a second queue, which all workers poll.
+//! Takes over the verdicts that a judge cannot carry out, because it lacks the task's result store or errbacks. The
+//! judge *refers* such a *case*, the lost task with its evidence, to a second queue, which all workers poll.
 //!
 //! Services whose apps have one name share a log. Each worker takes its own cases, and the rest return to the queue.
 
@@ -16,11 +16,11 @@ use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::Entry;
 
-/// The time between two looks while no worker is lost.
+/// The time between two looks at that queue while no worker is lost.
 const IDLE_PAUSE: Duration = Duration::from_secs(180);
 /// How long a delivery may take before it is presumed to be with another worker.
 const STEP: Duration = Duration::from_secs(2);
-/// What the next judge may take beyond the silence that it waits for.
+/// The time that a judge may need to refer a case, after it can know that the worker is dead.
 const MARGIN: Duration = Duration::from_secs(20);
 /// The most cases of one look.
 const MAX_CASES: u16 = 1000;
@@ -39,6 +39,7 @@ pub(crate) async fn take_referrals(consumer: &Consumer, log: &RecoveryLog) -> ! 
         // All workers hear of a loss at once.
         let spread = STEP.mul_f64(random());
         loop {
+            // The judge decides at once if it sees that the process is gone, and otherwise after `celeriac_lost_after`.
             let if_gone = losses.borrow_and_update().map(|lost| lost + MARGIN);
             let if_silent = if_gone.map(|at| at + log.settings.lost_after.unwrap_or_default());
             let times = [if_gone, if_silent].into_iter().flatten().filter(|at| *at > looked);
@@ -56,6 +57,7 @@ async fn look(consumer: &Consumer, log: &RecoveryLog) -> Result<(), Error> {
     if count == 0 {
         return Ok(());
     }
+    // A shutdown waits for this lock, so that running verdicts can finish.
     let _judging = log.judging.read().await;
     let (session, mut inbox) = log.broker.current()?.open_session(Prefetch::Session(MAX_CASES)).await?;
     session.subscribe(&Subscription::new(&queue)).await?;

@@ -1,4 +1,5 @@
-//! Keeps this worker's records in the recovery log up to date. `recovery.rs` defines the terms.
+//! Keeps this worker's *records* up to date: the entries of the recovery log that say which tasks run here. A heartbeat
+//! *closes* the records that it does not list. A task is *young* until it has run for [`YOUTH`].
 //!
 //! Each turn opens records for the tasks that are no longer young. Until the next turn, it writes whenever a task ends or a
 //! heartbeat is due. It sleeps while the worker is idle. It uses the publishing connection, so it goes on while the worker
@@ -34,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(1);
 /// How many records wait for the broker at once.
 const IN_FLIGHT: usize = 64;
-/// The most returned tasks that an entry names.
+/// The most late tasks that one entry reports as returned to their queues.
 const MAX_RETURNED: usize = 4096;
 /// How long a worker that ends tries to close its records.
 const LAST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,6 +81,7 @@ pub(crate) async fn report_during<T>(
             "The broker is not responding: other workers do not learn that the last tasks have ended"
         );
         if heartbeats.are_behind() {
+            // The judge must not fail tasks that have ended. So the worker leaves it a file, and removes their records.
             unrecorded::leave(&log.worker);
             withdraw_records(log).await;
         }
@@ -92,9 +94,10 @@ struct Reporter<'a> {
     log: &'a Arc<RecoveryLog>,
     /// The requests that have ended with a record, or need one now.
     ended: mpsc::UnboundedReceiver<Arc<RequestInfo>>,
+    /// The number of reconnects to the broker at the last write.
     reconnects: u64,
     heartbeats: &'a Heartbeats,
-    /// The late calls that have gone back to their queues.
+    /// The late calls that this worker has given back to their queues. The judge must not take that for a death.
     returns: Vec<String>,
     are_returns_due: bool,
     has_logged_denial: bool,
@@ -104,8 +107,9 @@ struct Reporter<'a> {
 impl Reporter<'_> {
     async fn turn(&mut self, lag: &Lag) {
         self.open_records();
-        // Opening records takes long among a million tasks that wait for their ETA. Its duration would also count the time that a
-        // busy machine gives to other programs.
+        // Opening records visits all requests, which takes long among a million that wait for their ETA. So the pause
+        // grows by 2 µs for each. A measured duration would also count the time that a busy machine gives to other
+        // programs.
         let next = Instant::now() + PAUSE.max(Duration::from_micros(2 * self.consumer.requests.len() as u64));
         loop {
             if !lag.measure(self.write()).await {
@@ -142,6 +146,7 @@ impl Reporter<'_> {
             () = log.has_tasks.notified() => {}
             () = log.broker.reached(self.reconnects + 1) => {}
             Some(info) = self.ended.recv() => self.note_end(info),
+            // A write without an answer may still arrive, and needs heartbeats that close it.
             () = sleep(pulse(log.settings.lost_after)), if log.may_have_stragglers() => {}
         }
     }
@@ -175,12 +180,14 @@ impl Reporter<'_> {
         let limit = wall::now() - YOUTH.as_secs_f64();
         for info in self.consumer.requests.at(Stage::Active) {
             let is_long = info.progress.started().is_some_and(|at| at <= limit);
+            // A spared task may have sent its retry already. No verdict may fail it, so it needs no record.
             if is_long && !info.progress.is_recorded() && !info.progress.is_spared() {
                 self.log.records().open(info, None);
             }
         }
     }
 
+    /// Notes a late task that went back to its queue, or opens a record for an end that other workers have to act on.
     fn note_end(&mut self, info: Arc<RequestInfo>) {
         if info.is_first_return() && self.returns.len() < MAX_RETURNED {
             self.returns.push(call(&info));
@@ -197,6 +204,7 @@ impl Reporter<'_> {
         }
         let log = self.log;
         if std::mem::replace(&mut self.reconnects, log.broker.reconnects()) != self.reconnects {
+            // The broker may have restarted and lost entries, so everything is written again.
             log.records().doubt();
             self.heartbeats.forget_mark();
             self.are_returns_due = !self.returns.is_empty();
@@ -206,7 +214,8 @@ impl Reporter<'_> {
         }
         let due = log.records().update();
         self.heartbeats.write_blanks().await;
-        // It comes first, because the judge takes a record without a heartbeat for a sign of a restart.
+        // The heartbeat comes before the records, because the judge takes a record without one for a restart of the
+        // broker.
         if !self.heartbeats.write_if_due().await {
             return false;
         }
@@ -227,7 +236,7 @@ impl Reporter<'_> {
         };
         tokio::select! {
             are_written = written.buffer_unordered(IN_FLIGHT).boxed().all(std::future::ready) => are_written,
-            // A large body takes seconds to decode.
+            // A large body takes seconds to decode, and heartbeats must go on meanwhile.
             never = beating, if has_large => never,
         }
     }
@@ -260,7 +269,8 @@ async fn write_record(log: &Arc<RecoveryLog>, serial: u64, state: State, info: A
     true
 }
 
-/// Whether this is a young task whose stored state, if it has one, keeps a verdict away.
+/// Whether this is a young early task that has succeeded or failed. Its end can wait: a stored state prevents a
+/// verdict.
 fn has_ended_young(info: &RequestInfo) -> bool {
     let progress = &info.progress;
     let is_young = progress.started().is_some_and(|at| wall::now() - at < YOUTH.as_secs_f64());

@@ -1,4 +1,4 @@
-//! Fails a task whose worker has died, as if only its process had, or reports that its outcome is unknown.
+//! Fails a task whose worker has died, as Celery does when a pool process dies, or reports that its outcome is unknown.
 
 use celeriac_broker::Connection;
 use celeriac_protocol::codec::Foreign;
@@ -14,7 +14,7 @@ use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
 use crate::shared::recovery_log::entry::{Case, Early, Entry};
 
-/// For how many seconds a case waits for a worker of its own service.
+/// For how many seconds a *case*, a lost task with its evidence, waits for a worker that has its store and errbacks.
 const REFERRED: u64 = 86_400;
 const QUEUED: &str = "its queue may have another call with its id";
 
@@ -36,6 +36,8 @@ pub(super) async fn pass(
     search: &Search,
     may_postpone: bool,
 ) -> bool {
+    // The task has certainly not ended only if the log is complete. A restart of the broker erases entries, and with
+    // them the *mark*, a token that the dead worker has left there.
     let is_unfinished = match evidence {
         Evidence::Complete => Ok(true),
         Evidence::IfMarked(mark) => match connection.marks() {
@@ -68,16 +70,16 @@ pub(super) async fn carry_out(
     let is_overdue = (wall::now() as u64).saturating_sub(case.decided) > REFERRED;
     let read = task.read(&consumer.settings.accept);
     let name = read.as_ref().ok().map(|(message, _)| &*message.headers.task);
-    let has_needs = is_competent(consumer, log, task, name);
+    let has_store_and_errbacks = is_competent(consumer, log, task, name);
     // A Rust worker may share the log of a Python app, and would miss the workflow in a pickle.
     let accept = consumer.settings.accept.with_foreign(Foreign::Keep);
     let is_opaque = match &read {
-        Ok((message, _)) if has_needs && consumer.codec.is_none() => {
+        Ok((message, _)) if has_store_and_errbacks && consumer.codec.is_none() => {
             offload::decode(&message.body, &accept, |body, accept| body.decode(accept).is_err()).await
         }
         _ => false,
     };
-    let is_competent = has_needs && !is_opaque;
+    let is_competent = has_store_and_errbacks && !is_opaque;
     if !is_competent && !is_overdue {
         return Outcome::NotCompetent;
     }
@@ -126,8 +128,9 @@ fn postpone(label: &str, hostname: &str, reason: &str) -> Outcome {
     Outcome::TryAgain
 }
 
-/// Only a stored result shows that a task has ended unheard, or that another judge has called its errbacks. An app that
-/// asks for verdicts gets them without one, except for young tasks, of which one has often just ended.
+/// Whether failing the task is safe. Only a stored result shows that it has ended without the log's knowledge, or that
+/// another judge has called its errbacks. An app may ask for verdicts without such a result. Tasks that had only just
+/// started are left out even then, because one of them has often just ended.
 fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders, task: &Early) -> bool {
     let ignores_result = match consumer.tasks.get(&headers.task) {
         // In Celery 5.7, a call can also ask for the result of a task that ignores it.
@@ -136,10 +139,11 @@ fn may_fail(consumer: &Consumer, log: &RecoveryLog, headers: &TaskHeaders, task:
         None => headers.ignore_result,
     };
     let shows_end = log.settings.shares_results && !ignores_result;
-    shows_end || log.settings.policy.fails_unknown_outcomes && !task.is_young
+    shows_end || (log.settings.policy.fails_unknown_outcomes && !task.is_young)
 }
 
-/// Stores and reports the failure, unless the task has a final state. A message that `is_whole` is kept for a retry.
+/// Stores and reports the failure, unless the task has a final state. With `celeriac_keep_failed`, the message is saved
+/// for a retry if it `is_whole`, with all its arguments.
 /// Returns false if the result store is unavailable.
 pub(crate) async fn fail_lost(
     consumer: &Consumer,
@@ -173,7 +177,8 @@ pub(crate) async fn fail_lost(
     true
 }
 
-/// Only an operator can decide, so the copy does not depend on `celeriac_keep_failed`.
+/// Logs the task and saves its message for `celeriac failed`, also without `celeriac_keep_failed`. Only an operator can
+/// decide whether it runs again.
 async fn report_unknown(consumer: &Consumer, case: &Case, message: TaskMessage, reason: &str) -> Outcome {
     let label = label(&message.headers);
     tracing::error!("The outcome of task {label} is unknown: {reason}. See `celeriac failed list`.");

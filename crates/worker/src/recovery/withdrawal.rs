@@ -1,6 +1,8 @@
-//! Takes the records of ended tasks out of the log, for a worker that exits while the broker takes no messages.
+//! For a worker that exits while the broker takes no messages: removes the recovery log's *records* of its ended tasks,
+//! which still say that they run. Otherwise a later judge would fail these tasks.
 //!
-//! A full broker still delivers, and takes acknowledgements. If the log has a judge, that one sees the refusals itself.
+//! A full broker still delivers, and takes acknowledgements. If the log has a judge, the exclusive subscription fails
+//! here. That judge notices the full broker itself, and fails no task.
 
 use std::time::Duration;
 

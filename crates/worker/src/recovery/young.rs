@@ -1,4 +1,6 @@
-//! Records early tasks as they start, because nothing else remains of them once they are acknowledged.
+//! Writes a *record* of each early task to the recovery log as it starts, because nothing else remains of it once it is
+//! acknowledged. A task is *young* until it has run for [`YOUTH`]. To *leave* means to be written to the broker's
+//! socket.
 //!
 //! No task waits for the broker's answer. A kill between a record and its acknowledgement leaves both the record and the
 //! message, so whoever gets a redelivered task tells the judge.
@@ -45,7 +47,9 @@ pub(super) fn record_young<'a>(
     log: &'a Arc<RecoveryLog>,
     heartbeats: &'a Arc<Heartbeats>,
 ) -> impl Future<Output = !> {
-    // The verdict on a young task waits for the early return of its message, which only the log's broker makes that soon.
+    // If a kill loses the acknowledgement, the message must return before the verdict. That is so only on the log's own
+    // broker, with the early return of dead workers' messages. Elsewhere, a record waits until no kill can undo the
+    // acknowledgement.
     let returns_soon = log.settings.policy.returns_early && Arc::ptr_eq(&consumer.broker, &log.broker);
     let needed = if returns_soon { Transit::Sent } else { Transit::Safe };
     let budget = Budget { bytes: BURST, at: Instant::now() };
@@ -56,10 +60,10 @@ pub(super) fn record_young<'a>(
 struct Recorder<'a> {
     log: &'a Arc<RecoveryLog>,
     heartbeats: &'a Arc<Heartbeats>,
-    /// How far the acknowledgement of a running task must have come.
+    /// How far the acknowledgement of a running task must have come before the task is recorded.
     needed: Transit,
     budget: Budget,
-    /// The records of the next entry.
+    /// The records for the next write to the log, each with its serial number.
     opened: Vec<(u64, Arc<RequestInfo>)>,
     writes: JoinSet<()>,
 }
@@ -76,7 +80,7 @@ impl Recorder<'_> {
                 // After a pause, the first starts are due at once.
                 None => {
                     starts.changed.notified().await;
-                    yield_now().await; // for the acknowledgement
+                    yield_now().await; // lets the acknowledgement leave first
                     (due, redelivered) = (starts.take_running(), starts.take_redelivered());
                     step_end = Some(Instant::now() + STEP);
                 }
@@ -128,7 +132,8 @@ impl Recorder<'_> {
         let redelivered: Vec<String> = redelivered.iter().map(|info| call(info)).collect();
         let (log, heartbeats) = (self.log.clone(), self.heartbeats.clone());
         let (leaving, left) = oneshot::channel::<()>(); // nothing is sent: the sender lives until the entry has left
-        // Only the broker's answer shows that it has left if a connection has to open first, or another thread writes it to a file.
+        // Usually the entry has left after one yield. If a connection has to open first, or another thread writes the
+        // broker's file, only the broker's answer shows that.
         let is_first = heartbeats.need_mark() && self.writes.is_empty();
         let awaits_answer = is_first || log.broker.transport.quirks().is_file;
         self.writes.spawn(async move {
@@ -147,11 +152,13 @@ impl Recorder<'_> {
     }
 }
 
+/// Whether the task still runs and has no record. A spared one needs none, since it may have sent its retry already.
 fn needs_record(info: &RequestInfo) -> bool {
     info.progress.end().is_none() && !info.progress.is_recorded() && !info.progress.is_spared()
 }
 
-/// Bounds what a worker with many tasks or large ones costs itself, the broker and the judge.
+/// A token bucket of bytes. It bounds what the records of many or large tasks cost the worker, the broker and the
+/// judge.
 struct Budget {
     bytes: f64,
     at: Instant,

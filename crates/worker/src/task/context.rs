@@ -43,6 +43,7 @@ pub struct Context {
     pub hostname: Arc<str>,
     /// The soft time limit, if there is one.
     pub(crate) soft_limit: Option<SoftLimit>,
+    /// Stores the states of the running task, and knows whether it is terminated.
     pub(crate) status: Status,
     /// Only a resumable task has them.
     pub(crate) checkpoints: Option<Box<Checkpoints>>,
@@ -56,6 +57,7 @@ pub(crate) struct Environment {
     pub(super) state: TypeMap,
     /// The outermost first.
     pub(super) middleware: Vec<Arc<Middleware>>,
+    /// The options of the Python tasks that Rust tasks with the same names have taken over.
     pub(crate) python: Arc<PythonApp>,
 }
 
@@ -169,7 +171,8 @@ impl Task {
         self.0.environment.state.get()
     }
 
-    /// Attaches a value to this call, and replaces one of the same type. Middleware passes a transaction to the task so.
+    /// Attaches a value to this call, and replaces one of the same type. Middleware can pass a transaction to the task
+    /// this way.
     pub fn insert_extension<T: Clone + Send + Sync + 'static>(&self, value: T) {
         lock(&self.0.additions).extensions.insert(value);
     }
@@ -197,7 +200,8 @@ impl Task {
         Err(Replaced.into())
     }
 
-    /// A task that is replaced or has stopped has succeeded, whichever type of error it has made of that.
+    /// `replace` and a stop at a checkpoint end the task with an error, which it may have converted to any type. This
+    /// turns that error into a success.
     fn or_continued(&self, outcome: Result<Value, TaskError>) -> Result<Value, TaskError> {
         let has_stopped = || self.0.checkpoints.as_deref().is_some_and(Checkpoints::has_stopped);
         match outcome {
@@ -279,7 +283,7 @@ impl Task {
         self.0.status.runtime.block_on(self.update_state(state, meta))
     }
 
-    /// Its options with those of its twin in Python, if it has one.
+    /// Its options, merged with those of the Python task that it has taken over. `None` if there is no such task.
     #[doc(hidden)]
     pub fn inherited_options(&self) -> Option<&TaskOptions> {
         self.0.environment.python.options(self.name())

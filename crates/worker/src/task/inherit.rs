@@ -42,6 +42,7 @@ impl Twin {
             ($($field:ident: $read:expr,)*) => {$(
                 let name = stringify!($field);
                 let given = self.options.get(name);
+                // An option that has its default value counts as set only if the task's attribute names it.
                 let is_unset = options.$field == usual.$field && !own.declared.named_options.contains(&name);
                 let theirs = given.map_or(usual.$field, $read);
                 if is_unset {
@@ -70,6 +71,8 @@ impl Twin {
         options
     }
 
+    /// Merges the twin's limits with the task's own, which win. The templates of keys name parameters: those of the
+    /// twin, unless the Rust task has limits itself.
     fn limits_for(&self, own: &Registered, notes: &mut Vec<String>) -> LimitOptions {
         let (own, TwinLimits { mut values, names, defaults, positional, has_args, has_kwargs }) =
             (own.declared.limits.clone(), self.limits.clone());
@@ -80,7 +83,7 @@ impl Twin {
         } else {
             own.parameters
         };
-        // The attribute has some numbers as text.
+        // `#[celeriac::task]` keeps some numbers as text, so values are also compared as numbers.
         let number = |value: &Value| value.to_name()?.parse::<f64>().ok();
         for (name, value) in own.values {
             let given = values.get(&name);
@@ -99,6 +102,7 @@ impl Twin {
         let is_choice = |name: &&str| ["autoretry", "autoretry_for", "retry_if"].contains(name);
         if own.declared.named_options.iter().any(is_choice) {
             let first = self.autoretry_for.drain(..).next();
+            // `autoretry` in Rust and `Exception` in Python mean the same, and need no line.
             let theirs = first.filter(|class| class != ANY_ERROR || !own.options.autoretry);
             notes.extend(theirs.map(|class| difference("autoretry_for", Some(&class.into()))));
         } else if let Some(class) = self.autoretry_for.first().filter(|class| *class != ANY_ERROR) {

@@ -25,7 +25,8 @@ impl Registry {
                 self.limited().join(", ")
             ));
         }
-        // The same key with a word in it, such as `report:{id}`, suggests that the tasks mean to exclude each other. They do not.
+        // A key's *shape* is its template without the names of the fields. If tasks have the same shape with a word in
+        // it, as in `report:{id}`, they probably mean to exclude each other. Without a `unique_group`, they do not.
         let has_name = |(shape, _): &(String, String)| shape.contains(char::is_alphanumeric);
         self.equal_unique_keys().into_iter().find(has_name).map_or(Ok(()), |(shape, names)| {
             Err(format!(

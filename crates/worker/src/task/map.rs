@@ -1,5 +1,5 @@
-//! `celery.map` and `celery.starmap` (`celery/app/builtins.py`), of which `chunks` consist too. Python routes them like the
-//! task that they call.
+//! Celery's tasks `celery.map` and `celery.starmap` (`celery/app/builtins.py`), which `chunks` sends too. Python routes
+//! them like the task that they call, so a Rust worker must have them.
 
 use celeriac_protocol::{Map, Signature, Value, repr};
 
@@ -52,6 +52,7 @@ impl NativeTask for MapTask {
             }
         };
         let mut runs = items.into_iter().map(prepare).peekable();
+        // If the called task blocks, all items run on one thread.
         if let Some(Ok(Run::Blocking(_))) = runs.peek() {
             let call = |run: Result<Run, _>| match run.map_err(unfit)? {
                 Run::Blocking(code) => code(),

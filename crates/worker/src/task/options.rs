@@ -17,7 +17,8 @@ pub struct TaskOptions {
     pub max_retries: Option<u32>,
     /// The countdown of retries without one.
     pub default_retry_delay: Duration,
-    /// Retry after every failure but the hard time limit; [`Reject`](crate::TaskError::Reject) and `Ignore` are none.
+    /// Retry after every failure but the hard time limit. [`Reject`](crate::TaskError::Reject) and `Ignore` are no
+    /// failures.
     pub autoretry: bool,
     /// The first delay of retries by `autoretry`, doubled with every further retry.
     pub retry_backoff: Option<Duration>,

@@ -22,7 +22,7 @@ pub trait NativeTask: Send + Sync + 'static {
     /// Its options.
     fn options(&self) -> TaskOptions;
 
-    /// What its attribute and its function say beside the options.
+    /// What its attribute and the signature of its function declare besides the options.
     #[doc(hidden)]
     fn declaration(&self) -> Declaration {
         Declaration::default()
@@ -38,7 +38,8 @@ pub trait NativeTask: Send + Sync + 'static {
 /// What a worker needs to know of a task beside its options. It is read once, whereas each call reads the options.
 #[derive(Debug, Clone, Default)]
 pub struct Declaration {
-    /// The options that its attribute names. They win over exported ones, even with their default values.
+    /// The options that its attribute names. They win over those inherited from a Python task, even with default
+    /// values.
     pub named_options: &'static [&'static str],
     /// When it runs by itself, from the options `every` and `cron`.
     pub period: Option<Period>,
@@ -66,7 +67,7 @@ pub enum Period {
 /// A registered task.
 pub struct Registered {
     pub task: Arc<dyn NativeTask>,
-    /// The options that apply. They differ from the task's own if it has a twin in Python.
+    /// The options that apply. They include those inherited from a Python task with the same name.
     pub options: TaskOptions,
     pub declared: Declaration,
     pub(crate) pace: Pace,
@@ -99,7 +100,7 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// The approximate cost of waking another runner, in nanoseconds.
+    /// The approximate cost in nanoseconds of waking another runner, the async task behind a slot.
     const SHORT: u64 = 50_000;
 
     /// Whether runs usually take less time than waking another runner.
@@ -191,7 +192,7 @@ impl Registry {
         self.environment.state.contains(state)
     }
 
-    /// Adds middleware inside that which is there.
+    /// Adds middleware, which runs inside all that was added before.
     pub fn add_middleware<F>(&mut self, middleware: impl Fn(Task, Next) -> F + Send + Sync + 'static)
     where
         F: Future<Output = Result<Value, TaskError>> + Send + 'static,

@@ -29,7 +29,7 @@ pub(crate) struct Status {
     pub(super) runtime: Handle,
     /// The additional fields of results with `result_extended`.
     pub(crate) extended: Option<Box<Extended>>,
-    /// When the run began, if the message is delivered for the first time.
+    /// When the run began, if this is the message's first delivery. An older stored success is that of another call.
     pub(crate) first_run: Option<Instant>,
     is_terminated: AtomicBool,
     /// False once the worker has stored the outcome, or is about to. It is locked while the task stores a state.
@@ -81,10 +81,12 @@ impl Status {
     ) -> Result<(), Error> {
         meta.extended = self.extended.as_deref().cloned();
         let writes = &self.outbox.writes;
+        // Without `celeriac_hold_results`, nothing is delayed: the task waits for the write, which may fail.
         if !writes.holds {
             let attempt = |_| self.report(&meta, headers, false);
             return writes.insist(Write::to_store("state", headers), attempt).await;
         }
+        // The store gets a direct attempt only if no other write waits for it.
         if lock(&self.delayed).is_none() && writes.waiting().for_store == 0 {
             match timeout(MAX_WAIT, self.report(&meta, headers, false)).await {
                 Ok(Err(error)) if error.is_recoverable() => {}

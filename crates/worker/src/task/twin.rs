@@ -1,5 +1,5 @@
 //! The *twin* of a task that has moved to Rust is the Python task with its name. These types read its options from the
-//! exported file (`python/celeriac/client/twins.py`).
+//! file to which the Python app exports its settings (`python/celeriac/client/twins.py`).
 
 use std::collections::BTreeMap;
 
@@ -23,12 +23,14 @@ pub struct Twin {
     pub(super) limits: TwinLimits,
 }
 
+/// The twin's limit options (`values`), and the parameters of its function, which the keys of limits may name.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct TwinLimits {
     pub(super) values: Map,
     pub(super) names: Vec<String>,
     pub(super) defaults: Map,
+    /// How many parameters can be given by position, and whether there are `*args` and `**kwargs`.
     pub(super) positional: usize,
     pub(super) has_args: bool,
     pub(super) has_kwargs: bool,
@@ -43,9 +45,10 @@ pub(crate) struct PythonApp {
 }
 
 impl PythonApp {
-    /// Where Python's workers run a task, if they have it.
+    /// The queue on which Python's workers would run a task. They have the moved tasks, and Celery's built-in ones.
     pub(crate) fn queue_for(&self, task: &str) -> Option<&str> {
-        let is_known = self.tasks.contains_key(task) || task.starts_with("celery.") && !self.tasks.is_empty();
+        let is_known =
+            self.tasks.contains_key(task) || (task.starts_with("celery.") && !self.tasks.is_empty());
         is_known.then_some(&self.default_queue)
     }
 

@@ -33,12 +33,13 @@ impl NativeTask for Accumulate {
     }
 }
 
-/// The signature that collects the results of a group. It goes where the group's last task goes, because no worker may
-/// consume the default queue.
+/// The signature that collects the results of a group. It is routed like the group's last task, because the default
+/// queue may have no worker.
 pub fn accumulate(last_member: Option<&Signature>) -> Signature {
     let mut accumulate = Signature::new(NAME, Vec::new());
     accumulate.kwargs.insert("index", 0);
     let mut last = last_member.cloned();
+    // Descends to the last plain task, through the body of a chord or the end of a chain or group. Inner options win.
     while let Some(signature) = last {
         for key in ["queue", "exchange", "routing_key", "priority"] {
             if let Some(value) = signature.options.get(key) {

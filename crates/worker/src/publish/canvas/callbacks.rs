@@ -11,8 +11,8 @@ use crate::error::SendError;
 /// Marks an errback that [`copy_for_celery`] has made.
 const COPY: &str = "celeriac_copy";
 
-/// The errback of a chord, for a chord in its header. Celery's worker needs that, because it never fails the outer chord
-/// when the inner one fails. This worker does, and skips the copy.
+/// Copies the errback of an outer chord for a chord in its header. Celery's worker needs the copy, because it never
+/// fails the outer chord when the inner one fails. This worker does fail it, and so skips the copy.
 pub fn copy_for_celery(errback: &Signature) -> Signature {
     let mut copy = errback.clone();
     copy.other.insert(COPY, true);
@@ -33,7 +33,8 @@ pub(crate) async fn after_success(
     // The chain stays in `embed`: if it cannot be sent, its tasks fail with this one.
     if let Some((next, later)) = embed.chain.split_last() {
         let (mut next, later) = (next.clone(), later.to_vec());
-        // A task only carries the later steps, but a group, for example, needs the one after it.
+        // The later steps are still encoded. A plain task passes them on as they are, but a group, chain or chord reads
+        // them.
         let later = if next.subtask_type.is_some() { Embed::unpack(later) } else { later };
         continue_with(&mut next.options, Some(list(later)));
         children.extend(sender.send(next, args).await?);

@@ -30,14 +30,15 @@ use crate::publish::Producer;
 
 /// The interval between two renewals of a claim, and how long one may take.
 const RENEWAL: Duration = Duration::from_millis(CHORD_CLAIM.as_millis() as u64 / 4);
-/// How long the sending of a body is suspended for a renewal before it starts over. It may hold a connection that others
-/// wait for.
+/// How long the sending of a body may pause while the claim is renewed. After that, the sending is dropped and starts
+/// over, because it may hold a connection that the renewal or other tasks wait for.
 const MAX_SUSPENSION: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 pub(crate) struct Chords {
     pub(crate) producer: Arc<Producer>,
     pub(crate) store: Arc<dyn ResultStore>,
+    /// Repeats writes during an outage of the store or the broker.
     pub(crate) outbox: Arc<Outbox>,
     /// `result_chord_join_timeout`: how long the last part waits for missing results.
     pub(crate) join_timeout: Duration,
@@ -53,7 +54,7 @@ pub(crate) struct Ended<'a> {
     pub(crate) again: bool,
     /// Whether its message is settled: then it does not run again.
     pub(crate) settled: bool,
-    /// Whether its failure is stored, and so that of the tasks after it.
+    /// Whether its failure is stored. If so, the failures of the steps after it are stored too.
     pub(crate) stores_errors: bool,
 }
 
@@ -71,7 +72,7 @@ struct Abandoned {
     failure: TaskMeta,
     /// Whether the failure is stored for those tasks too that do not ask for their result.
     stores_errors: bool,
-    /// The chord whose body they are. It is done when all of them have ended.
+    /// The group id of the chord whose body they are. Its parts are deleted when all of these tasks have ended.
     chord: Option<String>,
 }
 
@@ -94,7 +95,7 @@ impl Chords {
         self.follow(ended, next).await
     }
 
-    /// Calls or fails the body of a chord whose header is complete, unless another worker has done so.
+    /// For `celery.chord_unlock`: calls or fails the body of a complete chord, unless another worker has the claim.
     pub(super) async fn unlock(&self, chord: Chord<'_>, header: &ChordHeader) -> bool {
         let Chord { ended, group, .. } = chord;
         let claimant = &new_id();
@@ -167,7 +168,7 @@ impl Chords {
         let Chord { ended, group, body } = chord;
         let TaskMeta { id, state, result, .. } = outcome;
         let claimant = &new_id();
-        // The store may have counted it although it gave no answer.
+        // Each attempt after the first is flagged `again`: the store may have counted the part without answering.
         let mut again = ended.again;
         let count = move || {
             let part =
@@ -216,7 +217,7 @@ impl Chords {
             };
             match renewed {
                 Ok(true) => {}
-                Ok(false) => return Next::Nothing,
+                Ok(false) => return Next::Nothing, // another worker has the claim now
                 Err(error) if runs_again(ended, &error) => return Next::RunAgain,
                 // A body that is called twice is better than one that is never called.
                 Err(_) => break call.await,
@@ -247,7 +248,8 @@ impl Chords {
     /// Sends the errbacks of a body that is never called, and returns its tasks (`celery/backends/base.py`,
     /// `chord_error_from_stack`; the members of a group fail with the part's own error).
     async fn fail(&self, group: &str, body: &Signature, reason: Reason) -> Abandoned {
-        // The exception of a part may quote its arguments.
+        // The exception of a part may quote its arguments. So the error stops at the parenthesis, and only DEBUG has
+        // all.
         let summary = reason.text.split('(').next().unwrap_or_default();
         tracing::error!(target: log_target::CHORD, "Chord {group} raised: {summary}");
         log_values(&reason.text);
@@ -271,6 +273,7 @@ impl Chords {
         Abandoned { tasks: Unreached::new(steps), failure, stores_errors: true, chord: None }
     }
 
+    /// Deletes the parts of a chord whose body is called or abandoned.
     async fn done(&self, ended: Ended<'_>, group: &str) {
         if let Err(error) = self.insist(ended, || self.store.chord_done(group)).await {
             tracing::error!(target: log_target::CHORD, "Cannot delete the parts of the chord {group}: {error}");
@@ -287,6 +290,7 @@ impl Chords {
         !runs_again(ended, &error)
     }
 
+    /// Repeats a request to the store during an outage, as far as the settings allow.
     async fn insist<T, F>(&self, ended: Ended<'_>, mut attempt: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,

@@ -38,7 +38,8 @@ pub(crate) fn describe(
     }
 }
 
-/// JSON, so that each broker passes on all types. Large arguments and headers are left out, and then long texts are cut.
+/// The header's value: `[request, exception, traceback]` as JSON text, which every broker passes on unchanged. If that
+/// is too large, the arguments and headers are left out, and then long texts are cut.
 fn header(task: &TaskHeaders, received: Option<Received>, meta: &TaskMeta) -> Option<String> {
     let mut request = Map::from_iter([
         ("id", Value::from(task.id.as_str())),
@@ -75,7 +76,7 @@ fn header(task: &TaskHeaders, received: Option<Received>, meta: &TaskMeta) -> Op
 
 fn cut(value: Value) -> Value {
     match value {
-        // JSON takes up to six bytes for a character of the first plane.
+        // JSON may write a character outside ASCII as `\uXXXX`, which takes six bytes.
         Value::String(text) => {
             text.chars().take(if text.is_ascii() { CUT } else { CUT / 6 }).collect::<String>().into()
         }

@@ -1,5 +1,5 @@
-//! Opens a signature: finds the tasks that it starts with, and gives them what they carry along (`celery/canvas.py`,
-//! `apply_async` of chains, groups and chords).
+//! *Opens* a signature: finds the tasks that are sent first, and puts the rest of the workflow into their options
+//! (`celery/canvas.py`, `apply_async` of chains, groups and chords).
 //!
 //! Ids that the caller has set are kept, because it waits for them.
 
@@ -46,7 +46,8 @@ pub(super) fn open(signature: Signature, depth: usize) -> Result<Opened, SendErr
 /// Iterates over the tasks of steps that never run, as far as a client or a chord may wait for them. It leaves out the
 /// headers of chords.
 pub(super) struct Unreached {
-    /// The members of a group share the body that they carry until it is their turn.
+    /// The steps to visit, each with the body of the chord that it is a part of. A group's members share one copy of
+    /// it.
     pending: Vec<(Signature, Option<Arc<Value>>)>,
 }
 
@@ -68,6 +69,7 @@ impl Iterator for Unreached {
         while let Some((mut signature, body)) = self.pending.pop() {
             body.iter().for_each(|body| fill(&mut signature.options, "chord", Value::clone(body)));
             self.take_later_steps(&mut signature);
+            // A signature that cannot be opened counts as one task, so that its id still gets a state.
             let unopened = Signature {
                 options: signature.options.clone(),
                 ..Signature::new(&signature.task, Vec::new())
@@ -88,6 +90,7 @@ impl Iterator for Unreached {
     }
 }
 
+/// Hands the chain's options to its steps, and opens the first step, which carries the others.
 fn open_chain(mut chain: Signature, depth: usize) -> Result<Opened, SendError> {
     let mut options = chain.options;
     let mut steps = with_chords(splice(chain.kwargs.remove("tasks"), "chain", depth)?, depth)?;
@@ -137,7 +140,7 @@ fn with_chords(steps: Vec<Signature>, depth: usize) -> Result<Vec<Signature>, Se
 
 /// The chord of a group and the step after it.
 fn upgrade(mut header: Signature, body: Signature) -> Signature {
-    // Celery gives a group at the end of a chord's member the id of that chord.
+    // Celery gives a group at the end of a chord's member the id of that outer chord. The new chord needs its own id.
     if header.options.get("task_id") == header.options.get("group_id") {
         header.options.remove("task_id");
     }
@@ -153,10 +156,11 @@ fn open_group(mut group: Signature, depth: usize) -> Result<Opened, SendError> {
     }
     let mut members = splice(group.kwargs.remove("tasks"), "group", depth)?;
     let outer_body = group.options.remove("chord").filter(|body| !body.is_null());
+    // Inside the header of a chord, the members count under that chord's group id.
     let id = outer_body.as_ref().and_then(|_| text(&group.options, "group_id"));
     let id = id.or_else(|| text(&group.options, "task_id")).unwrap_or_else(new_id);
     for (index, member) in (0_i64..).zip(&mut members) {
-        // If it was frozen as a part of a larger canvas, it keeps its group there.
+        // `fill` keeps a value that is set, as it is for a member that Celery has frozen in a larger canvas.
         fill(&mut member.options, "group_id", id.as_str());
         fill(&mut member.options, "group_index", index);
     }
@@ -177,8 +181,9 @@ fn open_chord(mut chord: Signature, depth: usize) -> Result<Opened, SendError> {
     let mut members = Vec::new();
     for member in splice(header.kwargs.remove("tasks"), "group", depth)? {
         match last_task(&member, depth)? {
-            None => {}
-            // Its results become one part, so that they are nested in those of the header.
+            None => {} // a member without tasks is left out
+            // A member that ends with a group gets a step that collects the group's results, so that it counts as one
+            // part.
             Some(last) if is(&last, "group") => members.push(chain(vec![member, accumulate(Some(&last))])),
             Some(_) => members.push(member),
         }
@@ -211,7 +216,8 @@ fn give_to_body(options: Map, body: &mut Map) {
     fill(body, "task_id", new_id());
 }
 
-/// The task or group with which a signature ends; `None` if it has no tasks (`celery/canvas.py`, `_descend`).
+/// The group with which a signature ends, or a placeholder if it ends with a plain task; `None` if it has no tasks
+/// (`celery/canvas.py`, `_descend`).
 fn last_task(signature: &Signature, depth: usize) -> Result<Option<Signature>, SendError> {
     check_depth(depth)?;
     let inner = match signature.subtask_type.as_deref() {
@@ -247,8 +253,9 @@ fn splice(list: Option<Value>, kind: &str, depth: usize) -> Result<Vec<Signature
     let mut all = Vec::new();
     for mut task in signatures(list) {
         let size = task.kwargs.get("tasks").and_then(Value::as_list).map_or(0, <[_]>::len);
-        if is(&task, kind) || is(&task, "group") && size <= 1 {
+        if is(&task, kind) || (is(&task, "group") && size <= 1) {
             let mut inner = splice(task.kwargs.remove("tasks"), kind, depth + 1)?;
+            // The outer arguments go to the first step of a chain, and to all members of a group.
             let takers = if kind == "chain" { 1 } else { inner.len() };
             inner.iter_mut().take(takers).for_each(|inner| prepend(inner, &task.args));
             all.extend(inner);

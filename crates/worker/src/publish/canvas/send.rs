@@ -52,9 +52,10 @@ pub(crate) struct SignatureSender<'a> {
     pub(crate) producer: &'a Producer,
     /// Stores the sizes of chords.
     pub(crate) store: &'a dyn ResultStore,
-    /// The task that has ended, and where its writes wait; `None` for a client.
+    /// The task on whose behalf they are sent, and the outbox that repeats its writes in an outage; `None` for a
+    /// client.
     pub(crate) parent: Option<(&'a TaskHeaders, &'a Outbox)>,
-    /// Gets the calls in place of the broker.
+    /// If this is set, the calls are collected here with their ids, and are not sent.
     pub(crate) kept: Option<&'a Mutex<Vec<(String, Call)>>>,
 }
 
@@ -101,9 +102,10 @@ impl SignatureSender<'_> {
         if self.deliver(None, || async { Ok(self.store.set_chord_members(group, &ids).await?) }).await? {
             return Ok(());
         }
+        // The store cannot count the parts, so `celery.chord_unlock` polls their results.
         let mut unlock = Signature::new(UNLOCK, vec![group.into(), body.clone().into_value()]);
         unlock.kwargs.insert("result", ids.iter().map(|id| Saved::result(id)).collect::<Vec<_>>());
-        // It goes where the body goes, because no worker may consume the default queue.
+        // It is routed like the body, because the default queue may have no worker. `accumulate` finds those options.
         unlock.options = accumulate(Some(body)).options;
         unlock.options.insert("countdown", 1);
         self.task(unlock).await.map(drop)
@@ -113,6 +115,7 @@ impl SignatureSender<'_> {
         if signature.options.iter().any(|(_, option)| is_deeper(option, MAX_NESTING)) {
             return Err(SendError::Encode(format!("{}: its workflow is nested too deeply", signature.task)));
         }
+        // Celery's option `route_name` has a call routed like the task with that name.
         let route_name = text(&signature.options, "route_name");
         let mut call = Call::from_signature(signature, None);
         route_name.iter().for_each(|task| self.producer.router.follow(task, &mut call.options));

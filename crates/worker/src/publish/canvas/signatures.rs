@@ -79,8 +79,8 @@ fn change_body(chord: &mut Signature, change: impl FnOnce(&mut Signature)) {
     }
 }
 
-/// Changes the options of the signature that has a step's result. For a chord, that is its body: Celery's workers
-/// would give the chord's own options to its header as well.
+/// Changes the options of the signature that yields a step's result: the step itself, or the body if it is a chord.
+/// Celery's workers would give a chord's own options to its header as well.
 pub(super) fn change_end(step: &mut Signature, change: &mut dyn FnMut(&mut Map)) {
     if is(step, "chord") {
         change_body(step, |body| change_end(body, change))

@@ -1,5 +1,5 @@
-//! `celery.chord_unlock` (`celery/app/builtins.py`). Where the store counts no parts, it looks at their results until it
-//! can call the body. It goes to the queue of the body, so a worker for that must know it.
+//! `celery.chord_unlock` (`celery/app/builtins.py`). Where the result store cannot count the parts of a chord, this
+//! task polls their results until it can call the body. It goes to the body's queue, so Rust workers must have it too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ impl NativeTask for Unlock {
 
     fn options(&self) -> TaskOptions {
         TaskOptions {
-            // A chord that loses it never ends. If it runs twice, only one run gets the claim to call the body.
+            // If this task is lost, its chord never ends. If it runs twice, the store lets only one run call the body.
             acks_late: Some(true),
             ignore_result: Some(true),
             max_retries: None,
@@ -54,7 +54,8 @@ impl NativeTask for Unlock {
             let is_done = match header(&chords, &group, members).await {
                 Ok(Some(header)) => {
                     let unlocked = chords.unlock(Chord { ended, group: &group, body: &body }, &header);
-                    // Its message returns to the queue if a shutdown gives up.
+                    // `None` means that a shutdown has cancelled writes that were stuck. The message then returns to
+                    // its queue.
                     let Some(is_done) = chords.outbox.in_slot(unlocked).await else {
                         return Err(TaskError::Reject { requeue: true, reason: "the worker ends".into() });
                     };
@@ -71,7 +72,7 @@ impl NativeTask for Unlock {
     }
 }
 
-/// The header, once all its parts have ended. It fails only for an error that may pass.
+/// The results of the header, or `None` while a part has not ended. Only a temporary error of the store is returned.
 async fn header(chords: &Chords, group: &str, members: Vec<Value>) -> Result<Option<ChordHeader>, Error> {
     let is_flat = members.iter().all(|member| matches!(Saved::read(member), Some(Saved::Result(_))));
     let saved = Saved::group(group, members);
@@ -82,11 +83,12 @@ async fn header(chords: &Chords, group: &str, members: Vec<Value>) -> Result<Opt
             Ok(part) if part.state.is_ready() => parts.push(part),
             Ok(_) => return Ok(None),
             Err(error) if error.is_recoverable() => return Err(error),
-            // The join asks for it again, and fails the chord with the same error.
+            // `chords.unlock` reads a missing part again, and then fails the chord with this error.
             Err(_) => {}
         }
     }
     parts.reverse();
+    // The nested list of ids is needed to nest the results, and to find the parts that are missing here.
     let needs_structure = !is_flat || parts.len() < ids.len();
     Ok(Some(ChordHeader { parts, saved: needs_structure.then_some(saved) }))
 }

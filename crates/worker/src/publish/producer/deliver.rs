@@ -50,7 +50,7 @@ impl Producer {
     }
 
     async fn publish(&self, route: &Route, message: Message, max_retries: u32) -> Result<(), SendError> {
-        sends::add();
+        sends::add(); // tells the running tasks that they may have sent a message
         let (mut backoff, mut tries) = (publish_backoff(), 0);
         loop {
             match self.attempt(route, message.clone()).await {
@@ -95,7 +95,8 @@ impl Producer {
         self.delays.address(&self.publisher, delayed).await
     }
 
-    /// Declares the known queues at an address, where the sender routes messages instead of the broker.
+    /// Declares the configured queues that are bound to this address. That is needed where the broker stores no
+    /// bindings, so that the sender routes the message itself.
     async fn declare_bindings(&self, address: &Address) -> Result<(), Error> {
         if self.publisher.transport().supports(StandardFeature::StoredBindings) {
             return Ok(());

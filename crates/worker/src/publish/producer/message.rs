@@ -14,7 +14,8 @@ use crate::publish::route::Route;
 #[derive(PartialEq)]
 pub(super) enum Sender {
     Caller,
-    /// Nobody waits for the results of its calls, and they would pile up in a queue without workers.
+    /// Nobody waits for the results of periodic calls. They would pile up in a queue without workers, so the broker may
+    /// drop them when they expire.
     Scheduler,
 }
 
@@ -59,8 +60,9 @@ impl Producer {
         task.properties.priority = priority;
         task.properties.reply_to = Some(reply_to.unwrap_or_default());
         let queue = route.queue.as_ref().and_then(|topology| topology.queues.first());
-        // Only a worker can end an expired task as revoked. The broker drops it if nobody waits for that, as Celery asks it to
-        // (`celery/app/amqp.py`), and where the app's queue has a use for its place or for expired messages.
+        // Celery lets the broker drop every expired message (`celery/app/amqp.py`), but only a worker can store it as
+        // revoked. So the broker drops it only if nobody waits for it, the settings ask for that, or its queue relies
+        // on expiry.
         let relies_on_expiry = |queue: &Queue| {
             let queue = TaskQueue::from(queue.clone());
             queue.has_dead_letters() || queue.has_max_length()
@@ -72,6 +74,7 @@ impl Producer {
         Ok((task, route))
     }
 
+    /// Takes the address out of the options: an exchange with its routing key, or else a queue.
     pub(super) fn route(&self, options: &mut CallOptions) -> Route {
         if let Some(exchange) = options.exchange.take().filter(|exchange| !exchange.is_empty()) {
             let key = options.routing_key.take().unwrap_or_else(|| self.settings.queues.default.clone());
@@ -85,7 +88,7 @@ impl Producer {
         Route { address: Address::queue(queue.name()), queue: Some(queue.topology()), delayed: None }
     }
 
-    /// Checks the priorities that these tasks and the routes to queues give to calls.
+    /// Warns of each queue that would ignore the priority which one of these tasks, or a route, gives to its calls.
     pub(crate) fn check_priorities<'a>(&self, tasks: impl Iterator<Item = &'a str>) {
         let of_task = |task| {
             let mut options = CallOptions::default();

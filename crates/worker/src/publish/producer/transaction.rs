@@ -16,11 +16,13 @@ use crate::publish::call::Call;
 use crate::publish::{sends, sent_event};
 use crate::task::Failure;
 
-/// How long a call waits for its declarations and events, which would be lost if the program ended.
+/// How long a call waits for the declarations of its queues, and for its `task-sent` events. Both run in the
+/// background, and would be lost if the program ended at once.
 const MAX_WAIT: Duration = Duration::from_millis(50);
 
 impl Producer {
-    /// Stores all of these calls in a transaction, or none. Their declarations and events do not join it.
+    /// Stores all of these calls in the caller's database transaction, or none. Declarations and events happen outside
+    /// it.
     ///
     /// # Errors
     /// [`SendError::Encode`], and those of the transaction.
@@ -40,7 +42,7 @@ impl Producer {
             let (address, declared) = (route.address, route.queue);
             tasks.push(Joining { address, message: task.into_message(), declared });
         }
-        sends::add();
+        sends::add(); // tells the running tasks that they may have sent a message
         self.declare_soon(&tasks).await;
         if let Err(error) = self.publish_in(transaction, &tasks).await.map_err(E::from) {
             let failure = Failure::from_error(&error);
@@ -51,7 +53,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Sends the events in the background. They need a second connection, and waiting callers may hold all of a pooler's.
+    /// Sends the events in the background. They need a second connection, and callers that wait in their transactions
+    /// may hold all connections of a pooler such as PgBouncer.
     async fn announce_soon(&self, events: Vec<Map>) {
         let Some(settings) = self.settings.sent_events.clone() else { return };
         let (publisher, origin, clock) =
@@ -79,7 +82,8 @@ impl Producer {
         let _ = timeout(MAX_WAIT, declaring).await; // it goes on alone
     }
 
-    /// The broker's own connection fails only before anything is stored, so another attempt leaves no second copy.
+    /// Stores the tasks, with retries. `JoinError::Broker` comes from the broker's own connection, not the caller's,
+    /// and only before anything is stored. So another attempt leaves no second copy.
     async fn publish_in(
         &self,
         transaction: &mut dyn CallerTransaction,

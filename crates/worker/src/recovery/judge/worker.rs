@@ -1,4 +1,5 @@
-//! What the judge knows of one worker, and what that worker's silence means for each of its records.
+//! What the judge knows of one worker, and what that worker's silence means for each of its *records*, the entries of
+//! the recovery log that say which tasks it runs. A *pulse* is the time between two of its heartbeats.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use crate::shared::recovery_log::entry::{Early, Heartbeat, Record, State, Task, 
 
 /// The silence after which a redelivered task starts if `celeriac_lost_after` is off.
 const DEFAULT_MAX_SILENCE: Duration = Duration::from_secs(60);
-/// How much longer the verdict on a young task waits. If its acknowledgement was lost, its message has returned by then.
+/// How much longer the verdict waits if the early task had only just started. If its acknowledgement was lost, its
+/// message has returned by then.
 const RETURN: Duration = Duration::from_secs(10);
 /// For how many seconds a record is kept that needs no verdict, and one whose verdict cannot be carried out.
 pub(super) const KEPT: u64 = 900;
@@ -21,7 +23,7 @@ pub(super) const MIN_RETRIES: u32 = 10;
 #[derive(Debug, PartialEq)]
 pub(in crate::recovery) enum Evidence {
     Complete,
-    /// It would if the broker still has this mark.
+    /// It would if the broker still has this *mark*, a token that a restart of the broker erases.
     IfMarked(String),
     Incomplete,
 }
@@ -38,9 +40,9 @@ pub(super) struct Worker {
     pub(super) counted: Instant,
     /// Whether its process is known to have ended.
     pub(super) is_gone: bool,
-    /// Whether its process was seen while it was silent.
+    /// Whether its process was seen alive while it was silent, so that it could not reach the log.
     pub(super) was_cut_off: bool,
-    /// Whether the broker has refused entries meanwhile.
+    /// Whether the broker has refused an entry of the judge since this worker's last one.
     pub(super) was_refused: bool,
 }
 
@@ -76,13 +78,14 @@ impl Worker {
         !self.is_gone && self.silence < max_silence(record)
     }
 
-    /// Whether it explains a redelivery without a death: it has returned the call, may still live, or was shutting down.
+    /// Whether this worker explains a redelivery of the call without a death: it has given the message back, was
+    /// shutting down, or has the first run and may still live.
     pub(super) fn has_returned(&self, call: &String) -> bool {
         self.records.values().any(|Held { record, .. }| match &record.task {
             Task::Returned(calls) => calls.contains(call),
             Task::Late(late) if late.call == *call && record.state == State::Open => {
                 let is_first_run = late.deaths == 0 && late.reply_to.is_none();
-                self.is_draining() || is_first_run && self.may_live(record)
+                self.is_draining() || (is_first_run && self.may_live(record))
             }
             Task::Late(_) | Task::Early(_) => false,
         })
@@ -90,9 +93,12 @@ impl Worker {
 
     pub(super) fn evidence(&self, record: &Record) -> Evidence {
         match (&record.task, &self.heartbeat) {
+            // The worker has said itself that the task gets no outcome.
             _ if record.state == State::Abandoned => Evidence::Complete,
-            _ if self.was_refused || self.is_gone && self.was_cut_off => Evidence::Incomplete,
+            // The worker may have been unable to write the task's end.
+            _ if self.was_refused || (self.is_gone && self.was_cut_off) => Evidence::Incomplete,
             (_, Some(Heartbeat { mark: Some(mark), .. })) => Evidence::IfMarked(mark.clone()),
+            // A restart of the broker has erased the heartbeat. Releases whose records lack `needs` kept none anyway.
             (Task::Early(Early { needs: Some(_), .. }), None) => Evidence::Incomplete,
             _ => Evidence::Complete,
         }
@@ -101,9 +107,10 @@ impl Worker {
     /// Whether its early task has to fail.
     pub(super) fn has_lost(&self, record: &Record) -> bool {
         let (lost_after, silence) = (lost_after(record), self.silence.saturating_sub(grace(record)));
-        // A machine and its clone have the same place, so even a worker that is gone has to miss a heartbeat.
+        // A clone of a machine looks like the same machine, but lacks its processes. So even a worker that looks gone
+        // has to miss a heartbeat.
         record.state == State::Abandoned
-            || self.is_gone && silence > pulse(lost_after)
+            || (self.is_gone && silence > pulse(lost_after))
             || lost_after.is_some_and(|limit| silence >= limit)
     }
 
@@ -112,24 +119,27 @@ impl Worker {
             && self.has_lost(&held.record)
     }
 
+    /// Whether the judge needs a *tick*, an entry to itself, on whose return it counts silences and passes verdicts.
     pub(super) fn needs_tick(&self, held: &Held, now: Instant) -> bool {
         let pulse = pulse(lost_after(&held.record));
         let is_undecided = held.record.state == State::Open && self.silence < max_silence(&held.record);
         let has_missed_heartbeat = now - self.heard > pulse * 3 / 2;
         let is_count_due = now - self.counted >= pulse / 2;
-        is_undecided && has_missed_heartbeat && is_count_due || self.awaits_verdict(held, now)
+        (is_undecided && has_missed_heartbeat && is_count_due) || self.awaits_verdict(held, now)
     }
 
     pub(super) fn has_expired(&self, Held { record, attempts, .. }: &Held, wall: u64) -> bool {
         let age = wall.saturating_sub(record.written);
         if matches!(record.task, Task::Early(_)) && self.has_lost(record) {
-            // The next worker may start weeks later, and its store a little after it.
+            // Age alone is not enough: the next judge may start weeks later, and before its result store is up.
             return age > RETRIED && *attempts > MIN_RETRIES;
         }
         age > KEPT && (record.state != State::Open || self.silence >= max_silence(record))
     }
 }
 
+/// The silence after which the record's worker counts as dead, at least a second. `dead_after` has it if the record's
+/// `lost_after` is only the shorter wait of a redelivered task.
 pub(super) fn lost_after(record: &Record) -> Option<Duration> {
     record.dead_after.or(record.lost_after).map(|millis| Duration::from_millis(millis.max(1000)))
 }

@@ -1,4 +1,5 @@
-//! Converts between a [`TaskError`] and other errors, so that it keeps its meaning on the way.
+//! Converts between a [`TaskError`] and other errors, so that it keeps its meaning on the way. A *request* is a
+//! `TaskError` that is no failure: `Retry`, `Reject` or `Ignore`.
 
 use std::error::Error;
 use std::fmt;
@@ -26,7 +27,7 @@ impl TaskError {
         }
         let (message, mut causes) = (error.to_string(), causes(error));
         match std::iter::once(error).chain(sources(error)).find_map(|error| error.downcast_ref()) {
-            // The error has got more context on its way.
+            // A wrapped failure keeps its Python class, and takes the text and the causes of the errors around it.
             Some(Wrapped(Inner(TaskError::Failure(failure)))) => {
                 causes.extend(failure.causes.iter().cloned());
                 TaskError::Failure(Failure { message, causes, ..failure.clone() })
@@ -65,7 +66,8 @@ impl From<TaskError> for Box<dyn Error> {
     }
 }
 
-/// Every [`Error`]. A trait of our own can say what to do with other types. For `?`, the compiler shows only its label.
+/// Every [`Error`]. The trait exists only to give a helpful compiler error for other types. For `?`, only `label` is
+/// shown.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not convert to a `TaskError`",
     label = "use `.map_err(TaskError::other)`, or return `anyhow::Result` and retry with `Err(task.retry().into())`"

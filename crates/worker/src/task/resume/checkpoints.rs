@@ -1,4 +1,5 @@
-//! One run of a resumable task: when its checkpoints are stored, and where it stops. `resume.rs` defines the terms.
+//! One run of a resumable task: when its checkpoints are stored, and where it stops. A *checkpoint* is the value of a
+//! finished step, or a loop's *cursor*: the key of its last finished item. The *record* has all checkpoints of a call.
 //!
 //! It stores after each step and loop, and every [`INTERVAL`] within a loop. It stops only before a step or an item. It is
 //! handed over only if it has advanced, no other step runs, and the store has all checkpoints.
@@ -18,7 +19,7 @@ use super::warnings::Warnings;
 
 /// The time between two writes of a cursor.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Kubernetes kills a worker 30 s after SIGTERM.
+/// The longest wait for a step, and the length that gets a warning. Kubernetes kills a worker 30 s after SIGTERM.
 const LONG_STEP: Duration = Duration::from_secs(25);
 
 /// Ends a run at a checkpoint: the task is handed over or revoked, or it cannot be resumed as it is written. Return it.
@@ -58,6 +59,7 @@ type Ask = Box<dyn Fn(Duration, bool) -> Option<Stop> + Send + Sync>;
 
 pub(crate) struct Checkpoints {
     message: RunMessage,
+    /// A hash of the task's id, name and arguments, which tells its record from that of another call with the same id.
     call: String,
     /// Locked for each write, so that they keep their order.
     store: tokio::sync::Mutex<Store>,
@@ -83,7 +85,7 @@ pub(super) struct State {
     last_chance: Duration,
     /// Until when new steps wait for concurrent ones, so that the task can stop.
     drains_until: Option<Duration>,
-    /// Whether `celeriac_handover_after` does not apply.
+    /// Whether `celeriac_handover_after` does not apply, because this call's checkpoints were lost once.
     is_untimed: bool,
     has_warned: bool,
     /// Whether the last request to the store has failed.
@@ -115,6 +117,7 @@ impl Checkpoints {
     /// Reads what earlier runs have stored. Returns why the task does not start, if it is stopped while the store fails.
     pub(crate) async fn load(&self) -> Option<Stop> {
         let RunMessage { headers, past, .. } = &self.message;
+        // A failed call that an operator has sent again has a new id. It inherits the record under its old one.
         let read = async || {
             let store = self.store.lock().await;
             Ok(match (store.read(&headers.id).await?, &past.failed) {
@@ -123,6 +126,8 @@ impl Checkpoints {
             })
         };
         let ((found, has_ended), source) = loop {
+            // If the store fails, a first run starts without it. A later run waits for the store, or until it has to
+            // stop.
             match (self.tolerate("read", read()).await, (self.ask)(self.began.elapsed(), false)) {
                 (Some(found), _) => break found,
                 (None, _) if self.message.is_first() => return None,
@@ -137,7 +142,8 @@ impl Checkpoints {
         None
     }
 
-    /// Returns whether this run continues what was found under the id `source`.
+    /// Takes over the record that was found under the id `source`, if it is this call's, and returns whether it has.
+    /// `has_ended` says that the record is final.
     fn adopt(&self, found: Option<Record>, has_ended: bool, source: &str) -> bool {
         let message = &self.message;
         let (reason, is_lost) = match found.filter(|found| found.call == call_of(source, &message.headers)) {
@@ -159,7 +165,7 @@ impl Checkpoints {
         if !message.is_original() {
             self.warnings.add(text);
         } else if message.is_redelivered() {
-            // It may only have waited in another worker, so the monitor is not alarmed.
+            // The message may only have waited in another worker, so this goes to the log and not to the monitor.
             tracing::warn!("Task {self:?} {text}");
         }
         false
@@ -191,7 +197,8 @@ impl Checkpoints {
         lock(&self.state).record.scope.on_end(&self.warnings);
     }
 
-    /// The task has rejected its message without `requeue`.
+    /// The task has rejected its message without `requeue`. That ends the call, unless the broker may return the
+    /// message.
     pub(crate) async fn on_reject(&self) {
         self.save(self.message.has_exact_deliveries).await;
     }
@@ -200,7 +207,8 @@ impl Checkpoints {
         lock(&self.state).stop.is_some()
     }
 
-    /// Stores the last checkpoint, and returns why the task has stopped. A thread that runs on stops at its next one.
+    /// Stores the last checkpoint, and returns why the task has stopped. A thread that runs on after a time limit stops
+    /// at its next checkpoint.
     pub(crate) async fn end(&self) -> Option<Stop> {
         let stop = {
             let state = &mut *lock(&self.state);
@@ -232,13 +240,14 @@ impl Checkpoints {
         let write = async {
             let (found, was_final) = store.read(id).await?;
             let is_later = |found: Record| found.call == self.call && found.message > self.message.number();
+            // A retry or a handover of this call has written since this run did, so this run gives way to it.
             if has_written && self.message.has_random_id() && found.is_some_and(is_later) {
                 let state = &mut *lock(&self.state);
                 (state.stop, state.is_closed) = (Some(Stop::Superseded), true);
                 return Ok(false);
             }
             if was_final {
-                store.remove(id).await?; // a store never replaces it
+                store.remove(id).await?; // a store never replaces a final state
             }
             store.write(id, record, is_final).await?;
             let state = &mut *lock(&self.state);
@@ -257,6 +266,7 @@ impl Checkpoints {
                 (Some(found), false) if found.call == self.call => {
                     match self.tolerate("remove", store.remove(id)).await {
                         Some(()) => Ok(()),
+                        // A final record at least expires.
                         None => store.write(id, found, true).await,
                     }
                 }
@@ -295,10 +305,11 @@ impl Checkpoints {
             let ran = if state.is_untimed { Duration::ZERO } else { now };
             (now >= state.store_at, state.is_failing, state.has_advanced, ran)
         };
-        let is_saved = (is_due || is_end && !was_failing) && self.save(false).await;
+        let is_saved = (is_due || (is_end && !was_failing)) && self.save(false).await;
         let has_progress = lock(&self.state).has_progress;
         let stop = match (self.ask)(ran, has_progress).filter(|_| !is_end) {
-            Some(Stop::Handover) if !has_advanced || was_failing && !is_saved => None,
+            // A handover without progress could repeat forever, and one without a stored record would lose work.
+            Some(Stop::Handover) if !has_advanced || (was_failing && !is_saved) => None,
             Some(Stop::Handover) => self.prepare_handover(now).await.then_some(Stop::Handover),
             other => other,
         };

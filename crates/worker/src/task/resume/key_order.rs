@@ -1,7 +1,8 @@
-//! Notices a mistake in the source of a resumable loop: it filters by its key and orders by something else.
+//! Notices a mistake in the *source* of a resumable loop, the function that returns the items after a given key: it
+//! filters by that key, but orders by something else.
 //!
-//! Keys in no order prove nothing, since a service may look an id up to continue after it. But a source that compares them
-//! returns some again, and has then skipped others.
+//! Unordered keys alone prove nothing, since a service may look an id up to continue after it. But a source that
+//! filters by comparing them returns some keys again, and has then skipped others.
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -10,12 +11,12 @@ use celeriac_protocol::Value;
 
 use super::warnings::Warnings;
 
-/// The keys of the last answer, if they were in no order.
+/// The keys of the source's last page, if they were neither ascending nor descending.
 #[derive(Default)]
 pub(super) struct KeyOrder(HashSet<String>);
 
 impl KeyOrder {
-    /// Takes the keys of an answer, and returns one that shows the mistake.
+    /// Takes the keys of a page of the loop `name`. Returns one that the unordered page before it had too.
     pub(super) fn repeated<'k>(
         &mut self,
         name: &str,
@@ -27,7 +28,7 @@ impl KeyOrder {
             |order| keys.iter().zip(keys.iter().skip(1)).any(|(one, next)| compare(one, next) == Some(order));
         if has(Ordering::Greater) && has(Ordering::Less) {
             self.0 = keys.iter().map(text).collect();
-            // A database may have another order for texts.
+            // Only numbers get the warning, because a database may have another order for texts.
             if matches!(keys, [Value::Int(_) | Value::Float(_), ..]) {
                 warnings.add(format!(
                     "gets the items of '{name}' out of the order of their keys; some may be skipped"

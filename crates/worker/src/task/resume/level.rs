@@ -1,5 +1,5 @@
-//! The nesting level of a step or a loop, which leads to its scope in the record. It enforces the rules for the names and
-//! the size of checkpoints.
+//! The nesting level of a step or a loop of a resumable task. Each level has a *scope* in the stored record: the
+//! checkpoints of the task itself, or those inside one item of a loop. It enforces the rules for their names and size.
 
 use celeriac_broker::lock::lock;
 use celeriac_protocol::codec::{Serializer, encode};
@@ -20,7 +20,7 @@ pub(crate) struct Level<'a> {
     pub(super) checkpoints: &'a Checkpoints,
     /// The level and the name of that loop, and what identifies its item.
     pub(super) within: Option<(&'a Level<'a>, &'a str, &'a Value)>,
-    /// Those of the loops around it, outermost first.
+    /// The states, such as totals, that the loops around it store with their checkpoints, outermost first.
     pub(super) states: &'a [SharedState],
 }
 
@@ -41,14 +41,14 @@ impl<'a> Level<'a> {
         visit(self.scope(&mut lock(&self.checkpoints.state).record))
     }
 
-    /// Takes a name, and reads what earlier runs have stored.
+    /// Begins a step or a loop: reserves its name in the scope, and lets `read` get what earlier runs have stored.
     pub(super) fn begin<T>(
         &self,
         name: &str,
         read: impl FnOnce(&mut Scope) -> T,
     ) -> Result<T, CheckpointError> {
         self.checkpoints.unless_stopped()?;
-        // A later run skips the step, and so could not tell which names that has taken.
+        // A later run skips a finished step, and so could not tell which names were used inside it.
         if is_within_step() {
             return Err(misuse(name, "steps and loops cannot be nested in a step"));
         }
@@ -63,12 +63,12 @@ impl<'a> Level<'a> {
             if !scope.names.insert(name.to_owned()) {
                 return Err(misuse(name, "the name is used twice"));
             }
-            scope.reach(name);
+            scope.reach(name); // notes how far this run has come
             Ok(read(scope))
         })
     }
 
-    /// The scope, for a step or an item that is finished. That is progress for the loops around it too.
+    /// Notes a finished step or item as progress, in its scope and in those of the loops around it. Returns its scope.
     pub(super) fn advance<'r>(&self, name: &str, record: &'r mut Record) -> &'r mut Scope {
         if let Some((outer, name, _)) = self.within {
             outer.advance(name, record);

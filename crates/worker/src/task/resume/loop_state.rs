@@ -1,4 +1,4 @@
-//! The small value that is stored with a cursor.
+//! A small value, such as a total, that a resumable loop stores with its *cursor*, the key of its last finished item.
 
 use std::sync::{Arc, Mutex, Weak};
 

@@ -1,4 +1,6 @@
-//! The two kinds of loops, and the item through which they nest.
+//! The two kinds of loops of a resumable task, and the item through which they nest. A loop fetches from its *source*,
+//! a function of the app. It stores a *cursor*, where a later run continues: the last finished key, or the next page's
+//! token.
 
 use std::{fmt, vec};
 
@@ -49,7 +51,8 @@ impl<'a, T, S, F> Each<'a, T, S, F> {
             };
             let keys: Result<Vec<_>, _> = page.iter().map(|item| to_value(&(self.key)(item))).collect();
             let keys = keys.map_err(|error| misuse(&self.position.name, error))?;
-            // Before its first item, because a source that ignores its argument would repeat them all.
+            // The page is checked before its first item runs, because a source that ignores its argument would repeat
+            // them all.
             self.check(level, &keys)?;
             (self.page, self.keys) = (page.into_iter(), keys.into_iter());
         }
@@ -76,6 +79,8 @@ impl<'a, T, S, F> Each<'a, T, S, F> {
         LoopItem(&self.position)
     }
 
+    /// Refuses a page with a key that is null or comes twice. If a key returns from an unordered page, items may have
+    /// been skipped, so the cursor is discarded too.
     fn check(&mut self, level: Level<'_>, keys: &[Value]) -> Result<(), CheckpointError> {
         let Position { name, cursor, .. } = &self.position;
         let refuse = |key| {
@@ -132,7 +137,7 @@ impl<'a, S, F> Pages<'a, S, F> {
             Err(error) => return Ok(Err(error)),
         };
         let following = match to_value(&(self.token)(&page)).map_err(|error| misuse(name, error))? {
-            // serde makes a list of a `Vec<u8>`.
+            // An empty token ends the loop. Lists count too, because serde makes a list of a `Vec<u8>`.
             empty @ (Value::String(_) | Value::Bytes(_) | Value::List(_)) if !empty.is_true() => Value::Null,
             token => token,
         };
@@ -141,7 +146,8 @@ impl<'a, S, F> Pages<'a, S, F> {
                 "the source must return the page of its argument, and the last page has the token None";
             return Err(misuse(name, format!("the token {} comes twice; {rule}", repr::value(cursor))));
         }
-        // A service may give another next token at each request, so a page is known by its own.
+        // A page is identified by the token that fetched it, since a service may give another next token at each
+        // request.
         self.position.enter(level, own, following);
         Ok(Ok(Some(page)))
     }

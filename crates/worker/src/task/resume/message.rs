@@ -1,4 +1,5 @@
-//! Tells a message that continues a call from a new call with the same id.
+//! Decides whether the message of a resumable task continues the *record*, the checkpoints stored under its id, or is a
+//! new call with the same id.
 //!
 //! A call that is killed, revoked or purged cannot remove its checkpoints. So it is the next call that has to ignore them.
 
@@ -9,7 +10,8 @@ use uuid::{Uuid, Version};
 
 use super::record::{Record, call_of};
 
-/// The header with a random text for a call whose id may have been used before. All later messages inherit it.
+/// The header with the *token*: a random text for a call whose id may have been used before. Retries and handovers keep
+/// it.
 const TOKEN: &str = "celeriac_call";
 
 /// Marks a call of a resumable task, whose id the caller has chosen, as a new one.
@@ -30,7 +32,7 @@ pub(crate) struct Past {
 pub(crate) struct RunMessage {
     pub headers: Arc<TaskHeaders>,
     pub past: Past,
-    /// Whether its broker marks every message that comes again, and returns none that is rejected for good.
+    /// Whether its broker flags every redelivery, and never returns a message that was rejected without `requeue`.
     pub has_exact_deliveries: bool,
 }
 
@@ -50,6 +52,7 @@ impl RunMessage {
     }
 
     pub(super) fn is_redelivered(&self) -> bool {
+        // The header is on the copy that a worker sends after others have died with the task.
         self.past.is_repeated || self.headers.other.get("celeriac_deliveries").is_some()
     }
 
@@ -72,19 +75,21 @@ impl RunMessage {
     /// Whether a record with the same id and arguments is from an earlier run of this call.
     pub(super) fn continues(&self, record: &Record, has_ended: bool) -> bool {
         match (self.token(), &record.sender) {
-            // The run before it has replaced any older record.
+            // The run that handed the task over has replaced any older record.
             _ if self.past.handovers > 0 => true,
             (Some(token), Some(sender)) => token == sender,
+            // A retry continues its call.
             _ if !self.is_original() => true,
             (_, Some(sender)) if sender != self.sender() => false,
             // It is back from a dead-letter queue.
             _ if self.headers.other.get("x-death").is_some() && self.has_random_id() => true,
             _ if has_ended => false,
-            _ => self.is_redelivered() || self.has_random_id() && !self.has_exact_deliveries,
+            // Some brokers do not flag a redelivery. There, a random id proves that this is the same call.
+            _ => self.is_redelivered() || (self.has_random_id() && !self.has_exact_deliveries),
         }
     }
 
-    /// A sender that lacks the task adds no token, and only its process tells its calls from others.
+    /// The token, or else the name of the sending process. A sender that does not know the task adds no token.
     fn sender(&self) -> &str {
         self.token().or(self.headers.origin.as_deref()).unwrap_or_default()
     }

@@ -1,6 +1,8 @@
-//! How far a loop of a resumable task has come: its cursor, its states, and its current item. `Each` and `Pages` share this.
+//! How far a loop of a resumable task has come. `Each` and `Pages` share this. The loop's *source* is the app's
+//! function that fetches items after the *cursor*. Its *state* is a small value, such as a total. Both cursor and state
+//! are stored in a *scope*, which has the checkpoints of one nesting *level*: the task, or an item of an outer loop.
 //!
-//! Their `next` calls `advance`, fetches by `argument`, and then calls `enter` for an item or `finish` at the end.
+//! A loop's `next` calls `advance`, fetches by `argument`, and then calls `enter` for an item or `finish` at the end.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -18,17 +20,18 @@ use super::loop_state::{LoopState, SharedState, share};
 pub(super) struct Position<'a> {
     level: Result<Level<'a>, CheckpointError>,
     pub name: String,
-    /// What the cursor means, unless it is the task's own key.
+    /// The kind of the cursor: `"token"` for `Pages`, and `None` for the keys of `Each`. A later run must have the
+    /// same.
     order: Option<&'static str>,
     /// Where it continues after the current item. Null at its start, and after an item that is known to be the last.
     pub cursor: Value,
-    /// By what a later run recognizes the current item.
+    /// The key or token by which a later run recognizes the current item.
     item: Option<Value>,
-    /// Those of the loops around it, and then its own.
+    /// The states of the loops around it, and then its own.
     states: Vec<SharedState>,
     has_own_state: bool,
     has_started: bool,
-    /// The scope sees by it that the loop is open. `None` after its end.
+    /// The scope holds a `Weak` of this, to see whether the loop is open. `None` after its end.
     open: Option<Arc<()>>,
 }
 
@@ -99,7 +102,7 @@ impl<'a> Position<'a> {
         level.checkpoints.checkpoint(Point::Before).await.map(|()| Some(level))
     }
 
-    /// What the source gets.
+    /// The cursor, as the argument for the source.
     pub(super) fn argument<K: DeserializeOwned>(
         &self,
         level: Level<'_>,
@@ -110,7 +113,8 @@ impl<'a> Position<'a> {
 
     pub(super) fn enter(&mut self, level: Level<'_>, item: Value, cursor: Value) {
         level.with_scope(|scope| {
-            // An earlier run may have begun it, even if this one uses no step in it.
+            // An earlier run may have stored checkpoints inside this item. They are taken up even if this run uses
+            // none.
             if scope.inner.contains_key(&self.name) {
                 scope.of_item(&self.name, &item, &level.checkpoints.warnings);
             }
@@ -208,7 +212,8 @@ impl<'a> Position<'a> {
     }
 }
 
-/// Returns the cursor or null, and what the loop holds while it is open. One that has ended before gets nothing.
+/// Reserves the loop's name. Returns its stored cursor or null, and the value for `Position::open`, which is `None` if
+/// an earlier run has finished the loop.
 fn open(level: Level<'_>, name: &str) -> Result<(Value, Option<Arc<()>>), CheckpointError> {
     let opened = level.begin(name, |scope| {
         let open = scope.loops.get(name).is_none().then(Arc::default);

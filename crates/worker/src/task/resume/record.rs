@@ -1,4 +1,4 @@
-//! The checkpoints of a call, as one result in the store.
+//! The *record* of a call of a resumable task: all its checkpoints, as one result in the result store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +21,12 @@ pub fn checkpoint_id(task: &str) -> String {
 pub(super) struct Record {
     /// Version 1 lacks the scope's `orders`, `states` and `inner`.
     version: u32,
-    /// Tells it from other calls with its id.
+    /// The hash by [`call_of`], which tells the call from others with the same id.
     pub call: String,
-    /// Tells it from those with its arguments too: a token, or the process that has sent it.
+    /// Tells it from calls with the same id and arguments: a random token of the sender, or the name of its process.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sender: Option<String>,
-    /// The beginning of its idempotency keys.
+    /// The prefix of the keys that `Task::idempotency_key` returns.
     pub key: String,
     /// The retries and handovers of the message whose run has written it.
     pub message: (u32, u32),
@@ -34,10 +34,12 @@ pub(super) struct Record {
     pub handovers: u32,
     pub step: Option<String>,
     pub cursor: Option<String>,
-    /// A repr for each item would cost more than the rest of it.
+    /// The key of a loop's last finished item. It becomes `cursor` only at a write, because a repr for each item is
+    /// costly.
     #[serde(skip)]
     pub newer_cursor: Option<Value>,
-    /// Its fields are stored beside these. serde's `flatten` would lose types such as decimals.
+    /// The checkpoints themselves. Their fields are stored beside these ones. serde's `flatten` would lose types such
+    /// as decimals.
     #[serde(skip)]
     pub scope: Scope,
 }
@@ -52,6 +54,7 @@ impl Record {
         let mut record =
             from_value::<Record>(value.clone()).ok().filter(|head| matches!(head.version, 1 | 2))?;
         record.scope = from_value(value).ok()?;
+        // `place` is the step or loop at which the last run stopped. Where it is missing, the last checkpoint serves.
         record.scope.place = record.scope.place.or(record.step.clone());
         record.scope.enter();
         Some(record)
@@ -64,6 +67,7 @@ impl Record {
         }
         let mut value = to_value(&self)?;
         if let (Value::Map(fields), Value::Map(scope)) = (&mut value, to_value(&self.scope)?) {
+            // Only the scope inside a loop's item uses these two fields.
             for (name, field) in scope.into_iter().filter(|(name, _)| name != "item" && name != "before") {
                 fields.insert(name, field);
             }
@@ -72,6 +76,7 @@ impl Record {
     }
 }
 
+/// A hash of this id, and of the task's name, its number of replacements and its arguments.
 pub(super) fn call_of(id: &str, headers: &TaskHeaders) -> String {
     let TaskHeaders { task, replaced_task_nesting, argsrepr, kwargsrepr, .. } = headers;
     let [args, kwargs] = [argsrepr, kwargsrepr].map(|text| text.as_deref().unwrap_or_default());
@@ -82,7 +87,7 @@ pub(super) fn call_of(id: &str, headers: &TaskHeaders) -> String {
 pub(super) struct Store(pub Arc<dyn ResultStore>);
 
 impl Store {
-    /// The record unless it is missing or unreadable, and whether its task has failed.
+    /// The record unless it is missing or unreadable, and whether it is final, as after a failure of its task.
     pub(super) async fn read(&self, task: &str) -> Result<(Option<Record>, bool), Error> {
         let meta = match self.in_time(self.0.fetch_part(&checkpoint_id(task))).await {
             Err(Error::Invalid { .. }) => return Ok((None, true)),
@@ -91,7 +96,8 @@ impl Store {
         Ok((Record::decode(meta.result), meta.state == State::Success))
     }
 
-    /// Some stores let only final states expire, and the other final states must hold an exception.
+    /// A final record has the state `SUCCESS`, although its task has failed: some stores let only final states expire,
+    /// and the other final states must hold an exception.
     pub(super) async fn write(&self, task: &str, record: Record, is_final: bool) -> Result<(), Error> {
         let id = checkpoint_id(task);
         let meta = TaskMeta {

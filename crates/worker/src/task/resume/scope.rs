@@ -12,24 +12,29 @@ use super::warnings::Warnings;
 /// The most items that keep their inner checkpoints although the source has not returned them again.
 const MAX_BEGUN: usize = 10;
 
-/// `python/celeriac/resumable/record.py` describes the stored fields.
+/// The maps are by the names of steps and loops. `python/celeriac/resumable/record.py` has the same format.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Scope {
+    /// The values of finished steps, the keys of the last finished items of loops, and the loops that have ended.
     pub steps: Map,
     pub cursors: Map,
     pub loops: Map,
     pub place: Option<String>,
+    /// The kind of a loop's cursor, unless that is the key of an item.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub orders: Map,
+    /// The small values, such as totals, of a loop and of those around it, outermost first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub states: BTreeMap<String, Vec<Value>>,
+    /// The scopes of a loop's items that are begun and not finished.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inner: BTreeMap<String, Vec<Scope>>,
+    /// In the scope of an item: the item's key, and the `states` of its loop at its start.
     #[serde(default)]
     pub item: Value,
     #[serde(default)]
     before: Vec<Value>,
-    /// Only Python uses these two, and the task may return there.
+    /// Only Python uses these two. They are kept because a Python worker may continue the task.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     handlers: Value,
     #[serde(default, skip_serializing_if = "Value::is_null")]
@@ -44,7 +49,7 @@ pub(super) struct Scope {
     /// Where the last run stopped, until this one gets there.
     #[serde(skip)]
     awaited: Option<String>,
-    /// Whether this run has reached it.
+    /// Whether this run has entered this scope.
     #[serde(skip)]
     is_entered: bool,
 }
@@ -54,6 +59,7 @@ impl Scope {
         (self.is_entered, self.awaited) = (true, self.place.clone());
     }
 
+    /// Notes that a step or loop begins. `place` stays until this run is back where the last one stopped.
     pub(super) fn reach(&mut self, name: &str) {
         if self.awaited.as_deref().is_none_or(|awaited| awaited == name) {
             (self.awaited, self.place) = (None, Some(name.to_owned()));
@@ -91,8 +97,9 @@ impl Scope {
             if let (None, Some(other)) = (&found, begun.last()) {
                 other.warn_of_item(name, warnings);
             }
-            // A begun item continues only if the loop's states are as at its start. Otherwise its inner loops would restore
-            // states that lack the items in between. NaN equals only as text.
+            // A begun item continues only if the loop's states are as at its start. Otherwise its inner loops would
+            // restore states that lack the items in between. The states are also compared as text, because NaN differs
+            // from itself.
             let fits = |found: &Scope| {
                 found.states.is_empty()
                     || found.before == before

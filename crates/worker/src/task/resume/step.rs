@@ -34,7 +34,9 @@ impl Level<'_> {
             return read(value);
         }
         let _taken = Taken { level: self, name };
+        // The task may be handed over or revoked here, before the step. After it, the value is only stored.
         self.checkpoints.checkpoint(Point::Before).await?;
+        // While this clone lives, a step runs, and the task is not handed over.
         let _busy = self.checkpoints.busy.clone();
         let value = match WITHIN_STEP.scope((), work).await {
             Ok(value) => to_value(&value).map_err(|error| misuse(name, error))?,
@@ -43,6 +45,7 @@ impl Level<'_> {
         self.check_size(name, &value)?;
         self.checkpoints.change(true, |record| {
             self.advance(name, record).steps.insert(name.to_owned(), value.clone());
+            // The monitor shows the last checkpoint outside all loops.
             if self.within.is_none() {
                 (record.step, record.cursor, record.newer_cursor) = (Some(name.to_owned()), None, None);
             }

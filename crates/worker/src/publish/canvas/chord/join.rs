@@ -31,6 +31,7 @@ pub(super) async fn join(
     timeout: Duration,
 ) -> Result<Value, Reason> {
     let ChordHeader { parts, saved } = header;
+    // `saved` is the nested structure of the header's result ids. Without it, the header is a flat list of its parts.
     let Some(saved) = saved else {
         let result = |part: TaskMeta| match part.exception() {
             Some(exception) => {
@@ -45,7 +46,7 @@ pub(super) async fn join(
     let absent = Saved::ids(&saved).into_iter().filter(|id| !parts.contains_key(*id));
     let absent: Vec<_> = absent.map(str::to_owned).collect();
     if !absent.is_empty() {
-        // Parts that did not end by themselves have their results in the store.
+        // The structure may name tasks that were not counted as parts. Their results come from the store.
         let wait = try_join_all(absent.iter().map(|id| within_budget(store.wait(id))));
         let found = tokio::time::timeout(timeout, wait).await;
         let found = found.map_err(|_| "Join error: TimeoutError('The operation timed out.')".to_owned())?;
