@@ -1,6 +1,7 @@
 //! A client of AMQP 0-9-1, with what this transport needs. `docs/internals/decisions.md` says why it is no library.
 //!
-//! Callers append whole frames to a buffer, so they can be cancelled at any time. One task writes the buffer, and reads.
+//! Callers append whole frames to a buffer, so their futures can be cancelled at any time. One task, the driver, writes
+//! that buffer to the socket and reads the broker's frames.
 //!
 //! | file | job |
 //! |---|---|
@@ -35,7 +36,7 @@ use crate::wire::method;
 pub(crate) struct Client(Arc<Shared>);
 
 impl Client {
-    /// This has to run on the I/O thread.
+    /// Logs in and starts the driver. This has to run on the I/O thread, the runtime that serves all connections.
     pub(crate) async fn open(
         mut stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         login: &Login,
@@ -47,11 +48,13 @@ impl Client {
         Ok(Client(shared))
     }
 
+    /// What the handshake has agreed on, and the server's product and version.
     pub(crate) fn terms(&self) -> &Terms {
         &self.0.terms
     }
 
-    /// `report` must not use the connection, which is locked meanwhile.
+    /// Opens a channel. `report` gets what the broker says on it without a request, such as confirms. It must not use
+    /// the connection, which is locked during the call.
     pub(crate) async fn open_channel(
         &self,
         report: impl Fn(Notice) + Send + 'static,
@@ -76,6 +79,7 @@ impl Client {
         let _ = self.0.is_blocked.subscribe().wait_for(|is_blocked| *is_blocked).await;
     }
 
+    /// For how long an answer has been due without anything arriving. It is zero while the broker blocks publishing.
     pub(crate) fn silence(&self) -> Duration {
         let since = self.0.with(|state| state.awaited_since).filter(|_| !*self.0.is_blocked.borrow());
         since.map_or(Duration::ZERO, |since| since.elapsed())
@@ -97,7 +101,7 @@ impl Client {
             .unwrap_or_else(driver::closed)
     }
 
-    /// Ends the connection after the frames so far.
+    /// Ends the connection. The frames that are already buffered are still sent.
     pub(crate) fn close(&self) {
         self.0.end(driver::closed(), Some(method::close(method::CONNECTION_CLOSE)));
     }

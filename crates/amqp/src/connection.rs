@@ -1,4 +1,6 @@
 //! A connection, as the worker and clients use it.
+//!
+//! Most operations run by `io::run` on the thread that serves all connections, so they first clone what they need.
 
 mod declare;
 mod delayed;
@@ -32,16 +34,18 @@ const DENIES_TRANSIENT: (u32, u32) = (3, 13);
 /// The first version of RabbitMQ with quorum queues and single active consumers.
 const HAS_LEDGERS: (u32, u32) = (3, 8);
 
-/// The first version of RabbitMQ with the policy `delayed-retry-type`.
+/// The first version of RabbitMQ whose policy `delayed-retry-type` can delay requeued messages, such as a ledger's
+/// rows.
 const DELAYS_RETURNS: (u32, u32) = (4, 3);
 
-/// The first version of RabbitMQ that kombu asks for no limit for a whole channel (`kombu/transport/pyamqp.py`,
-/// `qos_semantics_matches_spec`).
+/// From this version of RabbitMQ on, kombu no longer asks for one prefetch count for a whole channel
+/// (`kombu/transport/pyamqp.py`, `qos_semantics_matches_spec`).
 const WITHOUT_GLOBAL_QOS: (u32, u32) = (4, 0);
 
-/// It closes when it is dropped.
+/// A connection to an AMQP server. It closes when it is dropped.
 pub(crate) struct AmqpConnection {
     client: Client,
+    /// The same connection as `client`, with a deadline for each request.
     link: Link,
     publishers: Arc<Publishers>,
     declared: DeclaredQueues,
@@ -124,6 +128,7 @@ impl Connection for AmqpConnection {
         Err(Error::Unsupported { transport: "amqp", what: "list bindings" })
     }
 
+    /// Declares the quorum queue that stores a ledger, and waits until this connection is its only active consumer.
     async fn hold_or_wait(
         &self,
         name: &str,
@@ -144,6 +149,7 @@ impl Connection for AmqpConnection {
             let is_new = matches!(self.queue_len(&name).await, Err(Error::NotFound(_)));
             self.declare(&Topology { queues: vec![queue], ..Topology::default() }).await.map(|()| is_new)
         };
+        // A broker that blocks publishers reads no further requests, so the declaration could wait forever.
         let is_new = tokio::select! {
             is_new = declaring => is_new?,
             error = link.blocked() => return Err(error),
@@ -165,7 +171,8 @@ impl Connection for AmqpConnection {
         self.client.silence()
     }
 
-    /// A queue may never confirm a message while the broker takes all others, so silence does not show that.
+    /// Whether new messages are held back because a confirm is late. `silence` would not show that, since one queue may
+    /// never confirm while the broker answers everything else.
     fn is_stalled(&self) -> bool {
         self.publishers.is_holding_back()
     }
@@ -199,7 +206,8 @@ impl Amqp for AmqpConnection {
         io::run(async move { delayed::unbind_delayed(&link, &bindings).await }).await
     }
 
-    /// The version decides only whether to ask. Any server may be set up to refuse the request, or to ignore it.
+    /// Whether all consumers of a channel may share one prefetch count. The version decides only whether the worker
+    /// asks for that. The answer is never `Yes`, since any server may be set up to refuse or ignore the request.
     fn shares_prefetch(&self) -> SharedPrefetch {
         let server = self.client.terms();
         let asks = self.global_qos.unwrap_or(version(&server.version) < WITHOUT_GLOBAL_QOS);
@@ -219,6 +227,7 @@ impl Amqp for AmqpConnection {
     }
 }
 
+/// A label is a name that clients leave on a broker to recognize it. Here it is an exchange without bindings.
 #[async_trait]
 impl Labels for AmqpConnection {
     async fn set_label(&self, name: &str) -> Result<(), Error> {
@@ -243,6 +252,7 @@ impl Drop for AmqpConnection {
     }
 }
 
+/// The major and the minor number of a version.
 fn version(text: &str) -> (u32, u32) {
     let mut numbers = text.split('.').map(|number| number.parse().unwrap_or(0));
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))

@@ -10,7 +10,8 @@ use celeriac_protocol::Value;
 /// What precedes the name of a client property in a URL.
 pub(crate) const CLIENT_PROPERTY: &str = "client_properties.";
 
-/// Other servers of AMQP 0.9.1 count as RabbitMQ.
+/// RabbitMQ's schemes, features and quirks. Other servers of AMQP 0.9.1 count as RabbitMQ. The types [`Capabilities`]
+/// and [`Quirks`] explain each flag.
 pub static DESCRIPTION: Description = Description {
     title: "RabbitMQ",
     schemes: &["amqp", "pyamqp", "librabbitmq", "amqps"],
@@ -42,8 +43,9 @@ pub static DESCRIPTION: Description = Description {
     },
 };
 
-/// `broker_transport_options` that need no parameter of their own. All messages are confirmed. The retries are those of
-/// kombu's publishers, which tasks still use (`kombu/connection.py`, `_extract_failover_opts`).
+/// The `broker_transport_options` that take effect elsewhere, so `read_options` neither passes them on nor reports
+/// them. celeriac always confirms messages, and the retry options apply to kombu's publishers, which Python tasks still
+/// use (`kombu/connection.py`, `_extract_failover_opts`).
 const OBEYED: [&str; 8] = [
     "confirm_publish",
     "connect_retries_timeout",
@@ -55,12 +57,14 @@ const OBEYED: [&str; 8] = [
     "ssl",
 ];
 
+/// Turns the broker settings of a Python app into parameters of the URL.
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     if app.tls().is_true() {
         parameters.scheme = "amqps".to_owned();
     }
     let heartbeat = heartbeat(app)?;
     parameters.add("heartbeat", heartbeat);
+    // To Celery 0 means no heartbeats, but in a URL it leaves the interval to the broker.
     if heartbeat == 0 {
         parameters.add("no_heartbeat", true);
     }
@@ -79,7 +83,8 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
     parameters.add_tls("", app.tls())
 }
 
-/// The transport option comes first, even if it is `None` (`kombu/transport/pyamqp.py`, `establish_connection`).
+/// The heartbeat interval in seconds, or 0 for none. The transport option overrides `broker_heartbeat`, even if it is
+/// `None` (`kombu/transport/pyamqp.py`, `establish_connection`).
 fn heartbeat(app: &dyn AppSettings) -> Result<u64, InvalidSetting> {
     match app.options().as_map().and_then(|options| options.get("heartbeat")) {
         None => Ok(app.heartbeat()?.unwrap_or_default().as_secs()),
@@ -93,9 +98,11 @@ fn heartbeat(app: &dyn AppSettings) -> Result<u64, InvalidSetting> {
     }
 }
 
+/// Adds the `broker_transport_options` that have a parameter, and reports those that have no effect.
 fn read_options(options: &Value, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     let mut ignored = Vec::new();
     for (name, value) in Parameters::entries(options).filter(|(name, _)| !OBEYED.contains(name)) {
+        // This is RabbitMQ's own order of priorities, so nothing has to change.
         if name == priority_order::OPTION && value.as_str() == Some(HIGHEST_FIRST) {
             continue;
         }
@@ -107,6 +114,7 @@ fn read_options(options: &Value, parameters: &mut Parameters) -> Result<(), Inva
             ignored.push(name.to_owned());
             continue;
         }
+        // These two options are dicts. The keys of `socket_settings` are the numbers of TCP options.
         for (key, value) in Parameters::entries(value) {
             match (name, TcpOptions::parameter(key), value) {
                 ("socket_settings", Some(known), _) => parameters.add_value("", known, value)?,

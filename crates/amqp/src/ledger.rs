@@ -1,8 +1,9 @@
 //! A ledger is a quorum queue with a single active consumer, which is the holder.
 //!
-//! The rows are a log in that queue (`log`): a snapshot and the changes after it. The holder acknowledges none of it, so
-//! the broker gives all of it to the next consumer when the holder's channel ends. A holder that has lost its connection
-//! can publish nothing, since its messages use the same one.
+//! The ledger's rows, which are keys with values, are stored as a log of messages in that queue: a snapshot and the
+//! changes after it. The holder acknowledges none of them, so the broker gives all to the next consumer when the
+//! holder's channel ends. A holder that has lost its connection can publish nothing, since its messages use the same
+//! connection.
 
 mod candidate;
 mod holder;
@@ -28,6 +29,7 @@ use crate::publish::Publishers;
 /// A handle to the task that holds the ledger.
 struct AmqpLedger {
     requests: mpsc::Sender<Request>,
+    /// `Ok(true)` once another process waits for the ledger, and `Err` with the reason once the ledger is lost.
     state: watch::Receiver<State>,
 }
 
@@ -42,6 +44,7 @@ pub(crate) async fn hold(
     let ((taken, mut rows), (progress, mut progressed)) =
         (oneshot::channel(), watch::channel(Progress::Asking));
     let (ledger, own_link) = (AmqpLedger { requests, state: watched }, link.clone());
+    // This task waits for its turn, reads the log, sends the rows by `taken`, and then serves the handle's requests.
     io::spawn(async move {
         let ended = async {
             let (id, purpose) = (Uuid::new_v4().to_string(), declared.purpose);
@@ -62,6 +65,7 @@ pub(crate) async fn hold(
         let error = ended.await.err().unwrap_or_else(released);
         let _ = state.send_replace(Err(error));
     });
+    // Meanwhile the task reports its progress. `is_behind` means that another process holds the ledger.
     loop {
         let current = *progressed.borrow_and_update();
         if current == (Progress::Pausing { is_behind: true }) {
@@ -74,6 +78,7 @@ pub(crate) async fn hold(
                 Err(_) => Err(ledger.lost().await),
             },
             Ok(()) = progressed.changed() => {}
+            // A broker that blocks publishers would never answer the task's request.
             error = link.blocked(), if current == Progress::Asking => return Err(error),
         }
     }

@@ -18,7 +18,7 @@
 //! - one that publishes, opened when it is first needed; messages that the broker may refuse use channels of
 //!   their own;
 //! - one for each session and each ledger;
-//! - one for declarations and other single operations, kept for a few seconds.
+//! - one for declarations and other single operations, which is kept for the next one.
 //!
 //! This crate is internal, and any release may change it. Programs use the crate `celeriac`.
 

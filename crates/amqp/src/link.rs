@@ -1,8 +1,8 @@
 //! Waits for the answers of the broker, each within a deadline.
 //!
-//! A broker that is blocked or frozen reads the rest when it resumes, so giving up would only repeat messages. A request
-//! therefore fails only once the broker has answered a later one. Whether the connection is dead is for the socket and
-//! the heartbeats to say.
+//! A broker that is blocked or frozen still reads what was sent once it resumes, so giving up and sending again would
+//! only duplicate messages. A request therefore fails only once the broker has answered a later one. Only the socket
+//! and the heartbeats decide that the connection is dead.
 //!
 //! A request without an answer fails after three steps: [`REQUEST_TIMEOUT`] passes, the broker answers a ping, and at least
 //! [`GRACE`] passes.
@@ -27,7 +27,7 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 #[derive(Clone)]
 pub(crate) struct Link {
     client: Client,
-    /// A channel without requests or consumers. Opening and closing one costs the broker as much as several requests.
+    /// An idle channel that is kept for reuse. Opening and closing one costs the broker as much as several requests.
     spare: Arc<Mutex<Option<Channel>>>,
 }
 
@@ -40,7 +40,7 @@ impl Link {
         self.client.state() == ConnectionState::Blocked
     }
 
-    /// Runs beside a request, and ends if that is late and the broker blocks the connection.
+    /// Returns an error once [`GRACE`] has passed and the broker blocks publishers. Callers race it against a request.
     pub(crate) async fn blocked(&self) -> Error {
         sleep(GRACE).await;
         self.client.blocked().await;
@@ -99,7 +99,7 @@ impl Link {
             sleep(limit).await;
             let asked = Instant::now();
             self.round_trip().await;
-            // A broker that has just resumed has a backlog.
+            // A broker that has just resumed has work to catch up on. The longer the ping took, the more time it gets.
             sleep(asked.elapsed().clamp(GRACE, REQUEST_TIMEOUT)).await;
         };
         tokio::select! {
@@ -115,7 +115,8 @@ impl Link {
     /// Waits until the broker has read all that was sent so far, or the connection has failed.
     pub(crate) async fn round_trip(&self) {
         let mut questions = FuturesUnordered::new();
-        // The answer may get lost as well. The pauses grow, since each question takes a channel while an alarm lasts.
+        // A ping or its answer may get lost as well, so it is repeated. The pauses grow, since each unanswered ping
+        // occupies a channel for as long as a memory or disk alarm blocks the connection.
         let mut pause = GRACE;
         loop {
             questions.push(self.ping());
@@ -126,7 +127,8 @@ impl Link {
         }
     }
 
-    /// The cheapest request that has an answer. All workers send it when the broker is slow.
+    /// Sends the cheapest request that has an answer, since all workers ping when the broker is slow. That is
+    /// `basic.qos` on the idle channel, or else the opening of one.
     async fn ping(&self) -> Result<(), Error> {
         let channel = match self.take_spare() {
             Some(channel) => channel.call(method::qos(0)).await.map(|_| channel)?,

@@ -52,7 +52,7 @@ impl Publishers {
         }
     }
 
-    /// Whether messages wait outside the socket until the broker answers.
+    /// Whether new messages are held back, because a confirm is late and the broker has not answered a ping since.
     pub(crate) fn is_holding_back(&self) -> bool {
         self.stalls.is_holding_back()
     }
@@ -68,6 +68,7 @@ impl Publishers {
         Ok(publisher)
     }
 
+    /// Opens a channel. A task fails its unconfirmed messages when the connection ends or their confirms are overdue.
     async fn open(&self) -> Result<Arc<Publisher>, Error> {
         let publisher = Arc::new(Publisher::open(self.link.clone()).await?);
         let (watched, link) = (Arc::downgrade(&publisher), self.link.clone());
@@ -83,6 +84,8 @@ impl Publishers {
         Ok(publisher)
     }
 
+    /// Publishes a message and waits for its confirm. A refusal for its size teaches `max_message_size` the broker's
+    /// limit.
     pub(crate) async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let mut needs_own_channel = message.body.len() > self.max_message_size.load(Relaxed);
         let mut resends = 0..RESENDS;
@@ -90,7 +93,9 @@ impl Publishers {
             let _permit = if needs_own_channel { self.own_channels.acquire().await.ok() } else { None };
             let publisher = if needs_own_channel { self.open().await? } else { self.shared().await? };
             match publisher.publish(address, &message).await {
+                // The channel has closed because of another message, so this one is sent again.
                 Err(PublishError::OtherRefused(_)) if resends.next().is_some() => {}
+                // It is unclear which message has closed the channel, so this one is sent again alone.
                 Err(PublishError::MaybeRefused(_)) if !needs_own_channel => needs_own_channel = true,
                 Err(
                     PublishError::OtherRefused(error)

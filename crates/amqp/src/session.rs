@@ -1,13 +1,17 @@
 //! A session: one channel that consumes.
 //!
-//! RabbitMQ applies a prefetch limit to each consumer (`basic.qos` with `global` off). RabbitMQ 4.3 also
-//! treats a limit for the whole channel as one for each consumer that starts later. A session therefore
-//! changes the limit of a queue by starting and cancelling consumers: `consumers` decides which ones. A worker
-//! decides by itself. It has one consumer for each queue, and asks for the channel's limit where Celery does.
+//! RabbitMQ applies a prefetch limit to each consumer (`basic.qos` with `global` off). RabbitMQ 4.3 also treats a limit
+//! for the whole channel as one for each consumer that starts later. A session therefore changes the limit of a queue
+//! by starting and cancelling consumers, as the module `consumers` decides.
+//!
+//! A worker turns that off through the trait [`Credit`]. It then has one consumer for each queue, replaces that itself
+//! by `renew`, and asks for one limit for the whole channel where Celery does.
 //!
 //! ```text
 //!  broker ─▶ client ─▶ deliveries (one task for each consumer) ─▶ inbox
 //! ```
+//!
+//! The *inbox* is the channel of deliveries and other events from which the session's owner reads.
 
 mod claim;
 mod consumed_queues;
@@ -29,9 +33,11 @@ use crate::declared_queues::DeclaredQueues;
 use crate::io;
 use crate::link::{Link, as_loss};
 
-/// It closes when it is dropped.
+/// A session on one channel, which does the work. It closes when it is dropped.
 pub(crate) struct AmqpSession {
     channel: Arc<ConsumingChannel>,
+    /// The time up to which the broker surely gives this session's deliveries to nobody else. A task keeps extending
+    /// it.
     claim: Arc<Claim>,
 }
 
@@ -44,6 +50,7 @@ impl AmqpSession {
         let limit = limit(prefetch)?;
         let (events, inbox) = mpsc::unbounded_channel();
         let channel = ConsumingChannel::open(link.clone(), events.clone(), declared, limit).await?;
+        // This task reports the end of the connection. Its sender is weak, so that the inbox ends with the session.
         let (watched, connection) = (events.downgrade(), link.clone());
         io::spawn(async move {
             let error = connection.ended().await;
@@ -58,7 +65,7 @@ impl AmqpSession {
     }
 }
 
-/// The limit of each queue.
+/// The prefetch count for each queue. In AMQP, 0 means no limit, so no count can stop deliveries.
 fn limit(prefetch: Prefetch) -> Result<u16, Error> {
     match prefetch {
         Prefetch::Unlimited => Ok(0),

@@ -42,7 +42,8 @@ pub(crate) fn is_parameter(name: &str) -> bool {
     name.starts_with("ssl_") || name == "verify" || ALIASES.iter().any(|(alias, _)| *alias == name)
 }
 
-/// An error of the socket does not say that it has happened during the handshake.
+/// Converts an error of the TLS handshake. A refused certificate gets a remedy, and a plain socket error gets its
+/// context.
 pub(crate) fn explain(error: io::Error) -> Error {
     let error = with_remedy(error, REMEDY);
     Error::Lost(match error.kind() {

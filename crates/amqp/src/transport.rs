@@ -26,8 +26,11 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_MESSAGE_SIZE: usize = 16 << 20;
 /// In seconds. If the broker asks for a shorter interval, that one is used.
 const HEARTBEAT: u16 = 60;
-/// RabbitMQ closes a silent connection after two to three intervals, which frees its ledgers.
+/// The heartbeat interval in seconds for connections that hold ledgers. RabbitMQ closes a silent connection after two
+/// to three intervals, which frees its ledgers for other processes.
 const LEDGER_HEARTBEAT: u16 = 2;
+/// The parameters that cause no warning, besides those of TCP, TLS and client properties. The messenger of a Python app
+/// reads `python_credentials`.
 const PARAMETERS: [&str; 6] =
     ["auth_mechanism", "connection_timeout", GLOBAL_QOS, "heartbeat", "no_heartbeat", "python_credentials"];
 
@@ -42,6 +45,7 @@ pub struct AmqpTransport {
     url: BrokerUrl,
     dialer: Dialer,
     heartbeat: u16,
+    /// Whether a worker asks for one prefetch count for its whole channel. Without it, the server's version decides.
     global_qos: Option<bool>,
     /// Makes sure that unknown parameters are logged once.
     warning: Arc<Once>,
@@ -68,7 +72,7 @@ impl AmqpTransport {
         };
         let heartbeat = match url.parameter("heartbeat") {
             None => HEARTBEAT,
-            // This leaves the interval to the broker.
+            // The shorter interval of both sides applies, so this leaves the choice to the broker.
             Some("0") => u16::MAX,
             Some(text) => {
                 text.parse().map_err(|_| fail("heartbeat must be a number of seconds, at most 65535"))?
@@ -211,7 +215,7 @@ impl Transport for AmqpTransport {
     }
 }
 
-/// The credentials, according to `auth_mechanism`.
+/// The name of the SASL mechanism that `auth_mechanism` selects, and its response.
 fn credentials(url: &BrokerUrl) -> Result<(&'static str, Vec<u8>), String> {
     let (user, password) =
         (url.user.as_deref().unwrap_or("guest"), url.password.as_deref().unwrap_or("guest"));
@@ -221,7 +225,7 @@ fn credentials(url: &BrokerUrl) -> Result<(&'static str, Vec<u8>), String> {
             let mut table = Vec::new();
             put_table(&mut table, [("LOGIN", &user.into()), ("PASSWORD", &password.into())].into_iter(), 0)
                 .map_err(|error| error.to_string())?;
-            // It is a table without its size.
+            // The response is a field table without the four bytes of its size.
             Ok(("AMQPLAIN", table.split_off(4)))
         }
         Some("external") => Ok(("EXTERNAL", Vec::new())),

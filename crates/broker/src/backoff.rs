@@ -34,8 +34,8 @@ pub fn jitter(pause: Duration) -> Duration {
     pause.mul_f64(0.5 + 0.5 * random())
 }
 
-/// A random number in `0..1` whose density grows exponentially. Of up to `crowd` workers that each wait for this share of a
-/// time, only a few come close to the first.
+/// A random number in `0..1` whose density grows exponentially. If up to `crowd` workers each wait for such a share of
+/// a period, most wait long. Only a few act at nearly the same time as the first, so the others can still hold back.
 pub fn late_share(crowd: usize) -> f64 {
     let crowd = crowd.max(2) as f64;
     (1.0 + random() * (crowd - 1.0)).log(crowd)

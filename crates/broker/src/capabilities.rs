@@ -14,7 +14,7 @@
 /// | `streams` | declaring one, and subscribing at an [`Offset`](crate::Offset), is [`Error::Unsupported`](crate::Error::Unsupported); gossip does not use them |
 /// | `durable` | queues and messages end with the process |
 /// | `fanout_queues` | events use a fanout exchange whose binding keys are patterns |
-/// | `kept_places` | the prefetch count is fixed, and `worker_disable_prefetch` has no effect; RabbitMQ and SQLite have other means |
+/// | `kept_places` | the prefetch count is fixed, and `worker_disable_prefetch` has no effect; RabbitMQ and SQLite limit deliveries by other means |
 /// | `ledgers` | [`hold`](crate::Connection::hold) is [`Error::Unsupported`](crate::Error::Unsupported) |
 /// | `queue_limits` | the queue argument `x-max-length-bytes` has no effect |
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,12 +32,13 @@ pub struct Capabilities {
     pub streams: bool,
     /// Queues and messages survive the end of every process that uses them.
     pub durable: bool,
-    /// A fanout exchange puts messages into all queues that are bound to it, whatever the keys. Without this,
-    /// a message reaches only sessions that consume at that moment, and binding keys are patterns, as those
-    /// of a topic exchange.
+    /// A fanout exchange puts messages into all queues that are bound to it, whatever the keys. Without this, a message
+    /// reaches only the consumers that listen at that moment, and binding keys are patterns, as those of a topic
+    /// exchange.
     pub fanout_queues: bool,
-    /// The transport supports [`Settlement::Keep`](crate::Settlement::Keep) and
-    /// [`Prefetch::Nothing`](crate::Prefetch::Nothing).
+    /// An acknowledged delivery can keep its place in the prefetch count
+    /// ([`Settlement::Keep`](crate::Settlement::Keep)), and deliveries can be paused
+    /// ([`Prefetch::Nothing`](crate::Prefetch::Nothing)).
     pub kept_places: bool,
     /// Connections can hold [ledgers](crate::ledger).
     pub ledgers: bool,

@@ -1,4 +1,5 @@
-//! For how long a session can count on its deliveries.
+//! For how long a session, which is one consumer of a broker's queues, can be sure that its deliveries are still its
+//! own.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,7 +7,8 @@ use tokio::time::Instant;
 
 /// The time up to which the broker gives the deliveries of a session to nobody else.
 ///
-/// A process that was frozen or cut off learns of its lost session only later, and must start nothing meanwhile.
+/// A process that was frozen or cut off learns only later that it has lost its session. The transport keeps extending
+/// the claim while all is well, and a worker starts no task whose delivery the claim does not cover.
 #[derive(Debug)]
 pub struct Claim {
     created: Instant,

@@ -10,7 +10,7 @@ use crate::ledger::{Ledger, Purpose, Rows};
 use crate::parts::{Amqp, Labels, Marks, Notes, TaskRows};
 use crate::{Address, Binding, Error, Inbox, Prefetch, Published, QueueKind, Session, Topology};
 
-/// The silence from which on a connection is stalled. Until then, heartbeats keep their interval.
+/// A connection counts as stalled after this silence. Until then, the worker's heartbeats keep their interval.
 const STALL: Duration = Duration::from_millis(3900);
 
 /// What a connection knows about itself.
@@ -79,11 +79,11 @@ pub trait Connection: Send + Sync {
     /// - [`Error::TooLarge`]: the message exceeds the broker's limit.
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error>;
 
-    /// Opens a session, which consumes nothing yet. Its deliveries come out of the inbox, as many unsettled
-    /// ones as `prefetch` allows.
+    /// Opens a session: a consumer of any number of queues, at first of none. Its deliveries come out of the returned
+    /// channel, the inbox. `prefetch` limits how many of them are unsettled at a time.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] for [`Prefetch::Nothing`] where there is none, [`Error::Lost`].
+    /// [`Error::Unsupported`] if the broker lacks [`Prefetch::Nothing`], [`Error::Lost`].
     async fn open_session(&self, prefetch: Prefetch) -> Result<(Arc<dyn Session>, Inbox), Error>;
 
     /// The number of messages that wait in a queue, without unsettled deliveries.
@@ -93,7 +93,7 @@ pub trait Connection: Send + Sync {
     /// [`StandardFeature::QueueLengths`](crate::StandardFeature::QueueLengths).
     async fn queue_len(&self, queue: &str) -> Result<u64, Error>;
 
-    /// The same with the number of its consumers. By default, that is zero.
+    /// Like [`queue_len`](Self::queue_len), but also counts the queue's consumers. By default, it reports none.
     ///
     /// # Errors
     /// Those of [`queue_len`](Self::queue_len).
@@ -112,7 +112,7 @@ pub trait Connection: Send + Sync {
         self.queue_load(&queue.name).await
     }
 
-    /// Its further methods, if the broker speaks AMQP.
+    /// The operations that only AMQP has, if the broker speaks it.
     #[doc(hidden)]
     fn amqp(&self) -> Option<&dyn Amqp> {
         None
@@ -127,7 +127,7 @@ pub trait Connection: Send + Sync {
         Err(Error::Unsupported { transport: "broker's", what: "show messages without delivering them" })
     }
 
-    /// Its tasks, if the broker has each as a row.
+    /// Access to countdowns and revokes, if the broker stores each task as a row of a database (PostgreSQL).
     #[doc(hidden)]
     fn rows(&self) -> Option<&dyn TaskRows> {
         None
@@ -148,8 +148,8 @@ pub trait Connection: Send + Sync {
     /// [`Error::Unsupported`] where the broker cannot list them, [`Error::Lost`].
     async fn bindings(&self) -> Result<Vec<Binding>, Error>;
 
-    /// Waits until this connection holds a [ledger](crate::ledger), which is created if necessary, and returns it with its
-    /// rows. The name has at most 200 bytes.
+    /// Waits until this connection holds a [ledger](crate::ledger), which is created if necessary, and returns it with
+    /// its keys and values. The name has at most 200 bytes.
     ///
     /// # Errors
     /// [`Error::Unsupported`] without [`ledgers`](crate::Capabilities::ledgers), or
@@ -178,25 +178,27 @@ pub trait Connection: Send + Sync {
         Ok(None)
     }
 
-    /// The notes at its ledgers, if anybody can read these.
+    /// Access to the notes at ledgers, if the broker lets any process read those.
     #[doc(hidden)]
     fn ledger_notes(&self) -> Option<&dyn Notes> {
         None
     }
 
-    /// Its labels, if the broker can keep any.
+    /// Access to labels, if the broker can keep any. A label is a name that a client leaves for others to find.
     #[doc(hidden)]
     fn labels(&self) -> Option<&dyn Labels> {
         None
     }
 
-    /// Its marks, if the broker can go back in time.
+    /// Access to marks, if a restart or a failover can undo the broker's latest writes. A missing mark shows such a
+    /// loss.
     #[doc(hidden)]
     fn marks(&self) -> Option<&dyn Marks> {
         None
     }
 
-    /// A connection finds out by itself that it is dead, so its callers need no timer for that.
+    /// Whether the connection is open, blocked or dead. It notices its own death, so its callers need no timer for
+    /// that.
     #[doc(hidden)]
     fn state(&self) -> ConnectionState {
         ConnectionState::Unknown

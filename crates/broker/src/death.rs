@@ -46,6 +46,7 @@ impl Death<'_> {
             death.as_map().and_then(|death| death.get(name)?.as_str()) == Some(text)
         };
         let reason = self.reason.as_str();
+        // The header has one record for each pair of queue and reason, with a count. The latest comes first.
         let known =
             deaths.iter().position(|death| has(death, "queue", self.queue) && has(death, "reason", reason));
         let rejected = self.reason == DeathReason::Rejected

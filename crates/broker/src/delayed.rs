@@ -11,8 +11,8 @@
 //! last level the exchange [`EXCHANGE`] delivers it to all queues that are bound to it, also through topic
 //! exchanges.
 //!
-//! celeriac sends a message to exactly one queue. It therefore leaves at the last level, whose exchange
-//! delivers it to that queue alone.
+//! celeriac delays a message for exactly one queue. Its key has a word for that queue in place of the last bit, so the
+//! exchange of level 0 delivers it straight to that queue, and it never reaches [`EXCHANGE`].
 
 use std::time::Duration;
 
@@ -34,8 +34,8 @@ pub fn level(level: usize) -> String {
     format!("{PREFIX}{level}")
 }
 
-/// Whether a delivery was delayed, judged by the exchange that it names: that is the one behind the last
-/// queue in which it waited.
+/// Whether a delivery was delayed. A message that expires in a level's queue is republished to the next exchange of the
+/// chain, and its delivery names that `exchange`.
 pub fn has_delayed(exchange: &str) -> bool {
     exchange.starts_with(PREFIX)
 }

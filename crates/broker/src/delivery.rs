@@ -1,4 +1,4 @@
-//! What a session receives, and how it answers.
+//! What a session receives, and how it answers. A session is one consumer of any number of queues.
 
 use std::sync::Arc;
 
@@ -52,8 +52,8 @@ pub enum Settlement {
     Ack(u64),
     /// Acknowledges a delivery and all unsettled ones of the session with a lower tag.
     AckThrough(u64),
-    /// Acknowledges a delivery, which keeps its slot of the prefetch limit until it is settled once more, in
-    /// whatever way. It needs [`kept_places`](crate::Capabilities::kept_places).
+    /// Acknowledges a delivery, but keeps its place in the prefetch count until it is settled once more, in whatever
+    /// way. So no further message arrives for it yet. It needs [`kept_places`](crate::Capabilities::kept_places).
     Keep(u64),
     /// Returns the message to its queue.
     Requeue(u64),

@@ -19,6 +19,7 @@ pub struct Description {
     /// How its usual URLs start, for the message about an unknown scheme.
     pub urls: &'static [&'static str],
     pub capabilities: Capabilities,
+    /// The features that most brokers have, but this one does not.
     pub lacks: &'static [StandardFeature],
     /// Adds the settings of a Python app to the URL of its broker.
     pub read_settings: fn(&dyn AppSettings, &mut Parameters) -> Result<(), InvalidSetting>,
@@ -29,13 +30,14 @@ pub struct Description {
 /// How `celeriac check` examines a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
-    /// It connects and counts the messages of each queue. This works for any server.
+    /// The check connects and counts the messages of each queue. This works for any server.
     Queues,
-    /// It also reports TLS, and tries each right and limit as AMQP allows.
+    /// Like `Queues`. It also reports TLS, and tests the user's rights and the server's limits by trying them.
     AmqpRights,
-    /// It also reports TLS, and compares each command with the user's ACL.
+    /// Like `Queues`. It also reports TLS, and compares each command with the user's ACL.
     RedisAcl,
-    /// It also reports TLS, the schema, the role's rights and the server's settings. It creates no schema.
+    /// Like `Queues`. It also reports TLS, the schema, the role's rights and the server's settings. It creates no
+    /// schema.
     Postgres,
     /// It looks at the file's permissions. A connection would create the file, and register the process in it.
     File,

@@ -55,6 +55,7 @@ impl Dialer {
         })
     }
 
+    /// Races the addresses. Each starts after the previous one has failed or has had its head start.
     async fn first(&self, addresses: impl Iterator<Item = SocketAddr>) -> io::Result<TcpStream> {
         let (mut addresses, mut attempts) = (addresses.peekable(), FuturesUnordered::new());
         let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");

@@ -43,6 +43,7 @@ impl Envelope {
     /// When JSON cannot represent the value of a header.
     pub fn encode(self) -> Result<Vec<u8>, EncodeError> {
         let Message { mut headers, properties, body } = self.message;
+        // This header carries the properties that have no field in `Properties`. They become properties again.
         let extra = headers.remove(Properties::EXTRA_HEADER);
         let mut outer = Map::with_capacity(6);
         outer.insert("content-encoding", properties.content_encoding.clone());
@@ -61,7 +62,7 @@ impl Envelope {
             outer.insert("redelivered", true);
         }
         let others = codec::encode(&Value::Map(outer), Serializer::Json, None)?.data;
-        // The body may be large, so it is written in its final place.
+        // The body may be large, so it is encoded straight into the output. The other fields follow without their `{`.
         let mut json = String::with_capacity(body.len().div_ceil(3) * 4 + others.len() + 16);
         json.push_str("{\"body\":\"");
         STANDARD.encode_string(body, &mut json);
@@ -83,6 +84,7 @@ impl Envelope {
             let Value::Map(outer) = codec::carry_json(&bytes)? else { return Err(NO_OBJECT) };
             return Self::from_fields(outer, None);
         }
+        // A large envelope is only outlined, which finds its fields without decoding them, so the body is not copied.
         let content_type = Serializer::Json.content_type().to_owned();
         let json = EncodedBody { content_type, data: bytes, ..EncodedBody::default() };
         let outline = Outline::new(&json, &Accept::default().for_tasks())?;
@@ -96,7 +98,7 @@ impl Envelope {
         Self::from_fields(outer.into_iter().collect(), body.as_deref())
     }
 
-    /// `body` stands for the field of that name, which is then not copied.
+    /// Builds an envelope from the fields of its JSON object. If `body` is given, it replaces the field of that name.
     fn from_fields(mut outer: Map, body: Option<&str>) -> Result<Self, EnvelopeError> {
         let Some(Value::Map(mut inner)) = outer.remove("properties") else {
             return Err(EnvelopeError::Shape("it has no properties"));
@@ -133,6 +135,7 @@ impl Envelope {
     }
 }
 
+/// Decodes the body, which is the borrowed `text` if there is one, and otherwise the `field`.
 fn decode_body(
     text: Option<&str>,
     field: Option<Value>,
@@ -193,7 +196,7 @@ fn properties_from_map(map: &mut Map) -> Properties {
         priority: small_property(map, "priority"),
         correlation_id: text_property(map, "correlation_id"),
         reply_to: text_property(map, "reply_to"),
-        // It never stays: a retry changes the field, and the old value would be written over the new one.
+        // This never stays in the map: a retry changes the field, and `encode` would overwrite it with the old value.
         expiration: text(map, "expiration"),
         message_id: text_property(map, "message_id"),
         timestamp: number_property(map, "timestamp"),
@@ -209,6 +212,7 @@ fn number_property<T: TryFrom<i64>>(map: &mut Map, name: &str) -> Option<T> {
     Some(number)
 }
 
+/// A byte. Any other number, or its text, stays in the map and is clamped to a byte.
 fn small_property(map: &mut Map, name: &str) -> Option<u8> {
     number_property(map, name).or_else(|| Some(map.get(name)?.to_name()?.parse::<f64>().ok()? as u8))
 }
@@ -220,7 +224,7 @@ fn text_property(map: &mut Map, name: &str) -> Option<String> {
     }
 }
 
-/// A text. A number is accepted too, since some producers write `expiration` without quotes.
+/// Removes a text from the map. A number is accepted too, since some producers write `expiration` without quotes.
 fn text(map: &mut Map, name: &str) -> Option<String> {
     match map.remove(name)? {
         Value::String(text) => Some(text),

@@ -55,10 +55,10 @@ pub enum Error {
     Storage(String),
 }
 
-/// How the reason of [`Error::login_failed`] begins. Programs match on the variants and their fields, so a new variant or
-/// field would change their meaning. Only this file reads the two prefixes.
+/// The prefix of the reason by which [`Error::is_recoverable`] recognizes [`Error::login_failed`]. It is no variant or
+/// field of its own, because programs match on those, and a new one would change what their patterns catch.
 const LOGIN_FAILED: &str = "the login failed: ";
-/// The same for [`Error::unfit`].
+/// The prefix that marks [`Error::unfit`] in the same way.
 const UNFIT: &str = "it cannot be encoded: ";
 
 impl Error {
@@ -68,7 +68,7 @@ impl Error {
         Error::NotAccepted(format!("{UNFIT}{reason}"))
     }
 
-    /// A refused login that kombu retries.
+    /// A refused login that counts as recoverable, because kombu retries it too.
     #[doc(hidden)]
     pub fn login_failed(broker: &str, reason: &str) -> Self {
         Error::AccessRefused { broker: broker.to_owned(), reason: format!("{LOGIN_FAILED}{reason}") }

@@ -12,10 +12,12 @@
 //!             release ◀── Requeue, close ───┘
 //! ```
 //!
-//! A queue that [counts deliveries](LeasedQueue::counts_deliveries) gets no message back for lack of a slot. The
-//! messages of a [group](LeasedQueue::group) wait for each other. Leases are extended while messages wait.
+//! If a queue [counts deliveries](LeasedQueue::counts_deliveries), its messages are not released for lack of a slot.
+//! The messages of a [group](LeasedQueue::group) are delivered one at a time. Leases are extended while messages wait.
 //!
 //! [`Routes`] has the exchanges of a broker that has none.
+//!
+//! A *slot* here is room for one delivery within the prefetch count. `Keep` acknowledges a delivery but keeps its slot.
 
 mod deleted;
 mod driver;

@@ -1,7 +1,7 @@
 //! Ledgers: small tables in the broker that one process holds at a time. The scheduler keeps its last runs there.
 //!
-//! A holder changes a row together with publishing a message. Once another process holds the ledger, it can do
-//! neither. A holder that dies, freezes or is cut off loses the ledger within [`TAKEOVER`].
+//! The *holder* changes a row together with publishing a message, such as a periodic task. Once another process holds
+//! the ledger, the old holder can do neither. A holder that dies, freezes or is cut off loses it within [`TAKEOVER`].
 
 pub mod polled;
 
@@ -34,21 +34,23 @@ pub struct Note {
     pub text: String,
 }
 
-/// When a note is left.
+/// On which condition a note is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leave {
     Always,
-    /// Only if somebody has read or left notes of this ledger before.
+    /// Only if any process has read or left notes of this ledger before. So a client stores a revoke only where workers
+    /// look for such notes.
     IfRead,
 }
 
 /// What a ledger is for. All users of one name must agree on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Processes take turns: the holder learns that another one waits. The rows stay for good.
+    /// The ledger stores data. Processes take turns, so the holder learns when another one waits. The rows stay for
+    /// good.
     Storage,
-    /// The holder keeps it for as long as it lives, and any number of others wait at little cost. The broker deletes
-    /// it after [`UNUSED`].
+    /// The ledger elects a leader, which holds it for as long as it lives. Any number of others wait at little cost.
+    /// The broker deletes it after [`UNUSED`].
     Election,
 }
 

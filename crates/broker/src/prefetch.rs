@@ -1,6 +1,7 @@
 //! How many deliveries a session may hold.
 
-/// The limit of unsettled deliveries. A delivery takes one slot until it is settled.
+/// The limit of unsettled deliveries of a session, which consumes several queues. Each takes one slot until it is
+/// settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Prefetch {
     /// No limit.
@@ -11,9 +12,9 @@ pub enum Prefetch {
     Session(u16),
     /// A limit for each queue; 0 is no limit.
     Queue(u16),
-    /// No deliveries for now, except from subscriptions without acknowledgements. It needs
-    /// [`kept_places`](crate::Capabilities::kept_places), and is
-    /// [`Error::Unsupported`](crate::Error::Unsupported) otherwise.
+    /// No deliveries for now, except from subscriptions without acknowledgements. Only brokers with the capability
+    /// [`kept_places`](crate::Capabilities::kept_places) can pause so. Others fail with
+    /// [`Error::Unsupported`](crate::Error::Unsupported).
     Nothing,
 }
 
@@ -38,7 +39,7 @@ pub struct QueueLoad {
     pub consumers: usize,
 }
 
-/// What the reason of a lost session contains if the broker has refused its limit.
+/// The text that the error of a lost session contains if the broker has refused its prefetch count.
 pub const PREFETCH_REFUSED: &str = "the broker refuses the prefetch count";
 
 /// Whether the queues of a session share one limit, on a broker that usually limits each consumer.
@@ -46,8 +47,8 @@ pub const PREFETCH_REFUSED: &str = "the broker refuses the prefetch count";
 pub enum SharedPrefetch {
     #[default]
     No,
-    /// The broker may apply the limit to each new consumer instead, and does not say so.
+    /// The worker asks for a shared limit. The broker may apply it to each new consumer instead, without saying so.
     Perhaps,
-    /// Its deliveries have shown that.
+    /// The number of deliveries has shown that the broker shares the limit.
     Yes,
 }

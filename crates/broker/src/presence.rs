@@ -14,7 +14,8 @@ pub struct Presence {
 }
 
 impl Presence {
-    /// Fails while another process has the name, and where there are no such sockets.
+    /// Binds the socket of this worker's name. That fails while another process has it, so success also proves that an
+    /// earlier worker of this name has ended.
     #[cfg(target_os = "linux")]
     pub fn claim(worker: &str) -> Option<Self> {
         use std::os::linux::net::SocketAddrExt;
@@ -30,7 +31,8 @@ impl Presence {
     }
 }
 
-/// Identifies the processes that see the same names. Machines that start from one snapshot differ only in their name.
+/// A hash that is equal for processes that see the same socket names: it covers the boot, the network namespace and the
+/// host name. Machines that start from one snapshot differ only in their host name.
 pub fn place() -> Option<String> {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let namespace = std::fs::read_link("/proc/self/ns/net").ok()?;

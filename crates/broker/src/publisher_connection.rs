@@ -11,12 +11,12 @@ use tokio::sync::Mutex;
 use self::slot::Slot;
 use crate::{Address, Connection, ConnectionState, Error, Published, Queue, QueueKind, Topology, Transport};
 
-/// It opens when it is first needed, and again after a loss. Each call tries once: callers decide whether to
-/// try again.
+/// A connection that opens when it is first needed, and again after a loss. Each call tries once: callers decide
+/// whether to try again.
 pub struct PublisherConnection {
     transport: Arc<dyn Transport>,
     slot: Arc<Slot>,
-    /// Callers that wait for the connection go on in their order.
+    /// A fair lock, so that callers that wait for the connection continue in the order of their calls.
     turn: Mutex<()>,
 }
 
@@ -45,17 +45,19 @@ impl PublisherConnection {
         self.slot.state()
     }
 
-    /// See [`Connection::is_stalled`]. Like any call, this may begin to replace a silent connection.
+    /// Whether the broker has long left a request unanswered. Like any call, this may begin to replace a silent
+    /// connection.
     pub async fn is_stalled(&self) -> bool {
         self.state() != ConnectionState::Dead && self.connection().await.is_ok_and(|open| open.is_stalled())
     }
 
-    /// Shortens the silence after which the connection is replaced, if the broker answers a new one.
+    /// Sets how long the broker may leave a request unanswered before a new connection is tried. If the broker answers
+    /// that one, it replaces the silent one.
     pub fn limit_silence(&self, limit: Duration) {
         self.slot.limit_silence(limit);
     }
 
-    /// Makes a call that is of no use after `limit`, and returns `None` then. The time for connecting does not count.
+    /// Connects, and then runs `call` for at most `limit`. Returns `None` if that time has passed.
     pub async fn within<T>(
         &self,
         limit: Duration,
@@ -119,7 +121,8 @@ impl PublisherConnection {
         self.declare_once(&format!("delayed {}", queue.name), &queues, Some(kind)).await
     }
 
-    /// With `delayed`, it declares the delayed delivery to `needs`, with queues of that type.
+    /// Declares `needs`, unless this connection has done so under this key. With `delayed`, it declares the delayed
+    /// delivery to the queues in `needs` instead, with delay queues of that type.
     async fn declare_once(
         &self,
         key: &str,

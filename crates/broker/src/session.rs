@@ -9,9 +9,9 @@ use crate::{Claim, Error, Prefetch, Settlement, Subscription};
 
 /// A consumer of one or more queues.
 ///
-/// Deliveries come out of the [`Inbox`](crate::Inbox) that was returned with the session. Their tags count up
-/// from 1 in the order of delivery, whatever queue they come from. A session that is dropped closes.
-/// After its end, each call fails with [`Error::Lost`].
+/// Deliveries come out of the [`Inbox`](crate::Inbox), a channel that was returned with the session. Their tags count
+/// up from 1 in the order of delivery, whatever queue they come from. A session that is dropped closes. After its end,
+/// each call fails with [`Error::Lost`].
 #[async_trait]
 pub trait Session: Send + Sync {
     /// Starts to consume a queue. Subscribing again to the same queue has no effect.
@@ -28,7 +28,7 @@ pub trait Session: Send + Sync {
     /// Changes the prefetch limit. When it is lowered, a few more deliveries may arrive.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] for [`Prefetch::Nothing`] where there is none, [`Error::Lost`].
+    /// [`Error::Unsupported`] if the broker lacks [`Prefetch::Nothing`], [`Error::Lost`].
     async fn set_prefetch(&self, prefetch: Prefetch) -> Result<(), Error>;
 
     /// Whether [`Prefetch::Session`] applies to each queue instead of to all queues together, as on RabbitMQ.
@@ -36,8 +36,8 @@ pub trait Session: Send + Sync {
         false
     }
 
-    /// Whether a consumed queue is known to count how often a message comes back, and may give it up for that. The
-    /// caller should then prefetch nothing that it may have to requeue.
+    /// Whether a consumed queue is known to count the deliveries of a message, and may drop or dead-letter it after
+    /// some. The caller should then prefetch nothing that it may have to requeue.
     fn counts_deliveries(&self) -> bool {
         false
     }
@@ -64,26 +64,30 @@ pub trait Session: Send + Sync {
     /// consumer.
     async fn settle(&self, settlements: &[Settlement]) -> Result<(), Error>;
 
-    /// A number that grows while the broker works through many settlements.
+    /// A number that grows while the broker works through many settlements. A worker that stops waits as long as it
+    /// grows.
     #[doc(hidden)]
     fn progress(&self) -> u64 {
         0
     }
 
-    /// Whether a task that waits for its acknowledgement to leave should wait until [`settle`](Self::settle) returns.
+    /// Whether [`settle`](Self::settle) only writes, and awaits no answer of the broker. A task that must be
+    /// acknowledged before it starts can then afford to wait until that call returns.
     #[doc(hidden)]
     fn settles_without_round_trip(&self) -> bool {
         false
     }
 
-    /// Whether [`settle_within`](Self::settle_within) takes [`Prefetch::Nothing`] although the transport has no
-    /// [`kept_places`](crate::Capabilities::kept_places).
+    /// Whether [`settle_within`](Self::settle_within) can pause deliveries by [`Prefetch::Nothing`], although the
+    /// transport lacks [`kept_places`](crate::Capabilities::kept_places). The worker can then control exactly how many
+    /// it holds.
     #[doc(hidden)]
     fn can_be_exact(&self) -> bool {
         false
     }
 
-    /// Changes the limit, and settles deliveries without making more room than that allows.
+    /// Changes the prefetch limit and settles deliveries, so that the freed places are refilled only up to the new
+    /// limit.
     ///
     /// # Errors
     /// Those of [`set_prefetch`](Self::set_prefetch) and [`settle`](Self::settle).
@@ -93,25 +97,26 @@ pub trait Session: Send + Sync {
         if settlements.is_empty() { Ok(()) } else { self.settle(settlements).await }
     }
 
-    /// Its choices, if it polls for messages.
+    /// Control over when and which messages the session takes, if it polls for them.
     #[doc(hidden)]
     fn polling(&self) -> Option<&dyn Polling> {
         None
     }
 
-    /// Its consumers, if the broker pushes messages by credit.
+    /// Control over the session's consumers, if the broker pushes messages to each up to a limit, as RabbitMQ does.
     #[doc(hidden)]
     fn credit(&self) -> Option<&dyn Credit> {
         None
     }
 
-    /// For how long the deliveries are this session's for certain. Without a claim, that is until it reports its loss.
+    /// The time up to which the broker surely gives these deliveries to nobody else. `None` means that they are safe
+    /// until the session reports its loss.
     #[doc(hidden)]
     fn claim(&self) -> Option<Arc<Claim>> {
         None
     }
 
-    /// Its leases, if deliveries outlast the connection.
+    /// Access to the leases of its deliveries, if they outlast the connection, so that the next one can settle them.
     #[doc(hidden)]
     fn leases(&self) -> Option<&dyn Leases> {
         None

@@ -8,11 +8,12 @@ use crate::{Address, Error, Topology};
 /// The error of a caller's database driver.
 pub type DriverError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A task for such a transaction.
+/// A task's message that is to be stored in the caller's transaction.
 pub struct Joining {
     pub address: Address,
     pub message: Message,
-    /// What its sender declares for it. The transaction may not see that yet.
+    /// The queue, exchange and binding that the sender declares for it. The transaction's snapshot may not show them
+    /// yet.
     pub declared: Option<Topology>,
 }
 
@@ -23,7 +24,7 @@ pub trait CallerTransaction: Send {
     async fn query(&mut self, sql: &str, text: &str, bytes: &[u8]) -> Result<String, DriverError>;
 }
 
-/// Why messages have not joined a transaction. Only after `Statement` is that unusable.
+/// Why messages were not stored in a transaction. The transaction stays usable, except after `Statement`.
 #[derive(Debug)]
 pub enum JoinError {
     /// The broker's own connection has failed, or the broker refuses a message.
@@ -32,6 +33,7 @@ pub enum JoinError {
     Unsuitable(String),
     /// The transaction's snapshot shows no queue for a task at this exchange.
     OldSnapshot(String),
+    /// A statement in the transaction has failed.
     Statement(DriverError),
 }
 

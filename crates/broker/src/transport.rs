@@ -56,7 +56,7 @@ pub trait Transport: Send + Sync + fmt::Debug {
     /// The URL of the broker without its password, for logs and messages.
     fn display_url(&self) -> String;
 
-    /// What precedes the names of its queues, by which several apps share an address.
+    /// The prefix of its queues' names, which lets several apps share one broker.
     #[doc(hidden)]
     fn queue_prefix(&self) -> &str {
         ""
@@ -89,13 +89,14 @@ pub trait Transport: Send + Sync + fmt::Debug {
     /// [`Error::Connect`] or [`Error::AccessRefused`], as for the other methods that connect.
     async fn connect(&self) -> Result<Arc<dyn Connection>, Error>;
 
-    /// Opens the connection of a worker. The terms apply where clients decide when others take its deliveries.
+    /// Opens the connection on which a worker consumes tasks. The terms say when other workers may take over its
+    /// deliveries. They apply to brokers that leave this decision to their clients, such as Redis.
     #[doc(hidden)]
     async fn connect_for_tasks(&self, _terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
         self.connect().await
     }
 
-    /// For how long the messages of Celery's worker are known to stay hidden after its death.
+    /// How long this broker is known to withhold the messages of a dead Celery worker before it delivers them again.
     #[doc(hidden)]
     fn redelivery_delay(&self) -> Duration {
         Duration::ZERO
@@ -127,7 +128,8 @@ pub trait Transport: Send + Sync + fmt::Debug {
         Err(transaction::unsupported(self.name()).into())
     }
 
-    /// The address with this [`display_url`](Transport::display_url) has gone silent. A transport that has others tries them first.
+    /// Reports that the address with this [`display_url`](Transport::display_url) has gone silent. A transport with
+    /// several addresses then tries the others first.
     #[doc(hidden)]
     fn avoid(&self, _display_url: &str) {}
 

@@ -121,7 +121,7 @@ pub fn sanitize(urls: &str, mask: &str) -> String {
     // The current URL begins at `start`, and the current piece at `at`. A piece with a scheme begins the next URL.
     let (mut shown, mut start, mut at) = (String::new(), 0, 0);
     for piece in urls.split([';', ',', ' ', '\n']) {
-        // After an @, the separator was a part of a password.
+        // If an @ precedes the scheme, the separator was inside a password, and no new URL begins.
         if at > 0 && piece.split_once("://").is_some_and(|(scheme, _)| !scheme.contains('@')) {
             shown += &sanitize_one(&urls[start..at - 1], mask);
             start = at - 1;
@@ -147,9 +147,11 @@ pub fn split(urls: &str) -> Vec<String> {
     list
 }
 
+/// Masks the password and the secret parameters of one URL, which may be invalid.
 fn sanitize_one(url: &str, mask: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
     let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+    // Whether the text is a host with an optional port, rather than a user with the start of a password.
     let is_address = |text: &str| {
         text.rsplit_once(':').is_none_or(|(host, port)| {
             host.starts_with('[') || !host.is_empty() && port.parse::<u16>().is_ok()
@@ -175,7 +177,7 @@ fn sanitize_one(url: &str, mask: &str) -> String {
     format!("{scheme}://{credentials}{address}?{}", pairs.collect::<Vec<_>>().join("&"))
 }
 
-/// Whether the value of a parameter is secret.
+/// Whether the value of a parameter is secret. An ODBC connection string and a proxy's URL can contain passwords.
 fn is_secret(name: &str) -> bool {
     let name = percent_decode(name).unwrap_or_else(|| name.to_owned()).to_ascii_lowercase();
     name.ends_with("key")

@@ -14,7 +14,8 @@ use crate::Tls;
 
 /// Forward secrecy and authenticated encryption.
 const CIPHERS: &str = "ECDHE+AESGCM:ECDHE+CHACHA20:DHE+AESGCM:DHE+CHACHA20:!aNULL:!aDSS:!PSK";
-/// Python's: RSA keys of at least 2048 bits, no SHA-1. `@SECLEVEL` in the ciphers replaces it.
+/// OpenSSL's security level as Python sets it: RSA keys of at least 2048 bits, no SHA-1. `@SECLEVEL` in `ssl_ciphers`
+/// overrides it.
 const SECURITY_LEVEL: u32 = 2;
 
 impl Tls {
@@ -26,8 +27,8 @@ impl Tls {
         self.context().map(drop)
     }
 
-    /// Parsing the authorities of the system takes tens of milliseconds, which the runtime's other connections
-    /// should not wait for.
+    /// Builds the context on a blocking thread. Parsing the system's certificate authorities takes tens of
+    /// milliseconds, which the runtime's other connections should not wait for.
     pub(crate) async fn load(&self) -> io::Result<SslContext> {
         let tls = self.clone();
         tokio::task::spawn_blocking(move || tls.context()).await?
@@ -45,6 +46,7 @@ impl Tls {
         Ok(ssl.build())
     }
 
+    /// A new context with the protocol versions and the ciphers.
     fn protocol(&self) -> io::Result<SslContextBuilder> {
         let mut ssl = SslContext::builder(SslMethod::tls_client())?;
         // A server that dies sends no `close_notify`. The protocols notice a truncated message themselves.
@@ -59,6 +61,7 @@ impl Tls {
         Ok(ssl)
     }
 
+    /// Has the server's certificate verified against the given authorities, or the system's if none is given.
     fn trust(&self, ssl: &mut SslContextBuilder) -> io::Result<()> {
         for file in &self.ca_certs {
             let loaded = ssl.load_verify_locations(Some(Path::new(file)), None);
@@ -79,12 +82,14 @@ impl Tls {
         let mut rules = X509VerifyParam::new()?;
         rules.set_flags(self.verify_flags)?;
         rules.set_purpose(X509PurposeId::SSL_SERVER)?;
+        // Certificates must meet the level that results from the ciphers. Only a built context tells that level.
         rules.set_auth_level(self.protocol()?.build().security_level().cast_signed());
         ssl.cert_store_mut().set_param(&rules)?;
         ssl.set_verify(SslVerifyMode::PEER);
         Ok(())
     }
 
+    /// Reads the client's certificate chain and its private key, which is in the same file unless `keyfile` is set.
     fn identity(&self, certfile: &str) -> io::Result<(Vec<X509>, PKey<Private>)> {
         let read = |what: &str, file| std::fs::read(file).map_err(|error| invalid(what, error));
         let what = format!("ssl_certfile {certfile}");
@@ -107,6 +112,7 @@ impl Tls {
     }
 }
 
+/// Has the client present this chain, which starts with its own certificate.
 fn present(ssl: &mut SslContextBuilder, chain: &[X509], key: &PKey<Private>) -> Result<(), ErrorStack> {
     let Some((own, issuers)) = chain.split_first() else { return Ok(()) };
     ssl.set_certificate(own)?;
@@ -115,7 +121,8 @@ fn present(ssl: &mut SslContextBuilder, chain: &[X509], key: &PKey<Private>) -> 
     ssl.check_private_key()
 }
 
-/// A vendored OpenSSL does not know where the system keeps them. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them.
+/// The system's certificate authorities, or those of `SSL_CERT_FILE` and `SSL_CERT_DIR`. Another crate finds them,
+/// because a vendored OpenSSL does not know where the system keeps them.
 fn system_authorities() -> Vec<X509> {
     let found = rustls_native_certs::load_native_certs().certs;
     found.iter().filter_map(|der| X509::from_der(der).ok()).collect()

@@ -34,6 +34,8 @@ pub fn with_remedy(error: io::Error, remedy: &str) -> io::Error {
     if text.starts_with(REFUSED) { io::Error::new(error.kind(), format!("{text}; {remedy}")) } else { error }
 }
 
+/// Verifies the chain once more, now with the host's name. Returns OpenSSL's reason for a refusal, or `None` for a
+/// match.
 fn verify(chain: &StackRef<X509>, host: &str) -> Result<Option<X509VerifyResult>, ErrorStack> {
     let (Some(certificate), Some(authority)) = (chain.get(0), chain.iter().next_back()) else {
         return Ok(Some(X509VerifyResult::APPLICATION_VERIFICATION));
@@ -52,7 +54,7 @@ fn verify(chain: &StackRef<X509>, host: &str) -> Result<Option<X509VerifyResult>
         }
         Err(_) => rules.set_host(host)?,
     }
-    // Only the names are at stake here.
+    // The handshake has verified all else, so these flags turn off the checks that do not concern names.
     rules.set_flags(
         X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::IGNORE_CRITICAL | X509VerifyFlags::NO_CHECK_TIME,
     )?;

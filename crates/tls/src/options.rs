@@ -16,6 +16,7 @@ const VERSIONS: [(&str, &str, SslVersion); 4] = [
 /// How a client connects by TLS. Files are read for each connection, so they may be renewed in between.
 #[derive(Clone)]
 pub struct Tls {
+    /// Whether the server's certificate must come from a trusted authority.
     pub(crate) verifies: bool,
     pub(crate) checks_host: bool,
     /// Replaces the host as the name that is sent to the server, and that its certificate must have.
@@ -44,11 +45,12 @@ impl Tls {
             let given = query.iter().filter(|(_, value)| !value.is_empty());
             given.filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)))
         };
-        // The bindings of OpenSSL panic at these.
+        // The bindings of OpenSSL panic at a NUL character.
         if let Some((name, _)) = given().find(|(_, value)| value.contains('\0')) {
             return Err(format!("{prefix}{name} has a NUL character"));
         }
-        // An unset variable of the shell must not make the authorities of the system count.
+        // An empty value often comes from an unset shell variable. It must not silently select the system's
+        // authorities.
         for name in ["ca_certs", "ca_path", "ca_data"].map(|name| format!("{prefix}{name}")) {
             if query.iter().any(|(given, value)| *given == name && value.is_empty()) {
                 return Err(format!("{name} is empty"));

@@ -27,6 +27,7 @@ impl Tls {
     ) -> io::Result<(impl AsyncRead + AsyncWrite + Send + Unpin + use<S>, Option<Vec<u8>>)> {
         let name = self.server_hostname.as_deref().unwrap_or(host);
         let mut ssl = Ssl::new(&*self.load().await?)?;
+        // Server name indication allows no IP address, and the bindings panic at a NUL character.
         if name.parse::<IpAddr>().is_err() && !name.contains('\0') {
             ssl.set_hostname(name)?;
         }
@@ -57,6 +58,7 @@ fn end_point(certificate: &X509) -> Option<Vec<u8>> {
     Some(certificate.digest(MessageDigest::from_nid(digest)?).ok()?.to_vec())
 }
 
+/// Converts the error of a handshake: a refusal by the protocol, an error of the socket, or an early end of the stream.
 fn failed(error: ssl::Error) -> io::Error {
     if error.code() == ErrorCode::SSL {
         return refused(format!("the TLS handshake failed: {error}"));

@@ -1,4 +1,4 @@
-//! Sends on one channel.
+//! The handle of one channel. Its methods append frames to the connection's output, and wait for the answers.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,14 +16,14 @@ use crate::wire::method::{self, Method};
 /// While more bytes wait for the socket, no further message is published.
 const MAX_OUTPUT: usize = 1 << 20;
 
-/// It closes when it is dropped. Once it is closed, all calls fail with the reason.
+/// A channel, which closes when it is dropped. Once it is closed, all calls fail with the reason in `closed`.
 pub(crate) struct Channel {
     shared: Arc<Shared>,
     pub number: u16,
     closed: Arc<OnceLock<Error>>,
 }
 
-/// A message that AMQP can carry.
+/// A message that is encoded and checked against the limits of AMQP, ready for `publish`.
 pub(crate) struct Outgoing<'a> {
     method: Method,
     header: Vec<u8>,
@@ -48,6 +48,7 @@ impl Channel {
         self.closed.get().cloned().unwrap_or_else(closed)
     }
 
+    /// Changes the connection's state under its lock, unless the channel is closed.
     fn with(&self, change: impl FnOnce(&mut State)) -> Result<(), Error> {
         self.shared.with(|state| self.is_open().then(|| change(state))).ok_or_else(|| self.reason())
     }
@@ -62,6 +63,8 @@ impl Channel {
         self.request(&method, |_| {})?.await.map_err(|_| self.reason())
     }
 
+    /// Sends a request, and returns the receiver of its answer. `prepare` updates the channel's state under the same
+    /// lock, so before the answer can arrive.
     fn request(
         &self,
         method: &Method,
@@ -84,7 +87,7 @@ impl Channel {
         self.declare(method::find_queue(queue)?).await
     }
 
-    /// The same for the queue of any declaration.
+    /// Sends a `queue.declare`, and returns the counts in its answer, which follow the queue's name.
     pub(crate) async fn declare(&self, declaration: Method) -> Result<QueueLoad, Error> {
         let answer = self.call(declaration).await?;
         let mut answer = Reader(&answer);
@@ -92,7 +95,7 @@ impl Channel {
         Ok(QueueLoad { messages: messages.into(), consumers: consumers as usize })
     }
 
-    /// The deliveries end when the broker has confirmed the consumer's cancellation, or with the channel.
+    /// Starts a consumer. Its deliveries end when the broker has confirmed its cancellation, or with the channel.
     pub(crate) async fn consume(
         &self,
         subscription: &Subscription,
@@ -101,6 +104,7 @@ impl Channel {
         let (sender, deliveries) = mpsc::unbounded_channel();
         let answer = self.request(&method::consume(subscription, tag)?, |channel| {
             channel.consumers.insert(tag.to_owned(), sender);
+            // A channel requeues what arrives for a cancelled consumer, but only if all deliveries have tags to settle.
             channel.acknowledges &= !subscription.no_ack;
         })?;
         answer.await.map(|_| deliveries).map_err(|_| self.reason())
@@ -119,7 +123,7 @@ impl Channel {
     }
 
     pub(crate) fn encode<'a>(&self, address: &Address, message: &'a Message) -> Result<Outgoing<'a>, Error> {
-        // The broker would close the connection. No later attempt helps, so the error must not be a recoverable one.
+        // The broker would close the connection for such a message. No retry helps, so the error is not recoverable.
         let refuse = |what| Error::Unsupported { transport: "amqp", what };
         let invalid = |_| {
             refuse("send a name or a property of more than 255 bytes, or headers that are nested too deeply")
@@ -131,12 +135,14 @@ impl Channel {
         Ok(Outgoing { method: method::publish(address).map_err(invalid)?, header, body: &message.body })
     }
 
-    /// Waits until the socket keeps up and is not blocked, or the connection has ended.
+    /// Waits until a message may be published: the output is short, and the broker does not block publishers. It also
+    /// returns when the channel is closed.
     pub(crate) async fn room(&self) {
         loop {
             let changed = self.shared.has_room.notified();
             let is_blocked = *self.shared.is_blocked.borrow();
-            if !self.is_open() || !is_blocked && self.shared.with(|state| state.output.len() < MAX_OUTPUT) {
+            let is_short = || self.shared.with(|state| state.output.len() < MAX_OUTPUT);
+            if !self.is_open() || (!is_blocked && is_short()) {
                 return;
             }
             changed.await;

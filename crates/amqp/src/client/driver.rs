@@ -21,11 +21,12 @@ use crate::wire::method::{
 
 /// The bytes of one read.
 const READ: usize = 16 << 10;
-/// The most bytes that an empty buffer keeps, and that one write has.
+/// The capacity in bytes that an empty buffer keeps, and the size of the largest single write.
 const KEPT: usize = 64 << 10;
 /// How long the answer to the broker's `connection.close` may take to leave.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the broker may take to answer ours. During an alarm it never reads it, but goes on sending heartbeats.
+/// How long the broker may take to answer our `connection.close`. During a memory or disk alarm, it never reads that
+/// but goes on sending heartbeats.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const LOST: &str = "the broker closed the connection or does not answer";
@@ -36,10 +37,12 @@ pub(super) struct Shared {
     pub terms: Terms,
     state: Mutex<State>,
     has_output: Notify,
-    /// The output has been taken, or the connection is unblocked or has ended.
+    /// Wakes waiting publishers when the task has taken the output, or the connection is unblocked or has ended.
     pub has_room: Notify,
     pub is_blocked: watch::Sender<bool>,
+    /// Why the connection has ended. The task may still send the last frames.
     pub ended: watch::Sender<Option<Error>>,
+    /// Whether the task has ended too, which closes the socket.
     pub is_finished: watch::Sender<bool>,
 }
 
@@ -49,7 +52,7 @@ impl Shared {
         Shared { terms, state, has_output, has_room, is_blocked, ended, is_finished }
     }
 
-    /// Changes the state, and has the frames written that this adds.
+    /// Changes the state under its lock, and wakes the task if there are new frames to write.
     pub(super) fn with<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = lock(&self.state);
         let (was_empty, outcome) = (state.output.is_empty(), change(&mut state));
@@ -59,7 +62,7 @@ impl Shared {
         outcome
     }
 
-    /// Only the first reason counts. No frame follows `last`.
+    /// Marks the connection as ended, unless it is already, and fails all channels. `last` is the final frame to send.
     pub(super) fn end(&self, reason: Error, last: Option<Method>) {
         self.with(|state| {
             if self.ended.borrow().is_none() {
@@ -90,11 +93,13 @@ impl Drop for Running {
     }
 }
 
+/// The task of a connection. `unread` has the bytes that the handshake has read beyond its last frame.
 pub(super) fn run(
     shared: Arc<Shared>,
     stream: impl AsyncRead + AsyncWrite,
     unread: Vec<u8>,
 ) -> impl Future<Output = ()> {
+    // The guard is created outside the future, so that it also acts if the future is never polled.
     let running = Running(shared);
     async move {
         let running = running;
@@ -106,7 +111,7 @@ pub(super) fn run(
         };
         let ended = tokio::select! {
             biased;
-            // The broker's reason may still be in the socket.
+            // Writing ends only by an error. The broker's reason for that may still wait in the socket.
             _ = write(shared, &mut output) => timeout(FLUSH_TIMEOUT, &mut reading).await.unwrap_or_else(|_| Err(lost())),
             ended = &mut reading => ended,
             () = given_up => return,
@@ -114,12 +119,14 @@ pub(super) fn run(
         if let Err(error) = ended {
             return shared.end(error, None);
         }
+        // The close was orderly, so the remaining frames leave, such as the answer to the broker's close.
         let rest = shared.with(|state| std::mem::take(&mut state.output));
         let _ = timeout(FLUSH_TIMEOUT, async { output.write_all(&rest).await.and(output.shutdown().await) })
             .await;
     }
 }
 
+/// Writes the callers' frames as they come, and a heartbeat after half an interval without any.
 async fn write(shared: &Shared, mut output: impl AsyncWrite + Unpin) -> std::io::Result<!> {
     let (mut bytes, pause) =
         (Vec::new(), shared.terms.heartbeat.map_or(Duration::MAX, |interval| interval / 2));
@@ -133,7 +140,7 @@ async fn write(shared: &Shared, mut output: impl AsyncWrite + Unpin) -> std::io:
         for part in bytes.chunks(KEPT) {
             output.write_all(part).await?;
             if part.len() == KEPT {
-                // No answer is due while a large message is on its way.
+                // The broker cannot answer while a large message is still on its way, so its silence counts anew.
                 shared.with(|state| state.awaited_since = Some(Instant::now()));
             }
         }
@@ -162,7 +169,7 @@ async fn read(shared: &Shared, mut input: impl AsyncRead + Unpin, mut unread: Ve
             unread.shrink_to(KEPT);
         }
         unread.reserve(READ);
-        // Two waits, because one also passes while this process is frozen.
+        // One long wait could pass entirely while this process is frozen. A second wait gives the broker a real chance.
         let interval = shared.terms.heartbeat.unwrap_or(Duration::MAX);
         let mut count = timeout(interval, input.read_buf(&mut unread)).await;
         if count.is_err() {

@@ -8,7 +8,7 @@ use super::state::{Delivered, Notice, State};
 use crate::wire::content::{header, read_header};
 use crate::wire::frame::Frame;
 
-/// The channels from 1 to this are open. Each has a consumer with that tag, and waits for one `basic.get`.
+/// The channels from 1 to this are open. Each has a consumer with the tag `CONSUMER`, and waits for one `basic.get`.
 const CHANNELS: u16 = 2;
 const CONSUMER: &str = "tag";
 
@@ -16,17 +16,19 @@ const CONSUMER: &str = "tag";
 struct Received {
     /// Those of consumers, then those of `basic.get`, then the returned ones.
     pub messages: Vec<Delivered>,
+    /// The frames that the client would send in reply.
     pub answers: Vec<u8>,
     pub is_valid: bool,
 }
 
-/// Returns whether these bytes of a server hold a whole message.
+/// Decodes a server's bytes at once and in pieces of 1 to 13 bytes, and checks that both agree and that each message
+/// survives being sent on. Returns whether the bytes hold a whole message.
 ///
 /// # Panics
 /// When they show a fault of the decoder.
 pub fn fuzz_frames(data: &[u8]) -> bool {
     let (whole, split) = (receive([data]), receive(data.chunks(data.len() % 13 + 1)));
-    // Unlike values, their bytes are equal even with a NaN among them.
+    // Messages are compared in their encoded form, because a NaN in a header would not equal itself.
     let written = |one: &Delivered| (one.tag, header(&one.message).ok(), one.message.body.clone());
     assert!(whole.messages.iter().map(written).eq(split.messages.iter().map(written)));
     assert_eq!((&whole.answers, whole.is_valid), (&split.answers, split.is_valid));
@@ -41,7 +43,7 @@ pub fn fuzz_frames(data: &[u8]) -> bool {
     !whole.messages.is_empty()
 }
 
-/// Stops at the first invalid frame.
+/// Feeds these reads of a socket to a new client, up to the first invalid frame.
 fn receive<'a>(reads: impl IntoIterator<Item = &'a [u8]>) -> Received {
     let (mut state, mut getters, mut unread) = (State::default(), Vec::new(), Vec::new());
     let ((consumer, mut consumed), (report, notices)) = (mpsc::unbounded_channel(), sync_mpsc::channel());

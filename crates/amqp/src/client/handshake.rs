@@ -14,14 +14,14 @@ use crate::wire::method::{
     CONNECTION_CLOSE, CONNECTION_OPEN, CONNECTION_START, CONNECTION_TUNE, Id, Method, ok,
 };
 
-/// The least size of a frame that AMQP allows, and the size for a broker without a limit.
+/// The bounds of the frame size: the least that AMQP allows, and the most that this client uses.
 const FRAME_SIZES: (u32, u32) = (4096, 16 << 20);
 
 /// The extensions that py-amqp announces too (`amqp/connection.py`, `NEGOTIATE_CAPABILITIES`).
 const CAPABILITIES: [&str; 3] =
     ["authentication_failure_close", "connection.blocked", "consumer_cancel_notify"];
 
-/// It contains a password, so it does not implement `Debug`.
+/// What the client sends to log in. It contains a password, so it does not implement `Debug`.
 pub(crate) struct Login {
     /// The mechanism of SASL, and its response.
     pub credentials: (&'static str, Vec<u8>),
@@ -32,6 +32,7 @@ pub(crate) struct Login {
     pub properties: Map,
 }
 
+/// The server's product and version, and the limits that both sides have agreed on.
 pub(crate) struct Terms {
     pub product: String,
     pub version: String,
@@ -46,6 +47,7 @@ impl Terms {
     }
 }
 
+/// Runs the three exchanges of the handshake: start, tune and open. `unread` keeps the bytes that follow them.
 pub(super) async fn run(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     unread: &mut Vec<u8>,
@@ -71,11 +73,13 @@ pub(super) async fn run(
     let (Some(channels), Some(size), Some(interval)) = (tune.u16(), tune.u32(), tune.u16()) else {
         return Err(invalid());
     };
+    // The broker sends 0 where it has no limit or no preference.
     let max_channels = if channels == 0 { u16::MAX } else { channels };
     let size = if size == 0 { FRAME_SIZES.1 } else { size.clamp(FRAME_SIZES.0, FRAME_SIZES.1) };
     let interval = if interval == 0 { *heartbeat } else { interval.min(*heartbeat) };
     let agreed =
         Method::answer_to(CONNECTION_TUNE).u16(max_channels).bytes(&size.to_be_bytes()).u16(interval);
+    // The two zero bytes at the end are reserved fields.
     let open = Method::new("connection.open", CONNECTION_OPEN).short("the virtual host", vhost)?.u16(0);
     step(dialer, exchange(stream, unread, frames([agreed, open]), ok(CONNECTION_OPEN))).await?;
 
@@ -90,6 +94,7 @@ pub(super) async fn run(
     })
 }
 
+/// The client properties: the defaults, overridden by the URL's `own`, and the capabilities.
 fn properties(own: &Map) -> Map {
     let mut all = Map::from_iter([
         ("product", Value::from("celeriac")),
@@ -112,6 +117,7 @@ fn frames<const N: usize>(methods: [Method; N]) -> Vec<u8> {
     out
 }
 
+/// Runs one exchange within the connection timeout.
 async fn step<T>(dialer: &Dialer, exchange: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     dialer.step(async { Ok(exchange.await) }).await.map_err(explain)?
 }
@@ -134,8 +140,10 @@ async fn exchange(
             continue;
         };
         let mut input = Reader(frame.payload);
+        // A method starts with its id. A frame without one is a heartbeat, and is skipped.
         let answer = input.u16().zip(input.u16()).map(|id| match id {
             CONNECTION_CLOSE => {
+                // The broker refuses the login, with a code and a text.
                 Err(input.u16().and(input.short()).map_or_else(invalid, |text| Error::Lost(text.into())))
             }
             id if id == expected => Ok(input.0.to_vec()),

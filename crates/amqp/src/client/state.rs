@@ -12,20 +12,17 @@ use crate::wire::content::read_header;
 use crate::wire::frame::{BODY, Frame, HEADER, METHOD, Reader};
 use crate::wire::method::{self, Id, Method};
 
-/// The most memory that a body gets before it has arrived.
+/// The most bytes that are allocated for a body in advance, whatever size its header announces.
 const RESERVED: u64 = 16 << 20;
 
 /// What the broker says on a channel without a request.
 pub(crate) enum Notice {
-    /// It has closed the channel with this text.
+    /// The broker has closed the channel: the error for its reply code, and its own text.
     Closed(Error, String),
-    /// It has ended the consumer with this tag. Deliveries may follow until the consumer is cancelled here too.
+    /// The broker has ended the consumer with this tag. Deliveries may follow until the client cancels it too.
     Cancelled(String),
-    Confirmed {
-        number: u64,
-        multiple: bool,
-        is_accepted: bool,
-    },
+    /// A publisher confirm of the message with this sequence number, and with `multiple` of all earlier ones.
+    Confirmed { number: u64, multiple: bool, is_accepted: bool },
     /// No queue has taken this mandatory message.
     Returned(Box<Delivered>),
 }
@@ -46,15 +43,16 @@ pub(super) struct State {
     /// The frames that wait for the socket.
     pub output: Vec<u8>,
     pub channels: BTreeMap<u16, OpenChannel>,
-    /// When the first request or message was sent after which nothing has been received.
+    /// Since when an answer is due. A request or a published message sets it, and any input clears it.
     pub awaited_since: Option<Instant>,
     last_channel: u16,
 }
 
 pub(super) struct OpenChannel {
-    /// Once it is set, the channel's handle sends nothing, so the number can be used again.
+    /// Why the channel is closed. Once this is set, the channel's handle sends nothing, so the number can be reused.
     pub closed: Arc<OnceLock<Error>>,
-    /// The answers that are due. RabbitMQ's queues send some of them, so only those of one kind keep their order.
+    /// The answers that are due, by their method ids. RabbitMQ's queues send some answers themselves, so only answers
+    /// with the same id keep their order.
     pub expected: Vec<(Id, oneshot::Sender<Vec<u8>>)>,
     pub consumers: HashMap<String, mpsc::UnboundedSender<Delivered>>,
     /// Those who wait for an answer to `basic.get`, in their order.
@@ -81,7 +79,7 @@ enum Recipient {
 }
 
 impl State {
-    /// Returns the next free number after the last one, up to `most`.
+    /// Adds a channel, and returns its number: the next free one after the last, wrapping around after `most`.
     pub(super) fn add_channel(
         &mut self,
         most: u16,
@@ -111,7 +109,8 @@ impl State {
         }
     }
 
-    /// Returns `None` for a frame that is invalid.
+    /// Handles a frame of a channel. A message takes a method, a header and any number of body frames. Returns `None`
+    /// for a frame that is invalid.
     pub(super) fn receive(&mut self, frame: &Frame<'_>) -> Option<()> {
         let Some(channel) = self.channels.get_mut(&frame.channel) else { return Some(()) };
         match frame.kind {
@@ -133,7 +132,7 @@ impl State {
             Recipient::Getter => drop(channel.getters.pop_front()?.send(Some(delivered))),
             Recipient::Consumer(tag) => match channel.consumers.get(&tag) {
                 Some(consumer) => drop(consumer.send(delivered)),
-                // Its consumer is cancelled. The acknowledgement of a later delivery could include it.
+                // The consumer is cancelled. The message is requeued, or a later `multiple` ack would delete it.
                 None if channel.acknowledges && channel.closed.get().is_none() => {
                     self.send(frame.channel, &method::requeue(delivered.tag, false));
                 }
@@ -143,6 +142,7 @@ impl State {
         Some(())
     }
 
+    /// Passes an answer to the request that awaits it, and then acts on the method. `None` if that is invalid.
     fn receive_method(&mut self, number: u16, mut input: Reader<'_>) -> Option<()> {
         let (channel, id) = (self.channels.get_mut(&number)?, (input.u16()?, input.u16()?));
         if let Some(at) = channel.expected.iter().position(|(expected, _)| *expected == id) {
@@ -156,6 +156,7 @@ impl State {
                         (Recipient::Consumer(input.short()?.into()), input.u64()?, input.flag()?)
                     }
                     method::GET_OK => (Recipient::Getter, input.u64()?, input.flag()?),
+                    // A returned message has a reply code and a text instead of a tag.
                     _ => input.u16().and(input.short()).map(|_reason| (Recipient::Publisher, 0, false))?,
                 };
                 let (exchange, routing_key) = (input.short()?.into(), input.short()?.into());
@@ -192,8 +193,8 @@ impl State {
     }
 }
 
-/// The code and the text with which the broker closes a channel or a connection. Servers refuse a prefetch count with
-/// any code and text, so that gets a text of its own, and no code.
+/// Reads the code and the text with which the broker closes a channel or a connection. The id of the refused method
+/// follows them. Servers differ in how they refuse a prefetch count, so that case gets a fixed prefix and no code.
 pub(super) fn read_close(input: &mut Reader<'_>) -> Option<(Option<u16>, String)> {
     let (code, text) = (input.u16()?, String::from(input.short()?));
     Some(match input.u16().zip(input.u16()) {

@@ -10,6 +10,7 @@ use super::operation_channel::OperationChannel;
 use crate::declared_queues::DeclaredQueues;
 use crate::link::Link;
 
+/// Declares a topology, and records its queues in `declared`. A refusal closes the channel, so a new one follows it.
 pub(super) async fn declare(
     link: &Link,
     declared: &DeclaredQueues,
@@ -26,6 +27,7 @@ pub(super) async fn declare(
             {
                 tracing::debug!("the queue {} is used as it is: {reason}", queue.name);
                 channel = OperationChannel::take(link).await?;
+                // This passive declaration checks that the queue exists.
                 channel.count(&queue.name).await?;
             }
             Err(refusal @ Error::Precondition(_)) if has_priorities_without_type(queue) => {
@@ -44,7 +46,7 @@ pub(super) async fn declare(
     Ok(())
 }
 
-/// The answer to a declaration has the counts, so this usually takes one request.
+/// Declares a queue and returns its counts, which the answer contains. After a refusal, `declare` tries its remedies.
 pub(super) async fn declare_and_count(
     link: &Link,
     declared: &DeclaredQueues,
@@ -61,8 +63,9 @@ pub(super) async fn declare_and_count(
     }
 }
 
-/// Such a queue may need a type that kombu leaves out: quorum queues refuse priorities where they are the default, and
-/// LavinMQ insists on the type with which earlier releases have created it.
+/// Whether a queue has priorities but no `x-queue-type`, as kombu declares it. It may need the type `classic`: quorum
+/// queues refuse priorities where they are the default, and LavinMQ insists on the type with which earlier releases
+/// have created the queue.
 fn has_priorities_without_type(queue: &Queue) -> bool {
     queue.kind == QueueKind::Classic
         && queue.max_priority.is_some()
@@ -75,23 +78,27 @@ fn as_classic(queue: &Queue) -> Queue {
     queue
 }
 
-/// AMQP tells the type of a queue only by refusing a declaration with another one.
+/// Whether a queue that is declared without a type is a classic one. AMQP tells the type of a queue only by refusing a
+/// declaration with another one.
 pub(super) async fn is_classic(link: &Link, queue: Queue) -> Result<bool, Error> {
+    // Only classic queues can be transient, auto-delete or exclusive.
     if !queue.durable || queue.auto_delete || queue.exclusive {
         return Ok(true);
     }
     let declaring = OperationChannel::with(link.clone(), async |channel| {
-        // The first one creates a missing queue with the default type.
+        // The first declaration creates a missing queue with the default type.
         channel.declare_queue(&queue).await?;
         channel.declare_queue(&as_classic(&queue)).await
     });
     match declaring.await {
+        // The priorities were refused, so `declare` creates this queue as a classic one.
         Err(Error::Precondition(reason))
             if has_priorities_without_type(&queue) && !differs_in_type(&reason) =>
         {
             Ok(true)
         }
         Err(Error::Precondition(reason)) => {
+            // The refusal names the present type. A queue that was created without any is classic.
             Ok(["'classic'", "none"].iter().any(|kind| current_value(&reason).contains(kind)))
         }
         declared => declared.map(|()| true),

@@ -1,4 +1,8 @@
 //! Declares native delayed delivery, as kombu does (`kombu/transport/native_delayed_delivery.py`).
+//!
+//! A delayed message passes a chain of *levels*, from the highest to 0. Level n is a topic exchange and a queue that
+//! holds messages for 2ⁿ seconds. The routing key starts with the delay in binary, one word for each level: at a 1 the
+//! message waits in the level's queue, and at a 0 it skips to the next level. Behind level 0, [`EXCHANGE`] delivers it.
 
 use std::time::Duration;
 
@@ -9,9 +13,10 @@ use super::operation_channel::OperationChannel;
 use crate::link::Link;
 use crate::wire::method::Method;
 
-/// The declarations of so many levels wait for one answer. For all levels, a busy broker would exceed the timeout.
+/// Only one declaration in so many levels waits for its answer. A single wait for all would time out on a busy broker.
 const TOGETHER: usize = 4;
 
+/// Declares the levels with queues of this `kind`, and binds the task queues to their end.
 pub(super) async fn declare_delayed(link: &Link, kind: QueueKind, queues: &Topology) -> Result<(), Error> {
     match declare_levels(link, Some(kind)).await {
         // The queues exist with another type, which the first worker or client has chosen.
@@ -32,9 +37,11 @@ pub(super) async fn declare_delayed(link: &Link, kind: QueueKind, queues: &Topol
     refused.map_or(Ok(()), Err)
 }
 
+/// Stops delayed messages with the keys of these bindings from reaching the exchanges of these bindings.
 pub(super) async fn unbind_delayed(link: &Link, bindings: &[Binding]) -> Result<(), Error> {
     for Binding { exchange, routing_key, .. } in bindings {
-        // With `no-wait`, because the id of its answer is irregular. The next command reports a refusal.
+        // The byte 1 sets `no-wait`, because the answer's id is not the request's plus one, as the client expects. The
+        // look-up of an exchange below waits instead, and reports a refusal.
         let unbind =
             Method::new("exchange.unbind", (40, 40)).u16(0).short("the exchange's name", exchange)?;
         let unbind = unbind.short("the exchange's name", EXCHANGE)?;
@@ -50,17 +57,18 @@ pub(super) async fn unbind_delayed(link: &Link, bindings: &[Binding]) -> Result<
 /// Binds a queue to the exchanges that deliver its delayed messages.
 async fn bind_queue(link: &Link, queue: &str, queues: &Topology) -> Result<(), Error> {
     let channel = OperationChannel::take(link).await?;
+    // celeriac's keys end with a word for the queue, in place of the last bit. Level 0 delivers them directly.
     let own = queue_key(queue);
     let short = key(0, &own);
-    // No message can have a longer key.
+    // No message can have a longer key, so the bindings are of no use then.
     if short.len() <= LONGEST_KEY {
         channel.bind(&Binding::new(queue, level(0), short)).await?;
         // If a Celery worker retries the task, its message has the bits of a new delay before this key, and
         // passes all levels.
         channel.bind(&Binding::new(queue, EXCHANGE, pattern(&own))).await?;
     }
-    // A direct exchange cannot match a key that begins with a delay. Celery's clients do not delay such
-    // messages.
+    // Celery's delayed messages go through the queue's own exchanges. A direct exchange cannot match a key that begins
+    // with a delay, so Celery's clients do not delay its messages.
     let is_direct = |name: &str| {
         let known = queues.exchanges.iter().find(|exchange| exchange.name == name);
         known.is_none_or(|exchange| exchange.kind == ExchangeKind::Direct)
@@ -78,7 +86,7 @@ async fn bind_queue(link: &Link, queue: &str, queues: &Topology) -> Result<(), E
     Ok(())
 }
 
-/// Declares the exchanges and queues of all levels. Without a type, the queues exist already.
+/// Declares the exchanges and queues of all levels. Without a `kind`, the queues exist already and are left alone.
 async fn declare_levels(link: &Link, kind: Option<QueueKind>) -> Result<(), Error> {
     let mut channel = OperationChannel::take(link).await?;
     for number in (0..LEVELS).rev() {

@@ -12,7 +12,8 @@ use crate::link::{GRACE, Link};
 use crate::wire::frame::{Reader, invalid};
 use crate::wire::method::{self, Method};
 
-/// How long the broker may take to delete the messages of a queue, which may be millions.
+/// How long the broker may take to delete the messages of a queue, which may be millions. The link adds `GRACE` to each
+/// time limit, so the total is ten minutes.
 const DELETING: Duration = Duration::from_secs(600).saturating_sub(GRACE);
 
 /// A channel for one operation, which may need several commands.
@@ -36,6 +37,7 @@ impl OperationChannel {
         Ok(answer)
     }
 
+    /// Takes the channel that the link has kept, or opens one whose notices are ignored.
     pub(super) async fn take(link: &Link) -> Result<Self, Error> {
         link.ensure_open()?;
         let channel = match link.take_spare() {
@@ -61,6 +63,7 @@ impl OperationChannel {
         self.declare(method::declare_exchange(exchange, false, self.no_wait)?).await
     }
 
+    /// Fails with [`Error::NotFound`] unless the exchange exists. The declaration is passive, so it creates nothing.
     pub(super) async fn find_exchange(&self, exchange: &Exchange) -> Result<(), Error> {
         self.declare(method::declare_exchange(exchange, true, self.no_wait)?).await
     }
@@ -69,7 +72,7 @@ impl OperationChannel {
         self.declare(method::declare_queue(queue, self.no_wait)?).await
     }
 
-    /// The number of messages that wait in an existing queue.
+    /// The messages that wait in an existing queue, and its consumers.
     pub(super) async fn count(&self, queue: &str) -> Result<QueueLoad, Error> {
         self.link.ask("queue.declare", self.channel.count(queue)).await
     }

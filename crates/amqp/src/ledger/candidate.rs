@@ -1,6 +1,8 @@
 //! Waits for a ledger, and reads its log.
 //!
-//! RabbitMQ does not tell a consumer that it is active, so a candidate finds out by two entries that change no row:
+//! A ledger is a queue that delivers to one consumer at a time, the *holder*. Its messages are called *entries*. The
+//! *log* is a snapshot of the table and the changes after it, which each holder leaves unacknowledged for the next.
+//! RabbitMQ does not tell a consumer that it is active, so a waiting *candidate* finds out by two more entries:
 //! - It publishes *knocks*, which go to the holder. Whoever receives anything is the holder.
 //! - It then publishes a *marker*. It has read the whole log when that comes back.
 
@@ -17,9 +19,10 @@ use crate::link::{GRACE, REQUEST_TIMEOUT};
 
 /// How often a process that waits for its turn knocks. The holder may change meanwhile.
 const KNOCK: Duration = Duration::from_millis(200);
-/// The longest pause between the knocks in an election. They matter only if a policy drops the log of the last holder.
+/// The longest pause between knocks for a ledger that elects a leader. A new holder normally receives the old log, so
+/// it needs a knock only if a policy has dropped that.
 const RARE_KNOCK: Duration = Duration::from_secs(10);
-/// How long another process that has just created the queue may take to say so.
+/// How long to wait for the marker `CREATED`, by which another process says that it has just created the queue.
 const CREATION: Duration = Duration::from_secs(1);
 /// How many knocks and markers stay unacknowledged, well below the prefetch limit.
 const MAX_OTHERS: usize = 250;
@@ -33,7 +36,8 @@ pub(super) enum Progress {
     Pausing { is_behind: bool },
 }
 
-/// Knocks until something is delivered. Returns nothing once nobody watches the progress.
+/// Knocks until something is delivered, and returns that. Returns `None` once the caller has stopped watching
+/// `progress`.
 pub(super) async fn wait(
     queue: &mut LedgerQueue,
     id: &str,
@@ -43,7 +47,7 @@ pub(super) async fn wait(
     let (mut pause, mut is_behind) = (KNOCK, false);
     loop {
         queue.publish(&Entry::Knock(id.to_owned())).await?;
-        // The last knock had a pause and this round trip to arrive here.
+        // If the last knock has not come back after a pause and this round trip, another consumer has received it.
         is_behind = is_behind && queue.delivers_elsewhere().await?;
         progress.send_replace(Progress::Pausing { is_behind });
         let first = tokio::select! {
@@ -75,13 +79,14 @@ pub(super) async fn read(
     while delivery.1.as_ref() != Some(&marker) {
         found.add(delivery);
         if found.others.len() > MAX_OTHERS {
-            // One stays, in case the queue has nothing else.
+            // One stays unacknowledged, so that the next holder receives something even if the queue has no log.
             queue.acknowledge(&found.others.split_off(1))?;
         }
         delivery = queue.next_soon().await?;
     }
     if !found.is_complete() && queue.may_delay {
-        // The marker is delayed as long as the log was, so it comes back after it.
+        // A policy may delay requeued messages, and so the last holder's log. The requeued marker gets the same delay,
+        // so it comes back after the log.
         queue.requeue(delivery.0)?;
         found.read_on(queue, GRACE + REQUEST_TIMEOUT, |_, entry| entry == Some(&marker)).await?;
         if found.has_snapshot() {
@@ -107,10 +112,11 @@ pub(super) async fn read(
 /// The deliveries so far.
 #[derive(Default)]
 struct Found {
+    /// The snapshots and changes that make up the log.
     parts: Vec<Part>,
     /// The tags of the parts.
     tags: Vec<u64>,
-    /// The tags of all else.
+    /// The tags of knocks, markers and unreadable messages.
     others: Vec<u64>,
     /// Whether the queue was just created, so that no snapshot is missing.
     is_new: bool,
@@ -132,12 +138,12 @@ impl Found {
         self.parts.iter().any(|part| part.is_snapshot)
     }
 
-    /// Every policy drops the oldest message first, which is the snapshot.
+    /// Whether no part of the log is missing. Policies drop the oldest message first, which is the snapshot.
     fn is_complete(&self) -> bool {
         self.is_new || self.has_snapshot()
     }
 
-    /// Adds deliveries until the last one, for a limited time.
+    /// Adds further deliveries until `is_last` is true or the time is up. Knocks are acknowledged at once.
     async fn read_on(
         &mut self,
         queue: &mut LedgerQueue,

@@ -1,7 +1,10 @@
-//! Holds a ledger: writes its log, and keeps that young and short.
+//! Holds a ledger: writes its log, and keeps the log's messages few and recent.
 //!
-//! Policies drop messages that are old, many, or often delivered, as soon as a holder returns them. So each holder replaces
-//! the log by a new snapshot when it starts, every few seconds, and when it ends.
+//! The ledger is a queue that delivers only to its holder. Its *log* is a snapshot of the table and the changes after
+//! it. The holder publishes these *parts*, receives them back, and leaves them unacknowledged for the next holder.
+//!
+//! RabbitMQ's policies drop messages that are old, many, or often delivered, as soon as they return to the queue. So
+//! each holder replaces the log by a new snapshot when it starts, every few seconds, and when it ends.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -16,19 +19,20 @@ use tokio::time::{Instant, sleep_until};
 use super::log::{Entry, Log};
 use super::queue::{Delivery, LedgerQueue};
 
-/// How long a small snapshot stays.
+/// How long a small snapshot is kept before a new one replaces it.
 const MIN_AGE: Duration = Duration::from_secs(5);
 /// A snapshot stays a second longer for so many bytes.
 const BYTES_PER_SECOND: usize = 50_000;
 /// How long a large snapshot stays. RabbitMQ's `consumer_timeout` may be as short as a minute.
 const MAX_AGE: Duration = Duration::from_secs(45);
-/// Up to so many bytes, each commit writes a snapshot, and the log is one message.
+/// While the table has at most so many bytes, each commit writes a snapshot, so that the log is one message.
 const SMALL: usize = 16 << 10;
 /// How many changes follow a snapshot, well below the prefetch limit.
 const MAX_CHANGES: usize = 250;
 
 pub(super) enum Request {
     Commit(Vec<Change>, oneshot::Sender<Vec<Result<(), Error>>>),
+    /// Asks whether this process still holds the ledger. A marker, which changes nothing, tests that.
     Confirm(oneshot::Sender<()>),
     Release,
 }
@@ -42,14 +46,14 @@ pub(super) struct Holder<'a> {
     id: String,
     /// The tags of the deliveries that make up the log.
     tags: Vec<u64>,
-    /// The exchanges that have accepted their last message.
+    /// The exchanges that are known to exist, because they have accepted their last message.
     exchanges: HashSet<String>,
     state: &'a watch::Sender<State>,
     /// The bytes of the last snapshot.
     size: usize,
-    /// How many parts were published after it.
+    /// How many changes were published after the last snapshot.
     changes: usize,
-    /// When it is replaced.
+    /// When the next snapshot is due.
     renewal: Instant,
 }
 
@@ -91,6 +95,8 @@ impl<'a> Holder<'a> {
         }
     }
 
+    /// Keeps a part of the log unacknowledged, and acknowledges all else. A knock means that its sender waits for the
+    /// ledger.
     async fn receive(&mut self, (tag, entry): Delivery) -> Result<(), Error> {
         match entry {
             Some(Entry::Part(_)) => {
@@ -127,7 +133,8 @@ impl<'a> Holder<'a> {
         self.queue.acknowledge(&old)
     }
 
-    /// Publishes the messages, and then logs the changes whose messages were accepted. The outer error ends the ledger.
+    /// Publishes the message that each change may carry, such as a periodic task, and then logs the changes whose
+    /// messages were accepted. Returns the outcome of each change. The outer error means that the ledger is lost.
     async fn commit(&mut self, mut changes: Vec<Change>) -> Result<Vec<Result<(), Error>>, Error> {
         let messages = changes
             .iter_mut()
@@ -141,7 +148,7 @@ impl<'a> Holder<'a> {
             (index, publishers.publish(&address, message).await.map(drop), address.exchange)
         };
         let mut published = join_all(known.into_iter().map(publish)).await;
-        // A missing exchange closes the channel. Messages that were on their way then would be sent twice.
+        // These go one by one: a missing exchange closes the channel, and other messages in flight would be sent twice.
         for message in unknown {
             published.push(publish(message).await);
         }

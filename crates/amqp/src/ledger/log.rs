@@ -1,4 +1,7 @@
 //! The messages in the queue of a ledger, and the rows that follow from them.
+//!
+//! The *rows* are the keys and values of the ledger's table. They are stored as a *log*: a snapshot, and changes after
+//! it.
 
 use celeriac_broker::ledger::{Change, Rows};
 use serde::{Deserialize, Serialize};
@@ -10,11 +13,11 @@ pub(super) enum Entry {
     Part(Part),
     /// A process with this id waits for the ledger.
     Knock(String),
-    /// The holder with this id wants to know when it has read all before this.
+    /// The process with this id has read all earlier messages once it receives this one.
     Marker(String),
 }
 
-/// A part of the log.
+/// A snapshot, or the changes of one commit.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Part {
     /// The term of its holder, and its number in that term. Each holder begins a new term, because the last part of a
@@ -26,6 +29,7 @@ pub(super) struct Part {
     rows: Vec<(String, Option<String>)>,
 }
 
+/// The current rows, and the position of the last part that this holder has written.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     rows: Rows,
@@ -33,7 +37,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// The log of a new term, after these parts in any order.
+    /// Rebuilds the rows from the parts of earlier holders, given in any order, and begins a new term.
     pub(super) fn replay(mut parts: Vec<Part>) -> Self {
         parts.sort_by_key(|part| part.position);
         let mut log = Log::default();
@@ -51,6 +55,7 @@ impl Log {
         &self.rows
     }
 
+    /// Applies changes to the rows, and returns the entry that records them.
     pub(super) fn append(&mut self, changes: Vec<Change>) -> Entry {
         let rows = changes.iter().map(|change| (change.key.clone(), change.value.clone())).collect();
         changes.into_iter().for_each(|change| change.apply(&mut self.rows));

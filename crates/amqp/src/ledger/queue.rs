@@ -1,6 +1,8 @@
 //! The queue of a ledger, and the channel that consumes it.
 //!
-//! The broker delivers to one of its consumers at a time, which is the holder. A *marker* is an entry that changes no row.
+//! The broker delivers to one of its consumers at a time, which is the holder. The queue's messages are *entries*. The
+//! *log* is those that store the ledger's table, and the holder leaves them unacknowledged for its successor. A
+//! *marker* is an entry without data.
 
 use std::sync::Arc;
 
@@ -16,7 +18,7 @@ use crate::link::{GRACE, Link, REQUEST_TIMEOUT, as_loss};
 use crate::publish::Publishers;
 use crate::wire::method;
 
-/// The most that a quorum queue allows. The broker's default may be lower than the length of the log.
+/// The largest prefetch count that a quorum queue allows. The broker's default may be too low for the whole log.
 const PREFETCH: u16 = 2000;
 
 /// The id in the marker of a process that has created the queue.
@@ -29,9 +31,10 @@ pub(super) type Delivery = (u64, Option<Entry>);
 pub(crate) fn declaration(name: &str, purpose: Purpose) -> Queue {
     let mut queue = Queue::new(format!("celeriac.ledger.{name}"));
     queue.kind = QueueKind::Quorum;
+    // A ledger that only elects a leader stores nothing of value, so the broker may delete it when it is unused.
     queue.expires = (purpose == Purpose::Election).then_some(UNUSED);
     queue.arguments.insert("x-single-active-consumer", true);
-    // Each handover counts as a failed delivery, and RabbitMQ 4 would drop the log after 20 of them.
+    // Each change of the holder counts as a failed delivery, and RabbitMQ 4 would drop the log after 20 of them.
     queue.arguments.insert("x-delivery-limit", i64::from(i32::MAX));
     queue
 }
@@ -59,7 +62,7 @@ pub(super) struct LedgerQueue {
 }
 
 impl LedgerQueue {
-    /// This has to run on the I/O thread.
+    /// Becomes a consumer of the queue, active or waiting. This has to run on the I/O thread.
     pub(super) async fn consume(
         link: Link,
         publishers: Arc<Publishers>,
@@ -68,9 +71,9 @@ impl LedgerQueue {
         let Declared { name, is_new, may_delay, .. } = declared;
         let (end, ends) = mpsc::unbounded_channel();
         let channel = link.open_channel(move |notice| drop(end.send(notice))).await?;
-        // A consumer of a queue that is still being created would end this connection. So a marker goes first, whose confirm
-        // shows that the queue runs. A queue with messages or consumers runs anyway, and gets none: at its length limit it
-        // would refuse the marker, or drop the log for it.
+        // Consuming a queue that is still being created would end this connection. So a marker goes first, whose
+        // confirm shows that the queue runs. A queue with messages or consumers is known to run, and gets no marker: at
+        // its length limit it would refuse the marker, or drop the log to make room.
         if is_new || counts(&link, &channel, &name).await? == (0, 0) {
             let id = if is_new { CREATED } else { "" };
             publish(&publishers, &name, &Entry::Marker(id.to_owned())).await?;
@@ -81,7 +84,8 @@ impl LedgerQueue {
         Ok(LedgerQueue { name, is_new, may_delay, link, channel, publishers, deliveries, ends })
     }
 
-    /// Whether the queue has an active consumer, while nothing has arrived here. The holder would have got the whole log.
+    /// Whether another process holds the ledger: the queue has an active consumer, but has delivered nothing to this
+    /// one.
     pub(super) async fn delivers_elsewhere(&self) -> Result<bool, Error> {
         let (_, consumers) = counts(&self.link, &self.channel, &self.name).await?;
         Ok(consumers > 0 && self.deliveries.is_empty())
@@ -101,7 +105,7 @@ impl LedgerQueue {
         }
     }
 
-    /// Like [`next`](Self::next), for a message that the broker has confirmed.
+    /// Like [`next`](Self::next), but with a time limit. It is for a message that is known to be in the queue.
     pub(super) async fn next_soon(&mut self) -> Result<Delivery, Error> {
         let missing = Error::Lost(format!("{} does not deliver", self.name));
         timeout(GRACE + REQUEST_TIMEOUT, self.next()).await.unwrap_or(Err(missing))
@@ -119,7 +123,8 @@ impl LedgerQueue {
         self.channel.send([method::reject(tag, true)]).map_err(as_loss)
     }
 
-    /// Ends the consumer and returns the log in one step. A cancelled consumer would have a successor before that.
+    /// Closes the channel, which ends the consumer and requeues the log in one step. If the consumer were cancelled
+    /// first, its successor would become active before the log is back.
     pub(super) async fn close(self) {
         if self.channel.is_open() && self.link.ensure_open().is_ok() {
             let _ = self.link.ask("channel.close", self.channel.close()).await;

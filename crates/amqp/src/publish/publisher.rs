@@ -17,8 +17,8 @@ use crate::wire::method;
 pub(super) struct Publisher {
     channel: Channel,
     unconfirmed: Arc<Mutex<Unconfirmed>>,
-    /// Held while a message gets its number and is sent, so that messages are sent in the order of their
-    /// numbers. Whoever else holds it keeps messages from being sent.
+    /// Held while a message gets its sequence number and is sent, so that messages leave in the order of their numbers.
+    /// `stall_watch`, the task that looks for late confirms, also takes it to hold new messages back.
     pub order: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -42,7 +42,7 @@ impl Publisher {
         unconfirmed.closed.is_none() && !unconfirmed.has_given_up && self.channel.is_open()
     }
 
-    /// Notified when the first message is unconfirmed, when none is any more, and when this is dropped.
+    /// The signal for `stall_watch`: a first message is unconfirmed, none is any more, or this publisher is dropped.
     pub(super) fn changed(&self) -> Arc<Notify> {
         lock(&self.unconfirmed).changed.clone()
     }
@@ -57,7 +57,7 @@ impl Publisher {
         lock(&self.unconfirmed).oldest().is_some_and(|oldest| oldest <= number)
     }
 
-    /// Fails the unconfirmed messages up to this number. Later ones may still be confirmed.
+    /// Fails the unconfirmed messages up to this number, and retires the channel. Later ones may still be confirmed.
     pub(super) fn give_up_through(&self, number: u64) {
         let reason = format!("the broker has not confirmed a message for {:?}", GRACE + REQUEST_TIMEOUT);
         tracing::warn!("Publishing on a new channel: {reason}");
@@ -74,6 +74,7 @@ impl Publisher {
     /// Publishes a message and waits for its confirm.
     pub(super) async fn publish(&self, address: &Address, message: &Message) -> Outcome {
         let outgoing = self.channel.encode(address, message)?;
+        // The broker returns an unroutable message without its number, so the key and the body identify it.
         let mandatory = address.mandatory.then(|| (address.routing_key.clone(), message.body.clone()));
         let (sender, receiver) = oneshot::channel();
         {
@@ -98,6 +99,7 @@ impl Drop for Publisher {
     }
 }
 
+/// Applies what the broker says on the channel to the messages that wait for their confirms.
 fn note(unconfirmed: &mut Unconfirmed, notice: Notice) {
     match notice {
         Notice::Closed(error, _) => unconfirmed.close(error),

@@ -36,7 +36,8 @@ impl Stalls {
     }
 }
 
-/// Watches the messages of a publisher, and ends with it.
+/// Watches the messages of a publisher, which is one channel in confirm mode, and ends with it. Messages are sent under
+/// the lock `order`. `changed` fires when a first one is unconfirmed, and when none is any more.
 pub(super) async fn run(publisher: Weak<Publisher>, link: Link, stalls: Arc<Stalls>) {
     let Some((order, changed)) = publisher.upgrade().map(|open| (open.order.clone(), open.changed())) else {
         return;
@@ -55,13 +56,14 @@ pub(super) async fn run(publisher: Weak<Publisher>, link: Link, stalls: Arc<Stal
         if timeout(GRACE, confirmed).await.is_ok() || !is_unconfirmed() {
             continue;
         }
-        // Further messages wait outside the socket, where their callers can still withdraw them. Old heartbeats would
-        // arrive after the stall otherwise.
+        // Further messages wait outside the socket, where their callers can still withdraw them. Otherwise the worker's
+        // outdated heartbeat events would all arrive after the stall.
         let mut ping = pin!(async {
             let _held = (stalls.waiting.read().await, order.lock().await);
             link.round_trip().await;
         });
         let responds = timeout(PING_TIMEOUT, &mut ping).await.is_ok();
+        // Only one publisher logs a stall. A broker that blocks publishers has been logged already.
         if is_unconfirmed() && !link.is_blocked() && !stalls.is_logged.swap(true, Relaxed) {
             log_stall(responds);
         }

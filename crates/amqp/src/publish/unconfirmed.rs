@@ -103,14 +103,15 @@ impl Unconfirmed {
         }
     }
 
-    /// Fails all messages, those of the future too. If the broker has closed the channel because of one
-    /// message, the others can be sent again.
+    /// Fails all messages, future ones too. If the broker has closed the channel because of one message, only that one
+    /// fails for good, and the others can be sent again.
     pub(super) fn close(&mut self, error: Error) {
         let refusal = Refusal::read(&error);
         let others = match &refusal {
             Some(Refusal { reason, .. }) => {
                 PublishError::OtherRefused(Error::Lost(format!("another message was refused: {reason}")))
             }
+            // The reason names no message, so any of several may have caused it.
             None if matches!(error, Error::Precondition(_)) && self.messages.len() > 1 => {
                 PublishError::MaybeRefused(error)
             }
@@ -132,6 +133,7 @@ struct Refusal {
 }
 
 impl Refusal {
+    /// Recognizes the errors that identify their message, by its exchange or its size.
     fn read(error: &Error) -> Option<Self> {
         let (reason, error) = match error {
             Error::NotFound(reason) | Error::AccessRefused { reason, .. } => (reason, error.clone()),

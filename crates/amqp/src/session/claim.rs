@@ -1,7 +1,9 @@
-//! Keeps the claim of a session on its deliveries.
+//! Keeps extending the *claim* of a session: the time up to which the broker surely gives its deliveries to nobody
+//! else.
 //!
-//! RabbitMQ takes them back only with the connection, after two intervals without a heartbeat. A running client gives
-//! the connection up by then, so only a process that was frozen has to ask.
+//! RabbitMQ takes deliveries back only with the connection, after two intervals without a heartbeat. A running client
+//! notices that loss itself. So only a process that was frozen, and whose claim has run out, needs a round trip to
+//! check.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -11,10 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::link::Link;
 
-/// Without heartbeats, the broker may still have closed the connection for another reason.
+/// The term without heartbeats. The broker may still have closed the connection for another reason.
 const WITHOUT_HEARTBEATS: Duration = Duration::from_secs(90);
 
-/// The last heartbeat may be half an interval old when the process freezes.
+/// How far ahead a claim reaches: two heartbeat intervals, less the half by which the last heartbeat may be old.
 pub(super) fn term(link: &Link) -> Duration {
     link.terms().heartbeat.map_or(WITHOUT_HEARTBEATS, |interval| interval * 3 / 2)
 }

@@ -12,6 +12,9 @@
 //!
 //! A queue with a single active consumer delivers nothing to the next consumer before the first one has
 //! ended, so it has one consumer at a time.
+//!
+//! In this file, a *slot* is room for one delivery within a consumer's limit. An *exempt* delivery, such as a task that
+//! waits for its ETA, uses up a slot but does not count towards the wanted limit, so another slot has to replace it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,8 +38,9 @@ pub(super) struct Consumers {
     /// Whether the queue should be consumed. It is true from the subscription until the broker ends a
     /// consumer.
     pub is_wanted: bool,
-    /// Whether the caller replaces its consumer by `renew`, so that `next_step` starts none.
+    /// Whether the worker replaces this queue's consumer itself (`renew`), so that `next_step` starts none.
     pub is_renewed: bool,
+    /// Keeps the queue's deliveries in order while several consumers receive them.
     sorter: Arc<DeliverySorter>,
     running: Vec<Consumer>,
     /// The consumers that the broker has ended, each with the last tag of the channel at that time.
@@ -53,8 +57,9 @@ pub(super) struct Consumer {
     pub limit: u16,
     /// The number of unsettled deliveries that are exempt from the limit.
     pub exempt: usize,
+    /// Counts how many more messages the broker may send to it.
     pub credit: Arc<Credit>,
-    /// Completes when all its deliveries are in the inbox.
+    /// Completes when it has ended and the session has passed on all its deliveries.
     pub drained: oneshot::Receiver<()>,
 }
 
@@ -88,7 +93,7 @@ impl Consumers {
         }
     }
 
-    /// What the next consumer needs to start.
+    /// Prepares the start of a further consumer, and returns what that needs.
     pub(super) fn starting(&self) -> (Subscription, Arc<DeliverySorter>) {
         self.sorter.has_several_consumers.store(!self.running.is_empty(), Ordering::Relaxed);
         (self.subscription.clone(), self.sorter.clone())
@@ -108,6 +113,7 @@ impl Consumers {
         if self.is_single_active || self.subscription.exclusive || self.subscription.offset.is_some() {
             return match self.running.first() {
                 None => Some(Step::Start(wanted)),
+                // The only consumer has the wrong limit or no slots left. The next step starts its replacement.
                 Some(consumer) if consumer.limit != wanted || consumer.slots() == 0 => {
                     Some(Step::Cancel(consumer.tag.clone()))
                 }
@@ -119,6 +125,7 @@ impl Consumers {
         if slots < target {
             return Some(Step::Start(self.start_limit(wanted, slots)));
         }
+        // A surplus of an eighth is tolerated, so that small changes replace no consumer.
         self.cancel_settled().or_else(|| self.reduce(slots - target, usize::from(wanted / 8)))
     }
 
@@ -128,15 +135,17 @@ impl Consumers {
         Some(Step::Cancel(settled.tag.clone()))
     }
 
-    /// The limit of the next consumer. A few consumers with many slots are better than many with few. But
-    /// surplus slots take tasks away from other workers, so there are few of them.
+    /// The limit of the next consumer, if the running ones have too few `slots`. A few large consumers are better than
+    /// many small ones, but surplus slots take tasks away from other workers. So the new one gets the whole limit if
+    /// the running ones are small enough to be replaced, and otherwise what is missing, but at least an eighth of the
+    /// limit.
     fn start_limit(&self, wanted: u16, slots: usize) -> u16 {
         let is_small = self.running.iter().all(|consumer| consumer.exempt == 0) && slots * 3 <= wanted.into();
         let missing = wanted.saturating_sub(u16::try_from(slots).unwrap_or(u16::MAX));
         if is_small { wanted } else { missing.max(wanted / 8) }
     }
 
-    /// Removes consumers that are not needed, if there are more surplus slots than tolerated.
+    /// The next step that removes surplus slots, if there are more than `tolerated`, or a full consumer too many.
     fn reduce(&self, surplus: usize, tolerated: usize) -> Option<Step> {
         let others = self.running.len() > 1;
         let mut full = self.running.iter().filter(|consumer| consumer.slots() == 0);
@@ -146,6 +155,7 @@ impl Consumers {
         if surplus <= tolerated {
             return None;
         }
+        // A consumer can go if it is not the last one, and all its slots are surplus.
         let fits = |consumer: &&Consumer| others && (1..=surplus).contains(&consumer.slots());
         let fitting = self.running.iter().filter(fits);
         if let Some(largest) = fitting.max_by_key(|consumer| consumer.slots()) {
@@ -161,7 +171,7 @@ impl Consumers {
         self.running.first().map(|old| (old.tag.clone(), old.credit.clone()))
     }
 
-    /// Also those that the broker has ended, which may deliver again.
+    /// All consumers, also those that the broker has ended, which may deliver again.
     pub(super) fn all(&self) -> impl Iterator<Item = &Consumer> {
         self.running.iter().chain(self.ended.iter().map(|(consumer, _)| consumer))
     }

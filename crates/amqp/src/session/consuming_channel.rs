@@ -35,18 +35,18 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct ConsumingChannel {
     /// `None` once the session is closed.
     channel: RwLock<Option<Channel>>,
-    /// Held while settlements are sent, or must not be.
+    /// Held while settlements are sent. `renew` also takes it, to hold them back while it replaces a consumer.
     settling: Mutex<()>,
     link: Link,
-    /// `None` once the session is closed. All other senders belong to the channel, so the inbox ends with the
-    /// session.
+    /// The sender to the inbox, from which the session's owner reads deliveries; `None` once the session is closed. All
+    /// other senders belong to the channel, so the inbox ends with the session.
     events: std::sync::Mutex<Option<mpsc::UnboundedSender<Event>>>,
     queues: Arc<ConsumedQueues>,
     declared: DeclaredQueues,
     /// Held while consumers start or end.
     limits: Mutex<Limits>,
     next_consumer: AtomicU64,
-    /// The deliveries that are about to be requeued after a failure.
+    /// The tags of deliveries whose tasks have failed, so that their requeueing counts towards the delivery limit.
     failed: std::sync::Mutex<HashSet<u64>>,
 }
 
@@ -74,7 +74,8 @@ impl ConsumingChannel {
         let queues = Arc::<ConsumedQueues>::default();
         let (opening, watched, inbox) = (link.clone(), queues.clone(), events.clone());
         let report = move |notice| match notice {
-            // To a consumer every reason is a loss. An acknowledgement that took too long, for example, is a 406 too.
+            // Every close counts as a lost session, whatever its code. A late acknowledgement has the code 406, for
+            // example, which otherwise means a conflicting declaration.
             Notice::Closed(_, text) => drop(inbox.send(Event::Lost(Error::Lost(text)))),
             Notice::Cancelled(tag) => watched.ended_by_broker(&tag, &inbox),
             Notice::Confirmed { .. } | Notice::Returned(_) => {}
@@ -126,6 +127,7 @@ impl ConsumingChannel {
         }
     }
 
+    /// Starts a consumer of the queue `name` with this limit, and the task that forwards its deliveries.
     async fn start(&self, limits: &mut Limits, name: Arc<str>, limit: u16) -> Result<(), Error> {
         let queue = &*name;
         let Some((subscription, sorter)) = self.queues.lock().get(queue).map(Consumers::starting) else {
@@ -133,7 +135,7 @@ impl ConsumingChannel {
         };
         let tag = format!("celeriac-{}", self.next_consumer.fetch_add(1, Ordering::Relaxed));
         let events = lock(&self.events).clone().ok_or_else(closed)?;
-        // No limit applies to a consumer without acknowledgements.
+        // `basic.qos` is needed only if the limit changes. No limit applies to a consumer without acknowledgements.
         let is_new = !subscription.no_ack && limits.next.replace(limit) != Some(limit);
         let qos = if limits.is_shared { self.shared_qos(limit) } else { method::qos(limit) };
         let qos = is_new.then(|| self.ask("basic.qos", async |channel| channel.call(qos).await));
@@ -141,6 +143,7 @@ impl ConsumingChannel {
         let (set, consumed) = join(OptionFuture::from(qos), consume).await;
         let deliveries = set.transpose().and(consumed)?;
         let (draining, drained) = oneshot::channel();
+        // The credit counts what the broker may still send to this consumer, which needs a limit of its own.
         let credit = Arc::new(Credit::new(if subscription.no_ack || limits.is_shared { 0 } else { limit }));
         let consumer =
             Consumer { tag, queue: name.clone(), limit, exempt: 0, credit: credit.clone(), drained };
@@ -152,7 +155,8 @@ impl ConsumingChannel {
         Ok(())
     }
 
-    /// By the specification, `global` means the whole connection (`kombu/transport/pyamqp.py`, `qos_semantics_matches_spec`).
+    /// The request for one limit for the whole channel. Only RabbitMQ means that by `global`. By the specification,
+    /// `global` means the whole connection (`kombu/transport/pyamqp.py`, `qos_semantics_matches_spec`).
     fn shared_qos(&self, limit: u16) -> Method {
         if self.link.terms().is_rabbitmq() { method::global_qos(limit) } else { method::qos(limit) }
     }
@@ -185,9 +189,11 @@ impl ConsumingChannel {
             let mut queues = self.queues.lock();
             let consumers = queues.entry(queue.clone());
             let consumers = consumers.or_insert_with(|| Consumers::new(subscription, is_single_active));
+            // Nothing is to do if the queue is consumed already.
             if std::mem::replace(&mut consumers.is_wanted, true) {
                 return Ok(());
             }
+            // `adapt` starts the first consumer, even if the caller replaces later ones by `renew`.
             consumers.is_renewed = false;
         }
         let started = self.adapt(&mut limits, &queue).await;
@@ -212,6 +218,7 @@ impl ConsumingChannel {
         limits.is_shared = shares;
     }
 
+    /// Takes up to `count` waiting messages by `basic.get`, whatever the limit is.
     pub(super) async fn fetch(&self, queue: Arc<str>, count: usize) -> Result<Vec<Delivery>, Error> {
         let getting = async |channel: &Channel| try_join_all((0..count).map(|_| channel.get(&queue))).await;
         let messages = self.ask("basic.get", getting).await?;
@@ -223,7 +230,7 @@ impl ConsumingChannel {
     pub(super) async fn set_limit(&self, wanted: u16) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         limits.wanted = wanted;
-        // The first consumer asks for the limit, and waits for the answer, which may be a refusal.
+        // A shared limit changes in place, once the first consumer has set one and waited for a possible refusal.
         if limits.is_shared && limits.next.is_some() && limits.next.replace(wanted) != Some(wanted) {
             // The broker keeps the order, so the settlements that follow need not wait for its answer.
             return self.channel.read().await.as_ref().ok_or_else(closed)?.send([self.shared_qos(wanted)]);
@@ -235,6 +242,8 @@ impl ConsumingChannel {
         Ok(())
     }
 
+    /// Changes how many deliveries of each consumer do not count towards the limit, such as tasks that wait for their
+    /// ETA.
     pub(super) async fn exempt(&self, changes: Vec<(Arc<str>, isize)>) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         let mut changed: Vec<&str> = Vec::new();
@@ -277,9 +286,10 @@ impl ConsumingChannel {
 
     fn method_for(&self, settlement: Settlement) -> Method {
         match settlement {
-            // `kept_places` is false, so the caller must not use `Keep`.
+            // `Keep` would acknowledge without freeing the place. AMQP cannot do that, so callers never use it.
             Settlement::Ack(tag) | Settlement::Keep(tag) => method::ack(tag, false),
             Settlement::AckThrough(tag) => method::ack(tag, true),
+            // `basic.reject` counts towards a quorum queue's delivery limit. Since RabbitMQ 4.3, `basic.nack` does not.
             Settlement::Requeue(tag) if lock(&self.failed).remove(&tag) => method::reject(tag, true),
             Settlement::Requeue(tag) => method::requeue(tag, false),
             Settlement::Reject(tag) => method::reject(tag, false),

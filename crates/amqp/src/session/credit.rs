@@ -13,7 +13,7 @@ pub(super) struct Credit {
     limit: usize,
     /// The tags of its unsettled deliveries, in ascending order.
     unsettled: Mutex<VecDeque<u64>>,
-    /// Wakes those who wait for a delivery.
+    /// Wakes `until_spent` after each delivery.
     has_delivered: watch::Sender<()>,
 }
 
@@ -26,10 +26,12 @@ impl Credit {
         self.limit.saturating_sub(lock(&self.unsettled).len())
     }
 
+    /// Waits until the consumer is at its limit, so that no message can be on its way to it.
     pub(super) async fn until_spent(&self) {
         let _ = self.has_delivered.subscribe().wait_for(|_| self.left() == 0).await;
     }
 
+    /// Counts deliveries that have arrived.
     pub(super) fn spend(&self, tags: impl Iterator<Item = u64>) {
         if self.limit > 0 {
             lock(&self.unsettled).extend(tags);
@@ -37,6 +39,7 @@ impl Credit {
         }
     }
 
+    /// Gives back the credit of settled deliveries. The tags of other consumers are ignored.
     pub(super) fn settle(&self, settlements: &[Settlement]) {
         let tags = &mut *lock(&self.unsettled);
         for settlement in settlements {

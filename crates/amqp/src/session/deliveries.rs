@@ -1,4 +1,4 @@
-//! Moves deliveries from the client to the inbox of the session.
+//! Moves deliveries from the AMQP client to the session's inbox, the channel of events that the worker reads.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -23,8 +23,8 @@ pub(super) struct DeliverySorter {
     buffer: Mutex<Vec<Delivery>>,
 }
 
-/// Passes on the deliveries of one consumer until it is cancelled. The receiver of `_drained` completes when
-/// this ends.
+/// Passes on the deliveries of one consumer until it is cancelled, and counts them against its prefetch limit in
+/// `credit`. The receiver of `_drained` completes when this ends.
 pub(super) async fn forward(
     mut deliveries: mpsc::UnboundedReceiver<Delivered>,
     queue: Arc<str>,
@@ -43,8 +43,8 @@ pub(super) async fn forward(
         let mut received = batch.drain(..).map(|message| read(message, &queue));
         let is_open = if sorter.has_several_consumers.load(Ordering::Relaxed) {
             lock(&sorter.buffer).extend(received);
-            // The other consumers add their earlier deliveries now: their tasks were woken before this one
-            // continues.
+            // The tasks of other consumers with earlier deliveries were woken before this one. Yielding lets them add
+            // those to the buffer, so that all leave in the order of their tags.
             tokio::task::yield_now().await;
             let mut together = std::mem::take(&mut *lock(&sorter.buffer));
             together.sort_unstable_by_key(|delivery| delivery.tag);

@@ -1,4 +1,5 @@
-//! The frame before a message's body. A bit for each property says whether it is there.
+//! Reads and writes the content header, the frame before a message's body. It has the body's size, 16 flags that say
+//! which properties are present, from the highest bit down, and then the values of those properties.
 
 use bytes::BufMut;
 use celeriac_broker::Error;
@@ -7,7 +8,8 @@ use celeriac_protocol::{Map, Message, Properties, Value};
 use super::fields::{put_table, read_table};
 use super::frame::{Reader, put_short};
 
-/// The only property of AMQP that has no field in [`Properties`].
+/// The only property of AMQP that has no field in [`Properties`]. A message carries such properties as a map in the
+/// header [`Properties::EXTRA_HEADER`], which is never sent as a header itself.
 const CLUSTER_ID: &str = "cluster_id";
 /// The class `basic`, and a number that is always 0.
 const START: [u8; 4] = [0, 60, 0, 0];
@@ -33,7 +35,7 @@ pub(crate) fn read_header(payload: &[u8]) -> Option<(u64, Message)> {
         user_id: list.text(),
         app_id: list.text(),
     };
-    // A sender must not be able to forge properties by a header: the broker vouches for `user_id`.
+    // A sender must not forge properties by setting this header itself, since receivers trust the broker's `user_id`.
     headers.remove(Properties::EXTRA_HEADER);
     if let Some(id) = list.text() {
         headers.insert(Properties::EXTRA_HEADER, Map::from_iter([(CLUSTER_ID, Value::from(id))]));
@@ -69,6 +71,7 @@ fn text<'a>(name: &'static str, text: &'a Option<String>) -> Option<Property<'a>
     Some(Property::Text(name, text.as_deref()?))
 }
 
+/// Encodes the content header of a message.
 pub(crate) fn header(Message { headers, properties, body }: &Message) -> Result<Vec<u8>, Error> {
     // As in py-amqp, other properties that AMQP does not have are left out.
     let cluster_id =
@@ -92,6 +95,7 @@ pub(crate) fn header(Message { headers, properties, body }: &Message) -> Result<
     let mut out = Vec::with_capacity(1024);
     out.extend(START);
     out.put_u64(body.len() as u64);
+    // One flag for each property, with the first in the highest bit.
     out.put_u16(list.iter().fold(0, |bits, one| bits << 1 | u16::from(one.is_some())) << (16 - list.len()));
     for property in list.into_iter().flatten() {
         match property {

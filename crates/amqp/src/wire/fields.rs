@@ -1,5 +1,5 @@
-//! Field tables. py-amqp writes integers beyond 32 bits with the tag `L`, and any bytes as a string
-//! (`amqp/serialization.py`).
+//! Reads and writes field tables, AMQP's form of headers and arguments. Each value starts with a letter for its type.
+//! py-amqp writes integers beyond 32 bits with the tag `L`, and any bytes as a string (`amqp/serialization.py`).
 
 use std::iter::from_fn;
 
@@ -13,7 +13,8 @@ use super::typed;
 /// Nested tables are cut off below this depth. py-amqp reaches Python's recursion limit before it.
 const MAX_DEPTH: usize = 500;
 
-/// A field of an unknown type ends the table. An error would end the connection at each delivery of its message.
+/// Reads a table, up to the first field of an unknown type. An error for that field would end the connection each time
+/// its message is delivered.
 pub(crate) fn read_table(input: &mut Reader<'_>, depth: usize) -> Option<Map> {
     let mut entries = Reader(input.long()?);
     Some(from_fn(|| Some((Map::key(&entries.short()?), read(&mut entries, depth)?))).collect())
@@ -59,6 +60,7 @@ pub(crate) fn put_table<'a>(
     })
 }
 
+/// Writes four bytes for a size, then what `write` adds, and then fills in the size of that.
 fn after_size(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<(), Error>) -> Result<(), Error> {
     out.put_u32(0);
     let start = out.len();
@@ -77,17 +79,19 @@ fn put(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(), Error> {
     if depth > MAX_DEPTH {
         return Err(Error::unfit("headers are nested too deeply"));
     }
+    // Times and decimals get AMQP's own types if those hold them exactly. Otherwise they become strings below.
     if let Some(field) = typed::write(value) {
         out.extend(field);
         return Ok(());
     }
     match value {
+        // A value that only Python has is kept as JSON text, and is sent as the nearest plain value.
         _ if value.as_verbatim().is_some() => put(out, &value.approximate(), depth)?,
         Value::Null => out.push(b'V'),
         Value::Bool(flag) => out.extend([b't', u8::from(*flag)]),
         Value::Int(number) => match i32::try_from(*number) {
             Ok(number) => tagged(out, b'I').put_i32(number),
-            // py-amqp writes `L`, and before 5.4 reads `l` as unsigned.
+            // Before version 5.4, py-amqp reads `l` as unsigned, so a negative number needs its tag `L`.
             Err(_) if *number < 0 => tagged(out, b'L').put_i64(*number),
             Err(_) => tagged(out, b'l').put_i64(*number),
         },

@@ -9,6 +9,7 @@ pub(crate) const METHOD: u8 = 1;
 pub(crate) const HEADER: u8 = 2;
 pub(crate) const BODY: u8 = 3;
 pub(crate) const HEARTBEAT: u8 = 8;
+/// The last byte of each frame.
 const END: u8 = 0xCE;
 /// The bytes of a frame beside its payload.
 pub(crate) const OVERHEAD: usize = 8;
@@ -54,7 +55,7 @@ pub(crate) fn invalid() -> Error {
     Error::Lost("the server has sent something that is not AMQP 0-9-1".to_owned())
 }
 
-/// Each method returns `None` at the end of the input.
+/// Reads big-endian numbers and strings from the front of a slice. Each method returns `None` at the end of the input.
 pub(crate) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -87,12 +88,14 @@ impl<'a> Reader<'a> {
         Some(self.u8()? & 1 == 1)
     }
 
+    /// Reads a long string: bytes after a size of 32 bits.
     pub(crate) fn long(&mut self) -> Option<&'a [u8]> {
         let size = self.u32()?;
         self.take(size as usize)
     }
 
-    /// A byte that is not UTF-8 becomes `?`, so that the text fits into a short string again.
+    /// Reads a short string, of at most 255 bytes. A byte that is not UTF-8 becomes `?`, since the longer replacement
+    /// character could make the text too long to be sent on.
     pub(crate) fn short(&mut self) -> Option<Cow<'a, str>> {
         let size = self.u8()?;
         let bytes = self.take(size.into())?;
@@ -106,7 +109,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// `what` names the text in the error.
+/// Writes a short string. `what` names the text in the error if it is too long.
 pub(crate) fn put_short(out: &mut Vec<u8>, what: &str, text: &str) -> Result<(), Error> {
     check_short_string(what, text)?;
     out.put_u8(text.len() as u8);
@@ -118,7 +121,7 @@ pub(crate) fn check_short_string(what: &str, text: &str) -> Result<(), Error> {
     u8::try_from(text.len()).map(drop).map_err(|_| Error::unfit(format!("{what} is longer than 255 bytes")))
 }
 
-/// More than 4 GiB would not fit into a frame, which the sender checks.
+/// Writes a long string. More than 4 GiB would not fit into a frame, which the sender checks.
 pub(crate) fn put_long(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_u32(bytes.len() as u32);
     out.put_slice(bytes);

@@ -1,4 +1,7 @@
-//! Methods. Those of queues and exchanges, and `basic.consume` and `basic.publish`, begin with two unused bytes.
+//! Builds the methods of AMQP, which are its commands, with their arguments in the order of the specification.
+//!
+//! The methods of queues and exchanges, and `basic.consume` and `basic.publish`, begin with two unused bytes, `u16(0)`.
+//! `long(&[])` is an empty table of arguments, and `flags(&[])` a byte in which no flag is set.
 
 use std::time::{Duration, SystemTime};
 
@@ -31,6 +34,7 @@ pub(crate) const GET_EMPTY: Id = (60, 72);
 pub(crate) const ACK: Id = (60, 80);
 pub(crate) const NACK: Id = (60, 120);
 
+/// The id of the answer to a request.
 pub(crate) const fn ok((class, method): Id) -> Id {
     (class, method + 1)
 }
@@ -73,6 +77,7 @@ impl Method {
         put_table(&mut self.payload, table.iter(), 0).map(|()| self)
     }
 
+    /// Appends up to eight flags as one byte, with the first in the lowest bit.
     fn flags(self, flags: &[bool]) -> Self {
         self.bytes(&[flags.iter().rev().fold(0, |byte, flag| byte << 1 | u8::from(*flag))])
     }
@@ -101,6 +106,7 @@ pub(crate) fn close(id: Id) -> Method {
 
 pub(crate) fn declare_exchange(exchange: &Exchange, passive: bool, no_wait: bool) -> Result<Method, Error> {
     let method = Method::new("exchange.declare", (40, 10)).u16(0).exchange(&exchange.name)?;
+    // The fourth flag is `internal`.
     let flags = [passive, exchange.durable, exchange.auto_delete, false, no_wait];
     method.short("the exchange's type", exchange.kind.as_str())?.flags(&flags).table(&exchange.arguments)
 }
@@ -110,10 +116,12 @@ pub(crate) fn bind_exchange(from: &str, to: &str, key: &str, no_wait: bool) -> R
 }
 
 pub(crate) fn declare_queue(queue: &Queue, no_wait: bool) -> Result<Method, Error> {
+    // The first flag is `passive`.
     let flags = [false, queue.durable, queue.exclusive, queue.auto_delete, no_wait];
     Method::new("queue.declare", (50, 10)).queue(&queue.name)?.flags(&flags).table(&queue_arguments(queue))
 }
 
+/// A passive declaration, which only checks that the queue exists, and counts its messages and consumers.
 pub(crate) fn find_queue(queue: &str) -> Result<Method, Error> {
     Ok(Method::new("queue.declare", (50, 10)).queue(queue)?.flags(&[true]).long(&[]))
 }
@@ -133,7 +141,7 @@ pub(crate) fn delete_queue(queue: &str) -> Result<Method, Error> {
     Ok(Method::new("queue.delete", (50, 40)).queue(queue)?.flags(&[]))
 }
 
-/// On RabbitMQ, the limit of each further consumer of the channel.
+/// On RabbitMQ, sets the prefetch count of each later consumer of the channel. The zeros mean no limit in bytes.
 pub(crate) fn qos(count: u16) -> Method {
     Method::new("basic.qos", QOS).bytes(&[0; 4]).u16(count).flags(&[])
 }
@@ -150,13 +158,14 @@ pub(crate) fn get(queue: &str) -> Result<Method, Error> {
 pub(crate) fn consume(subscription: &Subscription, tag: &str) -> Result<Method, Error> {
     const OFFSET: &str = "x-stream-offset";
     let method = Method::new("basic.consume", (60, 20)).queue(&subscription.queue)?.short("a tag", tag)?;
+    // The first flag is `no-local`.
     let method = method.flags(&[false, subscription.no_ack, subscription.exclusive]);
     let offset = match subscription.offset {
         None => return Ok(method.long(&[])),
         Some(Offset::First) => "first",
         Some(Offset::Last) => "last",
         Some(Offset::Next) => "next",
-        // A point in time, since LavinMQ does not support intervals.
+        // LavinMQ does not support intervals, so this is a table with one timestamp (`T`), written by hand.
         Some(Offset::Ago(time)) => {
             let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(time).as_secs();
             return Ok(method
@@ -179,12 +188,12 @@ pub(crate) fn ack(tag: u64, multiple: bool) -> Method {
     Method::new("basic.ack", ACK).bytes(&tag.to_be_bytes()).flags(&[multiple])
 }
 
-/// A quorum queue counts it towards its delivery limit.
+/// Rejects a delivery. If it is requeued, a quorum queue counts that towards its delivery limit.
 pub(crate) fn reject(tag: u64, requeue: bool) -> Method {
     Method::new("basic.reject", (60, 90)).bytes(&tag.to_be_bytes()).flags(&[requeue])
 }
 
-/// With `multiple`, the tag 0 means all. Since RabbitMQ 4.3, it does not count towards a delivery limit.
+/// Requeues a delivery. With `multiple`, the tag 0 means all. Since RabbitMQ 4.3, this does not count towards a limit.
 pub(crate) fn requeue(tag: u64, multiple: bool) -> Method {
     Method::new("basic.nack", NACK).bytes(&tag.to_be_bytes()).flags(&[multiple, true])
 }

@@ -16,8 +16,9 @@ pub(super) fn read_time(seconds: u64) -> Value {
     Value::DateTime(text.trim_end_matches("+00:00").to_owned())
 }
 
-/// py-amqp divides by a power of ten, which drops the zeros at the end of the fraction.
+/// The decimal `number` / 10^`scale`. It has no zeros at the end of its fraction, since py-amqp's division drops them.
 pub(super) fn read_decimal(scale: usize, number: i32) -> Value {
+    // Leading zeros ensure one digit before the point.
     let digits = format!("{:01$}", number.unsigned_abs(), scale + 1);
     let (whole, fraction) = digits.split_at(digits.len() - scale);
     let text = format!("{}{whole}.{fraction}", if number < 0 { "-" } else { "" });

@@ -32,13 +32,14 @@ struct Change {
     before: Before,
 }
 
+/// How celeriac acts for an app whose kombu is older than a change.
 #[derive(Clone, Copy, PartialEq)]
 enum Before {
-    /// The change applies all the same, because no task fares worse for it, or it is an option that the app has set.
+    /// As after the change, because no task fares worse for it, or it only adds an option that the app must set.
     Same,
-    /// This transport option has this value, unless the app sets it.
+    /// celeriac restores the old behaviour by giving this transport option this value, unless the app sets it.
     Sets(&'static str, bool),
-    /// This transport option has its default in place of 0.
+    /// celeriac drops this transport option if it is 0, so that its default applies.
     IgnoresZero(&'static str),
     /// A rejected message stays with the broker.
     KeepsRejected,
@@ -56,7 +57,7 @@ const CHANGES: &[Change] = {
         Change { since, transport, what, before }
     }
     &[
-        // The option uses both names, because Rust programs know only the new one.
+        // With this option, celeriac uses the old and the new channel names, because Rust programs know only the new.
         row(V5_4, "sentinel", "Channels have the number of the database in place of `{db}`.", Sets("sentinel_fanout_compat", true)),
         row(V5_4, "redis", "A requeued message keeps its priority.", Same),
         row(V5_4, "redis", "A body may have the encoding `utf-8`.", Same),
@@ -83,7 +84,7 @@ const CHANGES: &[Change] = {
 };
 
 impl Version {
-    /// Reads `kombu.__version__`. A candidate counts as its release, and any other text as the newest kombu.
+    /// Reads `kombu.__version__`. A release candidate counts as its release, and any other text as the newest kombu.
     pub fn read(text: &str) -> Self {
         let number = |part: &str| part.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok();
         let mut numbers = text.split('.').map_while(number);
@@ -95,7 +96,7 @@ impl Version {
         self.lacked().any(|change| change.transport == transport && change.before == Before::KeepsRejected)
     }
 
-    /// The `broker_transport_options` with which the transport of `url` acts as this kombu does with the `given` ones.
+    /// The app's `broker_transport_options`, adjusted so that celeriac acts on the broker at `url` as this kombu does.
     pub fn options(self, broker: &Description, url: &str, given: &Value) -> Value {
         let mut options = given.as_map().cloned().unwrap_or_default();
         let applies = |change: &&Change| match change.transport {

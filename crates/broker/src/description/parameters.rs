@@ -5,7 +5,7 @@ use std::time::Duration;
 use celeriac_protocol::{Value, repr};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
-/// One address of a Python app's broker, as kombu has resolved it.
+/// The settings of a Python app for one URL of its broker, as kombu has resolved them.
 pub trait AppSettings {
     /// `broker_transport_options`.
     fn options(&self) -> &Value;
@@ -39,7 +39,8 @@ impl InvalidSetting {
 /// A URL, and the parameters that are added to it.
 pub struct Parameters {
     pub scheme: String,
-    /// Whether the URL keeps its own parameters beside the added ones. Otherwise kombu has read them already.
+    /// Whether the URL's own query stays beside the added parameters. Otherwise these replace it, because kombu has
+    /// already merged the query into the settings from which they come.
     pub keeps_own: bool,
     /// A line for each option that has no effect.
     pub unsupported: Vec<String>,
@@ -78,6 +79,7 @@ impl Parameters {
             value => scalar(value),
         };
         let text = text.ok_or_else(|| {
+            // The error never shows a password. A Python object arrives as a dict with its `__repr__`.
             let shown = match value.as_map().and_then(|map| map.get("__repr__")?.as_str()) {
                 _ if name.ends_with("password") => value.type_name().to_owned(),
                 Some(repr) => repr.to_owned(),
@@ -90,7 +92,7 @@ impl Parameters {
         Ok(())
     }
 
-    /// Adds the parameters of TLS. A list repeats one.
+    /// Adds the parameters of TLS. A list adds its parameter once for each item.
     pub fn add_tls(&mut self, prefix: &str, tls: &Value) -> Result<(), InvalidSetting> {
         for (name, value) in Self::entries(tls) {
             let values = value.as_list().unwrap_or(std::slice::from_ref(value));
@@ -101,8 +103,8 @@ impl Parameters {
         Ok(())
     }
 
-    /// Adds the options that the transport takes, and reports the others unless they are `unneeded`. The names of nested
-    /// options are joined by dots, and a list repeats its name.
+    /// Adds the options that the transport reads (`is_taken`), and reports the others as having no effect, unless they
+    /// are `unneeded`. The names of nested options are joined by dots, and a list adds its name once for each item.
     pub fn add_options(&mut self, options: &Value, is_taken: impl Fn(&str) -> bool, unneeded: &[&str]) {
         let mut pairs = Vec::new();
         Self::entries(options).for_each(|(name, value)| flatten(name.to_owned(), value, &mut pairs));
@@ -122,9 +124,9 @@ impl Parameters {
 
     /// The URL with all parameters.
     pub fn url(&self) -> String {
-        let is_read = !self.pairs.is_empty() && !self.keeps_own;
+        let replaces_query = !self.pairs.is_empty() && !self.keeps_own;
         let rest = self.after_scheme.as_str();
-        let rest = if is_read { rest.split('?').next().unwrap_or(rest) } else { rest };
+        let rest = if replaces_query { rest.split('?').next().unwrap_or(rest) } else { rest };
         let pairs = self.pairs.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
         let pairs = pairs.collect::<Vec<_>>().join("&");
         let mark = match (pairs.is_empty(), rest.contains('?')) {
@@ -165,7 +167,7 @@ fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-/// Leaves the characters of a path as they are.
+/// Percent-encodes a name or value for a URL's query. The usual characters of a file's path stay as they are.
 pub fn escape(text: &str) -> PercentEncode<'_> {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');

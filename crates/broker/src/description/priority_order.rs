@@ -1,5 +1,6 @@
-//! The transport option by which an app states the order of its priorities. PostgreSQL follows it. Redis and RabbitMQ each
-//! have one order, and accept that, because both brokers of a move get the same options.
+//! The transport option by which an app states the order of its priorities. PostgreSQL follows it. Redis and RabbitMQ
+//! each have a fixed order. They accept the option if it names that order, because an app that moves to another broker
+//! gives both the same options.
 
 use crate::Transport;
 
@@ -18,6 +19,7 @@ pub const UNSTATED: &str = "The app uses priorities, but has not stated their or
 /// # Errors
 /// The reason, with its remedy.
 pub fn check(stated: &str, broker: &dyn Transport) -> Result<(), String> {
+    // A broker with priority steps runs 0 first, as Redis does. A broker without any priorities cannot disagree.
     let actual = match (broker.quirks().has_priority_steps, broker.capabilities().priorities) {
         (true, _) => LOWEST_FIRST,
         (false, true) => HIGHEST_FIRST,

@@ -1,6 +1,7 @@
 //! Where one broker, or Celery on that broker, behaves unlike the others.
 
-/// What callers have to allow for. A new broker needs none of these.
+/// What callers have to allow for. A new broker needs none of these. In each comment, "it" is the broker, and a
+/// *countdown* is a task that waits for its ETA.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Quirks {
     /// It has AMQP's ports, login, timestamps and exclusive queues.
@@ -15,25 +16,26 @@ pub struct Quirks {
     pub has_policies: bool,
     /// It logs an error for each question about a queue that does not exist.
     pub logs_missing_queues: bool,
-    /// Without a stamp, only a question about a queue shows that the broker answers.
+    /// It may not store the counter by which a worker with limited tasks detects a rollback of the broker
+    /// (`Marks::stamp`). The worker then asks for a queue's length instead, to learn that the connection still works.
     pub may_lack_stamps: bool,
     /// It sends messages to a consumer that does not ask for them.
     pub pushes_deliveries: bool,
-    /// A message that a worker gives back unstarted counts as redelivered.
+    /// It marks a message as redelivered even if a worker has only requeued it without starting its task.
     pub marks_given_back: bool,
     /// Every queue has the priorities 0 to 9 without declaring them, and 0 comes first.
     pub has_priority_steps: bool,
-    /// Only its own count of deliveries moves a message to a dead-letter queue, and a rejection does not.
+    /// It moves a message to a dead-letter queue only after a number of deliveries, and never for a rejection.
     pub only_counts_to_dead_letters: bool,
-    /// Adaptive delivery never holds fewer messages than Celery.
+    /// On this broker, adaptive delivery never prefetches fewer messages than Celery.
     pub prefetch_only_grows: bool,
-    /// With `worker_disable_prefetch`, celeriac leaves waiting tasks to other workers, whatever their queue.
+    /// On this broker, `worker_disable_prefetch` works for every queue: celeriac leaves waiting tasks to other workers.
     pub suits_disabled_prefetch: bool,
     /// To publish, celeriac needs rights that Celery does not.
     pub needs_more_rights: bool,
     /// Celery's worker runs an event loop, and not a loop that blocks.
     pub celery_has_event_loop: bool,
-    /// Whatever its settings, Celery raises an error for a message that has not arrived.
+    /// Whatever its settings, Celery raises an error if a message that it sends does not reach the broker.
     pub celery_confirms_sends: bool,
     /// Celery follows `worker_disable_prefetch` (`celery/worker/consumer/tasks.py`).
     pub celery_can_disable_prefetch: bool,
@@ -41,7 +43,8 @@ pub struct Quirks {
     pub kombu_sends_in_background: bool,
     /// Every version of kombu leaves a rejected message with the broker, which delivers it again.
     pub kombu_keeps_rejected: bool,
-    /// kombu does not tell it when a queue for replies expires, so each reply has to.
+    /// kombu does not tell it when a queue for remote control's replies expires, so each reply gets an expiry of its
+    /// own.
     pub kombu_hides_expiry: bool,
     /// A task waits for its ETA in the broker, so no worker knows of it before.
     pub holds_countdowns: bool,
@@ -49,11 +52,11 @@ pub struct Quirks {
     pub flags_revoked: bool,
     /// It can store tasks in the transaction of their caller.
     pub joins_transactions: bool,
-    /// A delivery stays with its worker although its queue is deleted.
+    /// A delivery stays leased to its worker even if its queue is deleted.
     pub leases_outlast_queues: bool,
-    /// A worker asks it for messages all the time, so its silence shows without a further question.
+    /// A worker polls it all the time, so a health check needs no request of its own to notice silence.
     pub is_polled: bool,
-    /// Only the worker can tell that a priority has no effect.
+    /// It may ignore a task's priority without an error, so the worker watches its deliveries for such priorities.
     pub may_ignore_priorities: bool,
     /// It can order priorities either way, and the app has not said which it needs.
     pub lacks_priority_order: bool,

@@ -6,7 +6,8 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// The numbers that Python's `socket` has on Linux, the parameters of a URL, and the ranges that Linux accepts.
+/// Each supported option: its number in Python's `socket` on Linux, its parameter in a URL, and the least and the
+/// greatest value that Linux accepts.
 const KNOWN: [(u32, &str, u32, u32); 5] = [
     (1, "tcp_nodelay", 0, u32::MAX),
     (4, "tcp_keepidle", 1, 32767),
@@ -15,7 +16,8 @@ const KNOWN: [(u32, &str, u32, u32); 5] = [
     (18, "tcp_user_timeout", 0, i32::MAX.cast_unsigned()),
 ];
 
-/// The defaults are py-amqp's, except for `user_timeout`: its single second ends a connection for three lost packets.
+/// The defaults are py-amqp's, except for `user_timeout`. py-amqp's one second ends a connection after three lost
+/// packets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TcpOptions {
@@ -42,7 +44,8 @@ impl Default for TcpOptions {
 }
 
 impl TcpOptions {
-    /// The parameter for a key of `socket_settings` or `socket_keepalive_options`.
+    /// The URL parameter for an option's number, which is a key in the dict `socket_settings` or
+    /// `socket_keepalive_options`.
     pub fn parameter(number: &str) -> Option<&'static str> {
         let known =
             KNOWN.iter().find(|(known, ..)| cfg!(target_os = "linux") && number.parse() == Ok(*known));

@@ -1,6 +1,7 @@
 //! A socket that fails when the server's host is dead, and waits while the server only does not read.
 //!
-//! `TCP_USER_TIMEOUT` alone ends both kinds, so the socket suspends it while the host answers with a closed window.
+//! `TCP_USER_TIMEOUT` alone would end the connection in both cases. So the socket suspends that timeout while it is
+//! *blocked*: the server's receive window is closed, but its host still answers the kernel's window probes.
 
 use std::io;
 use std::pin::Pin;
@@ -45,7 +46,8 @@ impl Socket {
         }
     }
 
-    /// A check that is nearly due takes place now, so that it does not wake a program that sends heartbeats.
+    /// Schedules a check for the data that is about to be written. A check that is nearly due runs now instead, so that
+    /// an idle program that only sends heartbeats needs no extra wake-up for it.
     fn before_write(&mut self) {
         let pause = self.pause();
         if self.check.as_ref().is_none_or(|check| check.deadline() < Instant::now() + pause / 2) {
@@ -55,12 +57,14 @@ impl Socket {
     }
 }
 
+/// Sets `TCP_USER_TIMEOUT`, or clears it while the socket is blocked.
 #[cfg(target_os = "linux")]
 fn time_out_unless_blocked(stream: &TcpStream, timeout: Duration) {
     let info = tcp_info(stream);
-    // The times are ages. One probe of the window may be under way.
+    // Both times are ages, so an ACK has arrived since the last data left. One window probe may still be unanswered.
     let host_answers = info.tcpi_last_ack_recv <= info.tcpi_last_data_sent && info.tcpi_probes <= 1;
-    // A host that receives nothing may still send. Then each pause has grown for a lost packet, and none for a probe.
+    // A host that receives nothing may still send, so its ACKs prove too little. The kernel counts a backoff for each
+    // retransmission and each window probe, so only more backoffs than retransmissions show a closed window.
     let is_blocked = info.tcpi_backoff > info.tcpi_retransmits && host_answers;
     let _ = socket2::SockRef::from(stream).set_tcp_user_timeout((!is_blocked).then_some(timeout));
 }

@@ -1,7 +1,11 @@
-//! The task of a session: it carries out what [`SlotTable`] decides.
+//! The task of a session, which consumes queues of a broker such as SQS. It carries out what [`SlotTable`] decides.
 //!
 //! Each round hands out the deliveries that fit, starts the calls to the transport that are due, and waits for a command, for
 //! messages, for the end of a call or for a deadline.
+//!
+//! A *source* is the state of one consumed queue. A *demand* is one call that receives messages from it, and a *supply*
+//! is the messages that the call passes back. A *change* extends, deletes, rejects or releases leases, named by their
+//! receipts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,6 +41,7 @@ pub(super) enum Command {
 /// A call to the transport.
 enum Call {
     Receive(DemandId),
+    /// A change of leases, with the key of their source.
     Change(u64, Change),
     Unsubscribed,
 }
@@ -47,10 +52,12 @@ pub(super) struct Driver {
     calls: JoinSet<(Call, Result<(), Error>)>,
     supplies: mpsc::UnboundedSender<(DemandId, Vec<Leased>)>,
     supplied: mpsc::UnboundedReceiver<(DemandId, Vec<Leased>)>,
-    /// Numbers sources and demands.
+    /// The last number that was given to a source or a demand.
     counter: u64,
-    /// Whether any queue counts deliveries. The handle of the session reads it.
+    /// Whether any queue limits how often a message is delivered, so that requeueing harms it. The session's handle
+    /// reads it.
     pub counts_deliveries: Arc<AtomicBool>,
+    /// Tells the worker up to which time its deliveries are surely still leased, so that their tasks may start.
     pub claim: Arc<Claim>,
 }
 
@@ -147,6 +154,7 @@ impl Driver {
         let now = Instant::now();
         self.table.sources.retain(|_, source| !source.is_finished());
         for source in self.table.sources.values_mut() {
+            // An extension came too late, so other consumers may have these messages. No delivery so far may start.
             if source.take_expiry(now) {
                 self.claim.forfeit(self.table.last_tag);
                 source.leases.release_undelivered(now);
@@ -155,6 +163,7 @@ impl Driver {
         }
         let counts = self.table.sources.values().any(|source| source.queue.counts_deliveries());
         self.counts_deliveries.store(counts, Ordering::Relaxed);
+        // The claim reaches as far as the leases of every queue are certain to hold.
         let terms = self.table.sources.values().map(Source::certain_term);
         self.claim.extend(now + terms.min().unwrap_or_default());
         while let Some(delivery) = self.table.next_delivery(now) {
@@ -207,10 +216,11 @@ impl Driver {
     }
 
     fn on_return(&mut self, call: Call, outcome: Result<(), Error>) -> Result<(), Error> {
-        // The messages of a call count before its end.
+        // A call has sent its messages before it ended, and they must be counted before its demand is closed.
         while let Ok((id, messages)) = self.supplied.try_recv() {
             self.on_supply(id, messages);
         }
+        // A deleted queue ends only its own subscription. Any other error ends the connection.
         let is_deleted = matches!(outcome, Err(Error::NotFound(_)));
         match call {
             Call::Receive(id) => {

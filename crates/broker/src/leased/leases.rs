@@ -1,4 +1,7 @@
 //! The received messages of one queue, from their arrival until they are settled or released.
+//!
+//! A message *waits* until the prefetch count has a free *slot* for it. To *release* it is to return it to the broker's
+//! queue. The messages of a *group*, as in a FIFO queue of SQS, are delivered one at a time and in order.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -12,17 +15,20 @@ use crate::Envelope;
 
 #[derive(Default)]
 pub(super) struct Leases {
-    /// By the ids of their messages, delivered or not.
+    /// All leases by the ids of their messages, delivered to the worker or not.
     by_id: HashMap<String, Lease>,
     /// Messages that only lack a slot.
     pub waiting: VecDeque<Waiting>,
     /// For each group that has a waiting or delivered message, the later ones.
     followers: HashMap<String, VecDeque<Waiting>>,
+    /// The changes of leases that wait to be sent to the broker.
     pub outbox: Outbox,
+    /// The ids of recently acknowledged messages, by which late copies are recognized.
     pub deleted: Deleted,
 }
 
 struct Lease {
+    /// The broker's handle for this delivery.
     receipt: String,
     /// When it began or was last extended.
     since: Instant,
@@ -62,8 +68,9 @@ impl Leases {
         }
     }
 
-    /// Settles a message that is no longer waiting. The next one of its group has its turn only if it is deleted.
-    /// Otherwise the broker may deliver it again, and does so only when the whole group is back.
+    /// Ends the lease of a message that is no longer waiting. If it is deleted, the next one of its group has its turn.
+    /// Otherwise the rest of the group is released too, since the broker redelivers it only when the whole group is
+    /// back.
     pub(super) fn end(&mut self, id: &str, change: Change, now: Instant) {
         let Some((id, Lease { receipt, group, .. })) = self.by_id.remove_entry(id) else { return };
         self.outbox.push(change, receipt);
@@ -96,7 +103,7 @@ impl Leases {
         }
     }
 
-    /// Extends the leases of at least this age. Returns when the oldest one began.
+    /// Extends the leases of at least this age. Returns when the oldest of them began or was last extended.
     pub(super) fn extend(&mut self, age: Duration, now: Instant) -> Option<Instant> {
         let due = self.by_id.values_mut().filter(|lease| lease.since + age <= now);
         due.map(|lease| {

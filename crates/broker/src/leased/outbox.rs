@@ -1,4 +1,5 @@
-//! The receipts of one queue that wait to be sent to the broker, in batches.
+//! The changes of one queue's leases that wait to be sent to the broker, in batches. A *receipt* is the broker's handle
+//! for a delivery. At most `settlers` requests run at a time, each with up to `settle_batch` receipts.
 
 use std::collections::VecDeque;
 
@@ -10,6 +11,7 @@ pub(super) enum Change {
     Extend,
     Delete,
     Reject,
+    /// The message returns to its queue.
     Release,
 }
 
@@ -37,7 +39,8 @@ impl Outbox {
             let least = if self.running[change as usize] == 0 { 1 } else { limits.settle_batch };
             self.receipts[change as usize].len() >= least
         };
-        // Acknowledgements do not wait for a whole round of extensions.
+        // While extensions run and no deletion does, a deletion goes first. Otherwise acknowledgements would wait for a
+        // whole round of extensions.
         let first = (self.running[Change::Extend as usize] > 0 && self.running[Change::Delete as usize] == 0)
             .then_some(Change::Delete);
         let change = first.into_iter().chain(BY_URGENCY).find(is_due)?;

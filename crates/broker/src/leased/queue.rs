@@ -1,4 +1,6 @@
-//! What a transport implements.
+//! What a transport implements for a broker that leases its messages, such as SQS. A *session* is the shared code that
+//! consumes these queues for a worker. It *releases* a message by ending its lease, so that the broker delivers it
+//! again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,8 +29,8 @@ pub trait LeasedQueue: Send + Sync {
     /// The limits of this queue. They are read again after each `receive`.
     fn limits(&self) -> QueueLimits;
 
-    /// Whether it may harm a message to be released, for example because the broker counts its deliveries and moves
-    /// it to a dead-letter queue after some. A session then keeps the messages that it has no slot for yet.
+    /// Whether it may harm a message to be released, for example because the broker counts its deliveries and moves it
+    /// to a dead-letter queue after some. A session then keeps the messages that exceed its prefetch count.
     fn counts_deliveries(&self) -> bool;
 
     /// The group of a message, if the broker keeps the order within groups. A session delivers one message of a
@@ -98,7 +100,7 @@ pub struct Demand {
     pub(super) withdrawn: watch::Receiver<bool>,
 }
 
-/// Identifies a demand in its session.
+/// Identifies a demand in its session, by the key of its queue and a number of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct DemandId {
     pub source: u64,

@@ -1,4 +1,5 @@
-//! The handle of a session, which sends commands to its task.
+//! The handle of a session, which consumes queues of a broker that leases its messages. It sends commands to the task
+//! that does the work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,9 +17,11 @@ pub(super) struct LeasedSession {
     pub runtime: Handle,
     pub queues: Arc<dyn LeasedQueues>,
     pub commands: mpsc::UnboundedSender<Command>,
+    /// Whether any consumed queue limits how often a message is delivered. The task sets it.
     pub counts_deliveries: Arc<AtomicBool>,
+    /// The time up to which the deliveries are surely still leased. The task extends it.
     pub claim: Arc<Claim>,
-    /// The task holds the receiver.
+    /// The task holds the receiver, so this closes when the task has ended.
     pub running: watch::Sender<()>,
 }
 

@@ -1,4 +1,5 @@
-//! The sessions of a connection, and its end.
+//! Opens the sessions of a connection to a broker that leases its messages, and ends them together with the connection.
+//! Each session is a task that consumes queues, and a handle that sends it commands.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,15 +12,16 @@ use super::queue::LeasedQueues;
 use super::session::LeasedSession;
 use crate::{Error, Inbox, Prefetch, Session};
 
-/// The sessions of one [`Connection`](crate::Connection). They support
-/// [`kept_places`](crate::Capabilities::kept_places), and close when this is dropped.
+/// The sessions of one [`Connection`](crate::Connection), which close when this is dropped. They can acknowledge a
+/// delivery without freeing its place in the prefetch count ([`kept_places`](crate::Capabilities::kept_places)).
 pub struct Sessions {
     transport: &'static str,
     runtime: Handle,
     queues: Arc<dyn LeasedQueues>,
     close_timeout: Duration,
+    /// Why the connection has ended. Each session watches it, and sets it when it fails.
     ended: Ended,
-    /// The task of each session holds a receiver.
+    /// The task of each session holds a receiver, so this closes when all have ended.
     running: watch::Sender<()>,
 }
 
@@ -41,6 +43,7 @@ impl Sessions {
         let (events, inbox) = mpsc::unbounded_channel();
         let (commands, received) = mpsc::unbounded_channel();
         let running = watch::Sender::new(());
+        // Dropping these receivers tells the handle and the connection that the task has ended.
         let guards = (running.subscribe(), self.running.subscribe());
         let driver = Driver::new(prefetch, events);
         let (counts_deliveries, claim) = (driver.counts_deliveries.clone(), driver.claim.clone());

@@ -1,6 +1,7 @@
 //! The tags and slots of a session, and how its queues share them. No I/O.
 //!
-//! A *slot* is one place of the prefetch limit. A delivery takes it until it is settled.
+//! A *slot* is one place of the prefetch limit. A delivery takes it until it is settled. A *source* is the state of one
+//! consumed queue, and a *demand* is a request to the broker for some of its messages.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ pub(super) struct SlotTable {
 
 struct Slot {
     source: u64,
-    /// `None` after [`Settlement::Keep`].
+    /// `None` after [`Settlement::Keep`], which acknowledges the message but leaves the slot taken.
     message_id: Option<String>,
 }
 
@@ -54,8 +55,8 @@ impl SlotTable {
         Some(Delivery { tag, redelivered, exchange, routing_key, queue: source.name.clone(), message })
     }
 
-    /// The queue to ask next, and for how many messages. Busy queues divide the free slots of a session among them, and
-    /// the queue that was asked longest ago comes first.
+    /// The key of the queue to ask next, and for how many messages. A queue is *busy* if its last demand has found
+    /// messages. Busy queues divide the free slots among them, and the queue that was asked longest ago comes first.
     pub(super) fn next_demand(&self) -> Option<(u64, usize)> {
         let reserved: usize = self.sources.values().map(Source::reserved).sum();
         let asking = || self.sources.iter().filter(|(_, source)| source.may_demand());
@@ -64,11 +65,15 @@ impl SlotTable {
             _ => 1,
         };
         let demands = asking().filter_map(|(key, source)| {
+            // Slots are also taken by all that this queue has asked for, and by the recent demands of other busy
+            // queues.
             let taken = self.slots.len() + reserved - source.reserved() + source.expected();
             let count = match self.prefetch.room(taken, source.slots + source.expected()) {
+                // No prefetch limit applies.
                 room if room == usize::MAX || source.no_ack => source.limits.unlimited_batch,
                 room => room.div_ceil(shares).min(source.limits.receive_batch),
             };
+            // While a demand is open, a further one is only worth a full batch.
             (count >= source.least_demand()).then_some((source.turn, *key, count))
         });
         demands.min().map(|(_, key, count)| (key, count))
@@ -112,6 +117,7 @@ impl SlotTable {
             && let Some(source) = self.sources.get_mut(&slot.source)
             && let Some(id) = slot.message_id.take()
         {
+            // Such a queue keeps a rejected message leased, so that it is neither deleted nor delivered again at once.
             if change == Change::Reject && source.queue.holds_rejected() {
                 source.hold_rejected(id, now);
             } else {

@@ -1,7 +1,8 @@
 //! The state of one consumed queue: its open demands, and the timers of its leases.
 //!
-//! A *demand* is one call of [`LeasedQueue::receive`] for a number of messages. A *surplus* is what has arrived and
-//! finds no slot.
+//! A *demand* is one call of [`LeasedQueue::receive`] for a number of messages. A *slot* is one place of the prefetch
+//! limit, which the session's queues share. A *surplus* is the messages that have arrived and find no slot. To
+//! *release* a message is to end its lease, so that the broker delivers it again.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -40,13 +41,14 @@ pub(super) struct Source {
     rejected: VecDeque<String>,
     demands: HashMap<u64, OpenDemand>,
     next_renewal: Instant,
-    /// When the first of the leases ends that are being extended.
+    /// While leases are being extended, the time at which the oldest of them would end without that.
     expiry: Option<Instant>,
 }
 
 struct OpenDemand {
     count: usize,
     supplied: usize,
+    /// Up to this time, other queues leave slots free for the messages of this demand.
     reserved_until: Option<Instant>,
     withdraw: watch::Sender<bool>,
 }
@@ -70,12 +72,13 @@ impl Source {
         }
     }
 
+    /// Whether a further demand may open. An empty queue has only one, and none opens while settlements pile up.
     pub(super) fn may_demand(&self) -> bool {
         let receivers = if self.is_busy { self.limits.receivers } else { 1 };
         self.is_subscribed && self.demands.len() < receivers && !self.leases.outbox.is_behind(&self.limits)
     }
 
-    /// Only a full batch is worth a second request at the same time.
+    /// The fewest messages that a new demand asks for. Only a full batch is worth a second request at the same time.
     pub(super) fn least_demand(&self) -> usize {
         if self.demands.is_empty() { 1 } else { self.limits.receive_batch }
     }
@@ -142,13 +145,14 @@ impl Source {
         !self.is_subscribed && self.slots == 0 && self.demands.is_empty() && self.leases.outbox.is_idle()
     }
 
-    /// For how long after [`advance`](Self::advance) all leases hold. One that is being extended may have ended.
+    /// For how long after [`advance`](Self::advance) all leases surely hold. That is zero while an extension is under
+    /// way, because it may come too late.
     pub(super) fn certain_term(&self) -> Duration {
         if self.leases.outbox.has(Change::Extend) { Duration::ZERO } else { self.limits.lease / 2 }
     }
 
-    /// Whether the extensions that have just ended came too late. Brokers accept some for a message that another consumer
-    /// has by then.
+    /// Whether the extensions that have just finished came after the end of a lease. Their success proves nothing then,
+    /// since brokers may accept one for a message that another consumer has received meanwhile.
     pub(super) fn take_expiry(&mut self, now: Instant) -> bool {
         !self.leases.outbox.has(Change::Extend) && self.expiry.take().is_some_and(|expiry| expiry <= now)
     }
@@ -173,6 +177,8 @@ impl Source {
         if self.next_renewal <= now {
             // Each lease is extended before half of it has passed, together with those of a similar age.
             self.next_renewal = now + self.limits.lease / 6;
+            // The ids of deleted messages serve to drop late copies. Old ones are forgotten once no deletion is
+            // pending.
             if !self.leases.outbox.has(Change::Delete) {
                 self.leases.deleted.age();
             }
@@ -183,7 +189,8 @@ impl Source {
         }
     }
 
-    /// A surplus that is kept cannot grow: no demand is opened while a message lacks a slot.
+    /// When the surplus is released. A queue that counts deliveries keeps its surplus, since a release would count.
+    /// That surplus cannot grow, because no demand is opened while a message lacks a slot.
     fn surplus_deadline(&self) -> Option<Instant> {
         let first = self.leases.waiting.front().filter(|_| !self.queue.counts_deliveries())?;
         Some(first.since + SURPLUS_TIMEOUT)

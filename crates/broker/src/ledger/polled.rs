@@ -1,5 +1,5 @@
-//! The ledgers of a broker that has atomic operations and no sessions of its own: the holder renews a lease, and
-//! others poll for it.
+//! Ledgers on a broker that has atomic operations but does not track its clients. The holder renews a lease, and other
+//! *candidates* poll for it. One of them is recorded as *next*, and gets the lease once it is free.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use crate::Error;
 pub const LEASE: Duration = Duration::from_secs(5);
 /// The longest pause between two renewals. Hosted Redis bills each command.
 const RENEWAL: Duration = Duration::from_secs(2);
-/// How long the process that is next in line stays so after its last attempt. It must outlast the pause between two.
+/// How long a candidate stays next after its last attempt. It must outlast the pause between two attempts.
 pub const PLACE: Duration = Duration::from_millis(1500);
-/// The longest pause between two attempts of an election.
+/// The longest pause between two attempts for a ledger that elects a leader ([`Purpose::Election`]).
 pub const STANDBY: Duration = Duration::from_millis(1200);
 
 /// The answer to an attempt to take a lease.
@@ -62,9 +62,9 @@ pub fn taken_over() -> Error {
 /// Who holds a ledger and who is next, each until a time in milliseconds. An empty token is nobody.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Lease {
-    /// The holder.
+    /// The holder's token, and the end of its lease.
     pub holder: (String, i64),
-    /// The next one. Without it, a busy holder would take the lease back before the others poll.
+    /// The same for the next candidate. Without it, a busy holder would take the lease back before the others poll.
     pub next: (String, i64),
 }
 
@@ -102,7 +102,7 @@ impl Lease {
     }
 }
 
-/// A time that is too far ahead means that the clock was set back.
+/// Whether a token is set and its time has not passed. A time too far ahead does not count: the clock was set back.
 fn lasts((token, until): &(String, i64), now: i64) -> bool {
     !token.is_empty() && (1..=2 * millis(LEASE)).contains(&until.saturating_sub(now))
 }
@@ -134,7 +134,8 @@ pub async fn hold_or_wait(
             Purpose::Election => ledger.candidate.stand_by().await,
         }
     };
-    // A holder that takes turns learns by its renewals that another candidate waits.
+    // Processes take turns at a ledger for storage. Its holder learns by a renewal that another waits, so the first
+    // renewals come sooner.
     let mut renewal = if purpose == Purpose::Storage { Duration::from_millis(200) } else { RENEWAL };
     let (candidate, state) = (ledger.candidate.clone(), ledger.state.clone());
     let renewing = tokio::spawn(async move {
@@ -157,6 +158,7 @@ struct Polled {
     renewing: Option<AbortHandle>,
 }
 
+/// Renews the lease, and records the outcome in `state`, where the first error stays for good.
 async fn renew(candidate: &dyn Candidate, state: &State) -> Result<(), Error> {
     let renewed = in_time(candidate.renew()).await;
     state.send_modify(|state| *state = state.clone().and(renewed));

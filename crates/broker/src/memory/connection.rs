@@ -1,4 +1,5 @@
-//! The connections and sessions of the broker in memory. Each call locks the broker, and changes its state.
+//! The connections of the broker in memory, and their sessions, which consume queues. Each call locks the broker, and
+//! changes its state.
 
 use std::sync::Arc;
 
@@ -44,6 +45,7 @@ impl MemoryConnection {
         Ok(Arc::new(MemoryConnection { broker, id, closed }))
     }
 
+    /// Runs `act` on the locked state, unless this connection has ended.
     fn with<T>(&self, act: impl FnOnce(&mut State) -> Result<T, Error>) -> Result<T, Error> {
         let mut state = self.broker.lock();
         state.check(self.id)?;
@@ -51,6 +53,7 @@ impl MemoryConnection {
     }
 
     fn disconnect(&self) {
+        // `false`, because sessions get no event about a close that the client has asked for.
         self.broker.lock().disconnect(self.id, Error::Lost("closed by the client".to_owned()), false);
     }
 }
@@ -104,6 +107,7 @@ impl Connection for MemoryConnection {
         self.with(|state| Ok(state.bindings()))
     }
 
+    /// Polls for a ledger's lease under a unique token, and returns the ledger with its keys and values.
     async fn hold_or_wait(
         &self,
         name: &str,
@@ -117,7 +121,10 @@ impl Connection for MemoryConnection {
     }
 
     async fn peek(&self, name: &str) -> Result<Option<Rows>, Error> {
-        self.with(|state| Ok(Some(state.ledger(name).1.clone())))
+        self.with(|state| {
+            let (_lease, rows) = state.ledger(name);
+            Ok(Some(rows.clone()))
+        })
     }
 
     fn ledger_notes(&self) -> Option<&dyn Notes> {
@@ -178,6 +185,8 @@ impl Session for MemorySession {
         broker.set_prefetch(self.id, prefetch)
     }
 
+    /// Changes the prefetch limit and settles under one lock, so that the freed places are refilled only up to the new
+    /// limit.
     async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
         let mut broker = self.broker.lock();
         broker.set_prefetch(self.id, limit)?;

@@ -1,4 +1,8 @@
 //! Subscriptions, deliveries and settlements of the broker in memory.
+//!
+//! `id` names a session, which consumes several queues under one prefetch limit. With `counts_by_queue`, the limit
+//! applies to each of its consumers instead, as on RabbitMQ. *Exempt* deliveries, such as tasks with an ETA, do not
+//! count towards it.
 
 use std::sync::Arc;
 
@@ -35,6 +39,7 @@ impl State {
     pub(super) fn unsubscribe(&mut self, id: u64, name: &str) -> Result<(), Error> {
         let session = self.sessions.get_mut(&id).ok_or_else(session_closed)?;
         if session.remove_subscription(name) {
+            // The limit belonged to this consumer, so its deliveries do not count against a later one.
             if self.counts_by_queue {
                 for held in session.held.values_mut().filter(|held| *held.queue == *name) {
                     held.counts = false;
@@ -48,7 +53,7 @@ impl State {
         Ok(())
     }
 
-    /// Ends the consumers of a queue and requeues what they hold.
+    /// Ends the consumers of a queue and requeues what they hold. Tests imitate RabbitMQ's `consumer_timeout` by this.
     pub(super) fn time_out(&mut self, name: &str) {
         let Some(queue) = self.queues.get_mut(name) else { return };
         let mut taken = Vec::new();
@@ -130,6 +135,7 @@ impl State {
         Ok(())
     }
 
+    /// Returns a delivery to its old position, unless `Settlement::Keep` has acknowledged it already.
     fn requeue(&mut self, held: Held) {
         let Held { queue: name, unsettled: Some((position, entry)), .. } = held else { return };
         if let Some(queue) = self.queues.get_mut(&name) {

@@ -13,6 +13,7 @@ use crate::ledger::{Change, Leave, MAX_NOTES, Note};
 
 impl State {
     pub(super) fn leave_note(&mut self, ledger: &str, note: &Note, when: Leave) {
+        // A ledger has an entry in `notes` once anybody has read or left a note of it.
         if when == Leave::IfRead && !self.notes.contains_key(ledger) {
             return;
         }
@@ -26,6 +27,7 @@ impl State {
         }
     }
 
+    /// The notes of a ledger, oldest first. Reading creates the entry that `Leave::IfRead` looks for.
     pub(super) fn notes_of(&mut self, ledger: &str) -> Vec<Note> {
         let notes = self.notes.entry(ledger.to_owned()).or_default().iter();
         let mut notes: Vec<_> = notes.map(|(text, time)| Note { time: *time, text: text.clone() }).collect();
@@ -33,6 +35,7 @@ impl State {
         notes
     }
 
+    /// Removes these notes, except those that were left again with a later time.
     pub(super) fn remove_notes(&mut self, ledger: &str, removed: &[Note]) {
         let Some(notes) = self.notes.get_mut(ledger) else { return };
         for note in removed {
@@ -43,6 +46,7 @@ impl State {
     }
 }
 
+/// One contender for the ledger `name`, identified by its `token`. `State::ledger` returns the lease and the rows.
 pub(super) struct MemoryCandidate {
     pub broker: Arc<Broker>,
     pub connection: u64,
@@ -51,7 +55,7 @@ pub(super) struct MemoryCandidate {
 }
 
 impl MemoryCandidate {
-    /// Calls `act` with the state and the time of the leases.
+    /// Calls `act` with the locked state, and the current time in milliseconds since the first use of any ledger.
     fn with<T>(&self, act: impl FnOnce(&mut State, i64) -> Result<T, Error>) -> Result<T, Error> {
         let mut state = self.broker.lock();
         state.check(self.connection)?;

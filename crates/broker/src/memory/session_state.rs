@@ -14,15 +14,19 @@ pub(super) struct SessionState {
     inbox: mpsc::UnboundedSender<Event>,
     /// In the order in which they are served.
     pub subscriptions: Vec<(Arc<str>, Subscription)>,
+    /// The deliveries that take a place of the prefetch limit, by their tags.
     pub held: BTreeMap<u64, Held>,
     pub held_by_queue: HashMap<Arc<str>, usize>,
+    /// For each queue, how many of these do not count towards the limit, such as tasks that wait for their ETA.
     pub exempt: HashMap<Arc<str>, usize>,
     last_tag: u64,
 }
 
-/// A delivery that takes a slot: it is unsettled, or was settled with [`Settlement::Keep`].
+/// A delivery that takes a place: it is unsettled, or [`Settlement::Keep`] has acknowledged it without freeing the
+/// place.
 pub(super) struct Held {
     pub queue: Arc<str>,
+    /// The message and its position in the queue, for requeueing it. `None` after `Keep`.
     pub unsettled: Option<(Position, Entry)>,
     /// Whether it counts towards the limit of its queue. Where limits apply to consumers, it does not after
     /// its consumer has ended.
@@ -43,7 +47,7 @@ impl SessionState {
         }
     }
 
-    /// If nobody reads the inbox any more, the session is about to close.
+    /// Passes an event to the session's owner. If nobody receives them any more, the session is about to close.
     pub(super) fn send(&self, event: Event) {
         let _ = self.inbox.send(event);
     }
@@ -82,7 +86,7 @@ impl SessionState {
         }));
     }
 
-    /// Removes the deliveries whose slots a settlement frees.
+    /// Removes the deliveries whose places a settlement frees.
     pub(super) fn take(&mut self, settlement: Settlement) -> Vec<Held> {
         let taken: Vec<Held> = match settlement {
             Settlement::Keep(tag) => {

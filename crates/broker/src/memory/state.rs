@@ -18,11 +18,12 @@ pub(super) struct State {
     /// By the name of the exchange.
     pub bindings: HashMap<String, Vec<Binding>>,
     pub queues: HashMap<Arc<str>, QueueState>,
+    /// The consumers, by their ids. Each belongs to a connection, and consumes any number of queues.
     pub sessions: HashMap<u64, SessionState>,
     ledgers: HashMap<String, (Lease, Rows)>,
     /// The times of each ledger's notes, by their texts.
     pub notes: HashMap<String, HashMap<String, i64>>,
-    /// The time from which leases count.
+    /// The zero of the clock by which the leases of ledgers expire.
     pub epoch: Option<Instant>,
     /// Tells each open connection why it has ended.
     connections: HashMap<u64, watch::Sender<Option<Error>>>,

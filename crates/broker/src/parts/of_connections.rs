@@ -22,20 +22,21 @@ pub const NO_LABELS: Error = Error::Unsupported { transport: "broker's", what: "
 #[non_exhaustive]
 pub struct Countdowns {
     pub count: u64,
-    /// Those that are due first, in that order.
+    /// The messages that are due first, in that order.
     pub first: Vec<Message>,
 }
 
 /// The tasks in PostgreSQL. They wait there for their ETA, and the broker flags those that are revoked.
 #[async_trait]
 pub trait TaskRows: Send + Sync {
-    /// The countdowns of a queue, with up to `limit` messages.
+    /// Counts the tasks of a queue that wait for their ETA, and returns up to `limit` of them.
     async fn countdowns(&self, queue: &str, limit: usize) -> Result<Countdowns, Error>;
 
-    /// Whether one of them, in any queue, has this task id.
+    /// Whether a task with this id waits for its ETA, in any queue.
     async fn has_countdown(&self, task_id: &str) -> Result<bool, Error>;
 
-    /// Has the broker flag the tasks with these ids or [stamps](crate::revocation) for some time.
+    /// For `lifetime`, has the broker flag the tasks with these ids or stamped headers as revoked when it delivers
+    /// them.
     async fn revoke(&self, ids: &[String], stamps: &[Stamp], lifetime: Duration) -> Result<(), Error>;
 
     /// Ends the revokes of these ids. The empty id stands for all.
@@ -48,11 +49,11 @@ pub trait Amqp: Send + Sync {
     /// Lets the exchange `to` get all messages of the fanout `from`.
     async fn bind_exchange(&self, from: &str, to: &str) -> Result<(), Error>;
 
-    /// Stops delayed messages with the keys of these bindings from reaching their exchanges. It follows
-    /// [`declare_delayed`](crate::Connection::declare_delayed).
+    /// Stops delayed messages with the keys of these bindings from reaching their exchanges, where they would duplicate
+    /// tasks. Call it after [`declare_delayed`](crate::Connection::declare_delayed).
     async fn unbind_delayed(&self, bindings: &[Binding]) -> Result<(), Error>;
 
-    /// What becomes of a limit that [`keep_consumers`](crate::parts::Credit::keep_consumers) shares.
+    /// Whether the broker can apply one prefetch count to all consumers of a channel together.
     fn shares_prefetch(&self) -> SharedPrefetch;
 
     /// Whether the broker promises that a new prefetch count leaves the running consumers as they are.
@@ -71,24 +72,24 @@ pub trait Notes: Send + Sync {
     /// The notes of a ledger, oldest first.
     async fn notes(&self, ledger: &str) -> Result<Vec<Note>, Error>;
 
-    /// Removes these notes, except those that have got a later time.
+    /// Removes these notes, except those that were left again with a later time.
     async fn remove_notes(&self, ledger: &str, notes: &[Note]) -> Result<(), Error>;
 }
 
-/// What shows that a restart or a failover has taken a broker back in time.
+/// Detects that a restart or a failover has rolled a broker back, so that it may have lost confirmed messages.
 #[async_trait]
 pub trait Marks: Send + Sync {
-    /// Leaves a mark that a restart of the broker erases.
+    /// Leaves a token that a restart of the broker erases, and returns it.
     async fn mark(&self) -> Result<Option<String>, Error>;
 
     /// Whether the broker still has a [`mark`](Self::mark).
     async fn has_mark(&self, mark: &str) -> Result<bool, Error>;
 
-    /// Stores a number for a day, and returns the one before.
+    /// Stores a counter under this name for a day, and returns its previous value. An outdated value shows a rollback.
     async fn stamp(&self, name: &str, number: u64) -> Result<Option<u64>, Error>;
 }
 
-/// The names by which clients with other addresses recognize a broker.
+/// Labels are names that a client leaves on a broker. Other clients recognize the broker by them, whatever its address.
 #[async_trait]
 pub trait Labels: Send + Sync {
     /// Leaves a name for good.

@@ -1,4 +1,5 @@
-//! What the sessions of only some brokers can do.
+//! What the sessions of only some brokers can do. A session consumes several queues for a worker, and numbers its
+//! deliveries by *tags*. A *countdown* is a task that waits for its ETA.
 
 use std::sync::Arc;
 
@@ -7,15 +8,17 @@ use tokio::sync::oneshot;
 
 use crate::{Delivery, Error, Prefetch};
 
-/// The consumers of RabbitMQ. The broker pushes messages to each, up to the limit with which it has started.
+/// Control over RabbitMQ's consumers. The broker pushes messages to each, up to the prefetch limit with which it
+/// started.
 #[async_trait]
 pub trait Credit: Send + Sync {
-    /// Replaces the consumer of a queue by one with this limit, or by none. Earlier deliveries do not count for it, and its
-    /// own carry this very `queue`. With `drains`, the old one first gets what is in flight.
+    /// Replaces the consumer of a queue by one with this limit, or by none for [`Prefetch::Nothing`]. Earlier
+    /// deliveries do not count towards the new limit. The new consumer's deliveries carry this very `Arc`, which tells
+    /// them apart. With `drains`, the old consumer first receives the messages that are on their way to it.
     async fn renew(&self, queue: Arc<str>, limit: Prefetch, drains: bool) -> Result<(), Error>;
 
-    /// Has a new limit replace no consumer. It applies to later ones, or with `shares` to all queues together. Call it before
-    /// the first subscription.
+    /// Stops the session from replacing consumers when its limit changes. A new limit then applies only to later
+    /// consumers, or with `shares` to all queues together. Call it before the first subscription.
     async fn keep_consumers(&self, shares: bool);
 
     /// Takes up to so many waiting messages of a queue, whatever the limit is. They are settled like other deliveries.
@@ -27,32 +30,36 @@ pub trait Credit: Send + Sync {
 
 /// A session that takes its messages itself, so it chooses when and which.
 pub trait Polling: Send + Sync {
-    /// Lets other messages pass a backlog of countdowns. These then wait in their queue for longer, and may
-    /// change their order. Call it before the first subscription, and exempt the countdowns that arrive.
+    /// Lets other messages overtake a long run of countdowns in a queue. The countdowns then stay in their queue for
+    /// longer, and may change their order. Call it before the first subscription, and exempt the countdowns that arrive
+    /// from the prefetch limit.
     fn pass_countdowns(&self);
 
-    /// Takes no messages while this is on, so that other consumers get those which it returns.
+    /// Takes no messages while this is on, so that other consumers get the messages that this session requeues.
     fn stand_back(&self, is_on: bool);
 
-    /// Has the requeueing of a delivery add this header, instead of marking the message as redelivered. Returns whether
-    /// it will.
+    /// Has a later requeueing of this delivery leave the message unmarked instead of marking it as redelivered, and add
+    /// the header, if one is given. Returns whether the session will do so.
     fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool;
 }
 
 /// The deliveries of a session that stay leased to its process after the connection is lost.
 pub trait Leases: Send + Sync {
-    /// The id that its sender has given the message of a recent delivery. A broker that [may roll back](Self::may_roll_back)
-    /// delivers a message again without marking it, and only this tells it from an equal one.
+    /// The id that the sender has given to the message of a recent delivery. A broker that [may roll
+    /// back](Self::may_roll_back) can deliver a message again without marking it. Only this id tells such a repeat from
+    /// a second, equal message.
     fn publication(&self, tag: u64) -> Option<String>;
 
-    /// The row of an unsettled delivery. Whoever deletes that while its owner still has it acknowledges the delivery.
+    /// The database row of an unsettled delivery. Deleting that row while it still has this owner acknowledges the
+    /// delivery, so a limit store in the same database can take the task over atomically.
     fn held_row(&self, tag: u64) -> Option<HeldRow>;
 
     /// Whether a restart or a failover may undo what the broker has confirmed.
     fn may_roll_back(&self) -> bool;
 
-    /// Asks, before [`hand_over`](Self::hand_over), which of these deliveries the broker has lost. The transport's next
-    /// connection answers. If the channel closes instead, this session has requeued them.
+    /// Asks which of these deliveries the broker has lost. Call it before [`hand_over`](Self::hand_over). The
+    /// transport's next connection answers by the returned channel. If that closes instead, this session has requeued
+    /// the deliveries.
     fn find_vanished(&self, tags: Vec<u64>) -> Option<oneshot::Receiver<Vec<u64>>>;
 
     /// Has the transport's next connection keep and settle the deliveries of this lost session.
@@ -63,24 +70,26 @@ pub trait Leases: Send + Sync {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Unsettled {
-    /// Their acknowledgements may not have reached the broker.
+    /// Deliveries that were acknowledged, although that may not have reached the broker.
     pub acknowledged: Vec<u64>,
-    /// The same, but they go back if the server has been replaced: it may lack what their tasks have written.
+    /// Like `acknowledged`, but requeued if the server has been replaced, since it may lack what their tasks have
+    /// written.
     pub provisional: Vec<u64>,
-    /// Their tasks have failed. They count as provisional if the connection has only fallen silent, and go back otherwise.
+    /// Deliveries whose tasks have failed. They count as `provisional` if the connection has only fallen silent, and
+    /// are requeued otherwise.
     pub failed: Vec<u64>,
-    /// Their tasks still run. They are in ascending order.
+    /// Deliveries whose tasks still run, in ascending order.
     pub held: Vec<u64>,
 }
 
 /// The row of a delivery in a broker that is a database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeldRow {
-    /// What the server has said of itself and of the database.
+    /// The identity of the server and the database, as the server reports it.
     pub database: String,
     /// The broker's schema.
     pub schema: String,
-    /// Who has claimed the row.
+    /// The id of the connection that has leased the row.
     pub owner: i64,
     pub id: i64,
 }

@@ -2,8 +2,9 @@
 //!
 //! All callers share an attempt to connect, which goes on when they give up.
 //!
-//! A proxy can keep a connection open whose broker is gone. That looks like a frozen broker, which would still read the
-//! messages that a new connection sends again. So a silent connection ends only once the broker has answered another.
+//! A connection is *silent* when it has long received nothing although an answer is due. A proxy may be keeping it open
+//! although the broker is gone. But the broker may also be frozen, and would later read both the old messages and their
+//! repeats on a new connection. So a silent connection ends only once the broker has answered a new one.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,7 +19,7 @@ use crate::{Connection, ConnectionState, Error, Transport};
 
 /// The longest silence before a new connection is tried. RabbitMQ's heartbeats are up to 60 s apart.
 const MAX_SILENCE: Duration = Duration::from_secs(100);
-/// How long a broker that has just resumed may take to answer the old connection too.
+/// After a new connection has opened, how long a broker that has just resumed may take to answer the old one too.
 const HEAD_START: Duration = Duration::from_secs(2);
 /// The least time between the starts of two attempts beside a silent connection.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -36,7 +37,8 @@ struct State {
     declared: HashSet<String>,
     attempt: Option<Attempt>,
     attempted_at: Option<Instant>,
-    /// Counts the calls of `take`. An attempt from before the last one keeps its connection out of the slot.
+    /// Counts the calls of `take`, which closes the slot. An attempt that began before the last one stores no
+    /// connection.
     closes: u64,
     max_silence: Option<Duration>,
 }
@@ -52,7 +54,8 @@ impl Slot {
             .filter(|state| state.connection.as_ref().is_some_and(|own| Arc::ptr_eq(own, connection)))
     }
 
-    /// The current connection, or else the outcome of an attempt. Beside a silent one, an attempt starts in the background.
+    /// The current connection, or else the outcome of an attempt to connect. A silent connection is still returned,
+    /// while an attempt to replace it starts in the background.
     pub(super) fn connection(
         self: &Arc<Self>,
         transport: &Arc<dyn Transport>,
@@ -68,6 +71,7 @@ impl Slot {
         Either::Right(ready(Ok(connection)))
     }
 
+    /// Joins the running attempt to connect, or starts one. A task drives it, so that it outlives its callers.
     fn attempt(self: &Arc<Self>, state: &mut State, transport: &Arc<dyn Transport>) -> Attempt {
         if let Some(attempt) = &state.attempt {
             return attempt.clone();
@@ -111,6 +115,8 @@ impl Slot {
         }
     }
 
+    /// After any error, all is declared again. A lost connection is dropped, unless it says that it still lives, as
+    /// when only a channel was lost.
     pub(super) fn note_error(&self, connection: &Arc<dyn Connection>, error: &Error) {
         let Some(mut state) = self.of(connection) else { return };
         state.declared.clear();
@@ -130,7 +136,8 @@ impl State {
         self.connection.as_ref().is_some_and(|open| open.silence() >= self.max_silence.unwrap_or(MAX_SILENCE))
     }
 
-    /// Ends an attempt, and returns the connection that is not needed.
+    /// Ends an attempt, and returns the connection to close: the new one if the old one has answered meanwhile, and
+    /// otherwise the old one. `closes` is the count from the attempt's start.
     fn finish(&mut self, closes: u64, new: Option<&Arc<dyn Connection>>) -> Option<Arc<dyn Connection>> {
         if closes != self.closes {
             return None;

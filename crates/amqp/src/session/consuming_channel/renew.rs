@@ -1,7 +1,8 @@
-//! Replaces the consumer of a queue in one round trip.
+//! Replaces the consumer of a queue in one round trip, because a running consumer cannot change its prefetch limit.
 //!
-//! The old one ends first, because a broker may limit the consumers of a channel. Only a queue that may be deleted with its
-//! last consumer has both for a moment.
+//! The old one ends first, because a broker may limit the consumers of a channel. Only a queue that may be deleted with
+//! its last consumer has both for a moment. A consumer's *credit* is the number of messages that the broker may still
+//! send it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,17 +13,20 @@ use futures_util::future::{OptionFuture, join};
 use super::super::credit::Credit;
 use super::ConsumingChannel;
 
-/// The time between two counts of a queue, and the longest wait. A queue that is so slow also delays the cancellation.
+/// The time between two counts of a queue's messages while `drain` waits.
 const RECOUNT: Duration = Duration::from_millis(50);
+/// The longest time that `drain` waits. A queue that is so slow also delays the cancellation.
 const MAX_WAIT: Duration = Duration::from_secs(15);
 
 impl ConsumingChannel {
-    /// See [`Credit::renew`](celeriac_broker::parts::Credit::renew). Without a `limit`, no new consumer starts.
+    /// Replaces the consumer of a queue by one with this `limit`, or by none. With `drains`, the old one first receives
+    /// the messages that are on their way to it.
     pub(crate) async fn renew(&self, queue: Arc<str>, limit: Option<u16>, drains: bool) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         let old = {
             let mut queues = self.queues.lock();
             let Some(consumers) = queues.get_mut(&*queue) else { return Ok(()) };
+            // From now on, only this method starts consumers of this queue.
             consumers.is_renewed = true;
             if !consumers.is_wanted {
                 return Ok(());
@@ -34,6 +38,7 @@ impl ConsumingChannel {
         if let Some((_, credit)) = old.as_ref().filter(|_| drains) {
             self.drain(&queue, credit).await?;
         }
+        // `replacing` sends its requests when it is first polled, so the lock can go after one yield.
         let sent = async {
             tokio::task::yield_now().await;
             drop(settling);
@@ -56,9 +61,9 @@ impl ConsumingChannel {
         first.and(second).map(drop)
     }
 
-    /// A quorum queue takes back what is in flight to a cancelled consumer, counts that as a delivery, and may put it at its
-    /// end. A consumer whose credit is spent has nothing in flight. Nor has one whose queue is empty, unless a message is
-    /// published at that moment.
+    /// Waits until no message is in flight to the old consumer. A quorum queue would take such a message back, count
+    /// that as a delivery, and perhaps move it to the end of the queue. Nothing is in flight once the credit is spent,
+    /// or once the queue is empty, unless a message is published at that moment.
     async fn drain(&self, queue: &str, credit: &Credit) -> Result<(), Error> {
         let deadline = Instant::now() + MAX_WAIT;
         while credit.left() > 0 && Instant::now() < deadline {
