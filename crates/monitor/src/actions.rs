@@ -21,26 +21,27 @@ const REVOKES_AT_ONCE: usize = 1000;
 
 #[derive(Debug, Clone)]
 pub(crate) enum Action {
-    /// Tasks by their places in the history.
+    /// The numbers here and below are those of the tasks' rows in the history (`Task::seq`).
     Retry(Vec<i64>),
     Revoke {
         tasks: Vec<i64>,
         terminate: bool,
     },
-    /// A task that only the broker knows, by its id.
+    /// Revokes by its id a task that waits in the broker for its ETA, and may be missing from the history.
     RevokeCountdown(String),
     Dismiss(Vec<i64>),
     Pause(String),
     Resume(String),
     Purge(String),
-    /// Keys in the limit store.
+    /// Releases a unique key of the limit store, so that the next call with that key runs.
     FreeKey(String),
+    /// Revokes the tasks that wait for a key in the limit store.
     CancelKey(String),
     Grow(String),
     Shrink(String),
     Shutdown(String),
     EnableEvents,
-    /// An entry of the schedule, by its id.
+    /// Pauses, resumes or runs the periodic task with this id.
     Schedule(Operation, String),
 }
 
@@ -107,7 +108,7 @@ impl Action {
 async fn enable_events(monitor: &Monitor) -> Result<String, Error> {
     let online: Vec<_> = monitor.live().cluster.online().map(|(name, _)| name.clone()).collect();
     let own = scope::own_workers(monitor, online).await?;
-    // A command without destinations would go to all.
+    // A command without destinations would reach the workers of other apps too.
     if own.is_empty() && monitor.client.deployment.is_some() {
         return Err(Error::Refused("no worker of this app is online".to_owned()));
     }
@@ -125,7 +126,7 @@ fn limit_store(monitor: &Monitor) -> Result<&celeriac_limits::Store, Error> {
     monitor.client.limits.as_ref().ok_or_else(|| Error::Refused("there is no limit store".to_owned()))
 }
 
-/// Sends a command to one worker, and returns its `ok`. [`Error::Refused`] has the worker's reason.
+/// Sends a command to one worker, and returns the text `ok` of its reply. [`Error::Refused`] has the worker's reason.
 pub(crate) async fn command(
     monitor: &Monitor,
     worker: &str,
@@ -171,7 +172,8 @@ async fn revoke(monitor: &Monitor, seqs: &[i64], terminate: bool) -> Result<Stri
                 [("task_id", ids.into()), ("terminate", terminate.into()), ("signal", "SIGTERM".into())];
             monitor.client.control().broadcast("revoke", Map::from_iter(arguments)).await?;
         }
-        // A worker reports one with an ETA only at that time, but stores its state at once.
+        // A worker sends `task-revoked` for a task with an ETA only at that time, but stores the state at once. So the
+        // monitor looks into the result store in 2 s (`collect/unfinished.rs`).
         let check_soon = |task: &mut Task| task.check_at = Some(now() + 2.0);
         monitor
             .history

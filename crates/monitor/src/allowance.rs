@@ -1,8 +1,11 @@
 //! A rate limit for the monitor's questions to a large cluster. No I/O: the caller passes the time, in seconds.
 //!
-//! An [`Allowance`] is a token bucket, kept as the time at which it has paid for all questions so far. Each question reaches all
-//! workers, whichever it names, so a token is one delivery to each worker. An idle cluster with linear gossip has 1.2 of those a
-//! second, and the monitor's two allowances together stay below a tenth.
+//! A *question* is a remote control command that expects replies. The broker delivers it to all workers, even if it
+//! names only a few, so its cost is counted in tokens of one message per worker.
+//!
+//! An [`Allowance`] is a token bucket, stored as the time at which all questions so far are paid for. The monitor has
+//! one for its loops and one for its pages. Together they stay below a tenth of the traffic of an idle cluster with
+//! celeriac's gossip, which is 1.2 tokens a second.
 
 /// The tokens that one allowance gains in a second, and the most that it holds.
 const RATE: f64 = 0.045;
@@ -15,14 +18,14 @@ pub(crate) struct Allowance {
 }
 
 impl Allowance {
-    /// The cost of a question with its replies. Without a destination, all reply.
+    /// One token for the question, plus the share of the workers that reply. Without a destination, all reply.
     pub(crate) fn cost(destinations: usize, workers: usize) -> f64 {
         1.0 + if destinations == 0 { 1.0 } else { destinations as f64 / workers.max(1) as f64 }
     }
 
     /// Books a question, and returns for how long it has to wait.
     pub(crate) fn book(&mut self, cost: f64, now: f64) -> f64 {
-        // The clock may have been set back.
+        // Unused time counts for at most `BURST` tokens. The wait is at most an hour, in case the clock was set back.
         let begin = self.paid.clamp(now - BURST / RATE, now + 3600.0);
         self.paid = begin + cost / RATE;
         (begin - now).max(0.0)

@@ -1,7 +1,8 @@
 //! The workers that the monitor knows, from their events and their answers to remote control.
 //!
-//! A worker *joins* with its first sign of life, *leaves* with `worker-offline`, and is *lost* if no sign comes before it
-//! expires. Each such change is added to [`News`] for the history. No I/O: the caller passes the time, in seconds since 1970.
+//! A worker *joins* with its first sign of life, *leaves* with `worker-offline`, and is *lost* if no sign comes before
+//! it expires. Each such change is added to [`News`] for the history. A *gap* is a time in which the monitor may have
+//! missed events. No I/O: the caller passes the time, in seconds since 1970.
 
 mod held;
 mod worker;
@@ -39,6 +40,7 @@ const WINDOW: f64 = 20.0;
 #[derive(Debug, Default)]
 pub(crate) struct News {
     pub changes: Vec<Change>,
+    /// The workers whose unfinished tasks the history must give up.
     pub gone: Vec<Gone>,
 }
 
@@ -96,6 +98,7 @@ impl Cluster {
     /// Handles `worker-online`, `worker-heartbeat` and `worker-offline`.
     pub(crate) fn on_worker_event(&mut self, event: &Event, now: f64) {
         let own = event.fields.get("celeriac").and_then(Value::as_map);
+        // Processes with one name are told apart by celeriac's start time, or else by the pid.
         let process = own.and_then(|own| own.get("started")?.as_i64()).or(event.pid);
         let known = self.workers.get(&event.hostname);
         let is_other_process =
@@ -105,6 +108,7 @@ impl Cluster {
             "offline" if is_online && !is_other_process => {
                 return self.remove(&event.hostname, Change::LEFT, event.timestamp, now);
             }
+            // A heartbeat from before `worker-offline` must not bring the worker back.
             "heartbeat" if known.is_some_and(|worker| event.timestamp <= worker.left) => return,
             "heartbeat" => self.heartbeats += 1,
             "online" => {}
@@ -117,11 +121,13 @@ impl Cluster {
             self.remove(&event.hostname, Change::LOST, event.timestamp, now);
         }
         let Some(worker) = self.join(&event.hostname, process, now) else { return };
+        // The monitor hears of all tasks of a worker whose start it has seen. A new process may have the command
+        // `stacks`.
         worker.are_tasks_known |= event.subject() == "online";
         worker.lacks_stacks &= worker.process == process;
         let (freq, processed) = (worker.reported.freq, worker.reported.processed);
         (worker.process, worker.reported.celeriac) = (process, None);
-        // Only the last one counts here, also after this machine's clock was set back.
+        // Only the last heartbeat counts, also after this machine's clock was set back.
         worker.reported.heartbeats.clear();
         worker.reported.update(event, now, 0.0);
         // The answer to the command `heartbeat` has no load, and not the worker's interval.
@@ -137,7 +143,7 @@ impl Cluster {
             Some(true) => worker.free_since.or(Some(now)),
             _ => None,
         };
-        // It has finished tasks since its last heartbeat without an event of them, so its task events are off.
+        // A worker whose count of processed tasks rises without any task event has those events switched off.
         let is_quiet = worker.last_task_event.is_none_or(|last| now - last > worker.expires - now);
         if is_quiet && processed.is_some() && worker.reported.processed > processed {
             worker.silent_since.get_or_insert(now);
@@ -229,6 +235,7 @@ impl Cluster {
         if !is_received && event.subject() != "failed" {
             return None;
         }
+        // `task-failed` has no field that tells celeriac from Celery, so it falls back on the last `task-received`.
         let worker = self.workers.get_mut(&event.hostname);
         let stated = worker.as_deref().and_then(Worker::software);
         if !is_received {
@@ -250,13 +257,13 @@ impl Cluster {
         let earlier = worker.started.replace(now - uptime);
         if worker.interval().is_none() && earlier.is_some_and(|earlier| now - uptime > earlier + GRACE) {
             let slots = worker.concurrency.unwrap_or(0).unsigned_abs();
-            // The answer has taken some time, and the tasks of the new process must stay.
+            // The margin allows for the answer's delay, so that no task of the new process is given up.
             let before = now - uptime - MARGIN;
             self.news.gone.push(Gone { worker: name.to_owned(), before, has_died: true, slots });
         }
     }
 
-    /// A sign of life that is no heartbeat.
+    /// Notes a sign of life other than a heartbeat, which joins the worker and postpones its expiry.
     fn heard(&mut self, name: &str, now: f64) -> Option<&mut Worker> {
         let without_heartbeats =
             if self.is_large() { WITHOUT_HEARTBEATS_IF_LARGE } else { WITHOUT_HEARTBEATS };
@@ -291,6 +298,8 @@ impl Cluster {
         self.news.changes.push(worker.last_change(name));
         let (has_died, concurrency) =
             (status == Change::LOST, worker.concurrency.unwrap_or(0).unsigned_abs());
+        // How many tasks may have started without an event: any number if its events are off, and one for each slot if
+        // it has died.
         let slots = if worker.silent_since.is_some() { u64::MAX } else { concurrency * u64::from(has_died) };
         self.news.gone.push(Gone { worker: name.to_owned(), before: by_its_clock, has_died, slots });
         self.watchers.retain(|watcher| watcher != name);
@@ -298,7 +307,8 @@ impl Cluster {
     }
 }
 
-/// Only the part `broker` has secrets. The keys of `total` are the names of tasks, such as `reset_password`.
+/// Hides the secrets in an answer to `stats`. The part `total` stays as it is, because its keys are the names of tasks,
+/// and one such as `reset_password` would be taken for a secret.
 fn masked_stats(stats: &Value) -> Value {
     let part = |(name, value): (&str, &Value)| {
         (name.to_owned(), if name == "total" { value.clone() } else { masked(name, value) })

@@ -1,4 +1,4 @@
-//! The loops that keep the monitor's state true. None of them fails, and none waits for another.
+//! The background loops that keep the monitor's state up to date. Each survives errors, and none waits for another.
 //!
 //! | file | learns |
 //! |---|---|
@@ -57,7 +57,7 @@ async fn delete_old(monitor: Arc<Monitor>) {
     let pause = (monitor.options.max_age / 10).clamp(Duration::from_secs(1), Duration::from_secs(300));
     loop {
         match monitor.history.write(|writer| writer.enforce_age(now())).await {
-            Ok(true) => continue,
+            Ok(true) => continue, // more old tasks are left
             Ok(false) => {}
             Err(error) => tracing::error!("Cannot delete old tasks: {error}"),
         }

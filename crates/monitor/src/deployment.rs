@@ -8,7 +8,8 @@ pub(crate) struct Deployment {
     /// The name of the app with its default queue, as its workers state them.
     pub id: String,
     pub queues: BTreeSet<String>,
-    /// Whether it has routes or further queues. Stages that differ only in these have the same id.
+    /// Whether the app has routes, or queues besides its default one. Two deployments that differ only in these have
+    /// the same id, so the queue must then match too.
     pub names_queues: bool,
 }
 
@@ -27,7 +28,7 @@ impl Deployment {
         app.map_or(has_queue, |app| app == self.id && (has_queue || !self.names_queues))
     }
 
-    /// Whether it has a periodic task with this queue. An entry that is stored without a queue counts as its own.
+    /// Whether a periodic task with this queue belongs to it. One that is stored without a queue always does.
     pub(crate) fn owns_entry(&self, queue: Option<&str>) -> bool {
         queue.is_none() || self.owns(Some(&self.id), queue)
     }

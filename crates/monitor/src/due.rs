@@ -12,11 +12,11 @@
 //! A zero stops the last worker, so every source must confirm it. Without that the number is unknown, while a
 //! positive one stands as a lower bound: one mute worker must not keep a queue from getting more.
 //!
-//! RabbitMQ shows no messages. But countdowns that a worker has stated are in their queue once that has no consumer, so
-//! they are subtracted until the first is due. Only one worker's statement is used, because a sum could have a task twice
-//! that has moved between workers. It ends when the queue shrinks, and after an hour at the latest, since a purge may
-//! have replaced the countdowns by due tasks. Any countdown that is not known counts as due. That starts a worker,
-//! which takes it and states it.
+//! RabbitMQ cannot show which messages are countdowns. But when the last worker of a queue stops, the countdowns that
+//! it has stated return to the queue. So they are subtracted from the depth until the first of them is due. Only one
+//! worker's statement is used, because a sum could count a task twice that has moved between workers. The subtraction
+//! ends when the queue shrinks, and after an hour at the latest, since a purge may have replaced the countdowns by due
+//! tasks. An unknown countdown counts as due, so the autoscaler starts a worker, which takes it and states it.
 
 mod holdings;
 
@@ -29,9 +29,10 @@ const MAX_AGE: f64 = 60.0;
 const TRANSIT: f64 = 1.0;
 /// Seconds for which returned countdowns are believed to be in their queue.
 const TRUST: f64 = 3600.0;
-/// Seconds after that, or after the first ETA, in which only one of them counts: one worker can sort them all.
+/// Seconds after the end of that trust, or after the first ETA, in which only one of the countdowns counts as due. That
+/// starts one worker, which is enough to take them all and to state which are due.
 const WAKING: f64 = 300.0;
-/// Seconds within which a worker without heartbeats is found.
+/// Seconds within which the monitor's ping finds a worker without heartbeats.
 const SEARCH: f64 = 120.0;
 
 /// What the broker and the limit store have said of a queue.
@@ -56,15 +57,16 @@ pub(crate) struct Shown {
     pub at: f64,
 }
 
+/// What the count of one queue needs from earlier readings.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
     reading: Option<Reading>,
     /// The due tasks in workers at that reading, and all due tasks at the one before.
     held: u64,
     earlier: u64,
-    /// Those that are in the queue whenever it has no consumer.
+    /// The countdowns that a worker has last stated. They are in the queue whenever it has no consumer.
     countdowns: Option<Countdowns>,
-    /// When messages last left, and when they did although no known worker consumes the queue.
+    /// When the queue last shrank, and when it did so without a known worker, which suggests an unknown one.
     shrunk: f64,
     unexplained: Option<f64>,
 }
@@ -74,7 +76,7 @@ impl Due {
         self.reading.as_ref()
     }
 
-    /// The broker has not answered.
+    /// Makes the last reading too old to use, because the broker has not answered.
     pub(crate) fn lose_reading(&mut self) {
         self.reading.iter_mut().for_each(|reading| reading.at = 0.0);
     }
@@ -97,6 +99,7 @@ impl Due {
             self.countdowns = Some(Countdowns { first: known.first.min(now + TRUST), ..known });
         } else if workers.departed + TRANSIT < now {
             let was_emptied = has_shrunk && last.is_some_and(|last| last.consumers == Some(0));
+            // The stated countdowns are forgotten once the queue may no longer have them all.
             self.countdowns.take_if(|known| {
                 reading.consumers != Some(0) || was_emptied || reading.messages < known.count
             });
@@ -109,7 +112,8 @@ impl Due {
         let reading = self.reading.as_ref().filter(|reading| (now - reading.at).abs() < MAX_AGE)?;
         // What workers have taken since the reading is still among its messages, so the two are not added.
         let mut count = (self.waiting(reading, now) + self.held).max(workers.due);
-        // A task may have left the broker after its worker has last spoken.
+        // A worker's statement may be older than the reading. A task that it took in between is in neither, so the
+        // previous count stands as a minimum.
         if workers.spoke.is_some_and(|spoke| spoke < reading.at + TRANSIT) {
             count = count.max(self.earlier);
         }

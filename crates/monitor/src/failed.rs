@@ -1,7 +1,7 @@
 //! The command `failed`: lists, shows, retries or deletes the failed tasks whose messages the broker keeps.
 //!
-//! Each subcommand reads the store once from its start, and [`Selection`] says which tasks it takes. Only one reader is
-//! admitted at a time (`crates/worker/src/failed.rs`).
+//! Workers copy such messages to a queue of their own, the *store*. Each subcommand reads it once from its start, and
+//! [`Selection`] says which tasks it takes. Only one reader is admitted at a time (`crates/worker/src/failed.rs`).
 
 mod output;
 mod resumption;
@@ -101,6 +101,7 @@ impl FailedCommand {
         done.await.unwrap_or_else(|| Err(interruption()))
     }
 
+    /// Opens the store, runs the subcommand on it, and then writes the output and the notes about skipped tasks.
     async fn read(
         &self,
         client: &Client,
@@ -113,14 +114,14 @@ impl FailedCommand {
             Command::Show { id, .. } => (&any, std::slice::from_ref(id)),
             Command::Retry { chosen, .. } | Command::Delete(chosen) => (&chosen.filter, &chosen.ids[..]),
         };
-        // An id is unambiguous, and showing changes nothing.
+        // The command leaves out the tasks of other apps on the broker, except for `show`, which changes nothing.
         let deployment = client.deployment.as_ref().filter(|_| !matches!(self.command, Command::Show { .. }));
         let selection = &mut Selection::new(filter, ids, deployment);
         let is_guarded = matches!(self.command, Command::Retry { start_over: false, .. });
         let guard =
             &mut Guard { resumptions: is_guarded.then(|| Resumptions::new(client)), held: HashSet::new() };
         let mut reader = open(client).await?;
-        // A pager that stops reading a list must not keep others from the store.
+        // Lists are buffered, so that a pager that stops reading does not keep others from the store.
         let mut text = Vec::new();
         let done = match &self.command {
             Command::List { json, .. } => list(&mut reader, selection, *json, &mut text).await,
@@ -139,7 +140,7 @@ impl FailedCommand {
         reader.close().await;
         client.producer().close().await;
         let written = out.write_all(&text);
-        // Scripts read the output, so these go to the log. A table has said the first itself.
+        // Scripts read the output, so the notes go to the log. The table of `list` has already said why it is empty.
         let is_table = matches!(self.command, Command::List { json: false, .. });
         let why_empty = selection.why_empty().filter(|_| done.is_ok() && !is_table);
         why_empty.into_iter().chain(selection.left_out()).for_each(|note| tracing::warn!("{note}"));
@@ -151,7 +152,7 @@ impl FailedCommand {
     }
 }
 
-/// Holds back the resumable tasks that would start over.
+/// Holds back the resumable tasks whose checkpoints are gone, because a retry would repeat their finished work.
 #[derive(Default)]
 struct Guard<'a> {
     /// `None` admits all tasks.
@@ -238,7 +239,7 @@ async fn show(
     Ok(())
 }
 
-/// `--dry-run`.
+/// Lists the tasks that `verb` would change, for `--dry-run`.
 async fn rehearse(
     reader: &mut Reader,
     selection: &mut Selection<'_>,

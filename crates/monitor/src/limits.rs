@@ -1,4 +1,6 @@
-//! The command `limits`: the keys in the limit store, with the tasks that run and wait.
+//! The command `limits`: shows the keys in the limit store with the tasks that run and wait, and removes waiting tasks.
+//!
+//! A *key* names the calls that share one limit, such as those of one tenant. Its *holders* are the tasks that run.
 
 pub(crate) mod keys;
 pub(crate) mod removal;
@@ -90,6 +92,7 @@ impl LimitsCommand {
         }
     }
 
+    /// Runs the subcommand. `cancel`, `return` and `purge` share one removal, and differ in the fate of the tasks.
     async fn answer(
         &self,
         client: &Client,
@@ -130,6 +133,7 @@ impl LimitsCommand {
         };
         let mut removal = Removal::new(client, store, filter, fate);
         let done = removal.run(|| is_stopping.get()).await;
+        // A removal that fails halfway still reports what it has removed.
         if done.is_err() && removal.removed == 0 {
             return done;
         }

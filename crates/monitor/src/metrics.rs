@@ -16,12 +16,14 @@ const MAX_TYPES: usize = 16;
 /// The default buckets of Prometheus's client for Python.
 const BOUNDS: [f64; 14] = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0];
 
+/// The metrics of one task name on one worker or client.
 #[derive(Debug, Default)]
 struct Series {
     events: BTreeMap<String, u64>,
-    /// Not cumulative. The last one has no upper bound.
+    /// The histogram of run times. The buckets are not cumulative, and the last one has no upper bound.
     buckets: [u64; BOUNDS.len() + 1],
     runtime_sum: f64,
+    /// For how long the last started task had waited in the worker (0 after its end), and how many wait there now.
     prefetch_time: Option<f64>,
     prefetched: Option<u64>,
 }
@@ -34,6 +36,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
+    /// Counts one event. `step` says what it has changed in its task.
     pub(crate) fn observe(&mut self, event: &Event, task: &Task, step: Step, now: f64) {
         if self.senders.len() >= MAX_SERIES && !self.senders.contains_key(&event.hostname) {
             return;
@@ -53,11 +56,13 @@ impl Metrics {
         }
         let one_less = series.prefetched.map(|count| count.saturating_sub(1));
         match step {
+            // As in Flower, a task with an ETA does not count as prefetched.
             _ if task.eta.is_some() => {}
             Step::Received => series.prefetched = Some(series.prefetched.unwrap_or(0) + 1),
             Step::Started { prefetched: time @ Some(_), .. } => {
                 (series.prefetch_time, series.prefetched) = (time, one_less)
             }
+            // The task has ended without a start, such as by a revoke.
             Step::Ended { ran: None, .. } => series.prefetched = one_less,
             Step::Ended { state: State::Succeeded | State::Failed, .. } => series.prefetch_time = Some(0.0),
             _ => {}

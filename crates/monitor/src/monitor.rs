@@ -1,4 +1,7 @@
-//! The state that the loops, the actions and the pages share.
+//! The state that the monitor's background loops, its actions and its pages share.
+//!
+//! A *question* is a remote control command that expects replies. Each reaches all workers, so a large cluster has a
+//! rate limit for them. A *gap* is a time in which the monitor may have missed events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
@@ -46,11 +49,12 @@ pub(crate) struct Monitor {
     watched: Notify,
 }
 
-/// What is only true now.
+/// The state that is only in memory, as opposed to the history.
 #[derive(Default)]
 pub(crate) struct Live {
     pub cluster: Cluster,
     pub queues: Queues,
+    /// The tasks that wait in a busy worker while another worker of their queue is idle.
     pub uneven: Vec<Uneven>,
     /// What the limit store has.
     pub limited: celeriac_limits::Listing,
@@ -60,7 +64,7 @@ pub(crate) struct Live {
     pub scheduled: BTreeMap<String, Scheduled>,
     pub paused: Paused,
     pub metrics: Metrics,
-    /// Those of all tasks since the monitor's start.
+    /// The counts and durations of all tasks since the monitor's start.
     pub timings: Timings,
     pub schedule: Schedule,
     /// Why no events arrive.
@@ -74,7 +78,7 @@ pub(crate) struct Live {
     pub events: u64,
     /// Events that were invalid or not accepted, and the reason for the last one.
     pub skipped: (u64, String),
-    /// The number of failures so far, by which the kept tasks are read again.
+    /// The number of failures so far. `collect/kept.rs` reads the broker's failed tasks again as it grows.
     pub failures: u64,
     last_request: f64,
     last_scrape: f64,
@@ -84,14 +88,15 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    /// Whether the cluster has all workers, and their latest heartbeats.
+    /// Whether the monitor has listened for long enough, and is current enough, to know all workers and their
+    /// heartbeats.
     pub(crate) fn knows_workers(&self, now: f64) -> bool {
         let has_listened =
             self.listening_since.is_some_and(|since| (self.caught_up - since).abs() >= ROLL_CALL);
         has_listened && self.disconnected.is_none() && now - self.caught_up < ROLL_CALL
     }
 
-    /// `None` in a small cluster, where questions are free.
+    /// What questions cost of a rate limit. `None` in a small cluster, where they are free.
     fn cost(&self, questions: u8, destinations: usize) -> Option<f64> {
         let workers = self.cluster.is_large().then(|| self.cluster.online().count())?;
         Some(f64::from(questions) * Allowance::cost(destinations, workers))
@@ -175,13 +180,13 @@ impl Monitor {
         now() - self.live().last_scrape <= SCRAPING
     }
 
-    /// Waits for `watched` seconds, or `unwatched` while nobody watches.
+    /// Waits for `watched` seconds, or `unwatched` while nobody watches. It ends early when somebody begins to watch.
     pub(crate) async fn pause(&self, watched: u64, unwatched: u64) {
         let seconds = if self.is_watched() { watched } else { unwatched };
         let _ = tokio::time::timeout(Duration::from_secs(seconds), self.watched.notified()).await;
     }
 
-    /// Waits until a loop may send so many questions to so many workers. Actions and the API need no turn.
+    /// Waits until the rate limit lets a loop send so many questions to so many workers. Actions and the API skip it.
     pub(crate) async fn turn(&self, questions: u8, destinations: usize) {
         let seconds = {
             let live = &mut *self.live();
@@ -191,7 +196,7 @@ impl Monitor {
         tokio::time::sleep(Duration::from_secs_f64(seconds)).await;
     }
 
-    /// Whether a page may send them now.
+    /// Whether the rate limit lets a page send so many questions now. If so, they are charged to it.
     pub(crate) fn lets_page_ask(&self, questions: u8, destinations: usize) -> bool {
         let live = &mut *self.live();
         live.cost(questions, destinations).is_none_or(|cost| live.of_pages.take(cost, now()))
@@ -210,7 +215,7 @@ impl Monitor {
     /// Asks like [`ask`](Self::ask), and keeps each answer when it arrives.
     pub(crate) async fn inspect(&self, workers: &[String], command: &'static str) -> Result<(), Error> {
         let keep = |reply: &Reply| self.live().cluster.on_answer(&reply.node, command, &reply.value, now());
-        // Flower asks for the arguments of running tasks as text too.
+        // With `safe`, which Flower sends too, a worker lists the arguments of its tasks as reprs.
         let arguments = Map::from_iter((command == "active").then(|| ("safe", true.into())));
         let replies = self.asking(workers).broadcast_with(command, arguments, keep).await?;
         if command == "active_queues" {
@@ -220,7 +225,8 @@ impl Monitor {
         Ok(())
     }
 
-    /// `show compare` has only the history, and must know the workers that have run nothing too.
+    /// Stores the software and the queues of these workers. `show compare` has only the history, and must also know the
+    /// workers that have run nothing.
     async fn store_descriptions(&self, names: BTreeSet<&String>) {
         let describe = |name: &String| {
             let live = self.live();
@@ -237,7 +243,8 @@ impl Monitor {
         }
     }
 
-    /// A question to all takes its whole timeout, because nobody knows how many will answer.
+    /// Prepares a question to these workers, or to all. One to all takes its whole timeout, because nobody knows how
+    /// many will answer, so a small cluster gets a shorter timeout for it.
     pub(crate) fn asking(&self, workers: &[String]) -> Control {
         let is_quick = workers.is_empty() && !self.live().cluster.is_large();
         let timeout = if is_quick { REPLY_TIMEOUT / 3 } else { REPLY_TIMEOUT };

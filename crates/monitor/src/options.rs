@@ -114,6 +114,7 @@ impl Options {
         words: &[String],
     ) -> Result<Self, clap::Error> {
         let mut command = Options::command().no_binary_name(true).bin_name("celeriac monitor");
+        // The variables become options below, so clap needs their names only to show them in the help.
         if !words.iter().any(|word| word == "--help" || word == "-h") {
             command = command.mut_args(|argument| argument.env(None));
         }
@@ -190,6 +191,7 @@ fn port(text: &str) -> Result<u16, std::num::ParseIntError> {
     if text.starts_with("tcp://") { Ok(PORT) } else { text.parse() }
 }
 
+/// Normalizes a URL prefix to `/a/b`. It refuses `.`, `..` and characters that would need escaping.
 fn prefix(text: &str) -> Result<String, String> {
     let parts: Vec<_> = text.split('/').filter(|part| !part.is_empty()).collect();
     let is_plain = |part: &&str| {

@@ -12,7 +12,7 @@ use crate::due::Due;
 use crate::history::{State, Step};
 use crate::missing_queue::MissingQueueBackoff;
 
-/// The most queues. The broker is asked about each.
+/// The most queues that are tracked, because the broker is asked about each.
 const MAX_QUEUES: usize = 500;
 /// Seconds over which rates are measured.
 const WINDOW: f64 = 65.0;
@@ -22,9 +22,10 @@ const UNUSED: f64 = 86_400.0;
 const MAX_MARKS: usize = 512;
 /// The seconds of a period whose least depth is kept. A queue is sampled about so often while no page is open.
 const PERIOD: f64 = 20.0;
-/// A lasting growth shows in three spans of so many periods each: within a minute, five minutes or half an hour.
+/// A growth is lasting if the lows rise over three consecutive spans. A span has one of these numbers of periods, so
+/// that the three cover half an hour, five minutes or one minute.
 const SPANS: [usize; 3] = [30, 5, 1];
-/// Fewer further messages are no growth.
+/// A rise by fewer messages is no growth.
 const LEAST_GROWTH: u64 = 10;
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -39,7 +40,9 @@ struct Sample {
 
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
+    /// Spaces out the samples while the queue does not exist.
     pub backoff: MissingQueueBackoff,
+    /// The state of the metric of its due tasks.
     pub due: Due,
     /// When a worker, a task or a setting last named it.
     named: f64,
@@ -47,15 +50,16 @@ pub(crate) struct Queue {
     samples: VecDeque<Sample>,
     /// The start and the least depth of the last periods, since it was empty.
     lows: VecDeque<(f64, u64)>,
-    /// How many messages have left it. Each mark has a time, and that number once all have left that waited then.
+    /// How many messages have left it so far.
     departed: u64,
+    /// Each mark has the time of a sample, and the value of `departed` at which all messages of that sample have left.
     marks: VecDeque<(f64, u64)>,
 }
 
 /// Tasks per second.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Rates {
-    /// Taken by workers, and so on.
+    /// The tasks that workers have received, and those that have succeeded or failed.
     pub received: f64,
     pub succeeded: f64,
     pub failed: f64,
@@ -69,17 +73,18 @@ impl Queue {
         self.current.depth
     }
 
-    /// A time at which its oldest message waited already: fewer have left since than were there. It needs no send times.
+    /// A time at which its oldest message was waiting already, because fewer messages have left since than were there.
+    /// Unlike an exact age, this needs no send times.
     pub(crate) fn waiting_since(&self) -> Option<f64> {
         self.marks.front().map(|(time, _)| *time)
     }
 
-    /// The seconds from then to the last sample.
+    /// A lower bound for the age of its oldest message at the last sample.
     pub(crate) fn least_age(&self) -> Option<f64> {
         self.waiting_since().map(|since| self.samples.back().map_or(0.0, |last| last.at - since))
     }
 
-    /// Starts that count anew, because messages may leave without an event.
+    /// Forgets all marks. The caller does so when messages may have left without an event.
     pub(crate) fn lose_count(&mut self) {
         self.marks.clear();
     }
@@ -89,6 +94,7 @@ impl Queue {
         let (last, Sample { at, depth, received, .. }) =
             (self.samples.back().copied().unwrap_or_default(), self.current);
         let Some(depth) = depth else { return self.lose_count() };
+        // At least as many have left as workers have received, and as the depth has fallen.
         self.departed += (received - last.received).max(last.depth.unwrap_or(0).saturating_sub(depth));
         let (departed, mut index, is_full) = (self.departed, 0, self.marks.len() >= MAX_MARKS);
         self.marks.retain(|(_, all)| {

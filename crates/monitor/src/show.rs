@@ -171,6 +171,7 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
             return Ok(answer);
         }
     }
+    // A broker that stores tasks as rows may hold this one until its ETA, unknown to any worker.
     if client.holds_countdowns()
         && let Some(rows) = client.producer().publisher().connection().await?.rows()
         && rows.has_countdown(id).await?
@@ -199,6 +200,7 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
     }
     let (progress, checkpoint) = tokio::join!(Progress::stored(client, id), Checkpoint::stored(client, id));
     (answer.progress, answer.checkpoint) = (progress.or(answer.progress), checkpoint);
+    // Only the result store is left. It says PENDING for any unknown id, so that counts only with a checkpoint.
     if answer.state.is_empty() {
         let stored = if client.app.has_results() { client.app.result(id).await.ok() } else { None };
         let state = stored
@@ -211,6 +213,7 @@ async fn task(client: &Client, db: Option<&Connection>, id: &str) -> Result<Task
     Ok(answer)
 }
 
+/// What waits in a queue, in the broker and in the limit store, with its depth in each minute of the last hour.
 async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<QueueAnswer, Error> {
     let depth = match depths::depth(client, name).await {
         Err(celeriac_broker::Error::Unsupported { .. }) => None,
@@ -228,7 +231,7 @@ async fn queue(client: &Client, db: Option<&Connection>, name: &str) -> Result<Q
     Ok(QueueAnswer { waiting, depths })
 }
 
-/// Those of the app, of the workers, and those that the broker lists.
+/// The queues of the app and of the workers, and further ones with messages that the broker lists.
 async fn queue_names(client: &Client) -> Result<BTreeSet<String>, Error> {
     let mut names: BTreeSet<_> = client.queues().map(str::to_owned).collect();
     let replies =

@@ -96,6 +96,7 @@ pub(crate) fn tail(text: &str, limit: usize) -> String {
 /// Hides secrets at any depth. Celery's workers leave passwords in lists and in most URLs.
 pub(crate) fn masked(name: &str, value: &Value) -> Value {
     let lower = name.to_ascii_lowercase();
+    // These settings contain "key", but are no secrets.
     let is_harmless = ["routing_key", "keyprefix"].iter().any(|end| lower.ends_with(end));
     match value {
         Value::Null | Value::Bool(_) => value.clone(),

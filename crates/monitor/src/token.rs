@@ -1,4 +1,5 @@
-//! The login of a monitor for which none is configured. It outlives a restart, so that open pages and scripts go on.
+//! The random token that protects a monitor without a configured login. It is stored in a file, so that open pages and
+//! scripts keep working after a restart.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -20,7 +21,7 @@ pub(crate) fn of_history(history: &Path) -> Result<String, Error> {
 }
 
 fn create(path: &Path) -> io::Result<String> {
-    // A file that is there may be readable by others.
+    // An existing file may be readable by others, so it is replaced instead of overwritten.
     let _ = fs::remove_file(path);
     let token = Uuid::new_v4().simple().to_string();
     writeln!(File::options().write(true).create_new(true).mode(0o600).open(path)?, "{token}")?;

@@ -1,7 +1,7 @@
 //! Pauses, resumes and purges queues.
 //!
-//! celeriac's workers and the broker keep a pause. Any other worker has to be told to stop consuming, and the monitor remembers
-//! which these were.
+//! celeriac's workers obey `pause_queue` and `resume_queue`, and the broker stores the pause for them. Any other worker
+//! needs `cancel_consumer`, so the monitor remembers those workers, to send them `add_consumer` at the resume.
 
 use celeriac::control::Reply;
 use celeriac_protocol::{Map, Value};
@@ -14,7 +14,7 @@ use crate::limits::removal::{Fate, Filter, Removal};
 use crate::monitor::Monitor;
 use crate::text::counted;
 
-/// The most queues that a worker's answer may pause.
+/// The most queues that are read from a worker's answer to `pauses`.
 const MAX_PAUSES: usize = 1000;
 
 pub(super) async fn pause(monitor: &Monitor, queue: &str) -> Result<String, Error> {
@@ -25,7 +25,7 @@ pub(super) async fn pause(monitor: &Monitor, queue: &str) -> Result<String, Erro
     let before = consumers(monitor, queue);
     remember(monitor, queue, own_workers(monitor, before.clone()).await?).await?;
     announce(monitor, "pause_queue", queue).await?;
-    let by_themselves = before.len().saturating_sub(consumers(monitor, queue).len()) as u64;
+    let stopped_by_broadcast = before.len().saturating_sub(consumers(monitor, queue).len()) as u64;
     let (stopped, asked) = stop_consuming(monitor, queue).await?;
     if stopped < asked {
         let silent = counted(asked - stopped, "worker");
@@ -33,7 +33,7 @@ pub(super) async fn pause(monitor: &Monitor, queue: &str) -> Result<String, Erro
     }
     Ok(format!(
         "Paused {queue} on {}. Tasks that were already received will still run.",
-        counted(by_themselves + stopped, "worker")
+        counted(stopped_by_broadcast + stopped, "worker")
     ))
 }
 
@@ -43,12 +43,15 @@ async fn announce(monitor: &Monitor, command: &str, queue: &str) -> Result<(), E
     monitor.inspect(&[], "active_queues").await
 }
 
-/// Learns what others have paused and resumed, and stops Celery's workers that consume a paused queue.
+/// Adopts the pauses and resumes that were made without this monitor, such as on the command line. Then it stops the
+/// workers that still consume a paused queue, which are Celery's.
 pub(crate) async fn follow_pauses(monitor: &Monitor) -> Result<(), Error> {
     let _alone = monitor.pausing.lock().await;
     let (mut changes, scope) = (ask_for_pauses(monitor).await?, Scope::of(monitor));
     changes.retain(|(queue, is_paused)| {
-        monitor.live().paused.contains_key(queue) != *is_paused && (!is_paused || scope.owns(None, queue))
+        let is_change = monitor.live().paused.contains_key(queue) != *is_paused;
+        // A pause of another app's queue is ignored, while a resume always counts.
+        is_change && (!is_paused || scope.owns(None, queue))
     });
     for (queue, is_paused) in &changes {
         if *is_paused {
@@ -85,13 +88,13 @@ async fn ask_for_pauses(monitor: &Monitor) -> Result<Vec<(String, bool)>, Error>
     Ok(pauses.filter_map(pause).take(MAX_PAUSES).collect())
 }
 
-/// Has the known consumers of a paused queue stop. Returns how many have, and how many there were.
+/// Sends `cancel_consumer` to the app's workers that consume a queue. Returns how many agreed, and how many were asked.
 async fn stop_consuming(monitor: &Monitor, queue: &str) -> Result<(u64, u64), Error> {
     let consumers = own_workers(monitor, consumers(monitor, queue)).await?;
     if consumers.is_empty() {
         return Ok((0, 0));
     }
-    // First, so that a monitor that is killed now can still resume them.
+    // The workers are stored first, so that a monitor that is killed now can resume them after its restart.
     remember(monitor, queue, consumers.clone()).await?;
     Ok((tell(monitor, &consumers, "cancel_consumer", queue).await?, consumers.len() as u64))
 }
@@ -102,9 +105,9 @@ pub(super) async fn resume(monitor: &Monitor, queue: &str) -> Result<String, Err
         return Err(Error::Refused(format!("{queue} is not paused")));
     }
     announce(monitor, "resume_queue", queue).await?;
-    let all = consume_again(monitor, queue, &consumers(monitor, queue)).await?;
+    let told = consume_again(monitor, queue, &consumers(monitor, queue)).await?;
     let resumed = consumers(monitor, queue);
-    let is_silent = |name: &String| all.contains(name) && !resumed.contains(name);
+    let is_silent = |name: &String| told.contains(name) && !resumed.contains(name);
     let silent = monitor.live().cluster.online().filter(|(name, _)| is_silent(name)).count();
     if silent > 0 {
         let silent = counted(silent as u64, "worker");
@@ -112,7 +115,7 @@ pub(super) async fn resume(monitor: &Monitor, queue: &str) -> Result<String, Err
     }
     // `celery/worker/consumer/consumer.py`: `add_task_queue` does not undo all of `cancel_task_queue`.
     let has_celerys =
-        monitor.live().cluster.online().any(|(name, worker)| !worker.is_celeriac() && all.contains(name));
+        monitor.live().cluster.online().any(|(name, worker)| !worker.is_celeriac() && told.contains(name));
     let warning = if has_celerys {
         " Restart Celery's own workers soon: they drop the queue when they reconnect."
     } else {
@@ -121,7 +124,8 @@ pub(super) async fn resume(monitor: &Monitor, queue: &str) -> Result<String, Err
     Ok(format!("Resumed {queue} on {}.{warning}", counted(resumed.len() as u64, "worker")))
 }
 
-/// Forgets a pause. It tells those of its workers that have not resumed by themselves, and returns them.
+/// Forgets a pause, and sends `add_consumer` to the workers that were stopped for it, except those that have `resumed`
+/// already. Returns the workers that needed the command.
 async fn consume_again(monitor: &Monitor, queue: &str, resumed: &[String]) -> Result<Vec<String>, Error> {
     let mut workers = Vec::from_iter(monitor.live().paused.get(queue).into_iter().flatten().cloned());
     workers.retain(|name| !resumed.contains(name));

@@ -1,4 +1,7 @@
-//! Sends failed tasks again, from their kept messages or their stored arguments. The text in events is never used.
+//! Sends failed tasks again, each under a new id.
+//!
+//! The best source is a task's *kept* message, the copy that a worker leaves in the broker at a failure. Without that,
+//! the arguments come from the result store. Events are no source, because they have only shortened reprs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +29,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
 /// By the id of each task of one retry: whether it was sent, or why not. `None` until that is tried.
 type Outcomes = BTreeMap<String, Option<Result<(), String>>>;
 
-/// Whether a task is one to retry.
+/// Whether a task has failed, and no operator has retried it yet.
 pub(crate) fn is_candidate(task: &Task) -> bool {
     task.state() == State::Failed && task.retried_as.is_none()
 }
@@ -64,6 +67,7 @@ pub(crate) async fn queue_by_result(
     if !pairs.all(|(sent, stored)| sent.as_ref().is_none_or(|sent| look_alike(sent, &stored))) {
         return Err(and_not_kept(CHANGED, task));
     }
+    // A routing key that names a known queue is better evidence than a queue that was inferred from the task's worker.
     let by_key = stored.routing_key.filter(|key| monitor.live().queues.0.contains_key(key));
     let queue =
         if task.is_queue_inferred { by_key.or(task.queue.clone()) } else { task.queue.clone().or(by_key) };
@@ -72,8 +76,9 @@ pub(crate) async fn queue_by_result(
     })
 }
 
-/// Compares two reprs. Tuples count as lists, and of a text that may be shortened only the beginning counts.
+/// Whether the repr in an event and the repr in the result store show the same arguments. Tuples count as lists.
 fn look_alike(sent: &str, stored: &str) -> bool {
+    // Celery shortens reprs to about 1,024 characters, so only the beginning of a long one is compared.
     let length = if sent.len() < 900 { usize::MAX } else { 250 };
     // Celery's repr escapes less than Python's.
     let essence = |text: &str| {
@@ -113,7 +118,7 @@ async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Erro
                 reader.close().await;
                 sent?;
             }
-            // This user's workers cannot keep tasks either.
+            // Workers cannot keep messages with this broker or login either, so the results are the only source.
             Err(
                 celeriac_broker::Error::AccessRefused { .. } | celeriac_broker::Error::Unsupported { .. },
             ) => {}
@@ -131,6 +136,7 @@ async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Erro
             }
             let root_id = task.root_id.as_deref().unwrap_or(id);
             let (app, name) = (&monitor.client.app, task.name.as_deref().unwrap_or_default());
+            // A resumable task is sent only if its checkpoints exist, because it would otherwise repeat its work.
             let was_handed_over = task.attempts.iter().any(|attempt| attempt.label() == "handed over");
             if was_handed_over || app.is_resumable(name).await {
                 resumptions
@@ -148,7 +154,9 @@ async fn send_all(monitor: &Monitor, outcomes: &mut Outcomes) -> Result<(), Erro
     Ok(())
 }
 
-/// A message is deleted after the broker has confirmed its copy. A kill in between leaves both.
+/// Reads all kept messages, sends those whose ids are in `outcomes` again, and fills in their outcomes.
+///
+/// A message is deleted only after the broker has confirmed its copy. A kill in between leaves both.
 async fn send_kept(
     monitor: &Monitor,
     scope: &Scope,
@@ -161,7 +169,7 @@ async fn send_kept(
         match outcomes.get_mut(id) {
             // Another deployment may use the same id.
             _ if !scope.owns(failed.app.as_deref(), &failed.queue) => {}
-            // A task that was delivered twice is kept twice.
+            // This task was just sent, so the message is a second copy: a task that was delivered twice is kept twice.
             Some(Some(Ok(()))) => reader.delete().await?,
             Some(outcome @ None) => {
                 if let Some(reason) = resumptions.obstacle(&failed).await {

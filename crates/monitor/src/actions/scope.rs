@@ -35,18 +35,18 @@ impl Scope {
             let is_own =
                 worker.is_own || has_app || queues.iter().any(|queue| deployment.owns(app, Some(queue)));
             scope.workers.insert(name.clone(), is_own);
-            // One that only shares a queue may serve another deployment too.
+            // Only a worker that states the app adds its queues. One that merely shares a queue may serve others too.
             consumed.extend(queues.into_iter().filter(|_| has_app));
         }
         Scope { deployment: Some(deployment.with(consumed)), ..scope }
     }
 
-    /// See [`Deployment::owns`].
+    /// Whether a task of this queue belongs to the deployment. `app` is the app that its worker has stated, if any.
     pub(crate) fn owns(&self, app: Option<&str>, queue: &str) -> bool {
         self.deployment.as_ref().is_none_or(|deployment| deployment.owns(app, Some(queue)))
     }
 
-    /// See [`Deployment::owns_entry`].
+    /// Whether a periodic task with this queue belongs to the deployment.
     pub(crate) fn owns_entry(&self, queue: Option<&str>) -> bool {
         self.deployment.as_ref().is_none_or(|deployment| deployment.owns_entry(queue))
     }
@@ -55,7 +55,7 @@ impl Scope {
         self.deployment.is_none() || self.workers.get(name) == Some(&true)
     }
 
-    /// `None` if neither its queue nor its worker is known.
+    /// Judges a task by its app and queue, or else by its worker. `None` if none of them is known.
     pub(crate) fn owns_task(&self, task: &Task) -> Option<bool> {
         let Some(deployment) = &self.deployment else { return Some(true) };
         match (task.app.as_deref(), task.queue.as_deref()) {
@@ -65,13 +65,13 @@ impl Scope {
     }
 }
 
-/// Those that a worker consumes, or will after a pause.
+/// The queues that a worker consumes, or will consume again when their pause ends.
 fn queues<'a>(name: &str, worker: &'a Worker, paused: &'a Paused) -> Vec<&'a String> {
     let paused = paused.iter().filter(|(_, workers)| workers.contains(name)).map(|(queue, _)| queue);
     worker.queues.iter().flatten().chain(paused).collect()
 }
 
-/// Those of these workers that an action may change. It asks the ones that have not described themselves yet.
+/// Narrows `names` to the deployment's workers. It first asks those whose queues or app are not known yet.
 pub(crate) async fn own_workers(monitor: &Monitor, mut names: Vec<String>) -> Result<Vec<String>, Error> {
     if monitor.client.deployment.is_none() {
         return Ok(names);
@@ -84,6 +84,7 @@ pub(crate) async fn own_workers(monitor: &Monitor, mut names: Vec<String>) -> Re
     }
     let scope = Scope::of(monitor);
     names.retain(|name| scope.owns_worker(name));
+    // `is_own` keeps a worker in the deployment even if the action takes away the queues that show it to belong there.
     let workers = &mut monitor.live().cluster.workers;
     for name in &names {
         if let Some(worker) = workers.get_mut(name) {

@@ -1,7 +1,8 @@
 //! Compares the runs of two groups of workers, name by name: is a deploy's new group worse than the old one?
 //!
-//! The counts of the runs give a verdict. A *doubt* is a reason not to trust a pass, such as a stale history or a new worker
-//! that has died. Any doubt turns a verdict other than "worse" into "undecided".
+//! A *run* is one finished execution of a task. The counts of the runs give a verdict, and "not worse" is a *pass*. A
+//! *doubt* is a reason not to trust a pass, such as a stale history or a new worker that has died. Any doubt turns a
+//! verdict other than "worse" into "undecided". A *label* is the number that stands for a text in the history.
 //!
 //! | file | purpose |
 //! |---|---|
@@ -56,25 +57,28 @@ pub(crate) struct Comparison {
     pub doubts: Vec<String>,
     /// With a pass, the most by which the share of failed runs may have risen, from 0 to 1.
     pub possible_rise: Option<f64>,
-    /// The queues that are compared. Without any, all are.
+    /// The queues that are compared. An empty list means all.
     pub queues: Vec<String>,
     pub new: Group,
     pub old: Group,
     /// The time in which both groups ran, in seconds since 1970.
     pub since: Option<f64>,
     pub until: Option<f64>,
-    /// What is clearly worse comes first.
+    /// A row for each task name. The names that are clearly worse come first.
     pub tasks: Vec<Row>,
 }
 
+/// The sums over the runs of one task name in one group.
 #[derive(Default)]
 struct Tally {
     counts: Counts,
     times: Histogram,
+    /// The number of runs for the label of each exception class.
     exceptions: BTreeMap<i32, u64>,
 }
 
 impl Comparison {
+    /// Chooses the groups, judges their runs of the time in which both ran, and then collects the doubts.
     pub(crate) fn read(db: &Connection, choice: &Choice, now: f64) -> rusqlite::Result<Self> {
         let (mut runs, labels, roster) =
             (runs::since(db, choice.since)?, runs::labels(db)?, Roster::read(db)?);
@@ -102,15 +106,17 @@ impl Comparison {
                 doubts.push(format!("No task has run on another group of workers than {}.", new.name))
             }
             (.., None) => doubts.push("The two groups have never run at the same time.".to_owned()),
+            // The health of the workers is judged only from a history that is current.
             (.., Some((since, until))) if doubts.is_empty() => {
                 doubts =
                     Health { groups: &groups, roster: &roster, labels: &labels, runs: &runs, since, now }
                         .doubts(db)?;
-                // These may be the runs of an earlier deploy.
+                // Runs that have ended long ago may be those of an earlier deploy.
                 if now - until > groups::RESTART {
                     doubts.push(format!("The groups have not run together for {}.", seconds(now - until)));
                 }
-                // The new workers may have broken while the monitor was away.
+                // The new workers may have broken while the monitor missed events, so the runs since the last such gap
+                // must pass on their own.
                 if let (Some((_, end)), Verdict::NotWorse) =
                     (timeline::gaps(db, since)?.pop(), judged.verdict)
                 {
@@ -130,6 +136,7 @@ impl Comparison {
         let (verdict, reason) = match judged.verdict {
             Verdict::Worse => (Verdict::Worse, judged.reason),
             verdict if doubts.is_empty() => (verdict, judged.reason),
+            // The first doubt becomes the reason. If the counts are undecided too, their reason is the last doubt.
             verdict => {
                 doubts.extend((verdict == Verdict::Undecided && !tasks.is_empty()).then_some(judged.reason));
                 (Verdict::Undecided, doubts.remove(0))
@@ -143,6 +150,7 @@ impl Comparison {
 }
 
 impl Tally {
+    /// This group's half of a row. `other` is the tally of the same task name in the other group.
     fn side(&self, other: &Tally, labels: &HashMap<i32, String>) -> Side {
         let mut own: Vec<_> =
             self.exceptions.iter().filter(|(id, _)| !other.exceptions.contains_key(id)).collect();
@@ -169,7 +177,8 @@ fn staleness(db: &Connection, now: f64) -> rusqlite::Result<Option<String>> {
     })
 }
 
-/// Either group keeps the verdict open, because the app loses these tasks without an error.
+/// The doubt about an `async def` task that has "succeeded" on Celery, which never awaits its coroutine. Runs of either
+/// group count, because the app loses these tasks without an error.
 fn unawaited(row: &Row) -> Option<String> {
     let runs = Some(row.new.counts.unawaited + row.old.counts.unawaited).filter(|runs| *runs > 0)?;
     Some(format!(
@@ -191,7 +200,8 @@ fn rows<'a>(
         let tally = &mut by_name.entry(*name).or_default()[group];
         tally.counts.add(run.marks);
         run.seconds.into_iter().for_each(|seconds| tally.times.add(seconds));
-        if run.marks != 0 {
+        let is_troubled = run.marks != 0;
+        if is_troubled {
             *tally.exceptions.entry(run.error).or_default() += 1;
         }
     }

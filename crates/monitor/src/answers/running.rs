@@ -42,7 +42,7 @@ impl Process {
         Process { note: Some(note.to_owned()), ..Process::default() }
     }
 
-    /// `control` asks the task's worker.
+    /// Asks for the process and the stack of a running task. `control` is addressed to its worker.
     pub(crate) async fn ask(control: Control, id: &str) -> Self {
         let replies =
             control.broadcast("stacks", Map::from_iter([("ids", Value::List(vec![id.into()]))])).await;
@@ -69,6 +69,7 @@ pub(crate) async fn why_it_waits(control: Control, id: &str) -> Option<String> {
     let replies =
         control.broadcast("query_task", Map::from_iter([("ids", Value::List(vec![id.into()]))])).await;
     replies.ok()?.iter().find_map(|reply| {
+        // The reply has `[stage, request]` for each id.
         let request = reply.value.as_map()?.get(id)?.as_list()?.get(1)?.as_map()?;
         let reason = request.get("celeriac")?.as_map()?.get("waits_for")?.as_str()?;
         Some(cut(&format!("It waits in {} for {reason}.", reply.node), 1000))
@@ -85,7 +86,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// From the result store, if that can be read and has more than Celery's own states.
+    /// Reads what the task has stored by `update_state`. `None` if the store has only what Celery itself writes.
     pub(crate) async fn stored(client: &Client, id: &str) -> Option<Self> {
         let stored = if client.app.has_results() { client.app.result(id).await.ok()? } else { return None };
         let is_celerys = match (&*stored.state, stored.value.as_map()) {
@@ -99,7 +100,7 @@ impl Progress {
         (!is_celerys).then(|| Progress { state, meta, percent: percent(&stored.value) })
     }
 
-    /// From its last event of the app's own kind.
+    /// Reads the task's last custom event, which it has sent by `send_event`.
     pub(crate) fn of_event(task: &Task) -> Option<Self> {
         let fields = task.progress.as_ref()?;
         Some(Progress { state: None, meta: repr::value(fields), percent: percent(fields) })
@@ -121,7 +122,7 @@ impl Checkpoint {
         if client.app.has_results() { Self::read(client, id).await.ok()? } else { None }
     }
 
-    /// These fields are the same in every version of the record.
+    /// Reads the checkpoint record from the result store. Every version of its format has the fields of this struct.
     pub(crate) async fn read(client: &Client, id: &str) -> Result<Option<Self>, String> {
         let record = client.app.result(&checkpoint_id(id)).await?.value;
         let Ok(Checkpoint { step, cursor, handovers }) = from_value(record) else { return Ok(None) };
@@ -130,7 +131,8 @@ impl Checkpoint {
     }
 }
 
-/// Reads the usual spellings: a part and a total, or a percentage.
+/// Guesses a percentage from a task's progress data. It tries a field such as `percent`, then a part and a total, and
+/// then a bare number, of which a float up to 1 is a fraction.
 fn percent(meta: &Value) -> Option<f64> {
     let first = |names: &[&str]| names.iter().find_map(|name| meta.as_map()?.get(name)?.as_f64());
     let part = first(&["current", "done", "completed", "processed", "progress", "step", "count", "n"]);

@@ -7,8 +7,8 @@ use serde::Serialize;
 use crate::history::timing::{self, Window};
 use crate::text::{NONE, bytes, count, seconds};
 
-/// A name leaks if it has added this many bytes, in this many runs, and in at least one of so many runs. The last rule
-/// excuses many processes that only warm up.
+/// A task name leaks memory if its runs have grown their processes by `LEAK_BYTES`, and the runs that did so are at
+/// least `LEAK_RUNS` and one in `LEAK_ONE_IN`. The last rule excuses many processes that each only warm up.
 const LEAK_BYTES: i64 = 100_000_000;
 const LEAK_RUNS: u64 = 10;
 const LEAK_ONE_IN: u64 = 20;
@@ -57,10 +57,11 @@ pub(crate) struct Row {
     pub failure_rate: Option<f64>,
     pub wait_p50: Option<f64>,
     pub wait_p95: Option<f64>,
-    /// Of how many runs the wait is known.
+    /// The number of runs whose wait in the queue is known, which needs a send time or an ETA.
     pub known_waits: u64,
     pub run_p50: Option<f64>,
     pub run_p95: Option<f64>,
+    /// This name's share of the run time of all tasks.
     pub share_of_time: Option<f64>,
     pub memory_growth_bytes: Option<i64>,
     pub leaks: bool,

@@ -10,7 +10,7 @@ use celeriac_protocol::Value;
 use crate::cluster::{Cluster, Worker};
 use crate::queues::Queues;
 
-/// Seconds for which a task may wait, and a slot may be free, without notice.
+/// Seconds for which a task may wait, and a slot may be free, before the overview warns of it.
 pub(crate) const BRIEF: u64 = 10;
 /// The most tasks of one worker that are examined.
 const EXAMINED: usize = 1000;
@@ -19,6 +19,7 @@ const EXAMINED: usize = 1000;
 #[derive(Debug)]
 pub(crate) struct Uneven {
     pub queue: String,
+    /// The worker in which they wait, and a worker of the same queue that has a free slot.
     pub busy: String,
     pub idle: String,
     pub tasks: u64,
@@ -31,7 +32,7 @@ pub(crate) struct Reserved {
     pub queue: Option<String>,
 }
 
-/// For each queue that has one, a worker that could have started a task for some time.
+/// By queue, one of its workers that has had a free slot for at least [`BRIEF`].
 pub(crate) fn idle_workers(cluster: &Cluster, queues: &Queues, now: f64) -> BTreeMap<String, String> {
     let mut idle = BTreeMap::new();
     for (name, worker) in cluster.online() {
@@ -44,8 +45,8 @@ pub(crate) fn idle_workers(cluster: &Cluster, queues: &Queues, now: f64) -> BTre
     idle
 }
 
-/// Reads a worker's answer to `reserved`. Celery lists no task there that waits for its ETA or its rate limit
-/// (`celery/worker/strategy.py`), and celeriac says what each one waits for.
+/// The tasks in a worker's answer to `reserved` that wait only for a slot. Celery lists no task there that waits for
+/// its ETA or its rate limit (`celery/worker/strategy.py`), and celeriac says what each one waits for.
 pub(crate) fn waiting_for_slots(worker: &Worker, answer: &Value) -> Vec<Reserved> {
     let read = |request: &Value| {
         let request = request.as_map()?;
@@ -65,7 +66,7 @@ pub(crate) fn waiting_for_slots(worker: &Worker, answer: &Value) -> Vec<Reserved
     answer.as_list().unwrap_or_default().iter().filter_map(read).take(EXAMINED).collect()
 }
 
-/// The settings with which a worker leaves such tasks to others.
+/// Advice on the settings that stop this worker from prefetching tasks. It depends on what the broker supports.
 pub(crate) fn remedy(worker: &Worker, broker: Quirks) -> &'static str {
     match worker.is_celeriac() {
         true if broker.pushes_deliveries => {

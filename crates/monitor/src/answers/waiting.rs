@@ -98,7 +98,7 @@ pub(crate) struct Scheduled {
 }
 
 impl Scheduled {
-    /// `None` unless the broker holds countdowns. It lists up to `limit` of them.
+    /// Counts them, and lists up to `limit`. `None` on a broker that leaves such tasks to the workers to hold.
     pub(crate) async fn read(client: &Client, queue: &str, limit: usize) -> Result<Option<Self>, Error> {
         if !client.holds_countdowns() {
             return Ok(None);
@@ -131,13 +131,14 @@ pub(crate) struct Waiting {
     pub note: Option<String>,
     /// The first tasks that wait for their ETA.
     pub scheduled: Vec<Next>,
-    /// How many do so in a broker that holds countdowns.
+    /// The number of all tasks that wait for their ETA, if the broker holds them instead of the workers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub countdowns: Option<u64>,
 }
 
 impl Waiting {
-    /// Adds what the history knows to what the broker shows. `least_age` follows from the depths so far.
+    /// Adds what the history knows to what the broker shows. `least_age` is a lower bound for the age of the oldest
+    /// task, which the monitor derives from the queue's earlier depths.
     pub(crate) fn of(
         db: Option<&Connection>,
         queue: &str,
@@ -155,6 +156,8 @@ impl Waiting {
                 let known = tasks::by_id(db, &one.id)?;
                 (one.is_known, one.sent) = (known.is_some(), known.and_then(|task| task.sent).or(one.sent));
             }
+            // The broker shows nothing, so take the newest `depth` tasks that were sent and not received. If events
+            // account for the whole depth, the oldest of them are the head.
             if !is_head {
                 let limit = depth.map_or(LISTED as u64, |depth| depth.min(MAX_PENDING));
                 let pending = unfinished::pending(db, queue, limit as u32)?;
@@ -162,23 +165,26 @@ impl Waiting {
                 let oldest: Vec<_> = pending.into_iter().rev().take(LISTED).collect();
                 next = tasks::by_seq(db, &oldest)?.iter().map(Next::from).collect();
             }
-            // Workers hold broadcasts and the tasks of protocol 1 on any broker.
+            // Add the scheduled tasks that events report. Even if the broker holds countdowns, workers hold those of
+            // broadcasts and of protocol 1.
             let held = unfinished::scheduled(db, queue, now, LISTED as u32)?;
             let is_missing = |task: &&Task| {
                 countdowns.is_none()
-                    || task.worker().is_some() && scheduled.iter().all(|one| one.id != task.id)
+                    || (task.worker().is_some() && scheduled.iter().all(|one| one.id != task.id))
             };
             let mut held: Vec<_> = held.iter().filter(is_missing).map(Next::from).collect();
             scheduled.append(&mut held);
             scheduled.sort_by(|one, other| one.eta.unwrap_or(0.0).total_cmp(&other.eta.unwrap_or(0.0)));
             scheduled.truncate(LISTED);
         }
-        let by_sending = next.iter().filter_map(|one| Some((now - one.sent?).max(0.0))).reduce(f64::max);
+        let age_by_send_time =
+            next.iter().filter_map(|one| Some((now - one.sent?).max(0.0))).reduce(f64::max);
         // With priorities, older tasks may wait behind these.
         let is_in_order = depth == Some(next.len() as u64) || next.iter().all(|one| one.priority.is_none());
         let is_oldest_exact =
-            is_head && is_in_order && by_sending.is_some() && next.iter().all(|one| one.sent.is_some());
-        let least = by_sending.into_iter().chain(least_age.filter(|_| !is_oldest_exact)).reduce(f64::max);
+            is_head && is_in_order && age_by_send_time.is_some() && next.iter().all(|one| one.sent.is_some());
+        let least =
+            age_by_send_time.into_iter().chain(least_age.filter(|_| !is_oldest_exact)).reduce(f64::max);
         let oldest_seconds = least.filter(|_| depth != Some(0));
         Ok(Waiting { depth, oldest_seconds, is_oldest_exact, next, note, scheduled, countdowns })
     }

@@ -23,13 +23,14 @@ pub struct Client {
     pub(crate) app: Arc<dyn TaskApp>,
     /// Identifies the app's schedule. Without it, the monitor shows all on the broker.
     pub(crate) schedule_id: Option<String>,
-    /// What may be changed. Without it, that is everything on the broker.
+    /// The app and the queues that actions may change. Without it, they may change everything on the broker.
     pub(crate) deployment: Option<Deployment>,
     routed_queues: Arc<[String]>,
     pub(crate) limits: Option<Store>,
-    /// Whether nobody has said that the app has limits. A store that has never answered is then no fault.
+    /// Whether the app is unknown, so that it may not use the limit store. A store that never answers is then not
+    /// reported.
     pub(crate) may_lack_limits: bool,
-    /// The names under which the limit store knows this broker.
+    /// The names under which the limit store knows this broker. Several brokers can share one store.
     broker: Arc<OnceLock<Broker>>,
 }
 
@@ -66,14 +67,15 @@ impl Client {
         Client { may_lack_limits, ..self }
     }
 
-    /// Leaves the tasks, queues and workers of other apps alone.
+    /// Confines actions to the app with this id and these queues. `names_queues` says whether it has routes or further
+    /// queues besides its default one, so that the id alone does not identify it.
     #[must_use]
     pub fn confined(self, id: String, queues: Vec<String>, names_queues: bool) -> Self {
         let deployment = Deployment { id, queues: queues.into_iter().collect(), names_queues };
         Client { deployment: Some(deployment), ..self }
     }
 
-    /// Has these queues shown, even if no worker consumes them.
+    /// Adds the queues that the app routes tasks to. The monitor shows them even if no worker consumes them.
     #[must_use]
     pub fn routing_to(self, queues: Vec<String>) -> Self {
         Client { routed_queues: queues.into(), ..self }
@@ -87,7 +89,10 @@ impl Client {
         known.chain(self.routed_queues.iter().map(String::as_str))
     }
 
-    /// Reads the limit store, without the backlogs of other brokers. While this one is away, its other names are unknown.
+    /// Reads the limit store, and keeps only the *backlogs* (the counts for one queue and task name) of this broker.
+    ///
+    /// The store may know this broker by several names, and the broker is asked which are its own. While it does not
+    /// answer, backlogs under names that it has not confirmed are left out.
     pub(crate) async fn own_limited(&self, query: Query) -> Result<Listing, celeriac_limits::Error> {
         let Some(store) = &self.limits else { return Ok(Listing::default()) };
         let (mut listing, publisher) = (store.list(query).await?, self.producer().publisher());
@@ -104,8 +109,9 @@ impl Client {
         Ok(listing)
     }
 
-    /// The names in the limit store that a typed key may mean: the key itself, or with the prefix of each kind of limit.
-    /// A unique key may also have a hash of its scope, and ends in `@BROKER` unless this is the store's first broker.
+    /// The names in the limit store that an operator's key may mean: the key itself, or with the prefix of each kind of
+    /// limit. A unique key may also have `#` and a hash of its app, task and headers. It ends in `@BROKER` unless this
+    /// broker was the first to use the store.
     pub(crate) async fn lanes_of(&self, key: &str) -> Result<Vec<String>, celeriac_limits::Error> {
         let Listing { brokers, locks, .. } =
             self.own_limited(Query { locks: SEARCHED_LOCKS, ..Query::default() }).await?;

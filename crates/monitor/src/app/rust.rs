@@ -1,4 +1,4 @@
-//! An app of which only the broker and the result store are known.
+//! The [`TaskApp`] that works without Python. It knows the broker and the result store, but not the app's tasks.
 
 use async_trait::async_trait;
 use celeriac::{App, Call, Exception};
@@ -74,6 +74,7 @@ impl TaskApp for RustApp {
     }
 }
 
+/// The name and the arguments of a task, as `result_extended` stores them with its result.
 fn call(extended: Extended) -> Option<(String, Body)> {
     match (extended.name?, extended.args, extended.kwargs) {
         (name, Value::List(args), Value::Map(kwargs)) => {

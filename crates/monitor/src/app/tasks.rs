@@ -1,4 +1,5 @@
-//! What the monitor asks of an app. `rust.rs` answers for a broker alone, and the command for a Python app.
+//! What the monitor asks of an app. `rust.rs` implements it without Python, and the command `celeriac` for a Python
+//! app.
 
 use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};

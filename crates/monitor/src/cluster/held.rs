@@ -1,4 +1,4 @@
-//! The tasks that a worker says it holds. No I/O.
+//! Counts by queue the tasks that a worker says it holds, for the metric of due tasks (`due.rs`). No I/O.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use celeriac_protocol::{Event, Value};
 const MAX_QUEUES: usize = 100;
 const MAX_NAME: usize = 255;
 
-/// Tasks of one queue, none of which is due before `first`.
+/// The tasks of one queue that wait for their ETA. `first` is the earliest ETA, in seconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Countdowns {
     pub count: u64,
@@ -17,18 +17,18 @@ pub(crate) struct Countdowns {
 
 #[derive(Debug, Default)]
 pub(crate) struct Held {
-    /// For each queue, the tasks that run or could run, and the others.
+    /// For each queue, the number of tasks that run or are due, and the tasks that wait for their ETA.
     pub queues: BTreeMap<String, (u64, Option<Countdowns>)>,
     pub at: f64,
-    /// Otherwise it is from answers to remote control.
+    /// Whether a heartbeat has stated the counts. Otherwise they come from answers to remote control.
     pub is_from_heartbeat: bool,
 }
 
 impl Held {
-    /// Reads the field that `crates/worker/src/cluster/held.rs` writes.
+    /// Reads the field `celeriac_held`, which has `[due, countdowns, first ETA]` for each queue.
     pub(super) fn stated(heartbeat: &Event, now: f64) -> Option<Self> {
         let rows = heartbeat.fields.get("celeriac_held")?.as_map().filter(|rows| rows.len() <= MAX_QUEUES)?;
-        // Sums of such numbers cannot overflow.
+        // A count must fit into 32 bits, so that sums of counts cannot overflow.
         let number = |value: &Value| u32::try_from(value.as_i64()?).ok().map(u64::from);
         let read = |(queue, row): (&str, &Value)| {
             let [due, count, first, ..] = row.as_list()? else { return None };

@@ -1,4 +1,4 @@
-//! What the monitor knows of one worker.
+//! What the monitor knows of one worker. Times are seconds since 1970.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,14 @@ use crate::text::cut;
 
 #[derive(Debug, Default)]
 pub(crate) struct Worker {
-    /// The kind of its last [`Change`], and the time of that.
+    /// Whether it has last joined, left or was lost (the kind of a [`Change`]), and when.
     pub status: &'static str,
     pub since: f64,
     /// It is lost unless it is heard before this time.
     pub expires: f64,
     /// When it has left, by its own clock.
     pub(super) left: f64,
+    /// Tells processes with one name apart: celeriac's start time, or else the pid.
     pub(super) process: Option<i64>,
     /// When it has started, by its statistics.
     pub(super) started: Option<f64>,
@@ -32,13 +33,13 @@ pub(crate) struct Worker {
     /// When it was last asked for its queues and statistics.
     pub asked: Option<f64>,
     pub times_asked: u32,
-    /// What its last `task-received` has shown it to be.
+    /// Its software at its last `task-received`, for events that come while its heartbeats have stated none.
     pub(super) last_software: Option<String>,
     /// Whether the history has its tasks: it has started since the monitor listens, or it was asked for them.
     pub are_tasks_known: bool,
     /// Whether it has refused the command `stacks`.
     pub lacks_stacks: bool,
-    /// When any page last showed it, and when its own page did.
+    /// When any page last showed it, and when its own page did. `collect/workers.rs` asks such workers for details.
     pub shown: f64,
     pub opened: f64,
     pub queues: Option<Vec<String>>,
@@ -86,7 +87,7 @@ impl Worker {
         Some(cut(format!("{name} {}", self.reported.sw_ver.as_deref().unwrap_or_default()).trim(), 60))
     }
 
-    /// Whether it takes part in linear gossip.
+    /// Whether it takes part in celeriac's linear gossip. Its heartbeats then have a key `node` or `node:…`.
     pub(crate) fn is_linear(&self) -> bool {
         let mut names = self.reported.celeriac.iter().flat_map(|own| own.iter()).map(|(name, _)| name);
         names.any(|name| name == "node" || name.starts_with("node:"))
@@ -120,18 +121,21 @@ impl Worker {
         (self.has_events_on, self.silent_since, self.reported.processed) = (true, None, None);
     }
 
-    /// Whether the monitor hears of each task that it takes, and from which queue.
+    /// Whether the monitor hears of each task that it takes, and can tell the queue. Celery's events name none, so a
+    /// worker of Celery must have only one.
     pub(crate) fn reports_queues(&self) -> bool {
         let names_them = self.is_celeriac() || self.queues.as_ref().is_some_and(|queues| queues.len() == 1);
         names_them && self.interval().is_some() && self.silent_since.is_none()
     }
 
+    /// Takes the held tasks from a heartbeat. If that lacks them, earlier answers stay for as long as they are needed.
     pub(super) fn note_held(&mut self, heartbeat: &Event, now: f64) {
         let keeps_answers = self.must_be_asked();
         self.held = Held::stated(heartbeat, now).or(self.held.take().filter(|_| keeps_answers));
     }
 
-    /// Whether its heartbeats leave open what it holds. With one queue and a free slot, it holds only its active tasks.
+    /// Whether only remote control can tell which tasks it holds. That is needless if its heartbeats list them, or if
+    /// it is idle. With one queue and a free slot, it holds only the active tasks, which heartbeats count.
     pub(crate) fn must_be_asked(&self) -> bool {
         let is_stated = self.held.as_ref().is_some_and(|held| held.is_from_heartbeat);
         let is_plain = self.only_queue().is_some() && self.has_free_slot() == Some(true);

@@ -1,4 +1,5 @@
-//! Asks a broker that holds countdowns for those of each queue, while a page is open.
+//! Reads the tasks of each queue that wait for their ETA, on a broker that holds them instead of the workers. It does
+//! so only while somebody has a page of the monitor open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

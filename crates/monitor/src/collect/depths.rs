@@ -14,9 +14,11 @@ use crate::app::Client;
 use crate::history::backlog;
 use crate::monitor::{Live, Monitor};
 
-/// How many of the keys that have stood still longest are read. Among so many, slow rates rarely hide a stuck key.
+/// How many keys of the limit store are read, those first in which no task has started for longest. The overview looks
+/// for stuck keys among them. With so many, keys that merely have a slow rate rarely crowd out a stuck one.
 const STILL_KEYS: u32 = 100;
 
+/// Each round looks for new queues, reads the limit store, samples each queue's depth, and stores the depths.
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let (mut next_search, mut limited) = (Instant::now(), Listing::default());
     // A failure of the limit store is reported only if the app is known to use it.
@@ -28,18 +30,19 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
             if let Ok(Ok(names)) = tokio::time::timeout(Duration::from_secs(10), searching).await {
                 names.iter().for_each(|name| _ = monitor.live().queues.name(name, now()));
             }
-            // On Redis it reads the names of all keys.
+            // A search takes at most 1 % of the time, because on Redis it reads the names of all keys.
             next_search = start + (start.elapsed() * 100).max(Duration::from_secs(30));
         }
         let start = Instant::now();
         // While the store is away, its last numbers stand.
         let read = || monitor.client.own_limited(Query { still: STILL_KEYS, entries: 1, ..Query::default() });
-        // The first may only find that an idle connection is closed.
+        // The first attempt may only find that an idle connection is closed.
         let listing = if let Ok(listing) = read().await { Ok(listing) } else { read().await };
         expects_store |= listing.as_ref().is_ok_and(|listing| !listing.workers.is_empty());
         monitor.live().limits_error =
             listing.as_ref().err().filter(|_| expects_store).map(ToString::to_string);
         limited = listing.unwrap_or(limited);
+        // A queue whose tasks wait in the limit store is in use too.
         for backlog in &limited.backlogs {
             monitor.live().queues.name(&backlog.source.queue, now());
         }
@@ -52,7 +55,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
-/// Notes the depth of each queue, and its due tasks while somebody reads the metrics.
+/// Notes the depth of each queue. While somebody reads the metrics, it also counts the tasks that are due (`due.rs`).
 async fn sample_all(monitor: &Monitor, limited: &Listing) {
     let mut readings = Vec::new();
     for name in names(monitor) {
@@ -78,7 +81,8 @@ async fn sample_all(monitor: &Monitor, limited: &Listing) {
     due::record(&mut monitor.live(), readings);
 }
 
-/// Writes the depth of each queue that has a backlog to the history.
+/// Writes the depth of each queue that is not empty to the history, with the time since which its oldest message waits.
+/// That time follows from counting the messages that leave, so it is reset where some may leave without an event.
 async fn store(monitor: &Monitor) {
     let backlogs: Vec<_> = {
         let live = &mut *monitor.live();
@@ -103,7 +107,7 @@ async fn store(monitor: &Monitor) {
     }
 }
 
-/// Whether each message that leaves a queue with a backlog causes an event.
+/// Whether a queue has messages, and the monitor gets a timely event for each that leaves it.
 fn is_counted(live: &Live, queue: &str) -> bool {
     let mut consumers =
         live.cluster.online().filter(|(_, worker)| worker.queues.is_none() || worker.consumes(queue));
@@ -111,7 +115,7 @@ fn is_counted(live: &Live, queue: &str) -> bool {
     has_backlog && now() - live.caught_up < 5.0 && consumers.all(|(_, worker)| worker.reports_queues())
 }
 
-/// Finds queues with messages that nobody has named. RabbitMQ does not list its queues.
+/// Finds queues with messages that no setting, worker or event has named. It fails on RabbitMQ, which cannot list them.
 pub(crate) async fn search(client: &Client, is_known: impl Fn(&str) -> bool) -> Result<Vec<String>, Error> {
     let bindings = client.producer().publisher().connection().await?.bindings().await?;
     let events = &client.parts.settings.events.queue.name;
@@ -161,7 +165,7 @@ async fn sample(monitor: &Monitor, name: &str) -> Result<Option<QueueLoad>, Erro
     Ok(Some(load.unwrap_or_default()))
 }
 
-/// The numbers of tasks in the limit store, which count for the depths of their queues. It has none while it is away.
+/// The counts of the tasks in the limit store, which add to the depths of their queues. Empty if the store is down.
 pub(crate) async fn limited(client: &Client) -> Listing {
     client.own_limited(Query::default()).await.unwrap_or_default()
 }
@@ -174,7 +178,7 @@ pub(crate) async fn depth(client: &Client, queue: &str) -> Result<u64, Error> {
 async fn load(client: &Client, queue: &str) -> Result<Option<QueueLoad>, Error> {
     let publisher = client.producer().publisher();
     let connection = publisher.connection().await?;
-    // Other brokers know only celeriac's consumers, and Redis would list them all.
+    // Only RabbitMQ is asked for consumers. Other brokers know only celeriac's, and Redis would list them all.
     let load = if publisher.transport().quirks().speaks_amqp {
         connection.queue_load(queue).await
     } else {

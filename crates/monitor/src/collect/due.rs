@@ -1,4 +1,5 @@
-//! Makes the [`Reading`] of a queue from which `due.rs` counts its due tasks.
+//! Reads the broker's side of the metric of due tasks, which autoscalers use. The crate's `due.rs` computes the metric
+//! from each [`Reading`] and from the tasks that workers hold.
 //!
 //! A queue's depth includes countdowns that are not due. So this browses its next messages for their ETAs, where the broker can
 //! show them. A *look* is one such browse.
@@ -25,12 +26,14 @@ pub(super) async fn read(monitor: &Monitor, name: &str, load: QueueLoad, limited
     if let Some(recent) = recent_look(monitor, name, messages) {
         shown = recent;
     } else if messages > 0 && !quirks.speaks_amqp {
-        // A message that the broker does not show counts as due.
+        // RabbitMQ cannot be browsed. A message that a broker does not show counts as due.
         if let Ok(Some((count, etas))) = tokio::time::timeout(TIMEOUT, look(monitor, name)).await {
-            // Otherwise a countdown that has arrived since the count would hide a due task.
+            // The look may find more messages than were counted. With the old count, a new countdown would hide a due
+            // task.
             (messages, shown) = (messages.max(count as u64), Shown { etas, at });
         }
     }
+    // The limit store has a backlog for each pair of queue and task name.
     let backlogs = limited.backlogs.iter().filter(|backlog| backlog.source.queue == name);
     Reading {
         at,
@@ -52,7 +55,7 @@ pub(super) fn record(live: &mut Live, readings: Vec<(String, Reading)>) {
     }
 }
 
-/// The last look, if it was a long one and still holds.
+/// The last look, if it was a long one, is recent, and the depth has not changed since.
 fn recent_look(monitor: &Monitor, name: &str, messages: u64) -> Option<Shown> {
     let live = monitor.live();
     let last = live.queues.0.get(name)?.due.reading().filter(|last| last.messages == messages)?;
@@ -60,7 +63,7 @@ fn recent_look(monitor: &Monitor, name: &str, messages: u64) -> Option<Shown> {
     (is_recent && last.shown.etas.len() >= LOOKS[0]).then(|| last.shown.clone())
 }
 
-/// The number of the next messages, and the ETAs of those that are not due.
+/// Browses a queue. Returns the number of messages that it saw, and the ETAs of those that are not due.
 async fn look(monitor: &Monitor, name: &str) -> Option<(usize, Vec<f64>)> {
     let connection = monitor.client.producer().publisher().connection().await.ok()?;
     let mut found = None;

@@ -1,4 +1,5 @@
-//! Adds the tasks that workers had started or scheduled before the monitor heard of them.
+//! Asks workers for the tasks that they had started or scheduled before the monitor listened, and adds those to the
+//! history.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
                     Ok(count) => tasks += count,
                     Err(error) => {
                         tracing::warn!("Cannot ask the workers for their earlier tasks: {error}");
+                        // An error halves the next question, as large answers do.
                         tasks += FEW_TASKS;
                     }
                 }
@@ -63,8 +65,10 @@ fn unasked(monitor: &Monitor, at_once: usize) -> Vec<String> {
 
 /// Adds the tasks that the workers list for this command to the history, and returns their number.
 async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<usize, Error> {
+    // With `safe`, a worker lists the arguments as reprs.
     let arguments = Map::from_iter((command == "active").then(|| ("safe", true.into())));
     let mut found = Vec::new();
+    // Waits for the rate limit of questions, which only a large cluster has.
     monitor.turn(1, workers.len()).await;
     for reply in monitor.ask(workers, command, arguments).await? {
         let queues = monitor.live().cluster.workers.get(&reply.node).and_then(|worker| worker.queues.clone());
@@ -86,9 +90,10 @@ async fn adopt(monitor: &Monitor, workers: &[String], command: &str) -> Result<u
     Ok(count)
 }
 
-/// The id of a task in an answer, the fields that its `task-received` had, and its attempt.
+/// Reads one task of an answer: its id, the fields that its `task-received` had, and its delivery to this worker.
 fn read(entry: &Value, worker: &str, queues: &[String]) -> Option<(String, Map, Attempt)> {
     let entry = entry.as_map()?;
+    // `scheduled` wraps each request with its ETA, while `active` lists bare requests.
     let request = entry.get("request").and_then(Value::as_map).unwrap_or(entry);
     let id = request.get("id")?.as_str().filter(|id| (1..256).contains(&id.len()))?;
     let (eta, started) = (entry.get("eta"), request.get("time_start").and_then(Value::as_f64));
@@ -96,13 +101,14 @@ fn read(entry: &Value, worker: &str, queues: &[String]) -> Option<(String, Map, 
     let queue = queues.iter().find(|queue| queues.len() == 1 || Some(queue.as_str()) == key);
     let mut fields =
         Map::from_iter([("eta", eta.cloned().into()), (ONLY_QUEUE, Value::from(queue.map(String::as_str)))]);
-    // `scheduled` has the true arguments, also those that their sender has hidden from events.
+    // The arguments in `scheduled` are left out, because they include those that their sender has hidden from events.
     for name in ["name", "args", "kwargs"].into_iter().filter(|name| eta.is_none() || *name == "name") {
         fields.insert(name, request.get(name).cloned());
     }
     let attempt = match eta {
         Some(_) => Attempt { received: Some(now()), state: State::Received, ..Attempt::default() },
         None => {
+            // A time below 1e9 is not in seconds since 1970, so it is of no use.
             let started = Some(started.filter(|started| (1e9..now() - YOUNG).contains(started))?);
             Attempt { started, state: State::Started, ..Attempt::default() }
         }
@@ -110,6 +116,7 @@ fn read(entry: &Value, worker: &str, queues: &[String]) -> Option<(String, Map, 
     Some((id.to_owned(), fields, Attempt { worker: worker.to_owned(), ..attempt }))
 }
 
+/// Fills in only what events have not told meanwhile.
 fn add(task: &mut Task, fields: &Map, attempt: Attempt) {
     if task.name.is_none() {
         task.describe(fields);

@@ -16,7 +16,7 @@ pub(super) fn topology(monitor: &Monitor, transport: &dyn Transport) -> Topology
     if !transport.capabilities().queue_limits {
         return settings.listener(&uuid::Uuid::new_v4().to_string(), "#");
     }
-    // Other arguments need another name.
+    // The `2` is the version of these arguments: RabbitMQ refuses to declare an existing queue with different ones.
     let mut topology = settings.listener(&format!("monitor.{}.2", monitor.history.id), "#");
     for queue in &mut topology.queues {
         (queue.durable, queue.exclusive, queue.auto_delete) = (true, false, false);
@@ -24,8 +24,8 @@ pub(super) fn topology(monitor: &Monitor, transport: &dyn Transport) -> Topology
         queue.arguments.insert("x-max-length-bytes", BYTES);
         // By a policy's `reject-publish`, a full queue would make the broker refuse everybody's events.
         queue.arguments.insert("x-overflow", "drop-head");
-        // A policy's exchange would put dropped events among the app's dead letters. This one does not exist, and its name
-        // needs no further rights.
+        // A policy's exchange would put dropped events among the app's dead letters. So the queue names an exchange
+        // that does not exist. It uses its own name, for which the user needs no further rights.
         queue.arguments.insert("x-dead-letter-exchange", queue.name.as_str());
         // A quorum queue would make the workers wait for the disk.
         queue.arguments.insert("x-queue-type", "classic");
@@ -33,7 +33,7 @@ pub(super) fn topology(monitor: &Monitor, transport: &dyn Transport) -> Topology
     topology
 }
 
-/// The queue that 0.2.0 has declared for the same history. It may still have events, so the monitor drains it.
+/// The queue that celeriac 0.2.0 has declared for the same history. It may still have events, so the monitor drains it.
 pub(super) fn former_name(monitor: &Monitor) -> String {
     format!("{}.monitor.{}", monitor.client.parts.settings.events.queue.name, monitor.history.id)
 }

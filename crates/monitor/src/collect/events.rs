@@ -54,6 +54,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
+/// Stores batches of events until the connection fails, and notes about once a second that it has caught up.
 async fn listen(
     monitor: &Arc<Monitor>,
     transport: &dyn Transport,
@@ -112,10 +113,12 @@ async fn drain(monitor: &Arc<Monitor>, connection: &dyn Connection, queue: &str)
 struct Batch {
     messages: Vec<Message>,
     last_tag: Option<u64>,
+    /// Whether it has reached its size while many more messages wait, so that the monitor is behind.
     is_full: bool,
 }
 
 impl Batch {
+    /// Takes messages from the session's buffer of deliveries, `inbox`, until the batch is large or old enough.
     async fn gather(inbox: &mut Inbox) -> Result<Self, Error> {
         let (mut batch, mut bytes, mut deadline) = (Batch::default(), 0, Instant::now() + TICK);
         while !batch.is_full {
@@ -131,7 +134,7 @@ impl Batch {
             batch.messages.push(delivery.message);
             batch.is_full = bytes >= BATCH_BYTES || batch.messages.len() >= usize::from(PREFETCH / 2);
         }
-        // Many events a second fill each batch, although nothing waits.
+        // At a high rate of events each batch fills up. The monitor is behind only if many more messages wait.
         batch.is_full &= inbox.len() > usize::from(PREFETCH / 4);
         Ok(batch)
     }
@@ -192,7 +195,8 @@ fn skip(monitor: &Monitor, reason: String) {
     }
 }
 
-/// Stores events of tasks, and then the changes of the cluster.
+/// Stores events of tasks, and then the joins and losses of workers. It also updates the metrics and the queues'
+/// counts. Returns whether the history could be written.
 async fn record(monitor: &Arc<Monitor>, events: Vec<Event>) -> bool {
     let (shared, news, now) = (monitor.clone(), std::mem::take(&mut monitor.live().cluster.news), now());
     let stored = monitor.history.write(move |writer| {
@@ -219,6 +223,7 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
     let (now, keep) = (now(), monitor.options.purge_offline_workers.as_secs_f64());
     let has_news = {
         let live = &mut *monitor.live();
+        // After even a short delay, heartbeats may be missing, and messages may have left their queues uncounted.
         if now - std::mem::replace(&mut live.caught_up, now) > tolerance.min(3.0) {
             live.listening_since = Some(now);
             live.cluster.after_gap(now);
@@ -233,11 +238,9 @@ async fn catch_up(monitor: &Arc<Monitor>, tolerance: f64) {
     }
     let noted = monitor.history.write(move |writer| {
         writer.store_timings(now)?;
-        if timeline::complete(&writer.db, now, tolerance)? {
-            writer.check_waiting(now + TOLERANCE)
-        } else {
-            Ok(())
-        }
+        let had_gap = timeline::complete(&writer.db, now, tolerance)?;
+        // Tasks that seem to wait may have run during the gap, so their results are looked up soon.
+        if had_gap { writer.check_waiting(now + TOLERANCE) } else { Ok(()) }
     });
     if let Err(error) = noted.await {
         monitor.live().unwritable = Some(error.to_string());

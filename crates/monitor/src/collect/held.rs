@@ -1,4 +1,5 @@
-//! Asks workers for the tasks that they hold, if their heartbeats leave that open and somebody reads the metrics.
+//! Asks workers for the tasks that they hold, for the metric of due tasks. It asks only while somebody reads the
+//! metrics, and only the workers whose heartbeats do not tell.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ async fn ask(monitor: &Monitor) -> Result<(), Error> {
     if names.is_empty() {
         return Ok(());
     }
+    // Waits until the rate limit of a large cluster allows two questions.
     monitor.turn(2, names.len()).await;
     let start = Instant::now();
     // In this order, a task that starts between the two is not missed.
@@ -43,12 +45,12 @@ async fn ask(monitor: &Monitor) -> Result<(), Error> {
             worker.on_held_tasks(active.iter().chain(waiting), now());
         }
     }
-    // Large answers keep the workers busy.
+    // Large answers keep the workers busy, so a slow round is followed by a longer pause.
     tokio::time::sleep((start.elapsed() * 4).min(4 * PAUSE)).await;
     Ok(())
 }
 
-/// Those first that were not asked for longest.
+/// The workers to ask in this round, beginning with those that were asked longest ago.
 fn choose(monitor: &Monitor) -> Vec<String> {
     let mut live = monitor.live();
     let all = live.cluster.workers.iter_mut();

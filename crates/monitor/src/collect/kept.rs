@@ -26,7 +26,8 @@ use crate::history::tasks;
 use crate::missing_queue::MissingQueueBackoff;
 use crate::monitor::Monitor;
 
-/// How many marks stay while the store cannot be read. They need a bound, because the history's limits exempt marked tasks.
+/// How many marks stay while the store cannot be read. They need a bound, because the history never deletes a marked
+/// task.
 const MAX_UNCHECKED: u32 = 10_000;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
@@ -49,13 +50,14 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         }
         // Scans of a large store take at most a tenth of the time.
         tokio::time::sleep((start.elapsed() * 9).min(Duration::from_secs(60)) + backoff).await;
+        // Two seconds while a page is open, and otherwise 30.
         monitor.pause(2, 30).await;
     }
 }
 
 struct Follower {
     store: FailedStore,
-    /// The store's queue may not exist.
+    /// Spaces out the counts while the store's queue does not exist, because RabbitMQ logs an error for each.
     missing: MissingQueueBackoff,
     last_scan: Option<Scan>,
     counts: Counts,
@@ -94,11 +96,12 @@ impl Follower {
         Ok(count.unwrap_or(0))
     }
 
-    /// Returns the number of duplicates, or `None` if the store exceeds the budget after all.
+    /// Corrects all marks. Returns how many messages are further copies of a task, or `None` if the store exceeds the
+    /// budget.
     async fn scan(&self, monitor: &Monitor, budget: u64) -> Result<Option<u64>, Error> {
         let marked = HashSet::from_iter(monitor.history.read(tasks::kept).await?);
         let mut reader = self.store.read().await?;
-        // The count has lacked the messages that another reader held.
+        // The store may be larger than its count, which lacks the messages that another reader held.
         let fits = reader.left() <= budget;
         let duplicates =
             if fits { marks::correct(monitor, &mut reader, marked).await.map(Some) } else { Ok(None) };

@@ -40,6 +40,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
     }
 }
 
+/// One round: finds the tasks that have waited long in a busy worker, for the overview's warning.
 async fn look(monitor: &Monitor, busy: &mut BTreeMap<String, Seen>) -> Result<Vec<Uneven>, Error> {
     let idle = {
         let live = monitor.live();
@@ -51,6 +52,7 @@ async fn look(monitor: &Monitor, busy: &mut BTreeMap<String, Seen>) -> Result<Ve
     }
     let broker = monitor.client.parts.producer.publisher().transport().quirks();
     let mut found = Vec::new();
+    // Waits for the rate limit of questions, which only a large cluster has.
     monitor.turn(1, names.len()).await;
     for reply in monitor.ask(&names, "reserved", Map::new()).await? {
         let Some(seen) = busy.get_mut(&reply.node) else { continue };
@@ -69,7 +71,8 @@ async fn look(monitor: &Monitor, busy: &mut BTreeMap<String, Seen>) -> Result<Ve
     Ok(found)
 }
 
-/// The workers to ask: those in which tasks have waited, and then the other busy ones in turn.
+/// Updates `busy` to the full workers that share a queue with an idle one, and returns the ones to ask. Those in which
+/// tasks have waited come first, and then those that were asked longest ago. `idle` has an idle worker by queue.
 fn choose(
     cluster: &Cluster,
     idle: &BTreeMap<String, String>,
@@ -96,7 +99,7 @@ fn count_by_queue(db: &Connection, waiting: Vec<Reserved>) -> rusqlite::Result<B
     let mut counts = BTreeMap::new();
     for Reserved { id, queue } in waiting {
         let known = tasks::by_id(db, &id)?.unwrap_or_default();
-        // A worker takes countdowns whatever its prefetch count is, so the remedy would not help them.
+        // A worker takes countdowns whatever its prefetch count is, so the advice to prefetch less would not help them.
         if known.eta.is_none()
             && let Some(queue) = known.queue.or(queue)
         {

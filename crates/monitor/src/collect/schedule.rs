@@ -1,4 +1,5 @@
-//! Reads the periodic tasks from the broker. That interrupts their scheduler, so it is done only while somebody watches.
+//! Reads the periodic tasks (*entries*) from their ledger in the broker. Only one process can hold a ledger, so that
+//! interrupts the scheduler, and is done only while somebody has a page open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         if monitor.is_watched() {
             let start = std::time::Instant::now();
             refresh(&monitor).await;
+            // Reading takes about a tenth of the time at most.
             tokio::time::sleep((start.elapsed() * 9).min(TIMEOUT)).await;
         }
         monitor.pause(5, 5).await;
@@ -35,6 +37,7 @@ pub(crate) async fn refresh(monitor: &Monitor) {
         for (app, class) in operations::apps(&*connection).await? {
             match class {
                 _ if own.as_ref().is_some_and(|own| *own != app) => {}
+                // A scheduler of another class, such as django-celery-beat's, keeps its entries itself.
                 Some(class) => {
                     let seen = operations::last_seen(&*connection).await?.get(&app).copied().map(seconds);
                     schedule.foreign.push(Foreign { app, class, seen });
@@ -64,15 +67,15 @@ fn outcomes(
     let outcome = |task: Task| (task.id.clone(), task.label(now()));
     let has_ended =
         |task: &Task| task.state().is_final() || matches!(task.state(), State::Rejected | State::Unknown);
-    let mut open = Vec::new();
+    let mut fallback_names = Vec::new();
     for entry in entries.iter().filter(|entry| entry.record.last.is_some()) {
         let own = tasks::by_id(db, &entry.last_task_id())?;
         if !own.as_ref().is_some_and(has_ended) && by_name[&*entry.record.task].len() == 1 {
-            open.push(&*entry.record.task);
+            fallback_names.push(&*entry.record.task);
         }
         outcomes.extend(own.map(|task| (entry.id.clone(), outcome(task))));
     }
-    for task in if open.is_empty() { Vec::new() } else { tasks::last_ended(db, &open)? } {
+    for task in if fallback_names.is_empty() { Vec::new() } else { tasks::last_ended(db, &fallback_names)? } {
         let entry = by_name.get(task.name.as_deref().unwrap_or_default()).and_then(|entries| entries.first());
         outcomes.extend(entry.map(|entry| (entry.id.clone(), outcome(task))));
     }

@@ -1,6 +1,7 @@
 //! Finds out how tasks have ended whose last event is missing, so that none stays started for ever.
 //!
-//! Each round takes the tasks whose check is due, and asks their workers and then the result store:
+//! Each unfinished task in the history has a time for its next check, `check_at`. A round takes the tasks whose check
+//! is due, and asks their workers and then the result store:
 //!
 //! | the store | the worker | the task |
 //! |---|---|---|
@@ -39,7 +40,7 @@ struct Finding {
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     loop {
         sleep(PAUSE).await;
-        // The missing event may be on its way.
+        // While the monitor is behind with its events, the missing one may still come.
         if now() - monitor.live().caught_up < PAUSE.as_secs_f64()
             && let Err(error) = check(&monitor).await
         {
@@ -50,7 +51,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
 
 async fn check(monitor: &Monitor) -> Result<(), Error> {
     let mut due = monitor.history.read(|db| tasks::due(db, now(), AT_ONCE)).await?;
-    // Those that need only the result store do not wait for a turn to ask workers.
+    // A large cluster has a rate limit for questions to workers. So the tasks that need only the result store go first.
     let needs_no_worker = |task: &Task| !matches!(task.state(), State::Received | State::Started);
     if monitor.live().cluster.is_large() && due.iter().any(needs_no_worker) {
         due.retain(needs_no_worker);
@@ -60,6 +61,7 @@ async fn check(monitor: &Monitor) -> Result<(), Error> {
     let (mut findings, mut has_results) = (Vec::new(), monitor.client.app.has_results());
     for task in due {
         let is_held = task.worker().and_then(|worker| held.get(worker)).map(|ids| ids.contains(&task.id));
+        // A task that its worker runs has no result yet. One that waits there may be stored as revoked.
         let (mut stored, needs_result) = (None, is_held != Some(true) || task.state() == State::Received);
         if has_results && needs_result {
             stored = timeout(PAUSE, monitor.client.app.result(&task.id)).await.ok().and_then(Result::ok);
@@ -67,7 +69,8 @@ async fn check(monitor: &Monitor) -> Result<(), Error> {
             has_results = stored.is_some();
         }
         let asks_again = needs_result && stored.is_none() && monitor.client.app.has_results();
-        // The failure of a chain is stored for its later tasks too, and is old when a retry gets to them.
+        // A chain's failure is stored for its later tasks too. If a worker holds such a task, a retry has reached it,
+        // and the stored failure is outdated.
         stored.take_if(|stored| is_held == Some(true) && stored.state == State::Failed.in_celery());
         findings.push(Finding { seen: task, is_held, stored, asks_again });
     }
@@ -97,7 +100,8 @@ async fn held(monitor: &Monitor, due: &[Task]) -> Result<HashMap<String, BTreeSe
     for reply in replies {
         let Some(tasks) = reply.value.as_map().filter(|tasks| tasks.get("error").is_none()) else { continue };
         let mut ids: BTreeSet<_> = tasks.iter().map(|(id, _)| id.to_owned()).collect();
-        // Celery's workers do not list the tasks that wait for a rate limit or an ETA.
+        // Celery's workers do not list the tasks that wait for a rate limit or an ETA, so all received ones count as
+        // held.
         if !monitor.live().cluster.workers.get(&reply.node).is_some_and(|worker| worker.is_celeriac()) {
             ids.extend(due.iter().filter(|task| task.state() == State::Received).map(|task| task.id.clone()));
         }
@@ -106,6 +110,7 @@ async fn held(monitor: &Monitor, due: &[Task]) -> Result<HashMap<String, BTreeSe
     Ok(held)
 }
 
+/// Applies the table at the top to one task, and plans its next check. Older tasks are checked less often.
 fn settle(task: &mut Task, Finding { seen, is_held, stored, asks_again }: &Finding) {
     if task.attempts != seen.attempts {
         return; // an event has arrived meanwhile
@@ -118,6 +123,7 @@ fn settle(task: &mut Task, Finding { seen, is_held, stored, asks_again }: &Findi
         task.is_from_store = true;
     } else if *is_held == Some(false) {
         let worker = task.worker().unwrap_or_default().to_owned();
+        // All of this worker's open attempts become unknown, whenever they began.
         task.abandon(&worker, f64::MAX, false, f64::MAX);
         // `replace` sends a task with the same id, and then ends without an event and without a result.
         let has_replaced =

@@ -31,13 +31,14 @@ const TRIES: u32 = 4;
 const LEADER_AGE: f64 = 300.0;
 
 pub(super) async fn follow(monitor: Arc<Monitor>) {
-    let (mut searched, mut asked_for_leader) = (None, 0.0);
+    let (mut last_ping, mut asked_for_leader) = (None, 0.0);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         if monitor.live().disconnected.is_some() {
             continue;
         }
-        // A large cluster is neither searched for workers without heartbeats, nor asked about those that no page shows.
+        // A large cluster is pinged only once for workers without heartbeats. Its old answers are renewed only for the
+        // workers that a page shows.
         let (is_watched, is_small) = (monitor.is_watched(), !monitor.live().cluster.is_large());
         let is_read = is_watched || monitor.is_scraped();
         let leader_age = if is_small { SHOWN_AGE / 2.0 } else { LEADER_AGE };
@@ -47,8 +48,8 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
                 asked_for_leader = now();
                 ask_for_leader(&monitor).await?;
             }
-            if searched.is_none_or(|last| is_read && is_small && now() - last > AGE) {
-                searched = Some(now());
+            if last_ping.is_none_or(|last| is_read && is_small && now() - last > AGE) {
+                last_ping = Some(now());
                 monitor.inspect(&[], "ping").await?;
             }
             Ok::<_, Error>(())
@@ -78,22 +79,24 @@ fn are_joins_urgent(monitor: &Monitor) -> bool {
     live.cluster.is_large() && (monitor.options.enable_events || !live.paused.is_empty())
 }
 
+/// Asks the workers that are new, or whose answers are missing or old. `asks_all` includes those that no page shows.
 async fn refresh(monitor: &Monitor, asks_all: bool) -> Result<(), Error> {
     let (now, asks_new) = (now(), !are_joins_urgent(monitor));
     let due = choose(monitor, |worker| {
         let Some(age) = worker.asked.map(|asked| now - asked) else { return asks_new };
-        let needs_answer =
-            worker.interval().is_none() || worker.queues.is_none() && worker.times_asked < TRIES;
-        age > RETRY && needs_answer
-            || age > SHOWN_AGE && now - worker.shown < SHOWN_AGE
-            || age > AGE && asks_all
+        let lacks_heartbeats = worker.interval().is_none();
+        let needs_answer = lacks_heartbeats || (worker.queues.is_none() && worker.times_asked < TRIES);
+        let is_shown = now - worker.shown < SHOWN_AGE;
+        (age > RETRY && needs_answer) || (age > SHOWN_AGE && is_shown) || (age > AGE && asks_all)
     });
     if !due.names.is_empty() {
+        // Waits until the rate limit of a large cluster allows two questions.
         monitor.turn(2, due.destination().len()).await;
     }
     describe(monitor, due).await
 }
 
+/// The workers to ask in one round.
 #[derive(Default)]
 struct Due {
     names: Vec<String>,
@@ -167,7 +170,7 @@ async fn ask_for_leader(monitor: &Monitor) -> Result<(), Error> {
         linear.max_by_key(|(_, worker)| worker.expires as i64).map(|(name, _)| name.clone())
     };
     let Some(asked) = asked else { return Ok(()) };
-    // A command that only celeriac has is preceded by `stats`.
+    // This counts as two questions, because the client first finds celeriac's workers by `stats`.
     monitor.turn(2, 1).await;
     let replies = monitor.ask(&[asked], "cluster", Map::new()).await?;
     if let Some(answer) = replies.first().and_then(|reply| reply.value.as_map()) {

@@ -10,7 +10,7 @@ use crate::history::timeline::Change;
 /// Seconds for which a lost worker may still have tasks: it may only be cut off, and by default Redis returns its messages
 /// after five minutes.
 const LOST: f64 = 360.0;
-/// Seconds after which the answer of a worker without heartbeats is old, and the same in a large cluster, which is asked less.
+/// Seconds after which the answer of a worker without heartbeats is outdated. A large cluster is asked less often.
 const ANSWER_AGE: f64 = 60.0;
 const ANSWER_AGE_IF_LARGE: f64 = 900.0;
 
@@ -18,15 +18,15 @@ const ANSWER_AGE_IF_LARGE: f64 = 900.0;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Holding {
     pub due: u64,
-    /// Those of the worker that has the most.
+    /// The tasks that wait for their ETA in the worker that has the most of them.
     pub countdowns: Option<Countdowns>,
-    /// Whether any is online.
+    /// Whether any of the workers is online.
     pub are_present: bool,
-    /// Whether any may have more due tasks than it has said.
+    /// Whether any of the workers may have more due tasks than it has stated.
     pub are_vague: bool,
-    /// The time of the oldest statement.
+    /// The oldest of the times at which each worker last stated its tasks.
     pub spoke: Option<f64>,
-    /// When the last one has gone.
+    /// When a worker last left or was lost.
     pub departed: f64,
 }
 
@@ -55,7 +55,8 @@ impl<'a> Holdings<'a> {
                 queues.entry(name).or_default().add(Holding { due, countdowns, ..standing });
                 listed += due;
             }
-            // Heartbeats are newer than answers, so active tasks beyond the listed ones count too.
+            // Every heartbeat counts the active tasks, and is newer than an answer. If the worker has only one queue,
+            // the active tasks beyond those in its answer belong to that queue.
             if let Some(name) =
                 worker.only_queue().filter(|_| held.is_none_or(|held| !held.is_from_heartbeat))
             {
@@ -85,7 +86,7 @@ impl Holding {
         }
         let held = worker.held.as_ref();
         let (spoke, is_answered) = match worker.interval() {
-            // Such a worker is asked only while it runs a task, so an empty answer is outdated.
+            // A worker with heartbeats is asked only while it runs a task, so an empty answer is outdated.
             Some(_) => {
                 (worker.reported.heartbeats.last().copied(), held.is_some_and(|held| !held.queues.is_empty()))
             }

@@ -1,4 +1,4 @@
-//! Writes kept tasks as text and as JSON.
+//! Writes the failed tasks that the broker keeps, as text and as JSON, for the command `failed`.
 
 use std::io::Write;
 
@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::terminal::{self, json, printable};
 use crate::text::iso;
 
-/// Writes summaries.
+/// Writes a row for each task's [`summary`].
 pub(super) fn table(tasks: &[Map], out: &mut Vec<u8>) -> Result<(), Error> {
     let head = ["failed", "id", "name", "queue", "exception"];
     let cell = |task: &Map, column| task.get(column).and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -18,6 +18,7 @@ pub(super) fn table(tasks: &[Map], out: &mut Vec<u8>) -> Result<(), Error> {
     terminal::table([head.map(str::to_owned).into()].into_iter().chain(rows).collect(), out)
 }
 
+/// Writes one task with its traceback. `has_arguments` adds the real arguments from the body of its message.
 pub(super) fn details(
     task: FailedTask,
     is_json: bool,
@@ -29,7 +30,7 @@ pub(super) fn details(
     fields.insert("argsrepr", message.headers.argsrepr.clone());
     fields.insert("kwargsrepr", message.headers.kwargsrepr.clone());
     if has_arguments {
-        // A pickled, signed or refused body is not decoded.
+        // A body is shown as raw bytes if it is pickled or signed, or if its worker did not accept its serializer.
         let accept = Accept::new(["json", "msgpack", "yaml"]).ok().filter(|_| !task.is_refused);
         match accept.and_then(|accept| message.body.decode(&accept.with_foreign(Foreign::Approximate)).ok()) {
             Some(body) => {
@@ -43,9 +44,10 @@ pub(super) fn details(
     if is_json {
         return json(&fields, out);
     }
+    // The text leaves out empty fields, and the reprs if it has the real arguments.
     let is_decoded = fields.get("args").is_some_and(|args| !args.is_null());
     for (name, value) in
-        fields.iter().filter(|(name, value)| !(value.is_null() || is_decoded && name.ends_with("repr")))
+        fields.iter().filter(|(name, value)| !(value.is_null() || (is_decoded && name.ends_with("repr"))))
     {
         let text =
             value.as_str().map_or_else(|| serde_json::to_string(value).unwrap_or_default(), str::to_owned);

@@ -1,6 +1,7 @@
 //! Checks that a resumable task still has its checkpoints, because a retry would otherwise repeat its finished work.
 //!
-//! Every run stores a record, even before its first step. So a missing record always means that the checkpoints are gone.
+//! Every run stores a checkpoint record in the result store, even before its first step. So a missing record always
+//! means that the checkpoints are gone.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Looks for the checkpoints of the tasks of one retry.
 pub(crate) struct Resumptions<'a> {
     client: &'a Client,
-    /// Why the store cannot be read. It is not asked again, because others wait for the kept tasks meanwhile.
+    /// Set once the result store has timed out. It is not asked again, because a retry keeps all others from reading
+    /// the failed tasks while it lasts.
     outage: Option<String>,
 }
 
@@ -23,7 +25,7 @@ impl<'a> Resumptions<'a> {
         Resumptions { client, outage: None }
     }
 
-    /// Why a kept task would not continue where it has failed, if it is resumable.
+    /// Why a retry of a failed task would not continue where it stopped. `None` if it would, or if it is not resumable.
     pub(crate) async fn obstacle(&mut self, task: &FailedTask) -> Option<String> {
         let headers = &task.message.headers;
         let had_checkpoints = match task.had_checkpoints {
@@ -33,7 +35,7 @@ impl<'a> Resumptions<'a> {
         if !had_checkpoints {
             return None;
         }
-        // A command that names only the broker cannot look for them.
+        // A command that names only the broker has no result store in which to look for the checkpoints.
         if !self.client.app.has_results() {
             let advice = "with -A or --result-backend, they are looked for first";
             tracing::warn!("Task {:?} starts over if its checkpoints are gone; {advice}.", headers.id);

@@ -1,4 +1,4 @@
-//! Which kept tasks a command is about.
+//! Selects the tasks for the command `failed`, among the failed tasks whose messages the broker keeps.
 
 use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
@@ -41,11 +41,12 @@ fn since(text: &str) -> Result<f64, String> {
 pub(super) struct Selection<'a> {
     filter: &'a Filter,
     ids: HashSet<&'a String>,
+    /// The app and its queues. Tasks of other apps on the same broker are *foreign*. Without it, none is.
     deployment: Option<Deployment>,
     /// The ids of the selected tasks, and of those that match but are another deployment's.
     selected: HashSet<String>,
     foreign: HashSet<String>,
-    /// Their queues, each with the app that a task states.
+    /// The queues of the foreign tasks, each with the app that the task states.
     foreign_queues: BTreeSet<String>,
     /// Whether the store has any task.
     has_seen: bool,
@@ -68,7 +69,7 @@ impl<'a> Selection<'a> {
     pub(super) fn takes(&mut self, task: &FailedTask) -> bool {
         let (Filter { name, queue, since }, headers) = (self.filter, &task.message.headers);
         self.has_seen = true;
-        // The monitor shows a task under its shadow name.
+        // A pattern may match the real name or the `shadow` name, which the monitor shows.
         let is_match =
             name.as_ref().is_none_or(|name| fits(name, &headers.task) || fits(name, headers.name()))
                 && (queue.is_empty() || queue.contains(&task.queue))
@@ -106,7 +107,7 @@ impl<'a> Selection<'a> {
         (self.selected.is_empty() && self.ids.is_empty()).then_some(reason)
     }
 
-    /// What was left to other deployments.
+    /// A warning about the foreign tasks that matched, if there were any.
     pub(super) fn left_out(&self) -> Option<String> {
         let queues = Vec::from_iter(self.foreign_queues.iter().map(String::as_str)).join(", ");
         (!self.foreign.is_empty()).then(|| {

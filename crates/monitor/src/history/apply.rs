@@ -1,7 +1,8 @@
 //! How events change a task.
 //!
 //! Events of one worker arrive in order, those of several do not. An event may be missing, or arrive twice after the
-//! monitor was killed. So each event is matched to an attempt, and the state follows from the last attempt.
+//! monitor was killed. So each event is matched to an *attempt*, one delivery of the task to a worker, and the task's
+//! state is that of its last attempt.
 
 use celeriac_protocol::{Event, Value, repr};
 use celeriac_worker::failed::true_exception;
@@ -13,16 +14,16 @@ use super::task::{
 };
 use crate::text::{cut, tail};
 
-/// Of more attempts, the first and the last ones are kept.
+/// A task with more attempts keeps its first one and its newest ones.
 const MAX_ATTEMPTS: usize = 30;
 const MAX_FRAMES: usize = 70;
-/// Of more warnings, too, the first and the last ones are kept.
+/// A task with more warnings also keeps its first one and its newest ones.
 const MAX_WARNINGS: usize = 10;
 const UNAWAITED: &str = "has succeeded without running: its worker did not await its coroutine. Send an async def task \
                          only to queues that none of Celery's workers consume";
 
 /// A field that only celeriac's workers send.
-fn own<'a>(event: &'a Event, name: &str) -> Option<&'a Value> {
+fn celeriac_field<'a>(event: &'a Event, name: &str) -> Option<&'a Value> {
     event.fields.get("celeriac")?.as_map()?.get(name)
 }
 
@@ -31,6 +32,7 @@ fn retries(event: &Event) -> u32 {
 }
 
 impl Task {
+    /// Updates the task by one event. Returns what the event has added, from which the caller updates its statistics.
     pub(crate) fn apply(&mut self, event: &Event) -> Step {
         let step = match event.subject() {
             "sent" => self.on_sent(event),
@@ -40,10 +42,10 @@ impl Task {
             "failed" => self.on_ended(event, State::Failed),
             "retried" | "cancelled" => self.on_ended(event, State::Retrying),
             "revoked" => self.on_ended(event, State::Revoked),
-            "rejected" if own(event, "handover").is_some() => self.on_ended(event, State::Pending),
+            "rejected" if celeriac_field(event, "handover").is_some() => self.on_ended(event, State::Pending),
             "rejected" => self.on_ended(event, State::Rejected),
             _ if event.kind == WARNING => self.on_warning(event),
-            _ => self.on_own_kind(event),
+            _ => self.on_custom_event(event),
         };
         self.end_replaced();
         self.attempts.sort_by(|one, other| {
@@ -68,10 +70,12 @@ impl Task {
         }
         self.describe(&event.fields);
         self.client = Some(event.hostname.clone());
+        // A task that is its own parent, and no retry, comes from `replace`.
         if retries(event) == 0 && event.fields.get("parent_id").and_then(Value::as_str) == Some(&self.id) {
             self.replaced_at = self.sent;
         }
-        // A client sends this event after the task, so a worker may have been faster.
+        // A client sends this event after the task, so the task may have started already. Its wait is then known only
+        // now.
         let started = self.attempts.first().and_then(|attempt| attempt.started);
         let is_first =
             before.is_none() && self.eta.is_none() && self.attempts.len() == 1 && retries(event) == 0;
@@ -89,7 +93,7 @@ impl Task {
     }
 
     /// Keeps the fields of an event that the app has defined as the task's progress.
-    fn on_own_kind(&mut self, event: &Event) -> Step {
+    fn on_custom_event(&mut self, event: &Event) -> Step {
         let mut fields = event.fields.clone();
         fields.remove("uuid");
         let is_short = |fields: &Value| repr::value(fields).len() <= MAX_TEXT;
@@ -99,14 +103,16 @@ impl Task {
         Step::Other
     }
 
-    /// No event reports the end of a task that has replaced itself. Its replacement counts retries anew.
+    /// Ends the attempts before the newest replacement, because no event reports the end of a task that calls
+    /// `replace`. Their retry counts are reset, since the replacement counts from 0 and attempts are sorted by that
+    /// count.
     fn end_replaced(&mut self) {
         let replacements = self.attempts.iter().filter(|attempt| attempt.replaces);
         let Some(time) = replacements.map(Attempt::begin).reduce(f64::max) else { return };
         for attempt in self.attempts.iter_mut().filter(|attempt| attempt.begin() < time) {
             attempt.retries = 0;
             if attempt.state == State::Started
-                || attempt.state == State::Unknown && attempt.started.is_some() && !attempt.is_lost
+                || (attempt.state == State::Unknown && attempt.started.is_some() && !attempt.is_lost)
             {
                 attempt.note_replaced();
             }
@@ -127,17 +133,20 @@ impl Task {
             && text("name") != self.name.as_deref();
         // `replace` sends another task under the same id.
         let replaces = retries(event) == 0 && (text("parent_id") == Some(&self.id) || has_other_name);
+        // A late event of the replaced task must not overwrite the name and the arguments of its replacement.
         if is_newest || !self.attempts.iter().any(|attempt| attempt.replaces) {
             self.describe(&event.fields);
         }
-        self.is_kept_on_failure = own(event, "keeps") == Some(&Value::Bool(true));
-        self.unkept = match own(event, "keeps") {
+        // `keeps` says whether the worker keeps the message after a failure, for a retry. False means too large.
+        self.is_kept_on_failure = celeriac_field(event, "keeps") == Some(&Value::Bool(true));
+        self.unkept = match celeriac_field(event, "keeps") {
             _ if self.is_kept_on_failure => None,
             Some(_) => Some(Unkept::Large),
             None if event.fields.get("celeriac").is_some() => Some(Unkept::Off),
             None => Some(Unkept::Celery),
         };
-        self.deaths = own(event, "deaths").and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0);
+        self.deaths =
+            celeriac_field(event, "deaths").and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0);
         if is_newest {
             (self.is_dismissed, self.progress) = (false, None);
         }
@@ -166,7 +175,8 @@ impl Task {
             attempt.state = State::Started;
         }
         let since = |time: f64| (event.timestamp - time).max(0.0);
-        // A retry has the send time of the first attempt, unless its worker has sent `task-sent`.
+        // A send time or an ETA counts only if it is this attempt's. A retry still has the send time of the first
+        // attempt, unless its worker has sent `task-sent`.
         let sent = sent.filter(|sent| earlier.map_or(attempt.retries == 0, |earlier| *sent >= earlier));
         let eta = eta.filter(|eta| earlier.is_none_or(|earlier| *eta >= earlier));
         // Without either, nobody knows for how long it was in its queue.
@@ -174,6 +184,7 @@ impl Task {
         Step::Started { waited, prefetched: attempt.received.map(since) }
     }
 
+    /// Ends the attempt that fits the event best, and copies the event's result or exception to the task.
     fn on_ended(&mut self, event: &Event, state: State) -> Step {
         let ended = Some(event.timestamp);
         let on_behalf =
@@ -190,11 +201,12 @@ impl Task {
             .attempts
             .iter()
             .find(|attempt| attempt.worker == event.hostname && attempt.state == State::Started);
-        let retried = oldest.filter(|_| state == State::Retrying).and_then(|attempt| attempt.started);
-        let newest = self.attempts.last().map_or(0, |attempt| attempt.retries);
+        let start_of_retried =
+            oldest.filter(|_| state == State::Retrying).and_then(|attempt| attempt.started);
+        let newest_retries = self.attempts.last().map_or(0, |attempt| attempt.retries);
         // The event ends a running attempt if there is one, and otherwise the one that has come furthest.
         let attempt = self.attempt(event, |attempt| match attempt.state {
-            State::Started => Some(if attempt.started == retried { 4 } else { 3 }),
+            State::Started => Some(if attempt.started == start_of_retried { 4 } else { 3 }),
             _ if attempt.ended.is_none() => Some(if attempt.started.is_some() { 2 } else { 1 }),
             // Celery reports a failure after a rejection, and a revoked thread runs on.
             State::Rejected | State::Revoked => Some(0),
@@ -205,7 +217,7 @@ impl Task {
         let exception =
             exception.map(|text| cut(true_exception(text, traceback.unwrap_or_default()), MAX_TEXT));
         (attempt.ended, attempt.state) = (ended, state);
-        // A worker that lacks a task sends only this event.
+        // A worker that lacks a task sends only this event, so the task's name has to come from the exception.
         let unregistered =
             exception.as_deref().and_then(|text| text.strip_prefix("NotRegistered('")?.strip_suffix("')"));
         let unregistered =
@@ -213,12 +225,16 @@ impl Task {
         if unregistered.is_some() {
             attempt.software = text(event.fields.get(SOFTWARE), MAX_NAME);
         }
-        let holder =
-            own(event, "duplicate_of").and_then(Value::as_str).map(|id| format!("duplicate of {id}"));
-        attempt.exception = exception.as_ref().or(holder.as_ref()).map(|exception| cut(exception, MAX_NAME));
+        // A call of a unique task that was dropped names the task that had its key.
+        let duplicate_of = celeriac_field(event, "duplicate_of")
+            .and_then(Value::as_str)
+            .map(|id| format!("duplicate of {id}"));
+        attempt.exception =
+            exception.as_ref().or(duplicate_of.as_ref()).map(|exception| cut(exception, MAX_NAME));
         let runtime = number(event.fields.get("runtime"));
         let ran = runtime.or(attempt.started.map(|started| (event.timestamp - started).max(0.0)));
-        if attempt.retries >= newest || self.exception.is_none() {
+        // A late event of an earlier attempt must not overwrite a later exception.
+        if attempt.retries >= newest_retries || self.exception.is_none() {
             self.exception = exception.or(self.exception.take());
             self.traceback = traceback.map(|text| tail(text, MAX_TRACEBACK)).or(self.traceback.take());
         }
@@ -227,14 +243,14 @@ impl Task {
             (self.result, self.runtime) = (text(event.fields.get("result"), MAX_TEXT), runtime);
             (self.unkept, self.progress) = (None, None);
         }
-        let frames = own(event, "stack").and_then(Value::as_list).unwrap_or_default().iter();
+        let frames = celeriac_field(event, "stack").and_then(Value::as_list).unwrap_or_default().iter();
         self.stack = frames.filter_map(Value::as_str).take(MAX_FRAMES).map(|frame| cut(frame, 400)).collect();
-        // If the store was read before this event, it knows better.
+        // The broker now keeps the message, unless `collect/kept.rs` has seen it there already: it may be gone since.
         if state == State::Failed && self.is_kept_on_failure && !self.was_kept {
             (self.is_kept, self.was_kept) = (true, true);
         }
         self.is_from_store &= !state.is_final();
-        Step::Ended { state, ran, growth: own(event, "growth").and_then(Value::as_i64) }
+        Step::Ended { state, ran, growth: celeriac_field(event, "growth").and_then(Value::as_i64) }
     }
 
     /// The worker on whose behalf another one reports that the task is lost.

@@ -21,7 +21,7 @@ pub(crate) struct Attempt {
     pub started: Option<f64>,
     #[serde(skip_serializing_if = "is_default")]
     pub ended: Option<f64>,
-    /// When it was over at the latest, if that is known from no event.
+    /// A time by which it was over, if no event has reported its end.
     #[serde(skip_serializing_if = "is_default")]
     pub ended_by: Option<f64>,
     pub state: State,
@@ -30,9 +30,11 @@ pub(crate) struct Attempt {
     /// Whether its worker has died while it ran.
     #[serde(skip_serializing_if = "is_default")]
     pub is_lost: bool,
-    /// Whether another task has taken over its id by `replace`, and whether it is that task. The id is pending meanwhile.
+    /// Whether it has ended by calling `replace`. Its state is then pending, until the replacement arrives under the
+    /// same id.
     #[serde(skip_serializing_if = "is_default")]
     pub is_replaced: bool,
+    /// Whether it runs such a replacement.
     #[serde(skip_serializing_if = "is_default")]
     pub replaces: bool,
 }

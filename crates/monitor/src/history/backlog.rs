@@ -2,14 +2,15 @@
 
 use rusqlite::{Connection, OptionalExtension, Result, params};
 
-/// `since` is a time at which the oldest message was in the queue already.
+/// Records a sample, of which each minute keeps the largest depth. The oldest message has waited at least since
+/// `since`.
 pub(crate) fn note(db: &Connection, queue: &str, depth: u64, since: Option<f64>, now: f64) -> Result<()> {
     let sql = "INSERT INTO backlog VALUES (?1, ?2, ?3, ?4, ?5)
         ON CONFLICT DO UPDATE SET depth = max(depth, ?3), since = ?4, at = ?5";
     db.prepare_cached(sql)?.execute(params![queue, now as i64 / 60, depth as i64, since, now]).map(drop)
 }
 
-/// The largest depth in each of `count` periods of `minutes`, from a minute since 1970 on.
+/// The largest depth in each of `count` periods of `minutes` each. `first` is their start, in minutes since 1970.
 pub(crate) fn depths(
     db: &Connection,
     queue: &str,
@@ -28,7 +29,7 @@ pub(crate) fn depths(
     Ok(periods)
 }
 
-/// The least age that the oldest message had at the monitor's last look, if that was within half a minute.
+/// A lower bound for the age of the oldest message at the last sample, if that was within half a minute.
 pub(crate) fn least_age(db: &Connection, queue: &str, now: f64) -> Result<Option<f64>> {
     let sql = "SELECT iif(at > ?2 - 30, at - since, NULL) FROM backlog WHERE queue = ?1 ORDER BY minute DESC LIMIT 1";
     Ok(db.query_row(sql, params![queue, now], |row| row.get(0)).optional()?.flatten())

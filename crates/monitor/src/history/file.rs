@@ -1,4 +1,4 @@
-//! The open file: one writer and a few readers, each on a thread while it works.
+//! The history's open SQLite file. It has one writer and a few readers, each of which works on a blocking thread.
 
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,10 +18,12 @@ const READERS: usize = 3;
 pub(crate) struct History {
     path: PathBuf,
     writer: Arc<tokio::sync::Mutex<Writer>>,
+    /// The read connections that no query uses now.
     idle: Arc<Mutex<Vec<Connection>>>,
     readers: Arc<Semaphore>,
     counts: Arc<Mutex<Counts>>,
-    /// Names the monitor's queue of events, which waits for its restart.
+    /// A UUID that is stored in the file. It names the monitor's queue of events, so that a restart finds the same
+    /// queue.
     pub id: String,
     /// Keeps a second monitor out. It is the last field, because closing any descriptor of a file ends the locks that
     /// SQLite has on it.
@@ -42,7 +44,7 @@ impl History {
                 // Some file systems have no such locks.
                 Ok(()) | Err(TryLockError::Error(_)) => {}
             }
-            // SQLite gives some relative names a meaning of their own.
+            // SQLite would give some relative names, such as `:memory:`, a special meaning.
             let path = std::path::absolute(path)?;
             let connection = schema::open(&path)?;
             let id = connection.query_row("SELECT id FROM monitor", [], |row| row.get(0))?;

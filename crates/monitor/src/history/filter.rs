@@ -1,4 +1,8 @@
-//! The filter field: `state:failed name:mail.* since:2h "some text"`.
+//! Parses the filter field of the task list, such as `state:failed name:mail.* since:2h "some text"`, and turns it into
+//! SQL.
+//!
+//! The table `task` has only numbers, among them *labels*: ids of the texts in the table `label`. The table `detail`
+//! has a task's id, arguments and result. `seq` joins the two, and `schema.rs` has all tables.
 
 use rusqlite::types::Value as Sql;
 
@@ -9,7 +13,7 @@ use crate::text::duration;
 const MAX_LENGTH: usize = 2048;
 const MAX_TERMS: usize = 32;
 const KEYS: &str = "state, name, queue, worker, exception, since, until, id, parent, retried, dismissed, warned, failed-on, retried-on, repeated-on, args, kwargs and result";
-/// What a word without a key is looked for in.
+/// The condition for a word without a key. `on_detail` replaces each `#` by the number of the word's parameter.
 const ALL_TEXT: &str = "(id LIKE ?# ESCAPE '\\' OR args LIKE ?# ESCAPE '\\' OR kwargs LIKE ?# ESCAPE '\\' \
                         OR result LIKE ?# ESCAPE '\\' OR exception LIKE ?# ESCAPE '\\')";
 
@@ -32,11 +36,12 @@ pub(crate) enum Term {
     Retried(bool),
     Dismissed(bool),
     Warned(bool),
-    /// One of its runs had this trouble, on a worker whose name or software matches a pattern for `GLOB`.
+    /// One of its runs has failed, retried or was repeated, on a worker whose name or software matches a `GLOB`
+    /// pattern.
     Ran(Trouble, Vec<String>),
     /// It waits for an ETA after this time.
     Scheduled(f64),
-    /// A part of a column, or of the name or any text.
+    /// A substring of this column. Without a column, of the id, the name, the arguments, the result or the exception.
     Text(Option<&'static str>, String),
 }
 
@@ -64,7 +69,7 @@ impl Filter {
         words.into_iter().map(|word| term(word, now)).collect::<Result<_, _>>().map(Filter)
     }
 
-    /// The condition on the table `task`. It adds its parameters.
+    /// The SQL condition of all terms except texts, on the table `task`. It appends its parameters to `values`.
     pub(super) fn on_task(&self, values: &mut Vec<Sql>) -> String {
         let mut add = |value: Sql| {
             values.push(value);
@@ -78,7 +83,7 @@ impl Filter {
                         states.iter().fold(0, |bits, state| bits | 1 << *state as u8)
                     )
                 }
-                // The plus keeps SQLite from an index that has another order.
+                // The plus keeps SQLite from using an index of this column, whose order is not that of `seq`.
                 Term::Label(column, patterns) => format!("+{column} IN {}", labels(patterns, &mut add)),
                 Term::Ran(trouble, patterns) => format!(
                     "EXISTS (SELECT 1 FROM run WHERE run.seq = task.seq AND marks & {} \
@@ -91,6 +96,7 @@ impl Filter {
                 Term::Id(column, id) => {
                     format!("seq IN (SELECT seq FROM detail WHERE {column} = {})", add(id.clone().into()))
                 }
+                // The column `retried` is 1 after an operator's retry, and 2 after a dismissal.
                 Term::Retried(is_retried) => format!("(retried = 1) = {is_retried}"),
                 Term::Dismissed(is_dismissed) => format!("(retried = 2) = {is_dismissed}"),
                 Term::Warned(true) => "seq IN warned".to_owned(),
@@ -104,7 +110,7 @@ impl Filter {
         conditions.fold("1".to_owned(), |all, one| format!("{all} AND {one}"))
     }
 
-    /// The condition on `detail` joined with `task`, if there is one. It is far slower than the other.
+    /// The SQL condition of the text terms, if any, on `detail` joined with `task`. It is far slower than `on_task`.
     pub(super) fn on_detail(&self, values: &mut Vec<Sql>) -> Option<String> {
         let conditions = self.0.iter().filter_map(|term| {
             let Term::Text(column, text) = term else { return None };
@@ -190,7 +196,7 @@ fn term(Word { key, value, is_quoted }: Word, now: f64) -> Result<Term, String> 
         State::from_name(name)
             .ok_or_else(|| format!("{name:?} is not a state. The states are {states}; or scheduled alone."))
     };
-    // The name of a software has a space, so here quotes leave a pattern as it is.
+    // A software such as `Celery 5.6.2` needs quotes for its space, so here `*` and `,` work inside quotes too.
     if let Some(trouble) = Trouble::ALL.into_iter().find(|trouble| trouble.key() == key) {
         return Ok(Term::Ran(trouble, patterns(&value)));
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// So many buckets double a duration. They are stored by their numbers.
+/// The buckets are logarithmic: their bounds double after so many. The history stores their numbers, so this is fixed.
 pub(crate) const PER_DOUBLING: u8 = 8;
-/// The bucket that ends at a millisecond. The last one begins after six days.
+/// The number of the bucket that ends at a millisecond. The last bucket, 255, begins after six days.
 pub(crate) const MILLISECOND: u8 = 3 * PER_DOUBLING;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl Histogram {
         self.buckets.range(..=bucket).map(|(_, count)| count).sum()
     }
 
-    /// The duration that this share of all does not exceed.
+    /// The duration that this share of all does not exceed, estimated as the middle of its bucket.
     pub(crate) fn percentile(&self, share: f64) -> Option<f64> {
         let (rank, mut seen) = ((self.count() as f64 * share).ceil() as u64, 0);
         let (bucket, _) = self.buckets.iter().find(|(_, count)| {

@@ -1,4 +1,5 @@
-//! The table `run`, which comparisons of workers read. A *run* is an attempt that has succeeded or had a [`Trouble`].
+//! The table `run`, which comparisons of workers read. An *attempt* is one delivery of a task to a worker. A *run* is
+//! an attempt that has succeeded or had a [`Trouble`]: it failed, asked for a retry, or was repeated without one.
 //!
 //! The table follows from the attempts of the tasks, and has only numbers: a *label* stands for each text, and `marks` has a bit
 //! for each trouble.
@@ -13,7 +14,8 @@ use super::state::State;
 use super::task::{Task, WORKER_LOST, class_of};
 use super::trouble::Trouble;
 
-/// The bit in the column `marks` of a run that has only made a coroutine. It follows those of the troubles.
+/// The bit in `marks` for an `async def` whose coroutine Celery's worker has not awaited. The troubles have bits 0 to
+/// 2.
 pub(crate) const UNAWAITED: u8 = 1 << 3;
 
 /// A run, with texts or with their labels.
@@ -32,17 +34,18 @@ pub(crate) struct Run<Worker, Software, Error> {
 /// A run with the label of its task's name.
 pub(crate) type Stored = (i32, Run<i32, i32, i32>);
 
-/// The attempts that have run. A revoke or a handover says nothing about the worker, and nor does an unknown outcome.
+/// The runs of a task. A revoke, a handover or an unknown outcome is no run, because it says nothing about the worker.
 pub(super) fn of(task: &Task) -> impl Iterator<Item = Run<&str, Option<&str>, Option<String>>> {
     task.attempts.iter().enumerate().filter_map(|(index, attempt)| {
         let is_lost = attempt.state == State::Unknown && attempt.is_lost;
         let is_repeated = is_repeated(attempt, &task.attempts[index + 1..]);
+        // A task that rejects its message and never runs again counts as failed.
         let is_dropped = attempt.state == State::Rejected && attempt.started.is_some() && !is_repeated;
         let has_failed = attempt.state == State::Failed || is_lost || is_dropped;
         let troubles = [has_failed, attempt.state == State::Retrying, is_repeated];
         let marks: u8 =
             Trouble::ALL.iter().zip(troubles).map(|(trouble, has)| trouble.bit() * u8::from(has)).sum();
-        if attempt.worker.is_empty() || marks == 0 && attempt.state != State::Succeeded {
+        if attempt.worker.is_empty() || (marks == 0 && attempt.state != State::Succeeded) {
             return None;
         }
         let is_last = index + 1 == task.attempts.len();
@@ -78,7 +81,7 @@ pub(crate) fn since(db: &Connection, time: f64) -> Result<Vec<Stored>> {
     if !db.table_exists(None, "run")? {
         return Ok(Vec::new());
     }
-    // To read a column costs more than to join two, and there may be a million rows.
+    // Two labels are packed into each column, because reading a column costs more, and there may be a million rows.
     let sql =
         "SELECT at, name << 32 | error, worker << 32 | software, marks, seconds FROM run WHERE at >= ?1";
     let read = |row: &rusqlite::Row<'_>| {

@@ -1,4 +1,14 @@
-//! The tables, and their version.
+//! The tables of the history's SQLite file, and how the file is opened and checked.
+//!
+//! | table | a row for each |
+//! |---|---|
+//! | `task`, `detail` | task, joined by `seq`. `kept` says that the broker has its failed message, for a retry. |
+//! | `scheduled`, `warned` | task that waits for its ETA, or that has warnings |
+//! | `run` | finished run of a task. `marks` has bits for a failure, a retry and a repetition. |
+//! | `minute`, `timing`, `backlog` | period: totals, durations by task name and queue, and the depth of a queue |
+//! | `gap` | time in which the monitor may have missed events |
+//! | `change`, `description` | join, leave or loss of a worker; worker, with its software and queues |
+//! | `paused` | paused queue and worker that has consumed it |
 
 use std::path::Path;
 
@@ -6,12 +16,12 @@ use rusqlite::{Connection, OpenFlags};
 
 use crate::error::Error;
 
-/// `celm`: tells the file from those of other programs.
+/// SQLite's application id, `celm` in ASCII. It tells the file from those of other programs.
 const APPLICATION: i32 = 0x6365_6c6d;
 const VERSION: i32 = 1;
 
-/// `task` has only numbers, so that any filter is one quick scan. They stand for the texts in `label`.
-/// `retried` is 1 after a retry, and 2 for a failure that is dismissed.
+/// `task` has only numbers, so that any filter is one quick scan. Names are ids of the texts in `label`. `state` is a
+/// `State`: up to 2 is unfinished, and 5 is failed. `retried` is 1 after an operator's retry, and 2 after a dismissal.
 const TABLES: &str = "
 CREATE TABLE label (id INTEGER PRIMARY KEY, text TEXT NOT NULL UNIQUE);
 CREATE TABLE task (
@@ -37,7 +47,7 @@ CREATE TABLE paused (queue TEXT NOT NULL, worker TEXT NOT NULL, PRIMARY KEY (que
 CREATE TABLE monitor (id TEXT NOT NULL, complete_until REAL);
 ";
 
-/// What 0.2.0 lacks. It opens a file with these too, so the version stays.
+/// The tables and indexes that were added after celeriac 0.2.0. That release ignores them, so `VERSION` stays the same.
 const ADDITIONS: &str = "
 CREATE INDEX IF NOT EXISTS task_unfinished ON task (state, queue, worker) WHERE state <= 2;
 CREATE TABLE IF NOT EXISTS scheduled (seq INTEGER PRIMARY KEY, queue INTEGER NOT NULL, eta REAL NOT NULL, deaths INTEGER NOT NULL);
@@ -69,6 +79,7 @@ pub(crate) fn open_to_read(path: &Path) -> Result<Connection, Error> {
         let connection =
             Connection::open_with_flags(std::path::absolute(path)?, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
         let number = |sql| connection.query_row(sql, [], |row| row.get::<_, i32>(0));
+        // `timing_name` is the last of the `ADDITIONS`, so it shows that the file has them.
         let additions = number("SELECT count(*) FROM sqlite_schema WHERE name = 'timing_name'")?;
         match (number("PRAGMA application_id")?, number("PRAGMA user_version")?, additions) {
             (APPLICATION, VERSION, 1) => Ok(connection),

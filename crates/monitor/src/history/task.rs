@@ -1,4 +1,6 @@
-//! A task, as the history keeps it.
+//! A task, as the history keeps it. Its state is that of its last *attempt*, one delivery to a worker.
+//!
+//! A failed task is *kept* while the broker has a copy of its message, from which an operator can retry it.
 
 use celeriac_protocol::{Event, Map, Value, repr, time};
 use serde::{Deserialize, Serialize};
@@ -25,7 +27,7 @@ pub(crate) const SOFTWARE: &str = "worker_software";
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Task {
-    /// Its place in the history; 0 until it is stored.
+    /// Its row number in the history; 0 until it is stored.
     #[serde(skip)]
     pub seq: i64,
     #[serde(skip)]
@@ -109,13 +111,13 @@ pub(crate) struct Task {
     /// When it has last sent another task with its own id, as `replace` does.
     #[serde(skip_serializing_if = "is_default")]
     pub replaced_at: Option<f64>,
-    /// The fields of its last event of the app's own kind, while it runs.
+    /// The fields of its last custom event (`send_event`), while it runs.
     #[serde(skip_serializing_if = "is_default")]
     pub progress: Option<Value>,
-    /// Where it was at its hard time limit.
+    /// Its stack frames at its hard time limit.
     #[serde(skip_serializing_if = "is_default")]
     pub stack: Vec<String>,
-    /// What it has warned of as a resumable task, or that it has not run. Each text follows its name.
+    /// The warnings of a resumable task, or that its coroutine was not awaited. Each continues "The task NAME".
     #[serde(skip_serializing_if = "is_default")]
     pub warnings: Vec<String>,
 }
@@ -134,7 +136,7 @@ pub(crate) enum Unkept {
 /// What an event has added to a task.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Step {
-    /// The event was known.
+    /// The event was applied before, and changes nothing.
     Repeated,
     /// `task-sent`, or an event of the app's own.
     Other,
@@ -146,7 +148,7 @@ pub(crate) enum Step {
         waited: Option<f64>,
         prefetched: Option<f64>,
     },
-    /// With the seconds that it ran, if it has started, and the bytes by which it has changed its process.
+    /// With the seconds that it ran, if it has started, and the bytes by which its process has grown.
     Ended {
         state: State,
         ran: Option<f64>,
@@ -173,7 +175,7 @@ impl Task {
         self.attempts.last().map(|attempt| &*attempt.worker)
     }
 
-    /// The last value of a time among its attempts.
+    /// A time, such as the start, from the last attempt that has it.
     pub(crate) fn last(&self, time: impl Fn(&Attempt) -> Option<f64>) -> Option<f64> {
         self.attempts.iter().rev().find_map(time)
     }
@@ -193,7 +195,8 @@ impl Task {
         self.eta_time().filter(|eta| is_waiting && *eta > now)
     }
 
-    /// Its state, or a more exact word for it.
+    /// Its state, or a more exact word for it. It is "held back" while it is postponed because workers have died with
+    /// it.
     pub(crate) fn label(&self, now: f64) -> &'static str {
         match self.scheduled_for(now) {
             Some(_) if self.deaths > 0 => "held back",
@@ -211,8 +214,8 @@ impl Task {
         self.state() == State::Failed && self.exception_type().is_some_and(|class| class == WORKER_LOST)
     }
 
-    /// Whether it has "succeeded" with a coroutine as its result, as an `async def` does on Celery's workers. The repr of
-    /// a text with these words begins with a quote.
+    /// Whether it has "succeeded" with a coroutine as its result, as an `async def` does on Celery's workers. A string
+    /// with the same words does not match, because its repr begins with a quote.
     pub(crate) fn is_unawaited(&self) -> bool {
         self.state() == State::Succeeded
             && self.result.as_deref().is_some_and(|result| result.starts_with("<coroutine object "))
@@ -227,10 +230,11 @@ impl Task {
         };
     }
 
-    /// Marks the attempts that a worker had begun before a time, and has not ended.
+    /// Gives up the open attempts that a worker had begun before a time, because it no longer has them. They become
+    /// unknown.
     ///
-    /// No event is missing of those that it has received after `complete_since`. So one that has not started was never
-    /// acknowledged, and the broker delivers it again.
+    /// The monitor has missed no event since `complete_since`. So a task that was received later and has no start was
+    /// never acknowledged. It becomes pending instead, because the broker delivers it again.
     pub(crate) fn abandon(&mut self, worker: &str, before: f64, has_died: bool, complete_since: f64) {
         for attempt in self.attempts.iter_mut().filter(|attempt| attempt.is_open()) {
             if attempt.worker == worker && attempt.begin() < before {
@@ -241,7 +245,8 @@ impl Task {
         }
     }
 
-    /// Ends it by other knowledge than an event. `text` is the repr of its result or its exception.
+    /// Ends it without an event, as the result store or a kept message says. `text` is the repr of its result or
+    /// exception.
     pub(crate) fn end(&mut self, state: State, text: &str, traceback: Option<&str>) {
         if self.attempts.last().is_none_or(|attempt| attempt.ended.is_some()) {
             let retries = self.attempts.last().map_or(0, |attempt| attempt.retries);
@@ -277,7 +282,7 @@ impl Task {
         ] {
             *field = text(get(name), limit).or(field.take());
         }
-        // A retry and a replacement name their own id.
+        // A retry and a replacement name their own id as the parent, so the real parent stays.
         if parent.is_some() && self.parent_id.as_ref() == Some(&self.id) {
             self.parent_id = parent;
         }

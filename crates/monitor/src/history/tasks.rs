@@ -1,7 +1,8 @@
 //! Queries on the tasks of the history (`schema.rs`).
 //!
-//! A task's `seq` is its row number, which grows with time. In SQL, the state 4 is succeeded and 5 is failed, and `retried` is
-//! 0 until an operator retries (1) or dismisses (2) a failure.
+//! A task has a row in `task`, with ids from `label` in place of names, and a row in `detail`, with its texts. `seq` is
+//! the number of both, and grows with time. In SQL, the state 4 is succeeded and 5 is failed, and `retried` is 0 until
+//! an operator retries (1) or dismisses (2) a failure. `kept` is 1 while the broker has a failed task's message.
 
 use std::time::{Duration, Instant};
 
@@ -71,7 +72,7 @@ pub(crate) fn last_ended(db: &Connection, names: &[&str]) -> Result<Vec<Task>> {
     by_seq(db, &db.prepare_cached(sql)?.query_map([names], |row| row.get(0))?.collect::<Result<Vec<_>>>()?)
 }
 
-/// The unfinished tasks whose check is due.
+/// The unfinished tasks for which it is time to ask their worker or the result store whether they have ended.
 pub(crate) fn due(db: &Connection, now: f64, limit: u32) -> Result<Vec<Task>> {
     select(db, "check_at <= ?1 ORDER BY check_at LIMIT ?2", &[&now, &limit])
 }
@@ -87,7 +88,7 @@ pub(crate) fn all_kept(db: &Connection) -> Result<u64> {
     db.query_row("SELECT count(*) FROM task WHERE kept = 1", [], |row| row.get(0)).map(i64::unsigned_abs)
 }
 
-/// Clears `kept` of all tasks but the newest that have it.
+/// Clears `kept` of all tasks but the `newest` that have it, so that the history may delete them.
 pub(crate) fn unmark_oldest(db: &Connection, newest: u32) -> Result<()> {
     let sql = "UPDATE task SET kept = 0
         WHERE seq IN (SELECT seq FROM task WHERE kept = 1 ORDER BY seq DESC LIMIT -1 OFFSET ?1)";
@@ -116,6 +117,7 @@ pub(crate) fn find(
     limit: usize,
     timeout: Duration,
 ) -> Result<Found> {
+    // The parameters of the two queries. The first of `texts` is set to each candidate's `seq` below.
     let (mut values, mut texts) = (vec![Sql::from(before)], vec![Sql::Null]);
     let sql =
         format!("SELECT seq FROM task WHERE seq < ?1 AND {} ORDER BY seq DESC", filter.on_task(&mut values));
@@ -129,6 +131,7 @@ pub(crate) fn find(
         candidates.query_map(params_from_iter(values), |row| row.get::<_, i64>(0))?.enumerate()
     {
         let seq = seq?;
+        // The clock is read once in 2,048 candidates.
         found.is_partial = text.is_some() && index % 2048 == 2047 && start.elapsed() > timeout;
         if found.seqs.len() >= limit || found.is_partial {
             break;
@@ -144,6 +147,7 @@ pub(crate) fn find(
 /// A query of Flower's API.
 pub(crate) struct Listing {
     pub filter: Filter,
+    /// The earliest and the latest time at which a worker has received the task.
     pub received: [Option<f64>; 2],
     /// An expression for `ORDER BY`.
     pub order: String,
@@ -156,7 +160,8 @@ pub(crate) fn list(db: &Connection, listing: &Listing) -> Result<Vec<i64>> {
     let Listing { filter, received: [from, to], order, offset, limit } = listing;
     let mut values: Vec<Sql> = vec![(*limit).into(), (*offset).into(), (*from).into(), (*to).into()];
     let (on_task, on_detail) = (filter.on_task(&mut values), filter.on_detail(&mut values));
-    // SQLite leaves the join out if no column of `detail` is used.
+    // SQLite skips the join if no column of `detail` is used. So without a range, `?3 IS ?4` stands in: it is true, and
+    // uses both parameters.
     let range = match from.or(*to) {
         Some(_) => "(received IS NULL OR received BETWEEN coalesce(?3, 0) AND coalesce(?4, 1e99))",
         None => "?3 IS ?4",
@@ -204,13 +209,13 @@ pub(crate) fn failure_groups(db: &Connection) -> Result<Vec<FailureGroup>> {
     db.prepare_cached(sql)?.query_map([MAX_GROUPS], group)?.collect()
 }
 
-/// The time of the newest of those failures.
+/// The time of the newest failure that nobody has retried or dismissed.
 pub(crate) fn last_failure(db: &Connection) -> Result<Option<f64>> {
     let sql = "SELECT max(at) FROM task INDEXED BY task_failed WHERE state = 5 AND retried = 0";
     db.prepare_cached(sql)?.query_row([], |row| row.get(0))
 }
 
-/// Takes failures off that list, and returns their number.
+/// Dismisses these tasks if they are failures that nobody has retried or dismissed. Returns how many were.
 pub(crate) fn dismiss(db: &Connection, seqs: &[i64]) -> Result<usize> {
     let mut update =
         db.prepare("UPDATE task SET retried = 2 WHERE seq = ?1 AND state = 5 AND retried = 0")?;

@@ -1,4 +1,5 @@
-//! What the history has besides tasks: totals per minute, gaps, changes of the cluster, and paused queues.
+//! What the history has besides tasks: totals per minute, *gaps* in which the monitor may have missed events, *changes*
+//! (a worker has joined, left or was lost), and paused queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,6 +44,7 @@ impl Times {
 }
 
 impl Totals {
+    /// Counts what one event has added to a task.
     pub(super) fn add(&mut self, step: Step) {
         match step {
             Step::Started { waited, .. } => self.wait.add(waited),
@@ -70,7 +72,7 @@ pub(super) fn add_totals(db: &Connection, minute: i64, totals: &Totals) -> Resul
     db.prepare_cached(sql)?.execute(values).map(drop)
 }
 
-/// The totals of `count` periods of `minutes` each, from a minute since 1970 on.
+/// The totals of `count` periods of `minutes` each. `first` is their start, in minutes since 1970.
 pub(crate) fn totals(db: &Connection, first: i64, minutes: i64, count: usize) -> Result<Vec<Totals>> {
     let sql = "SELECT (minute - ?1) / ?2 AS period, sum(succeeded), sum(failed), sum(retried),
             sum(waits), sum(wait_sum), max(wait_max), sum(runs), sum(run_sum), max(run_max)
@@ -113,7 +115,7 @@ pub(crate) fn gaps(db: &Connection, since: f64) -> Result<Vec<(f64, f64)>> {
     db.prepare_cached(sql)?.query_map([since], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
 }
 
-/// The end of the last of those times, also of one that is not recorded yet.
+/// The time since which no event is missing: the end of the last gap, or `now` while the monitor is over 5 s behind.
 pub(super) fn complete_since(db: &Connection, now: f64) -> Result<f64> {
     let sql = "SELECT iif(complete_until < ?1 - 5, ?1, (SELECT coalesce(max(end), 0) FROM gap)) FROM monitor";
     db.prepare_cached(sql)?.query_row([now], |row| row.get(0))
@@ -170,7 +172,7 @@ pub(crate) fn paused(db: &Connection) -> Result<Paused> {
     Ok(paused)
 }
 
-/// A row without a worker keeps the pause of a queue that nobody consumes.
+/// Stores a pause with the workers to resume later. A row with an empty name keeps the pause even without workers.
 pub(crate) fn pause(db: &Connection, queue: &str, workers: &[String]) -> Result<()> {
     let mut insert = db.prepare("INSERT OR IGNORE INTO paused VALUES (?1, ?2)")?;
     let mut workers = workers.iter().map(String::as_str).chain([""]);

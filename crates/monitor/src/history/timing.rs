@@ -1,4 +1,7 @@
 //! How many tasks of each name and queue have run, and for how long they have waited and run.
+//!
+//! The table `timing` has a row for each name, queue and *period*. Each run is added to periods of three lengths, one
+//! for each [`Window`].
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,7 @@ pub(crate) const OTHER: &str = "__other__";
 /// The seconds of the shortest period.
 pub(super) const PERIOD: i64 = 300;
 
-/// A time up to now. It is stored in periods of its own, so that a week is read as fast as an hour.
+/// The last hour, day or week. Each has periods of its own length, so that a week is read as fast as an hour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Window {
     Hour,
@@ -26,7 +29,7 @@ pub(crate) enum Window {
 impl Window {
     const ALL: [Window; 3] = [Window::Hour, Window::Day, Window::Week];
 
-    /// The seconds of a period, and the start of the first one.
+    /// The length of this window's periods in seconds, and the start of its oldest period.
     fn periods(self, now: f64) -> (i64, i64) {
         let (period, count) = match self {
             Window::Hour => (PERIOD, 12),
@@ -104,6 +107,7 @@ impl Timings {
         names.flat_map(|(name, queues)| queues.iter().map(move |(queue, timing)| (&**name, &**queue, timing)))
     }
 
+    /// Finds or adds the timing of a pair. Beyond [`MAX_PAIRS`], a new pair gets that of [`OTHER`].
     fn of(&mut self, name: &str, queue: &str) -> &mut Timing {
         let is_new = !self.by_name.get(name).is_some_and(|queues| queues.contains_key(queue));
         self.pairs += usize::from(is_new);
@@ -120,7 +124,7 @@ pub(crate) fn entry<'a, T: Default>(map: &'a mut BTreeMap<String, T>, key: &str)
     map.get_mut(key).unwrap_or_else(|| unreachable!("the key was just found"))
 }
 
-/// Adds the timings of the shortest period that begins at `start`.
+/// Adds the timings of the five minutes from `start` to the period of each window that contains them.
 pub(super) fn store(db: &Connection, start: i64, timings: &Timings) -> Result<()> {
     let mut select = db.prepare_cached(
         "SELECT json FROM timing WHERE seconds = ?1 AND start = ?2 AND name = ?3 AND queue = ?4",

@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Trouble {
-    /// Also if its worker has died, or if it was rejected and has not run again.
+    /// The task has raised, its worker has died, or it was rejected and has not run again.
     Failures = 0,
     Retries = 1,
     /// Its task has started again, and not as a retry. The cause is usually with the first run.

@@ -6,7 +6,9 @@ use super::state::State;
 use super::task::Task;
 use super::tasks::by_seq;
 
+/// `state <= 2` repeats the condition of the partial index, so that SQLite can use it.
 const UNFINISHED: &str = "SELECT seq FROM task INDEXED BY task_unfinished WHERE state <= 2 AND state = ?1";
+/// The table `task` has ids in place of the names of queues and workers. This finds the id of the name `?2`.
 const LABEL: &str = "(SELECT id FROM label WHERE text = ?2)";
 
 fn seqs(db: &Connection, sql: &str, values: &[&dyn ToSql]) -> Result<Vec<i64>> {
@@ -26,7 +28,8 @@ pub(crate) fn of_worker(db: &Connection, worker: &str, limit: u32) -> Result<Vec
     by_seq(db, &found)
 }
 
-/// The tasks that were sent to a queue and not received, the newest first. Older ones may have been purged.
+/// The row numbers of the tasks that were sent to a queue and that no worker has received. The newest come first,
+/// because older ones may have been purged.
 pub(crate) fn pending(db: &Connection, queue: &str, limit: u32) -> Result<Vec<i64>> {
     let sql = format!("{UNFINISHED} AND queue = {LABEL} AND worker = (SELECT id FROM label WHERE text = '')");
     seqs(db, &(sql + " ORDER BY seq DESC LIMIT ?3"), &[&(State::Pending as u8), &queue, &limit])

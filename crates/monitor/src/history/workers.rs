@@ -30,7 +30,7 @@ pub(crate) fn descriptions(db: &Connection) -> Result<HashMap<String, Descriptio
     db.prepare_cached("SELECT worker, software, queues FROM description")?.query_map([], read)?.collect()
 }
 
-/// The names and the software of workers that match a list of patterns, as the filter reads it.
+/// The worker names and the software texts that match a comma-separated list of patterns with `*`.
 pub(crate) fn matching(db: &Connection, list: &str) -> Result<HashSet<String>> {
     let mut texts = "SELECT worker AS text FROM change".to_owned();
     if db.table_exists(None, "description")? {
@@ -42,6 +42,7 @@ pub(crate) fn matching(db: &Connection, list: &str) -> Result<HashSet<String>> {
     db.prepare(&sql)?.query_map(params_from_iter(patterns), |row| row.get(0))?.collect()
 }
 
+/// Forgets the workers that the history no longer mentions, in a join or leave (`change`) or in a task (`label`).
 pub(super) fn prune(db: &Connection) -> Result<()> {
     let sql = "DELETE FROM description
         WHERE worker NOT IN (SELECT worker FROM change) AND worker NOT IN (SELECT text FROM label)";

@@ -2,6 +2,9 @@
 //!
 //! A task has a row in `task` and one in `detail`, and may have rows in `run`, `scheduled` and `warned` (`schema.rs`).
 //! [`Writer::save`] keeps all of them in line. Throughout, `was` is the task's stored state, or `None` for a new task.
+//!
+//! A *label* is the number that stands for a text. A task is *kept* while the broker has its failed message. At its
+//! `check_at`, the monitor asks whether an unfinished task has ended without an event.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -40,7 +43,7 @@ pub(crate) struct Gone {
     pub worker: String,
     pub before: f64,
     pub has_died: bool,
-    /// How many tasks it may have been running. One that has just started has not sent its event.
+    /// How many tasks it may have been running. The start event of one that had just started may be missing.
     pub slots: u64,
 }
 
@@ -155,6 +158,8 @@ impl Writer {
             WHERE check_at IS NOT NULL AND worker = (SELECT id FROM label WHERE text = ?1) ORDER BY seq";
         let held: Vec<_> =
             self.db.prepare_cached(sql)?.query_map([&gone.worker], pair)?.collect::<Result<_>>()?;
+        // The oldest received tasks may have started in the free slots without an event, so they become unknown. The
+        // others count as returned to their queue, unless events may be missing since their receipt.
         let running = held.iter().filter(|(_, state)| *state == State::Started as i64).count();
         let mut free = gone.slots.saturating_sub(running as u64);
         let complete_since = timeline::complete_since(&self.db, now)?;
@@ -173,13 +178,15 @@ impl Writer {
         Ok(())
     }
 
-    /// Has the newest tasks checked that wait in a queue, since they may have run during a gap.
+    /// Plans a check of the newest pending (0) and retrying (3) tasks, which may have run while the monitor missed
+    /// events.
     pub(crate) fn check_waiting(&mut self, now: f64) -> Result<()> {
         let sql = "UPDATE task SET check_at = ?1 WHERE seq IN (SELECT seq FROM task WHERE state IN (0, 3) ORDER BY seq DESC LIMIT ?2)";
         self.db.execute(sql, params![now, AT_ONCE]).map(drop)
     }
 
-    /// Deletes what is too old. Returns whether there is more of it.
+    /// Deletes a batch of old tasks, and other outdated rows and unused labels. Returns whether more old tasks may be
+    /// left.
     pub(crate) fn enforce_age(&mut self, now: f64) -> Result<bool> {
         let deleted = self.delete("AND at < ?2", &[&AT_ONCE, &(now - self.limits.seconds)])?;
         timeline::prune(&self.db, now)?;
@@ -188,7 +195,7 @@ impl Writer {
         let oldest = "SELECT coalesce(min(seq), 1e18) FROM task WHERE kept = 0";
         self.db.execute(&format!("DELETE FROM scheduled WHERE eta < ?1 OR seq < ({oldest})"), [now])?;
         self.db.execute("DELETE FROM warned WHERE seq NOT IN (SELECT seq FROM task)", [])?;
-        // A monitor of an earlier release leaves these behind.
+        // A monitor of an earlier release deletes tasks without their runs.
         self.db.execute(
             &format!("DELETE FROM run WHERE seq < ({oldest}) AND seq NOT IN (SELECT seq FROM task)"),
             [],
@@ -218,6 +225,7 @@ impl Writer {
                 .query_row([], |row| row.get(0))?;
             let count = self.counts.iter().sum::<u64>().saturating_sub(kept.unsigned_abs());
             let bytes: i64 = self.db.prepare_cached(used)?.query_row([], |row| row.get(0))?;
+            // A file that is too large loses 0.5 % of its tasks in each round.
             let too_large = if bytes > self.limits.bytes { count / 200 + 1 } else { 0 };
             let excess =
                 count.saturating_sub(self.limits.tasks).max(too_large).min(AT_ONCE.unsigned_abs()) as i64;
@@ -263,6 +271,7 @@ impl Writer {
         self.db.prepare_cached(sql)?.execute(values)?;
         task.seq = self.db.last_insert_rowid();
         self.save_runs(task, name, was)?;
+        // With the time 0, any ETA of a waiting task counts. Queries compare it with their own time.
         if let Some(eta) = task.scheduled_for(0.0) {
             let mut insert =
                 self.db.prepare_cached("INSERT OR REPLACE INTO scheduled VALUES (?1, ?2, ?3, ?4)")?;
@@ -273,7 +282,7 @@ impl Writer {
         if !task.warnings.is_empty() {
             self.db.prepare_cached("INSERT OR IGNORE INTO warned VALUES (?1)")?.execute([task.seq])?;
         }
-        // An update leaves the large index of ids alone.
+        // An update does not set the id, which spares its large index. `?2 IS NOT NULL` only uses up that parameter.
         let sql = match was {
             None => "INSERT INTO detail VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",
             Some(_) => {
@@ -296,6 +305,7 @@ impl Writer {
     }
 
     fn save_runs(&mut self, task: &Task, name: i64, was: Option<State>) -> Result<()> {
+        // A task whose only attempt was unfinished has no stored runs, so the common case skips the deletion.
         let may_have_some = task.attempts.len() > 1 || !matches!(was, Some(State::Received | State::Started));
         if was.is_some() && may_have_some {
             self.db.prepare_cached("DELETE FROM run WHERE seq = ?1")?.execute([task.seq])?;

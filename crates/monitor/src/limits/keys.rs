@@ -1,4 +1,8 @@
-//! The keys in the limit store, for the command and the page. These types are the command's JSON.
+//! The keys in the limit store, for the command `limits` and the monitor's page. These types are the command's JSON.
+//!
+//! A *key* names the calls that share one limit, and its *holders* are those that run. A *unique key* admits one call
+//! at a time, and may refuse others for a *period* after its success. In the store's own terms, a key is a lane, a
+//! unique key is a lock, a task is an entry, and a backlog has the counts and the limits of one queue and task name.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +42,7 @@ pub(crate) struct UniqueKey {
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Key {
     pub name: String,
-    /// The limits of its next task, or else of a holder.
+    /// The limits of its next task, or else of a holder. The store has 0 for no limit, and microseconds between starts.
     pub concurrency_limit: Option<u32>,
     pub starts_per_second: Option<f64>,
     pub running: u64,
@@ -63,6 +67,7 @@ pub(crate) struct Task {
 }
 
 impl Keys {
+    /// The `lanes` keys with the most waiting tasks, and as many of the newest unique keys.
     pub(crate) async fn longest(store: &Store, lanes: u32) -> Result<Self, Error> {
         Ok(store.list(Query { lanes, locks: lanes, entries: SAMPLE, ..Query::default() }).await?.into())
     }
@@ -127,7 +132,7 @@ impl From<Listing> for Keys {
     }
 }
 
-/// Has a unique key forget its holder and its period. Returns a sentence about that.
+/// Releases a unique key from its holder and its period, so that the next call runs. Returns a sentence about that.
 pub(crate) async fn free(client: &Client, store: &Store, key: &str) -> Result<String, Error> {
     let locks = store.list(Query { named: client.lanes_of(key).await?, ..Query::default() }).await?.locks;
     let lock = locks.first().ok_or_else(|| Error::Refused(format!("no task has the unique key {key:?}")))?;
@@ -135,6 +140,7 @@ pub(crate) async fn free(client: &Client, store: &Store, key: &str) -> Result<St
         let names: Vec<_> = locks.iter().take(10).map(|lock| &*lock.name).collect();
         return Err(Error::Refused(format!("several keys have this name; choose one: {}", names.join(" "))));
     }
+    // A client without a name is an operator. It leaves the store after this one request.
     store
         .client("")
         .exchange(Exchange { frees: vec![lock.name.clone()], leaves: true, ..Exchange::default() })

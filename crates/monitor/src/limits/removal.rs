@@ -1,7 +1,8 @@
 //! Takes waiting tasks out of the limit store, in the order of each key.
 //!
-//! It holds them as a worker does, and deletes them after the broker has confirmed them. If it is killed, they return to the
-//! store, and the last ones may be in their queues too.
+//! A [`Removal`] takes the tasks (*entries*) under a lease, as a worker does, and deletes them after the broker has
+//! confirmed their copies. If it is killed, they return to the store, and the last ones may be in their queues too.
+//! Each request to the store is an *exchange*, which also renews the lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,12 +40,14 @@ pub(crate) struct Filter {
     pub all_brokers: bool,
 }
 
+/// What becomes of a removed task: it returns to its queue, is revoked, or is deleted.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Fate {
     Return {
+        /// Whether to go on while workers use the store, although they will move the tasks there again.
         is_forced: bool,
     },
-    /// It returns as expired, so that any worker stores it as revoked and ends its chord.
+    /// The task returns to its queue as expired, so that any worker stores it as revoked and ends its chord.
     Cancel,
     Delete,
 }
@@ -62,10 +65,11 @@ impl Fate {
 pub(crate) struct Removal<'a> {
     client: &'a Client,
     store: &'a Store,
+    /// The client of the store that holds the tasks. It has no name, which marks an operator.
     holder: celeriac_limits::Client,
     filter: &'a Filter,
     fate: Fate,
-    /// What is sent, and perhaps not deleted yet.
+    /// The tasks whose deletion the store has not confirmed. The last exchange repeats it.
     unconfirmed: Vec<Hold>,
     pub removed: u64,
     /// The tasks that stay because they may be another app's, with their counts.
@@ -128,7 +132,7 @@ impl<'a> Removal<'a> {
             None => Query { lanes: u32::MAX, ..Query::default() },
         };
         let Listing { lanes, locks, backlogs, .. } = self.client.own_limited(query).await?;
-        // The holder of a unique key waits in another lane.
+        // A task that has a chosen unique key may itself wait in the lane of another limit.
         let holders = locks.into_iter().filter_map(|lock| lock.entry).filter(|entry| entry.worker.is_none());
         let chosen = holders.filter(|entry| self.chooses(entry, &backlogs)).map(|entry| entry.id).collect();
         self.remove(chosen).await?;
@@ -144,14 +148,15 @@ impl<'a> Removal<'a> {
                 let elapsed = begun.elapsed().as_secs_f64();
                 let Listing { mut lanes, backlogs, .. } = self.client.own_limited(query).await?;
                 let page = lanes.pop().map(|lane| lane.next).unwrap_or_default();
-                // Tasks that arrive meanwhile stay. They can stand before the others.
+                // Tasks that have arrived since the command began stay. They can stand anywhere in the lane.
                 let old: Vec<_> = page.iter().filter(|entry| entry.seconds >= elapsed).collect();
                 let chosen: Vec<_> = old
                     .iter()
                     .filter(|entry| self.chooses(entry, &backlogs))
                     .map(|entry| entry.id.clone())
                     .collect();
-                // A new task may start before the next page, so the offset counts it only if it has to.
+                // The offset skips the old tasks that stay. A new task may start before the next page is read, and an
+                // offset that counted it would then skip an old one. So new tasks count only if the page has no others.
                 let read = if old.is_empty() { page.len() } else { old.len() };
                 offset += (read - chosen.len()) as u64;
                 budget = if page.len() < PAGE as usize { 0 } else { budget.saturating_sub(read as u64) };
@@ -161,8 +166,9 @@ impl<'a> Removal<'a> {
         Ok(())
     }
 
-    /// Waits until the store has no other client, and fails if one outlives a lease. The tasks of a killed client wait again
-    /// when its lease ends, and leases age only with exchanges.
+    /// Waits until the store has no other client, and fails if one still renews its lease. The tasks of a killed client
+    /// wait again when its lease ends. Leases age only at exchanges, by at most `MAX_STEP` each, so this loop makes
+    /// empty exchanges and measures the time in the same way.
     async fn wait_for_workers(&mut self) -> Result<(), Error> {
         let (mut aged, mut last) = (0.0, Instant::now());
         loop {
@@ -183,11 +189,12 @@ impl<'a> Removal<'a> {
         }
     }
 
-    /// Whether to remove an entry. It counts those that match but belong to another broker or app.
+    /// Whether to remove an entry. It counts those that match but belong to another broker or app. `own` has the pairs
+    /// of queue and task name that came from this broker.
     fn chooses(&mut self, Entry { source, .. }: &Entry, own: &[Backlog]) -> bool {
         let Filter { name, queue, .. } = self.filter;
         if name.as_ref().is_some_and(|name| *name != source.task)
-            || !queue.is_empty() && !queue.contains(&source.queue)
+            || (!queue.is_empty() && !queue.contains(&source.queue))
         {
             return false;
         }

@@ -1,4 +1,4 @@
-//! The answers of `show` for people.
+//! Writes the answers of the command `show` as text.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -22,6 +22,8 @@ pub(super) fn timing(rows: &[Row], out: &mut Vec<u8>) -> Result<(), Error> {
     table([line(&Column::key)].into_iter().chain(rows).collect(), out)
 }
 
+/// Writes the verdict on the new workers and the doubts about it, and then a table with two lines for each task name:
+/// its runs in the new and in the old group. The column "only here" has the exceptions that the other group lacks.
 pub(super) fn comparison(found: &Comparison, out: &mut Vec<u8>) -> Result<(), Error> {
     let verdict = format!("{}. {}", found.verdict.text(), found.reason);
     let time = found.since.zip(found.until).map(|(since, until)| format!("{} to {}", iso(since), iso(until)));

@@ -39,6 +39,7 @@ const HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
 ];
 
+/// The middleware of all routes: admits or refuses a request, limits its time, and adds the security headers.
 pub(super) async fn guard(
     State(site): State<Arc<Site>>,
     Extension(peer): Extension<SocketAddr>,
@@ -51,7 +52,7 @@ pub(super) async fn guard(
     let mut response = match admit(&site, address, &request, is_action) {
         Ok(user) => {
             let caller = Caller { user, address };
-            // The pages log their actions by name.
+            // Only calls of the API are logged here. `act.rs` logs the actions of the pages, with their descriptions.
             let is_api =
                 path.strip_prefix(site.monitor.options.base()).is_some_and(|path| path.starts_with("/api/"));
             if is_action && is_api {
@@ -93,7 +94,8 @@ fn admit(
     if path == "/healthcheck" && !is_action {
         return Ok(None);
     }
-    // The host check stops DNS rebinding. A public monitor with a password needs none, since the attacker lacks that.
+    // The host check stops DNS rebinding. A monitor beyond loopback without `--auth-header` has a password, which an
+    // attacker lacks, so it needs the check only if `--allowed-hosts` asks for it.
     let is_any_host_safe =
         site.is_public && options.auth_header.is_none() && options.allowed_hosts.is_empty();
     if !is_any_host_safe && !is_own_host(options, text(headers, "host").unwrap_or_default()) {
@@ -103,7 +105,7 @@ fn admit(
     if user.is_none() && options.has_login() && !(path == "/metrics" && options.public_metrics) {
         return Err(Refusal::new(StatusCode::UNAUTHORIZED, "A login is required"));
     }
-    // The metrics have only names and counts.
+    // A monitor without a login has a random token instead. The metrics need none, as they have only names and counts.
     if site.token.is_some() && path != "/metrics" && !has_token(site, request) {
         return Err(Refusal::new(StatusCode::UNAUTHORIZED, NO_TOKEN));
     }
@@ -121,7 +123,7 @@ fn is_token(site: &Site, given: &str) -> bool {
     site.token.as_ref().is_some_and(|token| token.as_bytes().ct_eq(given.trim().as_bytes()).into())
 }
 
-/// The token of a link. It does not count in an action, whose address is logged.
+/// The valid token in the query of a GET request. It does not count in an action, because that URL is logged.
 fn linked_token<'a>(site: &Site, request: &'a Request) -> Option<&'a str> {
     let query = request.uri().query().filter(|_| request.method() == Method::GET)?;
     query.split('&').find_map(|pair| pair.strip_prefix("token=")).filter(|given| is_token(site, given))
@@ -137,7 +139,8 @@ fn has_token(site: &Site, request: &Request) -> bool {
     linked_token(site, request).is_some() || values.chain(bearer).any(|given| is_token(site, given))
 }
 
-/// Browsers share cookies among the ports of a host, so each monitor has a name of its own.
+/// The cookie that keeps a browser logged in after it has opened a link with the token. Browsers share cookies among
+/// the ports of a host, so the cookie's name has the monitor's id.
 fn cookie_for_link(site: &Site, request: &Request) -> Option<HeaderValue> {
     let (token, monitor) = (linked_token(site, request)?, &site.monitor);
     let (id, base) = (&monitor.history.id, monitor.options.base());
@@ -154,7 +157,7 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     std::str::from_utf8(headers.get(name)?.as_bytes()).ok()
 }
 
-/// Any name but these may belong to somebody who makes it resolve to this address.
+/// Whether the host is an IP address, localhost or an allowed name. An attacker could make any other name resolve here.
 fn is_own_host(options: &Options, host: &str) -> bool {
     let Some(authority) = host.parse::<Authority>().ok().filter(|_| !host.contains('@')) else {
         return false;

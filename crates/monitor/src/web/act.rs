@@ -1,4 +1,5 @@
-//! What the buttons do. An action that cannot be undone first asks, with the number of tasks that it affects.
+//! What the buttons of the pages do. An action that cannot be undone first shows a *question*, a page that asks for a
+//! confirmation and says how many tasks it affects. The outcome appears as a *notice* on the page of the button.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,13 +125,14 @@ struct Confirmation {
     can_terminate: bool,
 }
 
+/// Shows the question that is stored under a token.
 pub(super) async fn ask(State(site): State<Arc<Site>>, Path(token): Path<String>, frame: Frame) -> Page {
     let Some(question) = site.questions.get(&token) else { return expired(frame) };
     let can_terminate = matches!(question.action, Action::Revoke { .. });
     render(&Confirmation { frame: frame.titled("Confirm", "").still(), question, can_terminate })
 }
 
-/// A question is answered once, so a second click does nothing.
+/// Runs the confirmed action. That removes its question, so a second click does nothing.
 pub(super) async fn confirm(
     State(site): State<Arc<Site>>,
     Path(token): Path<String>,
@@ -172,8 +174,9 @@ async fn about_tasks(
     };
     let mut fitting = vec![Term::State(states), Term::Retried(false)];
     fitting.extend(is_dismissal.then_some(Term::Dismissed(false)));
-    // A dismissal changes only this history.
+    // The scope leaves out the tasks of other apps. A dismissal needs none, because it changes only this history.
     let scope = monitor.client.deployment.as_ref().filter(|_| !is_dismissal).map(|_| Scope::of(monitor));
+    // Finds the row numbers (`seqs`) of the tasks, and counts those with a kept message and those of other apps.
     let find = move |db: &rusqlite::Connection| {
         let (mut seqs, mut is_partial) = (Vec::new(), false);
         for mut filter in filters {
@@ -188,7 +191,7 @@ async fn about_tasks(
         if let Some(scope) = scope {
             let mut own = Vec::new();
             for some in seqs.chunks(500) {
-                // A retry learns the queue later, and checks it then.
+                // A task of unknown origin stays only for a retry, which learns its queue later and checks it then.
                 let tasks = tasks::by_seq(db, some)?.into_iter();
                 own.extend(
                     tasks.filter(|task| scope.owns_task(task).unwrap_or(is_retry)).map(|task| task.seq),
@@ -251,12 +254,14 @@ fn retry_details(monitor: &Monitor, kept: u64, total: u64) -> Vec<String> {
     details
 }
 
+/// Stores a question, and redirects to its page.
 fn pose(site: &Site, question: Question) -> Response {
     Redirect::to(&format!("{}/confirm/{}", site.monitor.options.base(), site.questions.add(question)))
         .into_response()
 }
 
-/// The action has a task of its own, so that a browser that leaves does not stop it halfway.
+/// Runs an action, and redirects to `back`. It runs in a Tokio task, so that a browser that leaves does not stop it
+/// halfway.
 async fn run(site: Arc<Site>, caller: Caller, action: Action, back: &str) -> Response {
     let what = action.describe();
     tracing::info!("{caller}: {what}");
@@ -281,7 +286,7 @@ fn go_back(site: &Site, back: &str, notice: &str) -> Response {
     Redirect::to(&format!("{}{back}{separator}notice={notice}", site.monitor.options.base())).into_response()
 }
 
-/// Browsers take `//host` and `/\host` for other sites.
+/// Whether a redirect to this path stays on the monitor. Browsers take `//host` and `/\host` for other sites.
 fn is_own_path(path: &str) -> bool {
     path.starts_with('/')
         && !path.starts_with("//")

@@ -13,7 +13,8 @@ use tokio::time::{Instant, timeout};
 
 /// How long a page waits for a first value.
 const MAX_WAIT: Duration = Duration::from_millis(100);
-/// The least pause between two questions. A slow one takes a sixth of the time at most.
+/// The least pause between two refreshes (*questions*) of a key. After a slow one, the pause is five times its
+/// duration.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long a question may take, and how long its answer is kept after the next one was due.
 const LIFETIME: Duration = Duration::from_secs(10);
@@ -57,6 +58,7 @@ impl<T: Clone + Send + Sync + 'static> Looks<T> {
     ) -> Option<T> {
         let (look, now) = (self.look(key)?, Instant::now());
         let mut seen = look.subscribe();
+        // Claims a question that is due, by setting `due` to `None`. One that is put off stays due.
         let begins = |look: &mut Look<T>| {
             if look.due.is_none_or(|due| due > now) {
                 return false;

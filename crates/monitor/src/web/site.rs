@@ -1,4 +1,4 @@
-//! The state of the server.
+//! The state of the web server: pending confirmations, the outcomes of actions, and cached answers for the pages.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -22,18 +22,19 @@ pub(super) struct Site {
     pub monitor: Arc<Monitor>,
     /// Whether it listens beyond loopback.
     pub is_public: bool,
-    /// The login, if the options have none and do not waive it.
+    /// The random token that requests need if no login is configured, unless `--unauthenticated-api` waives it.
     pub token: Option<String>,
     pub questions: Recent<Question>,
     pub notices: Recent<Notice>,
-    /// Cached answers for pages. These four are by the id of a task.
+    /// The caches of what pages ask of workers and stores. The first four are by the id of a task.
     pub processes: Looks<Process>,
+    /// Why a task waits in a worker.
     pub reasons: Looks<Option<String>>,
     pub checkpoints: Looks<Option<Checkpoint>>,
     pub progress: Looks<Option<Progress>>,
     /// By the name of a queue.
     pub next_tasks: Looks<Browsed>,
-    /// By a key, or by none for the longest.
+    /// By a key of the limit store. The empty text stands for the list of the keys with the most waiting tasks.
     pub limits: Looks<Result<Keys, String>>,
     /// By the page's query.
     pub comparisons: Looks<Result<Arc<Comparison>, String>>,
@@ -58,7 +59,8 @@ impl Site {
     }
 }
 
-/// An action that waits for its confirmation. It has the very tasks that were counted.
+/// An action that waits for its confirmation. It lists its tasks, so that it affects only those that the page has
+/// counted.
 #[derive(Clone)]
 pub(super) struct Question {
     pub action: Action,

@@ -1,4 +1,4 @@
-//! Which runs are new and which old, and when both groups ran.
+//! Divides workers into a new and an old group for a comparison of their task runs, and finds when both groups ran.
 //!
 //! | term | meaning |
 //! |---|---|
@@ -6,6 +6,7 @@
 //! | label | the number that stands for a text in the history |
 //! | member | one worker name with one software |
 //! | canary | a worker of the new group |
+//! | roster | the history's record of when workers joined and left, and of their software and queues |
 //!
 //! A member is new if it matches the pattern `new`, or without that has the newest software. The others are old, unless they
 //! fail the pattern `old`, have an unknown software, or share no queue with the canaries.
@@ -26,13 +27,13 @@ pub(super) const NEW: usize = 0;
 pub(super) const OLD: usize = 1;
 /// The most kinds of software in the name of the old group.
 const MAX_NAMED: usize = 3;
-/// A group that is back within so many seconds has only restarted. A worker that keeps crashing must not lose its runs.
+/// A group that is back within so many seconds has only restarted. Otherwise each crash would begin a new comparison.
 pub(super) const RESTART: f64 = 600.0;
 
 /// A start and an end, in seconds since 1970.
 type Span = (f64, f64);
 
-/// Each pattern matches the name or the software of a worker.
+/// The operator's choice of groups. Each pattern matches the name or the software of a worker.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Choice {
     /// Without it, the newest software.
@@ -72,7 +73,7 @@ pub(super) struct Canary {
     pub name: String,
     pub label: Option<i32>,
     pub last_run: Option<f64>,
-    /// The last run of another software under its name.
+    /// When another software last ran a task under this worker's name. What happened before is not the canary's.
     pub after: f64,
 }
 
@@ -86,6 +87,7 @@ pub(super) struct Groups {
 }
 
 impl Groups {
+    /// Assigns each member that has runs in `all` to a group, finds the canaries, and names both groups.
     pub(super) fn choose(
         db: &Connection,
         choice: &Choice,
@@ -106,17 +108,19 @@ impl Groups {
         let [new, old] =
             [&choice.new, &choice.old].map(|list| list.as_ref().map(|list| runs::matching(db, list)));
         let (new, old) = (new.transpose()?, old.transpose()?);
+        // Whether the new group is defined by its software, rather than by the names of workers.
         let is_by_software =
             new.as_ref().is_none_or(|ids| members.keys().any(|(_, software)| ids.contains(software)));
         for ((worker, software), member) in &mut members {
             let matches = |ids: &HashSet<i32>| ids.contains(worker) || ids.contains(software);
             let is_new = new.as_ref().map_or(text(software) == newest, matches);
-            // Before its first heartbeat, a worker may be of either version.
-            let is_unknown = is_by_software && text(software).is_empty()
-                || new.is_none() && text(software) == kind(newest);
+            // A worker may be new if its software is missing, or is of the newest kind and has no version yet.
+            let is_unknown = (is_by_software && text(software).is_empty())
+                || (new.is_none() && text(software) == kind(newest));
             let is_old = old.as_ref().map_or(!is_unknown, matches);
             member.group = if is_new { Some(NEW) } else { is_old.then_some(OLD) };
         }
+        // A worker that matches is a canary even if it has no runs.
         let matching = choice.new.as_ref().map(|list| workers::matching(db, list)).transpose()?;
         let present =
             roster.present_since(choice.since).filter(|name| match (&matching, roster.software(name)) {
@@ -127,11 +131,11 @@ impl Groups {
             });
         let canaries = canaries(&members, labels, present);
         let queues = narrow(&mut members, &canaries, labels, roster);
-        // The old group is named by its kinds of software, if these are few.
+        // The old group is named by its software, if there are few. `Celery` is left out beside `Celery 5.6.2`.
         let old_members = members.iter().filter(|(_, member)| member.group == Some(OLD));
         let mut others: BTreeSet<_> = old_members.map(|((_, software), _)| text(software)).collect();
         let versioned: BTreeSet<_> =
-            others.iter().filter(|text| text.contains(' ')).map(|text| kind(text)).collect();
+            others.iter().filter(|text| has_version(text)).map(|text| kind(text)).collect();
         others.retain(|text| !versioned.contains(text));
         let others = match (&choice.new, others.len()) {
             (None, ..=MAX_NAMED) => Vec::from_iter(others).join(", "),
@@ -155,7 +159,7 @@ impl Groups {
         })
     }
 
-    /// The last time in which both groups had a worker. Earlier ones are other deploys.
+    /// The latest span in which both groups had a worker. Earlier spans belong to other deploys.
     pub(super) fn shared_time(
         &self,
         roster: &Roster,
@@ -184,7 +188,8 @@ impl Groups {
 }
 
 impl Member {
-    /// When it was there: the lives of its worker, from a join to the next change, that overlap its runs.
+    /// When this member was present. `lives` are its worker's spans from a join to the next join, leave or loss. Those
+    /// that overlap its runs count, and so do the moments of its first and last run, which may lie outside of them.
     fn spans(&self, lives: &[Span]) -> Vec<Span> {
         let (first, last) = (self.first_run, self.last_run);
         let own: Vec<_> = lives.iter().copied().filter(|life| life.0 <= last && first <= life.1).collect();
@@ -207,7 +212,7 @@ fn canaries<'a>(
     }
     for ((worker, software), member) in members {
         // A software without a version may be the new one before its first heartbeat.
-        let is_other = member.group != Some(NEW) && text(software).contains(' ');
+        let is_other = member.group != Some(NEW) && has_version(text(software));
         if let Some(canary) = all.get_mut(text(worker)).filter(|_| is_other) {
             canary.after = canary.after.max(member.last_run);
         }
@@ -216,7 +221,7 @@ fn canaries<'a>(
     all.into_iter().map(|(name, canary)| Canary { name: name.to_owned(), ..canary }).collect()
 }
 
-/// Leaves out the old workers that share no queue with the new ones, and returns the queues of those.
+/// Leaves out the old workers that share no queue with the canaries, and returns the canaries' queues.
 ///
 /// If none shares one, all stay: the app may send a part of its tasks to a queue that is only for new workers.
 fn narrow(
@@ -250,6 +255,10 @@ fn joined(mut spans: Vec<Span>) -> Vec<Span> {
         is_near
     });
     spans
+}
+
+fn has_version(software: &str) -> bool {
+    software.contains(' ')
 }
 
 /// A software without its version.

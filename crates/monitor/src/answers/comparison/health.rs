@@ -1,6 +1,8 @@
 //! Finds the signs that new workers (*canaries*) are unhealthy, which the outcomes of their runs cannot show.
 //!
-//! A canary may be lost or keep restarting, hang in a task, or take no tasks while the old workers do.
+//! A canary may be lost or keep restarting, hang in a task, or take no tasks while the old workers do. Each sign is a
+//! *doubt*, a sentence that keeps the comparison of the two groups from passing. A *label* is the number that stands
+//! for a name in the history, and the *roster* lists when each worker has joined, left or was lost.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -18,16 +20,16 @@ use crate::text::{counted, seconds};
 const RECENT: f64 = 120.0;
 /// Seconds for which a worker's events may be on their way.
 const IN_TRANSIT: f64 = 5.0;
-/// The chance that any of the new workers seems to take no tasks, although all do.
+/// The accepted chance of a false alarm: that a healthy canary gets no task by bad luck, and is reported.
 const LEVEL: f64 = 0.001;
-/// So many of the newest tasks show who still takes some.
+/// How many of the newest tasks are read to see which workers still receive tasks.
 const EXAMINED: u32 = 20_000;
 
 pub(super) struct Health<'a> {
     pub groups: &'a Groups,
     pub roster: &'a Roster,
     pub labels: &'a HashMap<i32, String>,
-    /// The runs that are compared, and the start of their time.
+    /// The runs that are compared, and the start of the time in which both groups ran.
     pub runs: &'a [Stored],
     pub since: f64,
     pub now: f64,
@@ -36,6 +38,7 @@ pub(super) struct Health<'a> {
 impl Health<'_> {
     /// A sentence for each sign of trouble.
     pub(super) fn doubts(&self, db: &Connection) -> Result<Vec<String>> {
+        // For the new and the old group, the number of runs by the label of each worker.
         let mut counts = [FxHashMap::<i32, u64>::default(), FxHashMap::default()];
         for (_, run) in self.runs {
             if let Some(group) = self.groups.of(run.worker, run.software) {
@@ -68,7 +71,8 @@ impl Health<'_> {
         Ok(doubts)
     }
 
-    /// How a canary has stopped, if that is a doubt. One clean restart may be the deploy itself, so a later run excuses it.
+    /// Describes a canary's loss or restarts, if they are a doubt. One clean restart may be the deploy itself, so it is
+    /// no doubt once the canary has finished a task after it.
     fn interruption(&self, canary: &Canary) -> Option<String> {
         let changes = self.roster.changes(&canary.name);
         let last = changes.last().filter(|last| last.at >= self.since)?;
@@ -76,6 +80,7 @@ impl Health<'_> {
         if last.kind == Change::LOST {
             return Some(format!("is lost: it went without a shutdown {} ago", ago(last)));
         }
+        // The canary's own changes begin with the first join after another software last ran under its name.
         let own =
             changes.iter().skip_while(|change| change.at < canary.after || change.kind != Change::JOINED);
         let ends: Vec<_> =
@@ -101,7 +106,8 @@ impl Health<'_> {
         }
     }
 
-    /// Finds task names that are overdue more often, for the number of runs, on the canaries than in the old group.
+    /// Finds the task names of which the canaries have more overdue tasks than the old group, relative to the number of
+    /// each group's runs. A task is overdue if it runs far longer than is usual for its name.
     fn hanging(
         &self,
         db: &Connection,
@@ -129,7 +135,9 @@ impl Health<'_> {
         Ok(doubts.collect())
     }
 
-    /// Finds idle canaries for which it is too unlikely, by their share of the runs, that all tasks since went to old workers.
+    /// Finds idle canaries that seem to take no tasks any more. A canary's share of the earlier runs is its chance to
+    /// get a task. It is reported if the old workers have since received so many tasks in a row that luck cannot
+    /// explain it.
     ///
     /// It counts tasks by their receipt, because the old workers may still finish those that they had prefetched.
     fn passed_over(
@@ -156,6 +164,7 @@ impl Health<'_> {
             if queues.is_some_and(|queues| queues.is_empty()) {
                 return Some(format!("The new worker {name} consumes no queue."));
             }
+            // Peers are the old workers that may share a queue with it. `missed` counts their tasks since it fell idle.
             let (mut peers, mut their_runs, mut missed) = (0, 0, 0);
             for (worker, runs) in &counts[OLD] {
                 let both = queues.zip(self.roster.queues(self.name(*worker)));
@@ -165,7 +174,7 @@ impl Health<'_> {
                         (peers + 1, their_runs + runs, missed + later.count() as u64);
                 }
             }
-            // One more run for each worker gives a share to one that has none.
+            // Each worker is credited with one more run, so that a canary without runs has a share above 0.
             let own = canary.label.and_then(|label| counts[NEW].get(&label)).map_or(1, |runs| runs + 1);
             let share = own as f64 / (own + their_runs.saturating_sub(missed) + peers) as f64;
             ((1.0 - share).powf(missed as f64) * online.len() as f64 <= LEVEL).then(|| {

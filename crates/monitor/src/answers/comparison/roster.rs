@@ -1,4 +1,5 @@
-//! What the history knows of workers besides their runs.
+//! What the history knows of workers besides their runs: their software, their queues, and their *changes*, which are
+//! the times at which they joined, left or were lost.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -22,7 +23,7 @@ impl Roster {
         Ok(Roster { changes, descriptions: workers::descriptions(db)? })
     }
 
-    /// The workers that were there at some time since then.
+    /// The workers that are online, or were at some moment after `time`.
     pub(super) fn present_since(&self, time: f64) -> impl Iterator<Item = &str> {
         let is_present = move |last: &Change| last.kind == Change::JOINED || last.at >= time;
         let present = self.changes.iter().filter(move |(_, changes)| changes.last().is_some_and(is_present));
@@ -34,7 +35,7 @@ impl Roster {
         self.changes.get(worker).map_or(&[], Vec::as_slice)
     }
 
-    /// The join of a worker that has run for long may have been deleted.
+    /// A worker without changes counts as online, because the history deletes old joins.
     pub(super) fn is_online(&self, worker: &str) -> bool {
         self.changes(worker).last().is_none_or(|last| last.kind == Change::JOINED)
     }
@@ -47,7 +48,8 @@ impl Roster {
         self.descriptions.get(worker)?.queues.as_ref()
     }
 
-    /// The queues of these workers, if each has stated them. Those that are gone count only if all are.
+    /// The queues of these workers, or `None` if one has not stated its own. Offline workers count only if none is
+    /// online.
     pub(super) fn all_queues(&self, workers: &[&str]) -> Option<BTreeSet<String>> {
         let is_any_online = workers.iter().any(|name| self.is_online(name));
         let counted = workers.iter().filter(|name| !is_any_online || self.is_online(name));

@@ -1,4 +1,7 @@
-//! The runs of one task name in both groups.
+//! One row of the comparison between new and old workers: the runs of one task name in both groups.
+//!
+//! A run can have three kinds of [`Trouble`]: it fails, it asks for a retry, or it is *repeated*, which means that its
+//! task starts again without a retry. `verdict.rs` sets each row's finding.
 
 use serde::Serialize;
 
@@ -25,7 +28,7 @@ pub(crate) struct Side {
     pub counts: Counts,
     pub run_p50: Option<f64>,
     pub run_p95: Option<f64>,
-    /// The classes that the other group does not have, the most frequent first.
+    /// The exception classes that occur only in this group, the most frequent first.
     pub own_exceptions: Vec<String>,
 }
 
@@ -34,6 +37,7 @@ impl Row {
         Row { name, finding: Finding::TooFewRuns, troubles: Vec::new(), possible_rise: 1.0, new, old }
     }
 
+    /// The sort key: the finding, then the most troubled runs (or without troubles the most runs), then the name.
     pub(super) fn rank(&self) -> (Finding, std::cmp::Reverse<u64>, &str) {
         let troubles: u64 = self.troubles.iter().map(|trouble| self.new.counts.of(*trouble)).sum();
         let weight = if troubles > 0 { troubles } else { self.new.counts.runs + self.old.counts.runs };
@@ -42,7 +46,7 @@ impl Row {
 }
 
 impl Side {
-    /// `3 (12.5 %)`.
+    /// The number and the share of the runs with this trouble, such as `3 (12.5 %)`.
     pub(crate) fn text(&self, trouble: Trouble) -> String {
         match (self.counts.of(trouble), self.counts.runs) {
             (_, 0) => NONE.to_owned(),
@@ -56,7 +60,7 @@ impl Side {
     }
 }
 
-/// What the runs of one name show about the new group, in the order of the rows.
+/// What the runs of one name show about the new group. The rows are sorted in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Finding {
@@ -75,7 +79,7 @@ pub(crate) struct Counts {
     pub failures: u64,
     pub retries: u64,
     pub repeats: u64,
-    /// Those that have "succeeded" with a coroutine that nobody has awaited.
+    /// The runs of an `async def` on Celery's workers, which "succeed" with a coroutine that nobody awaits.
     pub unawaited: u64,
 }
 
@@ -96,6 +100,7 @@ impl Counts {
         (self.failures, self.runs)
     }
 
+    /// Counts one run. `marks` has a bit for each of its troubles, and the bit `UNAWAITED`.
     pub(super) fn add(&mut self, marks: u8) {
         let [failures, retries, repeats] = Trouble::ALL.map(|trouble| u64::from(marks & trouble.bit() != 0));
         self.runs += 1;

@@ -1,10 +1,17 @@
-//! Whether the runs show a rise in troubles, rule out a clear rise in failures, or do neither. No I/O.
+//! Judges by the counts of their runs whether new workers are worse than old ones. No I/O.
+//!
+//! A [`Row`] has the runs of one task name in both groups. A *trouble* is a failure, a retry or a repeated run, and a
+//! *pass* is the verdict "not worse".
 //!
 //! Each trouble of each name gets a test for a rise. Bonferroni's correction divides the level by the number of tests, so
 //! many names raise no more false alarms than one. A pass needs no correction, because each name must earn it.
 //!
-//! A name is *open* while its runs do not rule out a [`CLEAR_RISE`]. The new group passes if no name is worse or suspicious, and
-//! the open names are rare: each alone, those with few runs together, and all together unless their sum rules out that rise.
+//! A name is *open* while its runs do not rule out a [`CLEAR_RISE`] of failures. The new group passes if no name is
+//! worse or suspicious, and the open names meet three conditions:
+//!
+//! 1. Each of them is [`RARE`].
+//! 2. Those with [`FEW_RUNS`] are rare together.
+//! 3. All of them are rare together, or their summed runs rule out a clear rise.
 
 use serde::Serialize;
 
@@ -13,11 +20,12 @@ use super::row::{Counts, Finding, Row};
 use crate::history::Trouble;
 use crate::text::counted;
 
-/// The chance of a false alarm. It is low because a deploy asks again and again.
+/// The chance of a false alarm. It is low because a deploy repeats its comparison many times.
 const LEVEL: f64 = 0.01;
 /// The rise in the share of failed runs that a pass rules out.
 const CLEAR_RISE: f64 = 0.1;
-/// A trouble is suspicious if it is this many times as frequent, and its chance without the correction is this low.
+/// A trouble is suspicious if it is this many times as frequent in the new group, and its uncorrected p-value is this
+/// low.
 const SUSPICIOUS_RATIO: u64 = 3;
 const SUSPICIOUS_CHANCE: f64 = 0.005;
 /// A name with fewer runs in either group is untested, unless they rule out a clear rise.
@@ -84,21 +92,22 @@ pub(super) fn judge(rows: &mut [Row]) -> Judgement {
     }
 }
 
-/// The rise in failures that the runs rule out, or why they do not rule out a clear one.
+/// Checks the three conditions of a pass. Returns the rise in failures that the runs rule out, or why they do not pass.
 fn evidence(rows: &[Row]) -> Result<f64, String> {
-    let [new, old] = totals(rows.iter());
-    if old.1 < FEW_RUNS {
+    let [(_, new_runs), (_, old_runs)] = totals(rows.iter());
+    if old_runs < FEW_RUNS {
         return Err(format!("There are too few runs to tell. The old group needs {FEW_RUNS}."));
     }
-    let weight = |row: &Row| share((row.new.counts.runs, new.1)).max(share((row.old.counts.runs, old.1)));
+    let weight =
+        |row: &Row| share((row.new.counts.runs, new_runs)).max(share((row.old.counts.runs, old_runs)));
     let (open, settled): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.possible_rise > CLEAR_RISE);
-    let is_rare = |[_, some]: [(u64, u64); 2]| share((some.1, old.1)) <= RARE;
+    let is_rare = |[_, (_, runs_in_old)]: [(u64, u64); 2]| share((runs_in_old, old_runs)) <= RARE;
     let (together, untested) =
         (totals(open.iter().copied()), totals(open.iter().copied().filter(|row| has_few_runs(row))));
-    let of_open = if is_rare(together) { 0.0 } else { possible_rise(together[0], together[1]) };
+    let rise_of_open = if is_rare(together) { 0.0 } else { possible_rise(together[0], together[1]) };
     let busiest = open.iter().max_by(|one, other| weight(one).total_cmp(&weight(other)));
-    match busiest.filter(|row| weight(row) >= RARE || !is_rare(untested) || of_open > CLEAR_RISE) {
-        None => Ok(settled.iter().map(|row| row.possible_rise).fold(of_open, f64::max)),
+    match busiest.filter(|row| weight(row) >= RARE || !is_rare(untested) || rise_of_open > CLEAR_RISE) {
+        None => Ok(settled.iter().map(|row| row.possible_rise).fold(rise_of_open, f64::max)),
         Some(row) if row.new.counts.runs == 0 => Err(format!(
             "The new group has not run {}. If it does not consume that task's queue, name the workers of its \
              queues with --old.",
@@ -128,21 +137,23 @@ fn has_few_runs(row: &Row) -> bool {
     row.new.counts.runs.min(row.old.counts.runs) < FEW_RUNS
 }
 
+/// The finding of one name, and the troubles that make it worse or suspicious. `tests` is the number of all tests.
 fn finding(row: &Row, tests: f64) -> (Finding, Vec<Trouble>) {
     let (new, old, is_open) = (&row.new.counts, &row.old.counts, row.possible_rise > CLEAR_RISE);
     let chance = |one: &Counts, other: &Counts, trouble| {
         chance_of_so_many((one.of(trouble), one.runs), (other.of(trouble), other.runs))
     };
-    let those =
+    let troubles_where =
         |has: &dyn Fn(Trouble) -> bool| Vec::from_iter(Trouble::ALL.into_iter().filter(|one| has(*one)));
-    let worse = those(&|trouble| chance(new, old, trouble) * tests <= LEVEL);
-    // A rare task needs no evidence of its own, so its failures must not wait for a test.
+    let worse = troubles_where(&|trouble| chance(new, old, trouble) * tests <= LEVEL);
+    // A rare name can pass while it is open. So far more frequent failures make an open name suspicious without a low
+    // p-value, if it has few runs or the observed rise is clear.
     let has_risen = is_open && (has_few_runs(row) || share(new.failed()) - share(old.failed()) >= CLEAR_RISE);
-    let suspicious = those(&|trouble| {
+    let suspicious = troubles_where(&|trouble| {
         let is_frequent = new.of(trouble) > 0
             && new.of(trouble) * old.runs >= SUSPICIOUS_RATIO * old.of(trouble) * new.runs;
         is_frequent
-            && (has_risen && trouble == Trouble::Failures || chance(new, old, trouble) <= SUSPICIOUS_CHANCE)
+            && ((has_risen && trouble == Trouble::Failures) || chance(new, old, trouble) <= SUSPICIOUS_CHANCE)
     });
     if !worse.is_empty() {
         return (Finding::Worse, worse);

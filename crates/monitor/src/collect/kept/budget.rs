@@ -1,13 +1,15 @@
 //! Decides how many messages the next scan may read. No I/O.
 //!
-//! The budget starts at zero after a scan, and grows with each failure and with time. The next scan comes once it covers
-//! the whole store.
+//! A *scan* reads all failed tasks that the broker keeps (the *store*), to correct the history's *marks* of which tasks
+//! are kept. The budget starts at zero after a scan, and grows with each failure and with time. The next scan comes
+//! once the budget covers the whole store.
 
 use std::time::{Duration, Instant};
 
-/// After this time, marks may be wrong although their number is right.
+/// After this time, a scan is wanted even if the counts agree, because a missing mark and a stale one cancel out.
 pub(super) const MAX_AGE: Duration = Duration::from_secs(600);
-/// What each failure adds to the budget. This also bounds the marks of tasks that workers have deleted.
+/// What each failure adds to the budget. As each failure also adds a mark, this bounds the number of stale marks, whose
+/// messages workers have deleted.
 const MESSAGES_PER_FAILURE: f64 = 10.0;
 
 /// What a complete scan has found.

@@ -1,4 +1,4 @@
-//! Makes the marks in the history agree with the messages of a scan.
+//! Corrects the history's *marks*, its notes of which failed tasks the broker keeps, by reading all kept messages.
 
 use std::collections::HashSet;
 
@@ -12,7 +12,8 @@ use crate::monitor::Monitor;
 /// The most new tasks in one transaction.
 const BATCH: usize = 500;
 
-/// Marks each task that the reader returns, and unmarks the others of `marked`. Returns the number of duplicates.
+/// Marks each task that the reader returns, and unmarks the other ids in `marked`. Returns the number of messages that
+/// are further copies of a task.
 pub(super) async fn correct(
     monitor: &Monitor,
     reader: &mut Reader,
@@ -25,6 +26,7 @@ pub(super) async fn correct(
         if !seen.insert(id.clone()) {
             duplicates += 1;
         } else if !gone.remove(id) {
+            // The history needs only the headers, so the batch does not hold the bodies.
             failed.message.body.data = Default::default();
             new.push(failed);
         }
@@ -60,6 +62,7 @@ fn add(task: &mut Task, failed: &FailedTask) {
         return;
     }
     task.at = failed.failed;
+    // The failure ends this worker's open attempt to run the task, or else a new one.
     if task.attempts.last().is_none_or(|attempt| attempt.worker != failed.worker || attempt.ended.is_some()) {
         task.attempts.push(Attempt {
             worker: failed.worker.clone(),

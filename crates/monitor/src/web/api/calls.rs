@@ -15,7 +15,7 @@ use crate::history::State as TaskState;
 use crate::monitor::Monitor;
 use crate::web::request::{Parameters, Refusal};
 
-/// The longest wait for a result, in seconds: the request has to end in time.
+/// The longest wait for a result, in seconds. The server ends any request after a minute.
 const MAX_WAIT: f64 = 55.0;
 
 /// The body of a request to send a task.
@@ -48,6 +48,7 @@ impl Call {
             Value::Map(kwargs) => kwargs,
             _ => return Err(bad("kwargs must be an object")),
         };
+        // `eta` is a time, `countdown` is a number of seconds, and `expires` may be either.
         for name in ["eta", "countdown", "expires"] {
             let Some(value) = options.remove(name).filter(|value| !value.is_null()) else { continue };
             let (time, seconds) =
@@ -95,6 +96,7 @@ pub(super) async fn apply(State(site): Shared, Path(name): Path<String>, request
     wait(monitor, &call.send(monitor, &name).await?, timeout).await
 }
 
+/// Like `send_task`, but it refuses a name that the app does not have. An invalid body is reported before that.
 pub(super) async fn apply_async(site: Shared, name: Path<String>, request: Parameters) -> Answer {
     Call::read(&request)?;
     known_task(&site.monitor, &name)?;

@@ -55,7 +55,8 @@ pub(super) async fn list(State(site): Shared, query: Parameters) -> Answer {
     Ok((JSON, Body::from_stream(brace("{").chain(entries).chain(brace("}")))).into_response())
 }
 
-/// In Flower's search, a name or a worker is a part of the text.
+/// Parses Flower's `search` as the monitor's filter. In Flower, `name:x` or `worker:x` matches any value that contains
+/// `x`, so each pattern gets a `*` at both ends.
 fn search(text: &str) -> Result<Filter, String> {
     if text.split_whitespace().any(|word| ["OR", "NOT"].contains(&word) || word.starts_with('(')) {
         return Err("OR, NOT and parentheses are not supported; all terms have to match.".to_owned());
@@ -71,6 +72,7 @@ fn search(text: &str) -> Result<Filter, String> {
     Ok(Filter(terms.map(widen).collect()))
 }
 
+/// The SQL order for Flower's `sort_by`. The history has numbers for names and states, but they sort by their texts.
 fn order(sort_by: Option<&str>) -> Result<String, Refusal> {
     let Some(sort_by) = sort_by else { return Ok("at DESC".to_owned()) };
     let states =
@@ -108,7 +110,7 @@ pub(super) async fn info(State(site): Shared, Path(id): Path<String>) -> Answer 
     json(&site.monitor.history.read(read).await?.ok_or(unknown)?)
 }
 
-/// `celery/events/state.py`, `Task.as_dict`.
+/// A task with the fields that Flower returns (`celery/events/state.py`, `Task.as_dict`).
 fn as_in_flower(db: &Connection, task: &Task) -> rusqlite::Result<serde_json::Value> {
     let ended =
         |state| task.last(|attempt| attempt.ended.or(attempt.ended_by).filter(|_| attempt.state == state));
@@ -123,6 +125,7 @@ fn as_in_flower(db: &Connection, task: &Task) -> rusqlite::Result<serde_json::Va
         "name": task.name,
         "state": task.state().in_celery(),
         "received": task.last(|attempt| attempt.received),
+        // Flower has this time only from `task-sent`, which also names the client.
         "sent": task.sent.filter(|_| task.client.is_some()),
         "started": task.last(|attempt| attempt.started),
         "rejected": ended(TaskState::Rejected),

@@ -13,7 +13,7 @@ use crate::history::histogram::{Histogram, MILLISECOND, PER_DOUBLING, bound};
 use crate::history::timing::{Timing, Timings};
 use crate::monitor::Live;
 
-/// The buckets of durations double so many times from a millisecond, to 70 minutes.
+/// The bounds of the exported buckets begin at a millisecond, and double so many times, to 70 minutes.
 const DOUBLINGS: u8 = 22;
 
 pub(super) async fn metrics(State(site): Shared) -> impl IntoResponse {
@@ -71,6 +71,7 @@ pub(super) async fn metrics(State(site): Shared) -> impl IntoResponse {
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], out.finish())
 }
 
+/// Writes the metric for autoscalers. A number that is not certain is left out, because a false 0 stops all workers.
 fn write_due(live: &Live, out: &mut Exposition) {
     out.gauge("celeriac_monitor_queue_due_tasks", "Tasks of a queue that are due and have not ended.");
     let now = now();
@@ -97,6 +98,7 @@ fn write_timings(timings: &Timings, out: &mut Exposition) {
         out.histogram(name, help);
         for (task, queue, timing) in all().filter(|(.., timing)| part(timing).count() > 0) {
             let durations = part(timing);
+            // The stored histogram is finer, with `PER_DOUBLING` buckets for each exported one.
             for bucket in (0..=DOUBLINGS).map(|doubling| MILLISECOND + doubling * PER_DOUBLING) {
                 let le = format!("{:.3}", bound(bucket.into()));
                 out.suffixed("_bucket", &[task, queue, ("le", &le)], durations.count_through(bucket));

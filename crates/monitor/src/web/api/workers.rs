@@ -19,10 +19,11 @@ use crate::history::tasks;
 use crate::monitor::Monitor;
 use crate::web::request::{Parameters, Refusal};
 
-/// What Flower asks all workers, and what it asks only one.
+/// The commands whose answers describe every worker, and those that are added when one named worker is refreshed.
 const OF_ALL: [&str; 4] = ["stats", "active_queues", "registered", "conf"];
 const OF_ONE: [&str; 4] = ["scheduled", "active", "reserved", "revoked"];
 
+/// `/api/workers`: each worker's stored answers, or with `status` only whether it is online. `refresh` asks anew.
 pub(super) async fn list(State(site): Shared, query: Parameters) -> Answer {
     let (monitor, name) = (&site.monitor, query.get("workername"));
     let (refreshes, wants_status) = (query.flag("refresh")?, query.flag("status")?);
@@ -31,6 +32,7 @@ pub(super) async fn list(State(site): Shared, query: Parameters) -> Answer {
     let lacks_answers = |(own, worker): &(&String, &Worker)| {
         is_meant(own) && !OF_ALL.iter().all(|one| worker.answers.contains_key(one))
     };
+    // The workers to ask. In a refresh, an empty list means all.
     let asked: Vec<_> = match refreshes {
         true => Vec::from_iter(name.map(str::to_owned)),
         false => {
@@ -97,7 +99,7 @@ async fn control<const N: usize>(
 ) -> Result<String, Refusal> {
     known(monitor, worker)?;
     let outcome = command(monitor, worker, method, Map::from_iter(arguments)).await;
-    // Its pool or its queues may have changed.
+    // Its pool or its queues may have changed, so the monitor's loop is made to ask it again.
     if let Some(worker) = monitor.live().cluster.workers.get_mut(worker) {
         worker.asked = None;
     }
@@ -195,7 +197,7 @@ pub(super) async fn revoke(State(site): Shared, Path(id): Path<String>, request:
     let (terminate, signal) = (request.flag("terminate")?, request.get("signal").unwrap_or("SIGTERM"));
     let key = id.clone();
     let task = site.monitor.history.read(move |db| tasks::by_id(db, &key)).await?;
-    // The history lacks tasks that still wait in their queue.
+    // Only a task that is known to be another app's is refused, since the history lacks tasks that wait in their queue.
     if task.is_some_and(|task| Scope::of(&site.monitor).owns_task(&task) == Some(false)) {
         return Err(Refusal(StatusCode::FORBIDDEN, format!("Failed to revoke '{id}': the task {FOREIGN}")));
     }

@@ -15,9 +15,9 @@ use crate::text::{count, counted, cut, rate, seconds};
 
 /// The most findings of one kind.
 pub(super) const OF_A_KIND: usize = 5;
-/// A queue with fewer messages may grow without notice.
+/// A queue with fewer messages is not reported for its current rate of growth.
 const BACKLOG: u64 = 100;
-/// Seconds for which a task may wait in its queue without notice.
+/// Seconds of waiting, in a queue or for a limit's key, after which that is reported.
 const LONG_WAIT: f64 = 300.0;
 /// Seconds for which a loss in the limit store is shown.
 const LOSS_SHOWN: f64 = 86_400.0;
@@ -29,6 +29,7 @@ pub(super) struct Finding {
     pub text: (String, String, String),
     /// The path of the page that says more.
     pub path: String,
+    /// Whether it has the button "Enable events".
     pub offers_events: bool,
 }
 
@@ -36,10 +37,13 @@ pub(super) struct Finding {
 pub(super) struct Recent {
     /// The seconds since the newest failure that nobody has retried or dismissed.
     pub failure_age: Option<f64>,
+    /// The number of tasks whose outcome is unknown.
     pub unknown: u64,
+    /// The start and the end of each time in which the monitor may have missed events.
     pub gaps: Vec<(f64, f64)>,
     pub has_tasks: bool,
     pub overdue: Vec<Overdue>,
+    /// The tasks that are postponed because workers have died with them.
     pub held_back: Vec<Task>,
     /// The newest tasks of the last day that have warnings.
     pub warned: Vec<Task>,
@@ -61,7 +65,8 @@ pub(super) fn findings(live: &Live, recent: &Recent) -> Vec<Finding> {
     }
     all.extend(of_limits(live));
     all.extend(of_schedule(&live.schedule));
-    // A count would contradict the tile "Failed", which includes what was retried, dismissed or deleted.
+    // This has no count, which would contradict the overview's figure "Failed": that includes retried and dismissed
+    // tasks.
     if let Some(age) = recent.failure_age {
         let text = format!("There are failures to retry or dismiss. The newest was {} ago.", seconds(age));
         all.push(finding("warning", [&text, "", ""], "/failures"));
@@ -112,6 +117,7 @@ fn of_schedule(schedule: &Schedule) -> Vec<Finding> {
     all
 }
 
+/// Reports a limit store that is down or has lost data, tasks in it that no worker runs, and keys that are stuck.
 fn of_limits(live: &Live) -> Vec<Finding> {
     if let Some(reason) = &live.limits_error {
         let text = ["The limit store is down, so limited tasks wait: ", reason, ""];
@@ -129,6 +135,7 @@ fn of_limits(live: &Live) -> Vec<Finding> {
         finding("error", ["No worker runs ", &backlog.source.task, &text], "/limits")
     });
     let stuck = Keys::from(live.limited.clone()).keys.into_iter().filter_map(|key| {
+        // A key is stuck if no task has started for `LONG_WAIT` beyond the pause that its rate demands.
         let interval = key.starts_per_second.map_or(0.0, f64::recip);
         let still = key.still_seconds.filter(|still| *still >= LONG_WAIT + interval)?;
         let text =
@@ -158,7 +165,8 @@ fn of_tasks(recent: &Recent) -> impl Iterator<Item = Finding> {
         let text = format!(" makes its processes grow: {} in the last hour.", row.text(Column::Growth));
         finding("warning", ["The task ", &row.name, &text], "/timing?sort=growth")
     });
-    // All unawaited calls of a task have the same warning, so only the first is shown.
+    // Each call of an `async def` that Celery has not awaited has the same warning, so only the first is shown. The
+    // caller passes one task more than `OF_A_KIND`, which becomes the link to the others.
     let is_first = |(index, task): &(usize, &Task)| {
         let is_same = |other: &Task| other.is_unawaited() && other.name == task.name;
         !(task.is_unawaited() && *index < OF_A_KIND && recent.warned[..*index].iter().any(is_same))
@@ -214,6 +222,7 @@ fn of_uneven(Uneven { queue, busy, idle, tasks, remedy }: &Uneven) -> Finding {
     finding("warning", [&before, busy, &after], &path_of("worker", busy))
 }
 
+/// At most one finding for each queue: it is paused, has no consumer, grows now, has kept growing, or is behind.
 fn of_queues(live: &Live) -> impl Iterator<Item = Finding> {
     let are_all_known =
         live.cluster.online().all(|(_, worker)| worker.queues.is_some() || worker.asked.is_some());

@@ -50,12 +50,12 @@ impl Range {
 pub(super) struct Chart {
     title: &'static str,
     range: Range,
-    /// The class and the name of each series.
+    /// The CSS class and the name of each series.
     series: Vec<(&'static str, &'static str)>,
     /// The labels of the top and the middle.
     scale: [String; 2],
     bars: Vec<Bar>,
-    /// The left edge and the width of each gap.
+    /// The left edge and the width, in bars, of each time in which the monitor may have missed events.
     gaps: Vec<(f64, f64)>,
 }
 
@@ -73,11 +73,12 @@ struct Bar {
 pub(super) struct Axis {
     pub range: Range,
     pub now: f64,
+    /// The start and the end of those gaps, in seconds since 1970.
     pub gaps: Vec<(f64, f64)>,
 }
 
 impl Axis {
-    /// Stacks the values of each period, one for each series.
+    /// Makes a chart with a stacked bar for each period, which has one value for each series. `show` formats a value.
     pub(super) fn chart<const N: usize>(
         &self,
         title: &'static str,
@@ -94,6 +95,8 @@ impl Axis {
                 .zip(values)
                 .map(|((_, name), value)| format!("{name} {}", show(*value)))
                 .collect();
+            let (date, time) = (&start[..10], &start[11..16]);
+            // In SVG, 100 is the bottom.
             let mut edge = 100.0;
             let parts =
                 series.iter().zip(values).filter(|(_, value)| **value > 0.0).map(|((class, _), value)| {
@@ -102,14 +105,11 @@ impl Axis {
                     edge -= height;
                     (*class, edge, height)
                 });
-            Bar {
-                place,
-                tooltip: format!("{} {} UTC: {}", &start[..10], &start[11..16], named.join(", ")),
-                parts: parts.collect(),
-            }
+            Bar { place, tooltip: format!("{date} {time} UTC: {}", named.join(", ")), parts: parts.collect() }
         };
         let gap = |(start, end): &(f64, f64)| {
             let left = range.place(*start, now).max(0.0);
+            // The least width keeps a short gap visible.
             (left, (range.place(*end, now) - left).max(0.15))
         };
         Chart {
@@ -123,7 +123,7 @@ impl Axis {
     }
 }
 
-/// The next round number whose half is written differently.
+/// The top of the scale: the smallest round number from `largest` on for which top, middle and 0 get different labels.
 fn round_up(largest: f64, show: fn(f64) -> String) -> f64 {
     let round = (-3..15).flat_map(|power| [1.0, 2.0, 4.0, 6.0, 8.0].map(|digit| digit * 10f64.powi(power)));
     let is_readable = |top: &f64| show(*top) != show(top / 2.0) && show(top / 2.0) != show(0.0);

@@ -17,7 +17,8 @@ use crate::web::site::Site;
 
 const ROWS: usize = 50;
 const CHANGES: usize = 8;
-/// The defaults of linear gossip: the number of watchers, and the leader's messages to each worker per second.
+/// The defaults of celeriac's linear gossip: the number of watchers, and the leader's messages to each worker per
+/// second.
 const WATCHERS: usize = 2;
 const BEATS: f64 = 0.2;
 
@@ -50,7 +51,7 @@ pub(crate) struct Row {
     pub concurrency: String,
     pub processed: String,
     pub memory: String,
-    /// The peak of its main process, if that is all that it states.
+    /// The peak memory of its main process, if it does not state the memory of all its processes.
     pub main_memory: Option<String>,
     pub load: String,
     pub queues: String,
@@ -81,7 +82,7 @@ impl Row {
     }
 }
 
-/// The heartbeats of a second, and their deliveries to workers.
+/// The heartbeats per second, and how many deliveries they cause: now, and if all workers had either kind of gossip.
 struct Traffic {
     heartbeats: String,
     /// A name, the deliveries, and their share of the largest number in percent.
@@ -94,8 +95,9 @@ impl Traffic {
             (cluster.heartbeat_rate()?, Some(cluster.online().count()).filter(|count| *count > 0)?);
         let linear = cluster.online().filter(|(_, worker)| worker.is_linear()).count();
         let watchers = if cluster.watchers.is_empty() { WATCHERS } else { cluster.watchers.len() };
-        // Each heartbeat reaches the workers with Celery's gossip, and the watchers of the others. These also get the
-        // leader's beat.
+        // The deliveries per second if `linear` workers use linear gossip. A heartbeat reaches each worker with
+        // Celery's gossip, but of the linear ones only the watchers. The leader also sends its own message to each
+        // linear worker.
         let deliveries = |linear: usize| {
             heartbeats * (workers - linear + watchers.min(linear)) as f64
                 + BEATS * linear.saturating_sub(1) as f64

@@ -40,7 +40,7 @@ impl Comparison {
         if self.tasks.len() > ROWS { format!("The first {ROWS} of {all}") } else { all }
     }
 
-    /// The path of the tasks of a row that had a trouble in the new group.
+    /// The link to the tasks of one name that had this trouble on the new workers.
     fn path(&self, row: &Row, trouble: &Trouble) -> String {
         // The filter has only the time of a task's last event, which may be later than the run.
         let since = self.since.map(|since| format!(" since:{}", iso(since))).unwrap_or_default();
@@ -52,6 +52,7 @@ impl Comparison {
         ))
     }
 
+    /// The CSS class of the verdict.
     fn class(&self) -> &'static str {
         match self.verdict {
             Verdict::Worse => "error",
@@ -82,6 +83,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
                 let found = monitor.history.read(move |db| Comparison::read(db, &choice, now())).await;
                 found.map(Arc::new).map_err(|error| format!("The history is not available: {error}"))
             };
+            // A comparison can be slow, so it is cached. There is no result while the first one is still computed.
             site.comparisons.get(&fields.join("\n"), read).await.transpose()
         }
         Err(reason) => Err(reason),

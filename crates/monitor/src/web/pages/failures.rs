@@ -17,7 +17,7 @@ struct Failures {
     frame: Frame,
     summary: String,
     groups: Vec<Group>,
-    /// Whether a group cannot be retried.
+    /// Whether any group cannot be retried. The page then has a footnote about that.
     lacks_source: bool,
 }
 
@@ -28,6 +28,7 @@ struct Group {
     count: String,
     first: When,
     last: When,
+    /// The filter that finds the group's tasks, and the link to their list.
     filter: String,
     path: String,
     can_retry: bool,
@@ -61,6 +62,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame) -> Page {
             last: When(group.last),
             path: tasks_path(&filter),
             filter,
+            // A retry needs the arguments, from a message that the broker keeps or from the result store.
             can_retry: group.kept > 0 || has_results,
         }
     };

@@ -1,4 +1,4 @@
-//! What surrounds every page.
+//! The [`Frame`] that surrounds every page: its title, navigation and banners. Handlers get it as an extractor.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -37,6 +37,7 @@ pub(crate) struct Frame {
     pub base: String,
     /// The path and the query of this page, without the prefix and the notice.
     pub here: String,
+    /// The outcome of the operator's last action. The query has its token as `notice`.
     pub notice: Option<Notice>,
     /// Why what the page shows may be old.
     pub trouble: Option<String>,
@@ -62,6 +63,7 @@ impl Frame {
         Frame { is_live: false, ..self }
     }
 
+    /// The links of the navigation: a path, a name, and whether this page belongs to it.
     pub(crate) fn sections(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> {
         SECTIONS
             .into_iter()
@@ -75,6 +77,7 @@ impl FromRequestParts<Arc<Site>> for Frame {
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Infallible> {
         let (monitor, base) = (&site.monitor, site.monitor.options.base());
+        // The monitor's loops ask more often while somebody looks at a page.
         monitor.watch();
         let uri = parts.extensions.get::<OriginalUri>().map_or(&parts.uri, |original| &original.0);
         let pairs = uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());

@@ -22,7 +22,7 @@ struct Limits<'a> {
     search: &'a str,
     summary: String,
     found: Keys,
-    /// Why there are none.
+    /// The text that the page shows if `found` has no keys.
     note: &'a str,
 }
 
@@ -34,7 +34,8 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     page(frame, search, read(&site, search).await)
 }
 
-/// The longest keys, or those that a name or the id of a task means.
+/// The keys with the most waiting tasks, or those that `search` names, as a key or as the id of a task. The answers are
+/// cached, and `None` means that the first one has not arrived yet.
 pub(super) async fn read(site: &Site, search: &str) -> Option<Result<Keys, String>> {
     let (store, key) = (site.monitor.client.limits.clone()?, search.to_owned());
     let client = site.monitor.client.clone();

@@ -41,6 +41,8 @@ struct Tile {
 pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters) -> Page {
     let (monitor, range, now) = (&site.monitor, Range::named(query.get("range")), now());
     let counts = monitor.history.counts();
+    // Reads the totals of each bar, the times with missing events, and the facts for the findings at the top. The
+    // searches need no timeout, because they have no text.
     let read = move |db: &rusqlite::Connection| {
         let first = range.first_minute(now);
         let unknown = Filter(vec![Term::State(vec![TaskState::Unknown]), Term::Since(now - 3600.0)]);
@@ -53,6 +55,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
                 all => tasks::find(db, &unknown, i64::MAX, all as usize, Duration::ZERO)?.seqs.len() as u64,
             },
             gaps: timeline::gaps(db, now - 3600.0)?,
+            // The first count is that of pending tasks, which do not show that workers send events.
             has_tasks: counts[1..].iter().any(|count| *count > 0),
             overdue: overdue(db, now)?,
             held_back: unfinished::held_back(db, now, OF_A_KIND as u32)?,
@@ -81,6 +84,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
         match (all.mean(), sum(|totals| totals.run.count)) {
             (None, 0) => (seconds(None), "no task yet".to_owned()),
             (None, _) => ("unknown".to_owned(), "no send times".to_owned()),
+            // The mean is of less than 90 % of the runs.
             (mean, runs) if all.count * 10 < runs * 9 => (
                 seconds(mean),
                 format!("known of only {:.0} % of tasks", (all.count as f64 * 100.0 / runs as f64).ceil()),
@@ -115,6 +119,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
         |part: fn(&Totals) -> Times| periods.iter().map(move |totals| [part(totals).mean().unwrap_or(0.0)]);
     let ended =
         periods.iter().map(|totals| [totals.succeeded, totals.retried, totals.failed].map(per_minute));
+    // Each series has a CSS class and a name.
     let ends = [("succeeded", "succeeded"), ("retrying", "retried"), ("failed", "failed")];
     let failures = periods.iter().map(|totals| [per_minute(totals.failed)]);
     let charts = [

@@ -29,6 +29,7 @@ struct QueuePage {
     limited: u64,
     chart: Chart,
     table: Table,
+    /// The links to the lists of all its tasks, and of its scheduled ones.
     all_tasks: String,
     all_scheduled: String,
 }
@@ -46,11 +47,12 @@ pub(crate) async fn show(
         let queue = live.queues.0.get(&name);
         queue.map(|queue| (Row::new(&name, queue, consumers, &live), (queue.depth(), queue.least_age())))
     };
-    let Some((row, known)) = found else {
+    let Some((row, depth_and_age)) = found else {
         let text = "No setting, worker or task has named this queue.";
         return message(frame, StatusCode::NOT_FOUND, "No such queue", text);
     };
     let (client, queue) = (monitor.client.clone(), name.clone());
+    // The broker's next messages come from a cache, which is empty until its first answer arrives.
     let browsing = site.next_tasks.get(&name, async move { browse(&client, &queue).await });
     let (browsed, table) = tokio::join!(browsing, Table::read(&monitor.history, Some(name.clone()), &query));
     let browsed = browsed.unwrap_or_else(|| Err("The broker has not shown the queue yet.".to_owned()));
@@ -58,7 +60,7 @@ pub(crate) async fn show(
     let scheduled = monitor.live().scheduled.get(&name).cloned();
     let read = move |db: &rusqlite::Connection| {
         Ok((
-            Waiting::of(Some(db), &queue, known, browsed, scheduled)?,
+            Waiting::of(Some(db), &queue, depth_and_age, browsed, scheduled)?,
             backlog::depths(db, &queue, first, range.minutes, range.bars)?,
             timeline::gaps(db, first as f64 * 60.0)?,
         ))

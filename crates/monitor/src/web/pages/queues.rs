@@ -25,8 +25,9 @@ pub(crate) struct Row {
     pub name: String,
     pub path: String,
     pub depth: String,
-    /// The countdowns in a broker that holds them.
+    /// The number of tasks that wait for their ETA, on a broker that holds them instead of the workers.
     pub scheduled: String,
+    /// The SVG points of the depths of the last minute.
     pub trend: String,
     /// Arriving, succeeding and failing tasks per second.
     pub rates: [String; 3],
@@ -47,6 +48,7 @@ impl Row {
             scheduled: number(live.scheduled.get(name).map(|scheduled| scheduled.count)),
             trend: sparkline(&queue.depths().collect::<Vec<_>>()),
             rates: [
+                // An arriving task is either received by a worker, or adds to the depth.
                 shown(|rates| rates.received + rates.growth.unwrap_or(0.0)),
                 shown(|rates| rates.succeeded),
                 shown(|rates| rates.failed),

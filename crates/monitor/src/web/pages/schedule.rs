@@ -23,10 +23,13 @@ struct Schedule {
     search: String,
     summary: String,
     rows: Vec<Row>,
+    /// Warnings, such as why the schedule cannot be read.
     notes: Vec<String>,
+    /// The schedulers that keep their entries themselves, such as django-celery-beat's.
     foreign: Vec<Foreign>,
-    /// Whether celeriac's own scheduler runs, if it has entries.
+    /// Whether each periodic task has a running scheduler of celeriac. `None` if there are no such tasks.
     is_served: Option<bool>,
+    /// False until the monitor has tried to read the schedule.
     is_read: bool,
     has_several_apps: bool,
 }

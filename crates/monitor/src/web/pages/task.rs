@@ -37,9 +37,9 @@ struct TaskPage {
     task: Task,
     /// For a failed task: what a retry sends, or why there can be none.
     retry: Option<Result<String, String>>,
-    /// For a task that waits in a worker.
+    /// Why the task waits in a worker, if it does.
     reason: Option<String>,
-    /// For one in the limit store.
+    /// For which key it waits in the limit store, if it does.
     limited: Option<String>,
     /// For a running task.
     process: Option<Process>,
@@ -51,7 +51,7 @@ struct TaskPage {
     tree: Vec<Node>,
 }
 
-/// An attempt on the timeline.
+/// An attempt, which is one delivery of the task to a worker, on the timeline.
 struct Line {
     attempt: Attempt,
     begin: When,
@@ -76,6 +76,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, 
         tasks::by_id(db, &wanted)?.map(|task| Ok((tree(db, &task)?, task))).transpose()
     };
     let Some((tree, task)) = site.monitor.history.read(read).await? else {
+        // A task without events may wait in the limit store or in a worker.
         if let Some(keys) = keys_of(&site, &id).await {
             return limits::page(frame, &id, Some(Ok(keys)));
         }
@@ -118,7 +119,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, Path(id): Path<String>, 
 }
 
 impl TaskPage {
-    /// The id of the task for which it was dropped.
+    /// If this call of a unique task was dropped as a duplicate, the id of the task that had its key.
     fn duplicate_of(&self) -> Option<&str> {
         let last = self.task.attempts.last().filter(|attempt| attempt.state == TaskState::Revoked)?;
         last.exception.as_deref()?.strip_prefix("duplicate of ")
@@ -132,18 +133,19 @@ impl TaskPage {
     }
 }
 
+/// The process and the stack of a running task, from its worker's answer to the command `stacks`.
 async fn process(site: &Site, task: &Task) -> Option<Process> {
     let name = task.worker().filter(|_| task.state() == TaskState::Started)?;
-    let lacks_stacks =
-        site.monitor.live().cluster.workers.get(name).is_some_and(|worker| {
-            worker.lacks_stacks || worker.interval().is_some() && !worker.is_celeriac()
-        });
+    let lacks_stacks = site.monitor.live().cluster.workers.get(name).is_some_and(|worker| {
+        let beats_as_celery = worker.interval().is_some() && !worker.is_celeriac();
+        worker.lacks_stacks || beats_as_celery
+    });
     // Such a worker would log an error for each question.
     if lacks_stacks {
         return Some(Process::unknown(Process::OF_CELERY));
     }
     let (control, id) = (site.monitor.asking(&[name.to_owned()]), task.id.clone());
-    // A command that only celeriac has is preceded by `stats`.
+    // The rate limit counts two questions, because the client first finds celeriac's workers by `stats`.
     let may_ask = || site.monitor.lets_page_ask(2, 1);
     let found =
         site.processes.get_if(&task.id, may_ask, async move { Process::ask(control, &id).await }).await;
@@ -158,7 +160,7 @@ async fn keys_of(site: &Site, id: &str) -> Option<Keys> {
     limits::read(site, id).await?.ok().filter(|keys| keys.task.is_some())
 }
 
-/// All workers are asked, because one that may still pass a task on has sent no event.
+/// Why a task waits in a worker. All workers are asked, because one that may still pass the task on has sent no event.
 async fn reason(site: &Site, id: &str) -> Option<String> {
     let (control, asked) = (site.monitor.asking(&[]), id.to_owned());
     let may_ask = || site.monitor.lets_page_ask(1, 0);
@@ -193,6 +195,7 @@ fn timeline(task: &Task) -> (Vec<Line>, f64) {
     };
     let first = task.attempts.iter().enumerate().map(begin).fold(f64::MAX, f64::min);
     let span = (task.attempts.iter().map(end).fold(0.0, f64::max) - first).max(1e-3);
+    // A bar is at least 0.6 % wide, so that a short time stays visible.
     let bar = |from: f64, to: f64| {
         (((from - first) / span * 100.0).clamp(0.0, 99.4), ((to - from) / span * 100.0).clamp(0.6, 100.0))
     };
@@ -230,6 +233,7 @@ fn tree(db: &Connection, current: &Task) -> rusqlite::Result<Vec<Node>> {
         let mut children = tasks::children(db, &task.id, room as u32 + 1)?;
         let more = (children.len() > room).then(|| tasks_path(&filter([("parent", &task.id)])));
         children.truncate(room);
+        // The path to the current task stays even if there is no room. `seen` drops a child that is listed twice.
         children.extend(lineage.iter().find(|child| child.parent_id.as_ref() == Some(&task.id)).cloned());
         stack.extend(children.into_iter().rev().map(|child| (child, depth + 1)));
         let (is_current, is_retry) = (task.seq == current.seq, task.retry_of.is_some());

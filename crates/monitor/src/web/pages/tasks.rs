@@ -36,7 +36,8 @@ struct Tasks {
     older: Option<String>,
     thorough: Option<String>,
     is_history_empty: bool,
-    /// Whether it lists scheduled tasks, of which no worker knows on this broker.
+    /// Whether the filter asks for scheduled tasks on a broker that holds them itself. Those may have no events, so the
+    /// page says that its list is incomplete.
     lacks_countdowns: bool,
 }
 
@@ -98,6 +99,7 @@ impl From<&Task> for Row {
 }
 
 pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Parameters) -> Page {
+    // `before` is the row number below which this page begins, and `all` asks for the thorough search of text.
     let (text, before) = (query.get("q").unwrap_or_default().trim(), query.parsed::<i64>("before", "int")?);
     let (is_thorough, history) = (query.flag("all")?, &site.monitor.history);
     let (parsed, counts) = (Filter::parse(text, now()), history.counts());
@@ -106,7 +108,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
         Term::State(states) => Some(states.clone()),
         _ => None,
     });
-    // The history knows the number of tasks in each state.
+    // A filter that is empty or has only states needs no counting, because the history knows the number in each state.
     let is_only_by_state =
         filter.as_ref().is_some_and(|filter| filter.0.len() == usize::from(chosen.is_some()));
     let exact = (is_only_by_state && before.is_none()).then(|| {

@@ -26,8 +26,9 @@ struct TimingPage {
     table: Table,
 }
 
-/// The table of task names, on the page of the cluster or of a queue.
+/// The table of task names: of all queues on this page, and of one queue on that queue's page.
 pub(crate) struct Table {
+    /// The column by which it is sorted.
     pub by: Column,
     pub rows: Vec<Row>,
     pub summary: String,

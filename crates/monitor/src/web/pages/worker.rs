@@ -35,7 +35,8 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, Path(name): Path<String>
             let text = "No worker with this name has been seen recently.";
             return message(frame, StatusCode::NOT_FOUND, "No such worker", text);
         };
-        // The monitor asks a worker for its details only while a page shows it.
+        // These times make `collect/workers.rs` refresh the worker's figures, and ask for its registered tasks and
+        // settings.
         (worker.shown, worker.opened) = (now(), now());
         let answer = |command| worker.answers.get(command).map_or("", |json| json.get());
         let registered = serde_json::from_str(answer("registered")).unwrap_or_default();
