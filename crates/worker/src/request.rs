@@ -69,7 +69,7 @@ impl Request {
         self.ack.is_void()
     }
 
-    /// Whether it is acknowledged late, and comes again after the loss of the broker.
+    /// Whether it is a late task from the broker, which is delivered again if the connection is lost.
     pub fn needs_broker(&self) -> bool {
         self.info.policy.acks_late && !self.info.policy.is_ack_postponed && self.ack.is_from_broker()
     }

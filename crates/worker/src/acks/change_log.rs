@@ -1,15 +1,15 @@
-//! The last changes of the acknowledgement history, in memory. A *twin* is another message with the same key.
+//! Records which messages were lately delivered and acknowledged, so that a redelivery can be recognized. A message's
+//! *key* is a hash of its content, and a *twin* is another message with the same key.
 //!
-//! Every task adds two changes, but only redelivered messages are looked for. So the changes are a list, and the index
-//! is brought up to date when somebody looks: keeping it so for each task would cost several accesses to memory that is
-//! in no cache.
+//! Every task adds two changes, but only redelivered messages are looked up. So the changes are a list, and the index
+//! is updated only at a lookup: an update for each task would cost several cache misses.
 
 use std::collections::{HashMap, VecDeque};
 
 use super::message_key::MessageKey;
 
-/// The number of remembered changes: as many as there are for the acknowledgements that RabbitMQ may not have written yet
-/// (`queue_index_max_journal_entries`) and for their deliveries.
+/// The number of remembered changes: two (delivery and acknowledgement) for each acknowledgement that RabbitMQ may not
+/// have written to disk yet (`queue_index_max_journal_entries`).
 const CAPACITY: usize = 65_536;
 
 /// What happened to a message.
@@ -20,9 +20,8 @@ pub(super) enum Change {
     /// It was delivered for the first time. If its key is known, it has a twin.
     Delivered,
     /// It was acknowledged; `is_lost` says that its connection was lost by then.
-    Acknowledged {
-        is_lost: bool,
-    },
+    Acknowledged { is_lost: bool },
+    /// Several messages have its key.
     Twin,
 }
 
@@ -39,7 +38,7 @@ pub(super) enum Known {
     Twins,
 }
 
-/// The last changes, oldest first. Each has a number.
+/// The last changes, oldest first. They are numbered consecutively, and keep their numbers when old ones are dropped.
 #[derive(Default)]
 pub(super) struct ChangeLog {
     changes: VecDeque<(MessageKey, Change)>,
@@ -100,11 +99,11 @@ impl ChangeLog {
             self.index.clear();
             self.indexed = self.first;
         }
-        let known = usize::try_from(self.indexed - self.first).unwrap_or(usize::MAX);
-        for (number, position) in (self.indexed..).zip(known..self.changes.len()) {
+        let first_new = usize::try_from(self.indexed - self.first).unwrap_or(usize::MAX);
+        for (number, position) in (self.indexed..).zip(first_new..self.changes.len()) {
             let (key, change) = self.changes[position];
             let Some(earlier) = self.index.insert(key, number) else { continue };
-            // Twins stay twins, whichever of them is acknowledged.
+            // A first delivery of a known key is a twin. Twins stay twins, whichever of them is acknowledged.
             if self
                 .known_at(earlier)
                 .is_some_and(|known| change == Change::Delivered || known == Known::Twins)

@@ -1,6 +1,7 @@
 //! The right to settle one delivery, whether it has come from the broker or from the limit store.
 //!
-//! The handle also carries the task's [`Ticket`], so it reports each settlement and each end to the dispatch machine.
+//! The handle also carries the task's [`Ticket`], its state in the dispatch machine. So it sends that machine a
+//! [`Report`] when the message is settled, and when the task leaves its slot or ends.
 
 use std::sync::Arc;
 
@@ -21,9 +22,10 @@ use crate::dispatch::{Report, Ticket};
 pub(crate) struct AckHandle {
     kind: Kind,
     pub ticket: Ticket,
-    /// Set while the dispatch machine counts it.
+    /// The way to the dispatch machine, while that counts the task.
     reports: Option<Arc<Reports>>,
-    /// Closes when its acknowledgement is no longer [`Withheld`].
+    /// Closes when the acknowledgement is no longer [`Withheld`], that is, kept back until recovery has recorded the
+    /// task.
     released: Option<watch::Receiver<()>>,
     /// The name of its queue, once its task has left its slot.
     queue: Option<Arc<str>>,
@@ -32,7 +34,7 @@ pub(crate) struct AckHandle {
 enum Kind {
     Session(Tagged),
     Store(Box<dyn Receipt>),
-    /// Its message came by a session that is lost, and the broker may not have it any more.
+    /// The task runs from memory: its session is lost, and the broker may not have its message any more.
     Detached,
 }
 
@@ -48,13 +50,15 @@ pub(crate) trait Receipt: Send + Sync {
     fn keep(&self) -> Arc<dyn Send + Sync>;
 }
 
-/// The place of an acknowledged task in the dispatch machine, which is free when this is dropped.
+/// Keeps an acknowledged task counted in the dispatch machine. Dropping this reports the task's end.
 pub(crate) struct Place(Arc<Reports>, Ticket);
 
+/// A delivery from the broker, known by its delivery tag.
 struct Tagged {
     acks: Arc<SessionAcks>,
     tag: u64,
     is_settled: bool,
+    /// Why the task must run again if the acknowledgement does not reach the broker.
     rerun_reason: Option<RerunReason>,
 }
 
@@ -94,7 +98,8 @@ impl AckHandle {
         (self.ticket, self.reports) = (ticket, Some(reports.clone()));
     }
 
-    /// Lets its end be reported before this handle is dropped. That is possible once the message is settled.
+    /// Splits off the report of the task's end, so that it can be sent before this handle is dropped. Returns `None`
+    /// until the message is settled.
     pub(crate) fn take_place(&mut self) -> Option<Place> {
         self.reports.take_if(|_| self.ticket.is_settled()).map(|reports| Place(reports, self.ticket))
     }
@@ -137,7 +142,8 @@ impl AckHandle {
         self.session().is_some_and(|acks| acks.may_roll_back)
     }
 
-    /// Marks the coming acknowledgement as that of a running task, until [`Acknowledgement::conclude`] is called.
+    /// Marks the coming acknowledgement as that of a task which still runs, so it is unknown whether a redelivery may
+    /// be skipped. The caller decides that at the task's end, by [`Acknowledgement::conclude`].
     pub(crate) fn leave_open(&mut self) -> Acknowledgement {
         if let Kind::Session(tagged) = &mut self.kind {
             tagged.rerun_reason = Some(RerunReason::Running);
@@ -170,7 +176,7 @@ impl AckHandle {
         withheld
     }
 
-    /// Waits until its settlement has left.
+    /// Waits until its settlement has been sent, for at most [`SEND_TIMEOUT`] after it is no longer withheld.
     pub(crate) fn until_sent(&self) -> impl Future<Output = ()> + use<> {
         let released = self.released.clone();
         let sent = match &self.kind {
@@ -188,7 +194,7 @@ impl AckHandle {
         }
     }
 
-    /// Follows its acknowledgement. `None` if that goes nowhere.
+    /// Returns a probe that tells how far the acknowledgement has come. A detached handle has none.
     pub(crate) fn probe(&self) -> Option<AckProbe> {
         match &self.kind {
             Kind::Session(tagged) => Some(AckProbe::Session(tagged.acks.clone(), tagged.tag)),
@@ -214,6 +220,7 @@ impl AckHandle {
         if let Kind::Session(tagged) = &mut self.kind {
             tagged.put_back();
         }
+        // Only the first settlement counts, so for a delivery from the broker this merely reports it.
         self.refuse(true);
     }
 

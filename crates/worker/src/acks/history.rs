@@ -3,8 +3,8 @@
 //! An acknowledgement is lost when the connection breaks, or when the broker is killed before it has written
 //! it to disk. The broker then delivers the message again, marked as redelivered, although its task has run.
 //!
-//! A message is only taken for such a one if it has the same [`MessageKey`], the acknowledgement may be lost, and no
-//! twin was seen: a second message with that key. In any doubt, its task runs.
+//! A redelivered task is skipped only if an acknowledged message had the same [`MessageKey`] (a hash of its content),
+//! that acknowledgement may be lost, and no *twin* was seen: a second message with that key. In any doubt, it runs.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -53,7 +53,8 @@ impl AckHistory {
         self.write(Line::Twins(key));
     }
 
-    /// The log must not be locked, because a disk may stall.
+    /// Appends a line to the file, if there is one. The caller must not hold the lock of `log`, because a disk may
+    /// stall.
     fn write(&self, line: Line) {
         if let Some(journal) = &self.journal {
             journal.append(line);
@@ -73,7 +74,7 @@ impl AckHistory {
     /// Adds a message that is delivered for the first time.
     pub(crate) fn delivered(&self, key: MessageKey) {
         let mut log = lock(&self.log);
-        // Without a file, the log finds twins when it is next asked.
+        // The file has to learn of a twin at once. Without a file, the log finds twins at its next lookup.
         let is_twin = self.journal.is_some() && log.find(key).is_some();
         log.push(key, Change::Delivered);
         drop(log);
@@ -91,8 +92,10 @@ impl AckHistory {
     pub(crate) fn redelivered(&self, key: MessageKey) -> bool {
         let known = lock(&self.log).find(key);
         match known {
-            // A lost acknowledgement explains one delivery, not a second one.
+            // The lost acknowledgement explains this delivery. Noting the new one keeps it from explaining a further
+            // one.
             Some(Known::Unconfirmed) => self.add(key, false),
+            // The current connection has acknowledged this key, so this delivery is another message.
             Some(Known::Acknowledged) => self.add_twins(key),
             Some(Known::Delivered | Known::Twins) | None => {}
         }
@@ -104,7 +107,7 @@ impl AckHistory {
         lock(&self.log).find(key) == Some(Known::Twins)
     }
 
-    /// Limits the size of the file, and completes it after a stall. This blocks.
+    /// Rewrites the file from memory if it is too large, or has missed lines while the disk stalled. This blocks.
     #[cfg(feature = "statedb")]
     pub(crate) fn trim(&self) {
         if self.journal.as_deref().is_some_and(Journal::needs_rewrite) {

@@ -1,7 +1,9 @@
-//! The file of the acknowledgement history. It is written at once, because a worker that is killed has not
-//! sent its last acknowledgements to the broker. Only a slow disk gets its lines later.
+//! The file in which a worker notes the messages that it has acknowledged, so that after a restart it does not run them
+//! again. A killed worker may not have sent its last acknowledgements, so each line is written at once, unless the disk
+//! is slow.
 //!
-//! A line is the key of a message whose run is beyond doubt, or a minus and a key that several messages have.
+//! A line is the key (a hash) of a message whose task need not run again, or a minus and a key that several messages
+//! share.
 //!
 //! An old file may have lines with the id of a task and two counts. They are ignored, because they identify no message.
 
@@ -21,6 +23,7 @@ use crate::base::spool::{Destination, IS_TASK_THREAD, Spool};
 /// The size in bytes above which the file is rewritten without forgotten messages.
 const LARGE: u64 = 8 << 20;
 
+/// Writes lines on a thread of its own, for callers that must not block on a stalled disk.
 pub(super) static SPOOL: Spool = Spool::new("celeriac-acks");
 
 #[derive(Debug, Clone, Copy)]
@@ -57,6 +60,7 @@ impl Journal {
 
     /// Appends a line. The order of the lines does not matter.
     pub(super) fn append(self: &Arc<Self>, line: Line) {
+        // A thread that runs only tasks may block, so it writes directly.
         if IS_TASK_THREAD.get() { self.write(&line.text()) } else { SPOOL.write(self, line.text()) }
     }
 
@@ -66,7 +70,8 @@ impl Journal {
         self.has_gap.load(Ordering::Relaxed) || self.file.metadata().is_ok_and(|file| file.len() > LARGE)
     }
 
-    /// Replaces the content, and blocks. It asks for the lines when the file is empty, so it erases no newer one.
+    /// Replaces the content, and blocks. `lines` is called after the file is emptied, so no line that is added
+    /// meanwhile is lost.
     pub(super) fn rewrite(&self, lines: impl FnOnce() -> Vec<Line>) {
         let _rewriting = lock(&self.rewriting);
         SPOOL.drain();
@@ -92,7 +97,7 @@ impl Destination for Journal {
 }
 
 impl Line {
-    /// The line with its end.
+    /// The line, including its newline.
     pub(super) fn text(self) -> String {
         match self {
             Line::Acknowledged(key) => format!("{key}\n"),

@@ -7,7 +7,8 @@ use chrono::{DateTime, Utc};
 use uuid::{Uuid, Version};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The headers that brokers add or change when they deliver a message again, and one that repeats hashed fields.
+/// The headers that brokers add or change when they deliver a message again, and `celeriac_originals`, which only
+/// repeats fields that are hashed anyway.
 const UNHASHED_HEADERS: [&str; 4] =
     ["redelivered", "x-delivery-count", "x-acquired-count", "celeriac_originals"];
 
@@ -19,8 +20,8 @@ const UNHASHED_HEADERS: [&str; 4] =
 pub(crate) struct MessageKey([u8; 16]);
 
 impl MessageKey {
-    /// The key of a message with its exchange, routing key and queue. `None` for an id that is not random: such a
-    /// call is often sent again as it is.
+    /// The key of a message, whose `route` is its exchange, routing key and queue. Returns `None` unless the task's id
+    /// is a random UUID: a caller that chooses ids often sends an identical message on purpose, and that must run.
     pub(crate) fn of(message: &TaskMessage, route: [&str; 3], is_amqp: bool) -> Option<Self> {
         let id = Uuid::try_parse(&message.headers.id).ok()?;
         if id.get_version() != Some(Version::Random) {
@@ -143,7 +144,8 @@ impl Content {
         }
     }
 
-    /// The decoders limit the depth of a value.
+    /// Adds a value, with a number for its type. The recursion is bounded, because the decoders limit the depth of a
+    /// value.
     fn value(&mut self, value: &Value) {
         match value {
             Value::Null => self.hashed.push(0),
@@ -153,7 +155,8 @@ impl Content {
             Value::Float(number) => self.tagged(4, number.to_le_bytes()),
             Value::String(text) => self.tagged(5, text),
             Value::Bytes(bytes) => self.tagged(6, bytes),
-            // Stored keys have AMQP's timestamps, such as that in `x-death`, as numbers.
+            // An AMQP timestamp, such as that in `x-death`, is hashed as an integer, to match the keys in existing
+            // files.
             Value::DateTime(text) => match time::parse(text) {
                 Some(time) if self.is_amqp && time.timestamp_subsec_nanos() == 0 => {
                     self.value(&time.timestamp().into())

@@ -19,7 +19,7 @@ const LINGER: Duration = Duration::from_millis(5);
 /// The longest time that a task waits for its acknowledgement to leave.
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How far an acknowledgement has come.
+/// How far an acknowledgement has come on its way to the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Transit {
     /// It waits in this worker, or its connection is lost.
@@ -30,6 +30,7 @@ pub(crate) enum Transit {
     Safe,
 }
 
+/// The prefetch limit of the session. A change is sent with the next flush.
 #[derive(Default)]
 struct Limit {
     wanted: Option<Prefetch>,
@@ -41,22 +42,24 @@ struct Limit {
 #[derive(Default)]
 pub(crate) struct SessionAcks {
     tags: Mutex<DeliveryTags>,
-    /// Sends all settlements now.
+    /// Makes [`run`](Self::run) flush now.
     flush: Notify,
-    /// Sends them within [`LINGER`].
+    /// Makes it flush within [`LINGER`].
     soon: Notify,
     end: Notify,
     /// So many waiting settlements cause a flush at once.
     batch: AtomicUsize,
     limit: Mutex<Limit>,
-    /// The number of the last flush that has left.
+    /// The number of the last flush that was passed to the transport.
     sent: watch::Sender<u64>,
     /// The number of the last flush that the transport has carried out.
     settled: AtomicU64,
     /// The session is lost: the broker delivers every message again.
     void: AtomicBool,
+    /// Until when the deliveries are this worker's for certain. `None` where they stay so for as long as the session
+    /// lasts.
     claim: Option<Arc<Claim>>,
-    /// See [`Leases::may_roll_back`](celeriac_broker::parts::Leases::may_roll_back).
+    /// Whether a restart or a failover may undo what the broker has confirmed.
     pub(super) may_roll_back: bool,
 }
 
@@ -102,7 +105,8 @@ impl SessionAcks {
         }
     }
 
-    /// Has the session get this limit with the next settlements, because each of them would make room.
+    /// Sets the prefetch limit, and how many settlements make a batch. The limit is sent together with the next
+    /// settlements, which would otherwise make room for deliveries under the old one.
     pub(crate) fn set_limit(&self, prefetch: Prefetch, batch: usize) {
         self.batch.store(batch, Ordering::Relaxed);
         let mut limit = lock(&self.limit);
@@ -115,11 +119,13 @@ impl SessionAcks {
         self.tags().held()
     }
 
+    /// The most important kind of settlement that the broker has yet to get.
     pub(crate) fn owed(&self) -> Owed {
         self.tags().owed_after(self.settled.load(Ordering::Relaxed))
     }
 
-    /// Sends what `settle` settles together: a broker keeps the order of requeued messages only then.
+    /// Sends all settlements that the closure makes in one flush: only then does a broker keep the order of requeued
+    /// messages.
     pub(crate) fn gather(&self, settle: impl FnOnce()) {
         self.tags().is_gathering = true;
         settle();
@@ -196,7 +202,8 @@ impl SessionAcks {
         self.end.notify_one();
     }
 
-    /// Sends a new limit and the settlements. [`DeliveryTags::flush`] explains `scattered`.
+    /// Makes one flush: sends a changed limit and the settlements. Acknowledgements that need a frame each wait for a
+    /// later flush while they are fewer than `scattered`, so 0 sends all.
     pub(crate) async fn send(&self, session: &dyn Session, scattered: usize) -> Result<(), Error> {
         let (settlements, failed, number) = {
             let mut tags = self.tags();
@@ -217,7 +224,8 @@ impl SessionAcks {
             }
         };
         let mut sending = std::pin::pin!(maybe_done(sending));
-        // No task waits for the broker's answer. The transport writes while this yields.
+        // Tasks in `until_sent` do not wait for the broker's answer. So the request is only started here, the yield
+        // lets the transport write it, and then these tasks are woken.
         if session.settles_without_round_trip() {
             (&mut sending).await;
         } else {

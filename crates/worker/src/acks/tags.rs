@@ -1,4 +1,5 @@
-//! Decides which deliveries can be settled now, with as few frames as possible.
+//! Decides which deliveries can be settled now, with as few frames as possible. A *flush* takes the waiting
+//! settlements, to send them together. Flushes are numbered from 1.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +12,9 @@ use super::rerun::RerunReason;
 pub(crate) enum Owed {
     #[default]
     Nothing,
-    /// Without the connection, they return later.
+    /// Messages to give back or reject. If the connection ends first, they only return to their queues later.
     Messages,
-    /// Without the connection, their tasks run again.
+    /// Acknowledgements. If the connection ends first, their tasks run again.
     Acks,
 }
 
@@ -31,20 +32,21 @@ pub(super) struct DeliveryTags {
     held: BTreeSet<u64>,
     /// The held tags whose acknowledgements wait until the recovery log has their tasks.
     pub withheld: BTreeSet<u64>,
-    /// Tags to acknowledge with the next flush.
+    /// Tags to acknowledge with the next flush, each with the reason, if any, to run its task again should that be
+    /// lost.
     done: BTreeMap<u64, Option<RerunReason>>,
     /// The acknowledged tags of the last flush, in order.
     flushed: Vec<(u64, Option<RerunReason>)>,
     /// Rejections and requeues for the next flush.
     refused: Vec<Settlement>,
-    /// The number of the last flush that had any of those.
+    /// The number of the last flush that had a rejection or a requeue.
     last_refusal: u64,
-    /// The requeued tags whose tasks have failed, until the session knows them.
+    /// The requeued tags that count towards a delivery limit. `session.rs` takes them and tells the transport.
     pub failed: Vec<u64>,
     pub flushes: u64,
     /// Whether a task waits for the next flush.
     pub is_urgent: bool,
-    /// While this is set, nothing is flushed.
+    /// While this is set, nothing is flushed, so that several requeues leave together.
     pub is_gathering: bool,
 }
 
@@ -101,9 +103,9 @@ impl DeliveryTags {
         self.held.len()
     }
 
-    /// What the broker lacks if this flush is the last that it has.
+    /// What the broker still lacks, given that it has got all flushes up to the number `flush`.
     pub(super) fn owed_after(&self, flush: u64) -> Owed {
-        if !self.done.is_empty() || self.flushes > flush && !self.flushed.is_empty() {
+        if !self.done.is_empty() || (self.flushes > flush && !self.flushed.is_empty()) {
             Owed::Acks
         } else if !self.held.is_empty() || !self.refused.is_empty() || self.last_refusal > flush {
             Owed::Messages
@@ -142,7 +144,8 @@ impl DeliveryTags {
         settlements
     }
 
-    /// The held tags, and the acknowledged ones of the last flush and since then.
+    /// Tells the next connection how to settle the deliveries of this lost session: the held ones, and those
+    /// acknowledged in the last flush or since.
     pub(super) fn unsettled(&self) -> Unsettled {
         let mut unsettled = Unsettled::default();
         for (tag, rerun_reason) in self.flushed.iter().copied().chain(self.done.clone()) {
@@ -151,6 +154,7 @@ impl DeliveryTags {
                 Some(RerunReason::Rollback) => unsettled.provisional.push(tag),
                 Some(RerunReason::Failure) => unsettled.failed.push(tag),
                 Some(RerunReason::Running) => unsettled.held.push(tag),
+                // A tag in none of the lists returns to its queue.
                 Some(RerunReason::Outcome) => {}
             }
         }

@@ -1,7 +1,8 @@
 //! Lets the late task of a dead worker wait for the visibility timeout, although its message has returned early.
 //!
-//! Apps take locks that expire before that timeout, as Celery's cookbook does. A task that started sooner would meet the lock of
-//! its killed run, end without its work, and be acknowledged. No worker can see a lock, or whether a short run had begun.
+//! Apps take locks that expire before that timeout, as Celery's cookbook does. A task that started sooner would meet
+//! the lock of its killed run, end without its work, and be acknowledged. Every task that may have started waits,
+//! because no worker can see such a lock, or whether a short run had begun.
 
 use celeriac_broker::{ABANDONED_AT, Delivery};
 use celeriac_protocol::EncodedBody;
@@ -16,13 +17,14 @@ use crate::shared::Consumer;
 /// For how long after its last sign of life a worker may have started a task.
 const CLAIM: TimeDelta = TimeDelta::seconds(10);
 
-/// When the dead worker that held a message was last seen. Neither the task nor a copy of its message gets that header.
+/// Removes the header in which the broker says when the dead worker that held this message was last seen, and returns
+/// that time. Neither the task nor a copy of its message should get the header.
 pub(super) fn take_time(delivery: &mut Delivery) -> Option<DateTime<Utc>> {
     let seconds = delivery.redelivered.then(|| delivery.message.headers.remove(ABANDONED_AT))??;
     DateTime::from_timestamp(seconds.as_i64()?, 0)
 }
 
-/// The time until which a task of that worker waits.
+/// The new ETA of a task whose worker was `last_seen` at this time, or `None` if the task need not wait.
 ///
 /// A resumable task does not wait, nor does a part of a chord, because the work of all other parts waits for it.
 pub(super) async fn restart_time(
@@ -53,7 +55,7 @@ pub(super) async fn restart_time(
     Some(headers.eta.map_or(time, |eta| eta.max(time)))
 }
 
-/// The member of a group counts as one if only Python reads its body.
+/// A member of a group whose body only Python can decode is assumed to be part of a chord.
 async fn is_part_of_chord(info: &RequestInfo, accept: &Accept) -> bool {
     fn has_chord(body: &EncodedBody, accept: &Accept) -> bool {
         let Ok(outline) = Outline::new(body, accept) else { return true };

@@ -4,11 +4,12 @@
 //! |---|---|
 //! | offer | asks the store to take a task. The store's *verdict* says whether it has, or why not. |
 //! | round | one exchange with the store: it carries the offers, and takes tasks for free slots. One is under way at a time. |
-//! | holder | the task that has the unique key of an offered one |
+//! | holder | the task that already has the unique key of an offered one, which may therefore be a duplicate |
 //!
-//! It takes a task only for a free slot, so no permit waits in a worker, and a rate is charged at the start. The store and
-//! the queues take turns for the slots: other requests are held back while a task of the store needs the next one, and the
-//! broker gets a head start to fill the slot of a long task from the store.
+//! The worker takes a task only for a free slot, so no permit waits in a worker, and a rate is charged at the start.
+//! The store and the queues take turns for the slots. When it is the store's turn, other requests are held back. When a
+//! long task from the store ends, its slot stays free for a short *head start*, in which the broker can deliver a task
+//! for it.
 
 mod demand;
 mod holders;
@@ -42,9 +43,11 @@ use crate::shared::limiter::{Answer, Limiter, Round};
 
 /// After this time without an answer, the store counts as unavailable.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// A duplicate whose outcome could not be stored comes again, and then waits so long.
+/// A redelivered duplicate waits so long before it is dismissed, because it comes again whenever its outcome cannot be
+/// stored.
 const DUPLICATE_PAUSE: Duration = Duration::from_secs(3);
-/// The time between two rounds that only state limits which the store has not accepted.
+/// The time between two rounds whose only purpose is to declare this worker's limits, while the store has different
+/// ones.
 const DECLARE_INTERVAL: Duration = Duration::from_secs(1);
 /// The broker's head start is the task's time divided by this, so that an empty queue costs little of a slot's time.
 const HEAD_START_DIVISOR: u32 = 20;
@@ -65,10 +68,10 @@ pub(super) struct Admission {
     offers: Offers,
     holders: Holders,
     turns: Turns,
-    /// How many clients the store had last.
+    /// How many clients the store had at its last answer. A rise means that a worker has started.
     clients: Option<u32>,
     flight: Option<Flight>,
-    /// No round begins before these times for a task that is due, for offers, and for different limits.
+    /// The earliest times for a round that takes a task, that carries offers, and that only declares limits.
     takes_at: Instant,
     offers_at: Instant,
     declares_at: Instant,
@@ -80,16 +83,16 @@ pub(super) struct Admission {
     /// Whether the store has a task for the next slot.
     is_due: bool,
     is_ending: bool,
-    /// The sources without a registered task, of which the log has warned.
+    /// The sources (a queue with a task name) whose task is not registered here. The log warns once of each.
     unknown: BTreeSet<Source>,
 }
 
-/// A round whose answer is open.
+/// A round that has not been answered yet.
 struct Flight {
     answer: oneshot::Receiver<Answer>,
     since: Instant,
     offered: usize,
-    /// Whether it has a slot for a task that was due.
+    /// Whether the round should bring a task: one was due, and a slot was free.
     expects_task: bool,
 }
 
@@ -124,7 +127,8 @@ impl Admission {
         })
     }
 
-    /// Takes a limited request that is due.
+    /// Queues a limited request for the next round. `publication` is the id that the sender gave its message, and `row`
+    /// is that message's row if the broker is a database.
     pub(super) async fn offer(
         &mut self,
         request: Box<Request>,
@@ -150,7 +154,8 @@ impl Admission {
         }
     }
 
-    /// Acts on the answer to the last round, and begins the next one if that is due. Returns whether the machine may have news.
+    /// Acts on the answer to the last round, and begins the next one if that is due. Returns whether the dispatch
+    /// machine needs another step.
     pub(super) async fn advance(&mut self, dispatcher: &mut Dispatcher) -> bool {
         let was_due = self.is_due;
         let was_active = self.flight.is_some() || !self.offers.is_empty();
@@ -172,6 +177,7 @@ impl Admission {
             self.is_due = false;
         }
         dispatcher.machine.handle(Input::StoreIsDue(self.is_due));
+        // Offers that cannot be stored now must not fill the prefetch count.
         if is_unavailable || now < self.offers_at {
             self.offers.exempt_up_to(self.consumer.settings.eta_task_limit, &mut dispatcher.machine);
         }
@@ -201,6 +207,7 @@ impl Admission {
         self.clients = Some(view.clients);
     }
 
+    /// Acts on the answer to a round: follows its verdicts, and passes the taken tasks to the dispatcher.
     async fn finish(&mut self, flight: &Flight, answer: Answer, dispatcher: &mut Dispatcher) {
         if answer.verdicts.len() < flight.offered {
             tracing::error!("The limit store is full, so new limited tasks stay with the broker");
@@ -238,6 +245,7 @@ impl Admission {
 
     /// Acknowledges a stored task, dismisses a duplicate, and lets any other wait for news of its holder.
     async fn follow(&mut self, verdict: Verdict, mut pending: Pending, dispatcher: &mut Dispatcher) {
+        // A holder that seems gone to the store is alive if its retry was found waiting in the broker.
         let verdict = match (verdict, pending.scheduled_holder.take()) {
             (Verdict::Doubtful(holder), Some(scheduled)) if holder == scheduled => Verdict::Duplicate(holder),
             (verdict, _) => verdict,
@@ -246,6 +254,8 @@ impl Admission {
         else {
             return pending.request.ack_for_copy();
         };
+        // A revoked holder does no work. The next offer `overrides` it: the store then does not count the call as its
+        // duplicate.
         if self.consumer.revokes.contains(holder) && pending.offer.overrides.as_ref() != Some(holder) {
             pending.offer.overrides = Some(holder.clone());
             return self.offers.push(pending);
@@ -254,10 +264,12 @@ impl Admission {
         if has_paused && let Verdict::Duplicate(holder) = verdict {
             return dispatcher.receiver.dismiss(pending.request, Dismissal::Duplicate(holder)).await;
         }
+        // While the request waits, it does not count against the prefetch count.
         if self.holders.count() < self.consumer.settings.eta_task_limit {
             dispatcher.machine.shift(&mut pending.request, State::Unstored);
         }
         match verdict {
+            // The result store knows whether the holder has ended, and some brokers know whether its retry waits there.
             Verdict::Running(holder) => self.holders.ask(holder, Subject::HasEnded, pending),
             Verdict::Doubtful(holder)
                 if self.consumer.broker.transport.quirks().holds_countdowns
@@ -288,7 +300,7 @@ impl Admission {
         let is_due = due.is_some_and(|due| due <= now);
         self.is_due = is_due && head_start_end.is_none();
 
-        // The store frees the permit in the same step in which it gives it to the next task.
+        // Permits of ended tasks go back in this round, and the store can give them to the next tasks in the same step.
         let may_follow = self.limiter.permits.has_changes() && wants.iter().any(|want| want.count > 0);
         let may_take = room > 0 && (is_due || may_follow);
         let must_declare = disagrees && now >= self.declares_at;

@@ -1,4 +1,5 @@
-//! Tells the log, the app and monitors that a task is received. That happens once, and so only when the task stays here.
+//! Tells the log, the app and monitors that a task is received. Each should hear that only once, also if the task goes
+//! back to its queue unstarted and is delivered again. So a request notes how much is [`Announced`] of it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ const MAX_RETURNED: usize = 16_384;
 pub(super) struct Announcer {
     consumer: Arc<Consumer>,
     send_event: SendEvent,
-    /// The tasks that have returned to a broker which cannot add a header.
+    /// What is announced of the tasks that went back to a broker which cannot carry that in a header.
     returned: HashMap<MessageKey, Announced>,
 }
 
@@ -38,13 +39,15 @@ impl Announcer {
         Announcer { consumer: consumer.clone(), send_event, returned: HashMap::new() }
     }
 
-    /// With `may_return`, the event waits for the task's start, because monitors count each received task against its worker.
+    /// Logs a task, sends the signal `task_received`, and sends the event. If the task `may_return` to its queue, the
+    /// event waits for its start, because monitors count each received task against its worker.
     pub(super) async fn announce(&self, info: &RequestInfo, may_return: bool) {
         if self.log(info)
             && let Some(observer) = &self.consumer.observer
         {
             observer.received(info).await;
         }
+        // The request keeps the unsent event until `send_received` is called, here or at its start.
         if let (Announced::Logged, event) = &mut *lock(&info.announced) {
             *event = Some(self.send_event.clone());
         }
@@ -62,6 +65,7 @@ impl Announcer {
         true
     }
 
+    /// Notes what is announced of a task that goes back to its queue, in case this worker gets it again.
     pub(super) fn remember(&mut self, info: &RequestInfo) {
         if self.returned.len() >= MAX_RETURNED {
             self.returned.clear();
@@ -69,7 +73,8 @@ impl Announcer {
         self.returned.extend(info.key.map(|key| (key, lock(&info.announced).0)));
     }
 
-    /// Notes what is known of a new request, besides what its header says.
+    /// Sets what is already announced of a new request: what this worker remembers, or else what its header has
+    /// `marked`.
     pub(super) fn recognize(&mut self, info: &RequestInfo, marked: Announced) {
         let own = info.key.filter(|_| info.origin.redelivered).and_then(|key| self.returned.remove(&key));
         lock(&info.announced).0 = own.unwrap_or(marked);
@@ -113,6 +118,7 @@ fn add_received_fields(info: &RequestInfo, app: Option<&str>, keeps: Option<bool
         ("queue", Some(Value::from(&*info.origin.queue))),
         ("app", app.map(Value::from)),
         ("keeps", keeps.map(Value::from)),
+        // How many processes or workers have died with this task.
         ("deaths", Some(info.fatal_deliveries()).filter(|deaths| *deaths > 0).map(Value::from)),
         ("group", headers.group.as_deref().map(Value::from)),
         ("retry_of", headers.other.get(RETRY_OF).cloned()),

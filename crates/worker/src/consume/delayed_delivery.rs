@@ -54,7 +54,8 @@ pub(super) async fn bind(
         return Ok(());
     }
     let is_left_out = |queue: &&TaskQueue| consumer.installed.is_never_delayed(queue.name());
-    // Queues that the installed Celery never delays are left out, and lose the bindings that would repeat other tasks.
+    // Broadcast queues that the installed Celery never delays are not bound. Their old bindings are removed if these
+    // would also give them the delayed tasks of other queues, which would then run twice.
     let bound = routes(queues.iter().filter(|queue| !is_left_out(queue)));
     let consumed = consumer.queues.all();
     let known = || consumer.settings.queues.known.iter().chain(&consumed);
@@ -66,6 +67,7 @@ pub(super) async fn bind(
     amqp.unbind_delayed(&unwanted).await.or_else(log_refusal)
 }
 
+/// Passes on an error that a reconnect may cure. Any other is only logged, and the worker goes on.
 fn log_refusal(error: Error) -> Result<(), Error> {
     if error.is_recoverable() {
         return Err(error);
@@ -81,12 +83,15 @@ fn routes<'a>(queues: impl Iterator<Item = &'a TaskQueue>) -> Topology {
     routes
 }
 
-/// The bindings by which the fanouts of `broadcasts` would also get the delayed tasks of `others`. Celery before 5.7
-/// leaves them in the broker. Any other binding only delivers delayed broadcasts, so it stays.
+/// Returns the bindings by which the fanout exchanges of `broadcasts` would also get the delayed tasks of `others`.
+/// Celery before 5.7 leaves such bindings in the broker. Any other binding only delivers delayed broadcasts, so it
+/// stays.
 fn repeating(mut broadcasts: Topology, others: &Topology) -> Vec<Binding> {
+    // Delayed delivery binds by topic patterns, and the pattern of one routing key may also match another.
     let takes = |one: &Binding, other: &Binding| {
         ExchangeKind::Topic.matches(&pattern(&one.routing_key), &other.routing_key)
     };
+    // Delayed delivery does not work with direct exchanges.
     let is_delayed = |binding: &&Binding| {
         let exchange = others.exchanges.iter().find(|exchange| exchange.name == binding.exchange);
         exchange.is_some_and(|exchange| exchange.kind != ExchangeKind::Direct)

@@ -1,4 +1,7 @@
 //! Drives the dispatch machine for one connection: it gathers the machine's inputs, and `actions.rs` does what it decides.
+//!
+//! The *inbox* is the channel on which a session passes on its deliveries. A session is *void* once it is lost, so that
+//! the broker delivers its messages again.
 
 mod actions;
 mod queues;
@@ -38,15 +41,17 @@ const WAKE: Duration = Duration::from_millis(5);
 /// How long a fetch that is on its way may delay the end.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Requests to the broker or the judge, whose answers become inputs of the machine.
 type Requests = FuturesUnordered<BoxFuture<'static, Result<Input<Box<Request>>, Error>>>;
 
+/// The answer to a fetch, which takes up to `asked` messages from a queue, whatever the prefetch limit is.
 struct Fetched {
     queue: QueueId,
     asked: usize,
     deliveries: Result<Vec<Delivery>, Error>,
 }
 
-/// Receives deliveries until the step becomes quiet or the connection is lost.
+/// Receives deliveries until the worker stops consuming or the connection is lost.
 pub(super) struct DeliveryLoop {
     pub consumer: Arc<Consumer>,
     pub dispatcher: Dispatcher,
@@ -58,7 +63,9 @@ pub(super) struct DeliveryLoop {
     pub sessions: Arc<Sessions>,
     pub session: Arc<dyn Session>,
     pub acks: Arc<SessionAcks>,
+    /// Exchanges tasks with the limit store, if there is one.
     pub admission: Option<Admission>,
+    /// Asks the judge about redelivered tasks, if recovery is on.
     pub suspects: Option<Suspects>,
     pub open: Open,
 }
@@ -66,7 +73,9 @@ pub(super) struct DeliveryLoop {
 /// The loop's subscriptions, and its requests whose answers are outstanding.
 #[derive(Default)]
 pub(super) struct Open {
-    /// After a renewal, a queue also has the copy of its name that the current consumer's deliveries carry.
+    /// The id of each consumed queue. After a *renewal*, which replaces a RabbitMQ consumer to change its limit, a
+    /// queue also has the `Arc` of its name that the new consumer's deliveries carry. Its address tells them from older
+    /// ones.
     queues: HashMap<String, (QueueId, Option<Arc<str>>)>,
     last_queue: QueueId,
     sharing: SharedPrefetch,
@@ -76,15 +85,17 @@ pub(super) struct Open {
     stuck: Stuck,
 }
 
-/// A pool that waits for a stalled log.
+/// Tracks a pool whose slots are all stuck because the log's output has stalled (`stuck.rs`).
 #[derive(Default)]
 struct Stuck {
     /// The number of started tasks, and since when it has been that.
     since: Option<(u64, Instant)>,
+    /// Whether it has lasted so long that the worker leaves its queues to others.
     has_left: bool,
 }
 
 impl DeliveryLoop {
+    /// Waits for any input, and then advances the machine. Returns the state that outlives the connection.
     pub(super) async fn run(
         mut self,
         mut inbox: Inbox,
@@ -97,6 +108,7 @@ impl DeliveryLoop {
         let error = loop {
             let outcome = tokio::select! {
                 _ = quiet.changed() => return self.quiet(inbox).await,
+                // No deliveries are taken while the log's output is too far behind.
                 taken = async { OUTPUT.room().await; inbox.recv_many(&mut events, BATCH).await } => {
                     idle_since = Instant::now();
                     if taken == 0 { Err(Error::Lost("the session ended".to_owned())) } else { self.take(&mut events).await }
@@ -111,6 +123,7 @@ impl DeliveryLoop {
                 }
                 Some(change) = changes.recv() => self.change(change, &mut inbox).await,
                 Some(()) = OptionFuture::from(self.admission.as_ref().map(Admission::wait)) => Ok(()),
+                // The executor wants another prefetch count, or a task that waited for its writes has left its slot.
                 Ok(()) = boost.changed() => Ok(()),
                 () = self.consumer.pool.outbox.vacated.notified() => Ok(()),
                 () = &mut timer => if idle_since.elapsed() < watchdog::INTERVAL {
@@ -139,7 +152,8 @@ impl DeliveryLoop {
             }
             self.dispatcher.receiver.reap();
         };
-        // The executor would drop a task of a void session, whose message may be lost.
+        // The executor would drop the waiting tasks of a void session, although the broker may have lost their
+        // messages. So they are taken back first, and `rescue` can keep them.
         let recalled = self.consumer.pool.executor.take_waiting();
         self.sessions.void();
         self.give_back_with(recalled, true);
@@ -160,6 +174,7 @@ impl DeliveryLoop {
         let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
         let prefetching = machine.prefetching();
         self.consumer.queues.set_prefetching(prefetching);
+        // The marker is a queue whose absence later proves that RabbitMQ has lost the messages of these countdowns.
         if prefetching.scheduled > 0 && self.subscriber.connection.amqp().is_some() {
             rescue.marker.renew(&self.subscriber.connection, machine.facts.now);
         }
@@ -171,6 +186,7 @@ impl DeliveryLoop {
         // None of them may start while the broker is slow to answer, nor return to this consumer.
         let recalled = self.consumer.pool.executor.take_waiting();
         self.subscriber.unsubscribe_all(&*self.session).await;
+        // The log lists the returned tasks. Countdowns that are parked in the broker have no details here.
         let returned = &self.consumer.requests.returned;
         returned.add_unnamed(self.dispatcher.machine.parked());
         let mut events = Vec::new();
@@ -183,6 +199,7 @@ impl DeliveryLoop {
                 self.consumer.requests.disconnected(&error);
                 self.sessions.void();
             } else if let Event::Delivery(delivery) = event {
+                // Dropping the handle requeues the message. It is read only for the log, unless that is expensive.
                 drop(self.acks.deliver(delivery.tag));
                 if has_large_old_body(&delivery.message) {
                     returned.add_unnamed(1);
@@ -214,7 +231,8 @@ impl DeliveryLoop {
         self.dispatcher.unknown.give_back(&mut self.dispatcher.machine, &*self.session);
     }
 
-    /// The same for known tasks, after some have been taken from the executor. With `may_be_lost`, the broker may no longer have them.
+    /// Returns the registered tasks that have not started, including those already `recalled` from the executor. With
+    /// `may_be_lost`, the broker may no longer have their messages, so `rescue` keeps them until that is known.
     fn give_back_with(&mut self, recalled: impl IntoIterator<Item = Box<Request>>, may_be_lost: bool) {
         let Dispatcher { machine, rescue, receiver, .. } = &mut self.dispatcher;
         self.acks.gather(|| {
@@ -245,7 +263,7 @@ impl DeliveryLoop {
 
     /// `from` is its queue, and whether it has come by that queue's current consumer.
     async fn receive(&mut self, delivery: Delivery, from: (QueueId, bool)) {
-        // Nothing else tells the type of a queue that the worker may not declare.
+        // Only quorum queues add these headers. Nothing else tells the type of a queue that the worker may not declare.
         if delivery.redelivered
             && QUEUE_COUNTS.iter().any(|name| delivery.message.headers.get(name).is_some())
         {
@@ -261,6 +279,7 @@ impl DeliveryLoop {
             self.watchdog.delivered();
             match event {
                 Event::Delivery(delivery) => {
+                    // Ids start at 1, so 0 stands for a queue that is no longer consumed.
                     let from = self.open.queues.get(&*delivery.queue).map_or((0, false), |(id, name)| {
                         (*id, name.as_ref().is_none_or(|name| Arc::ptr_eq(name, &delivery.queue)))
                     });

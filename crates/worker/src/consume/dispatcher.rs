@@ -23,9 +23,9 @@ use crate::request::{Request, RequestInfo, delivery_count};
 use crate::shared::Consumer;
 use crate::task::Rate;
 
-/// With a larger body, a task keeps the prefetch count at Celery's.
+/// After a task with a larger body, adaptive delivery prefetches no more than Celery would for a while.
 const MAX_LIGHT_BODY: usize = 64 << 10;
-/// What a fetch from the queue of a cloud is taken to cost. No request measures it, because each one is billed.
+/// The assumed round trip to SQS and Pub/Sub. It is not measured, because each request is billed.
 const CLOUD_ROUND_TRIP: Duration = Duration::from_millis(50);
 
 /// What outlives a connection.
@@ -36,10 +36,13 @@ pub(super) struct Dispatcher {
     consumer: Arc<Consumer>,
     pub machine: Machine<Box<Request>>,
     pub reports: Arc<Reports>,
+    /// The tasks whose messages the broker has lost. They run from memory.
     pub rescue: Rescue,
     pub receiver: Receiver,
     pub unknown: UnknownTasks,
+    /// The countdowns that are being replaced by copies, because their queue's delivery limit would soon drop them.
     pub worn: WornCountdowns,
+    /// The prefetch count that the executor asks for, where it wants more than usual.
     pub boost: watch::Receiver<usize>,
 }
 
@@ -56,7 +59,7 @@ pub(crate) fn celery_count(consumer: &Consumer) -> u16 {
     count.min(settings.eta_task_limit.max(slots)).try_into().unwrap_or(u16::MAX)
 }
 
-/// The queues of clouds neither keep their order nor answer fast, so there only short tasks change the count.
+/// Derives the machine's rules for one connection from the settings and the broker's abilities.
 pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &dyn Session) -> Rules {
     let (settings, transport) = (&consumer.settings, &consumer.broker.transport);
     let broker = if session.credit().is_some() {
@@ -69,7 +72,7 @@ pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &
         Broker::Rough
     };
     let is_exact = matches!(broker, Broker::Credit | Broker::Exact);
-    // Such a queue would drop tasks that are safe in Celery's worker.
+    // A queue with a TTL, a maximum length or a low delivery limit could drop tasks that Celery's worker would hold.
     let drops = broker == Broker::Credit && consumer.queues.lock().iter().any(drops_messages);
     let (policy, reduces) =
         (&consumer.app.policy, consumer.app.config.worker_enable_prefetch_count_reduction);
@@ -83,8 +86,10 @@ pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &
         reduction: if reduces { settings.prefetch_multiplier.into() } else { 0 },
         reduces_only_shared: consumer.installed.is_5_7,
         grows,
+        // Long tasks lower the count only if the broker obeys exact limits and keeps the order, unlike SQS and Pub/Sub.
         shrinks: grows && is_exact && !drops && transport.supports(StandardFeature::Order),
         is_disabled: settings.disable_prefetch && allows_own_counts && is_exact,
+        // Celery stops polling while its pool blocks. Standard delivery lets as few tasks wait for a slot as that does.
         beyond_slots: match consumer.pool.executor.blocking() {
             _ if is_adaptive || broker != Broker::Exact => None,
             Blocking::Never => None,
@@ -163,7 +168,8 @@ impl Dispatcher {
         }
     }
 
-    /// Takes a delivery; see [`Machine::deliver`]. Returns its details if it is a task that may run.
+    /// Takes a delivery, and returns its details if it is a task that may run. `from` is its queue and whether that
+    /// queue's current consumer has delivered it, or `None` for the limit store.
     pub(super) async fn receive(
         &mut self,
         delivery: Delivery,
@@ -204,7 +210,9 @@ fn describe(ticket: &mut Ticket, info: &RequestInfo, consumer: &Consumer, is_sch
     ticket.rank = rank(consumer, info);
     ticket.is_worn = ticket.is_redelivered && delivery_count(&info.headers.other) > Some(1);
     ticket.can_expire = info.can_expire();
+    // The mark is a header that an earlier worker has added when it left the task to others.
     ticket.was_passed_on = !is_scheduled && info.mark().is_some();
+    // A suspect may have started on another worker, so the judge is asked before it runs.
     ticket.is_suspect = consumer.recovery.as_ref().is_some_and(|log| log.examines(info))
         && ticket.acks_late
         && (ticket.is_redelivered || info.fatal_deliveries() > 0);

@@ -1,4 +1,5 @@
-//! Returns a task to its queue for another worker, or as a copy that counts its deaths or handovers.
+//! Returns a task to its queue for another worker: as it came, or as a copy whose headers count its handovers or its
+//! *deaths*, the deliveries that ended with the crash of a process.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ const EXPIRING_COPY_TIMEOUT: Duration = Duration::from_secs(600);
 impl Request {
     /// Lets a task that has stopped at a checkpoint continue on any worker.
     ///
-    /// It goes as a copy, because brokers limit redeliveries. A limited task keeps its place in the store instead.
+    /// It goes as a copy, because brokers limit redeliveries. A limited task returns to its position in the limit store
+    /// instead.
     pub async fn hand_over(&mut self, producer: &Producer, events: &Dispatcher) {
         let info = self.info.clone();
         info.progress.hand_over();
@@ -37,12 +39,13 @@ impl Request {
         self.give_back(producer, with_deaths(&self.info, deliveries, self.info.runs_alone(), reason)).await;
     }
 
-    /// Asks the broker to requeue its message without the flag `redelivered` when the request is dropped. Returns false if
-    /// the broker cannot do that.
+    /// Asks the broker to requeue its message without the flag `redelivered` when the request is dropped, and with a
+    /// header that says that it was already logged as received. Returns false if the broker cannot do that.
     pub(super) fn keep_fresh(&mut self, session: &dyn Session) -> bool {
         let (Some(tag), Some(polling)) = (self.ack.tag(), session.polling()) else { return false };
         let is_fresh = polling.keep_fresh(tag, self.info.mark());
         if is_fresh {
+            // The next delivery looks like a first one. It must not count as a second call, nor this drop as an end.
             self.listing.expect_again();
             self.forget();
         }

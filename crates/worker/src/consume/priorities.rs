@@ -1,4 +1,5 @@
-//! Finds an app's priorities, whose order PostgreSQL has to be told, and warns of those without effect.
+//! Finds out whether an app uses priorities, and warns if they have no effect. On PostgreSQL they need an option that
+//! says whether low or high numbers come first.
 
 use celeriac_broker::{Delivery, Queue};
 
@@ -22,7 +23,7 @@ pub(super) fn explain_order(consumer: &Consumer) {
     consumer.producer.check_priorities(consumer.tasks.all().iter().map(|task| &*task.name));
 }
 
-/// Looks for a first task whose priority has no effect. On Redis, every queue has priorities.
+/// Warns once of a task whose priority its queue ignores. It does not look on Redis, where every queue has priorities.
 pub(super) struct Priorities {
     is_looking: bool,
 }

@@ -1,4 +1,4 @@
-//! Finds out what the queues of a connection allow.
+//! Finds out the types of the consumed queues, and from these what the dispatch machine may do with each.
 
 use std::collections::HashSet;
 
@@ -13,6 +13,8 @@ pub(super) struct QueueTypes {
     replicated: HashSet<String>,
     /// What the broker does with a limit for the whole channel, if the worker asks for one.
     offered: SharedPrefetch,
+    /// Whether the broker is RabbitMQ, whose quorum queues *strand* deliveries: after a node's crash, they do not take
+    /// back those of a cancelled consumer.
     avoids_stranding: bool,
 }
 
@@ -25,7 +27,8 @@ impl QueueTypes {
         }
     }
 
-    /// Asks the broker for the type of a queue. Its subscription reports why it cannot be declared.
+    /// Asks the broker whether a queue without a declared type is classic. Errors other than a lost connection are
+    /// ignored, because the subscription reports them later.
     pub(super) async fn examine(
         &mut self,
         connection: &dyn Connection,
@@ -52,12 +55,14 @@ impl QueueTypes {
         if queues.iter().all(|queue| self.is_classic(queue)) { self.offered } else { SharedPrefetch::No }
     }
 
-    /// The broker would delete some queues that have no consumer, and pass others on.
+    /// The rules for one queue. The worker `can_pause`, that is cancel its consumer for a while, unless the broker
+    /// could then delete the queue, make another consumer the active one, or lose the position in a stream.
     pub(super) fn rules(&self, task_queue: &TaskQueue, sharing: SharedPrefetch) -> QueueRules {
         let queue = &task_queue.queue;
         let may_go =
             queue.auto_delete || queue.expires.is_some() || queue.arguments.get("x-expires").is_some();
         let is_ordered = queue.kind == QueueKind::Stream || queue.has_single_active_consumer();
+        // The type of an undeclared queue is unknown, unless a shared limit works, which proves that it is classic.
         let is_unknown = task_queue.no_declare && sharing != SharedPrefetch::Yes;
         let may_be_quorum = queue.kind != QueueKind::Stream && (is_unknown || !self.is_classic(task_queue));
         QueueRules {
@@ -70,13 +75,13 @@ impl QueueTypes {
     }
 }
 
-/// Whether its declaration has it drop messages for their age, their number, or a few returns.
+/// Whether the queue is declared to drop messages: by a TTL, a maximum length, or a delivery limit below 3.
 pub(super) fn drops_messages(queue: &TaskQueue) -> bool {
     queue.has_ttl() || queue.has_max_length() || matches!(queue.delivery_limit(), Some(0..3))
 }
 
-/// Whether the broker has refused a shared limit: as such, or for a quorum queue that the worker may not declare, and
-/// took for a classic one.
+/// Whether the broker has refused a limit for the whole channel: in general, or because an undeclared queue that the
+/// worker took for a classic one is a quorum queue.
 pub(super) fn refuses_sharing(error: &Error) -> bool {
     let Error::Lost(reason) = error else { return false };
     [PREFETCH_REFUSED, "does not support global qos"].iter().any(|text| reason.contains(text))

@@ -30,7 +30,8 @@ use crate::request::{
 };
 use crate::shared::Consumer;
 
-/// A countdown with at most so many bytes stays compressed while it waits.
+/// A countdown whose decompressed body has at most so many bytes waits compressed, and is decompressed again at its
+/// start.
 const DECOMPRESSED_AGAIN: usize = 1 << 20;
 /// Keeps a worker that cannot start a process from spinning on one message.
 const REQUEUE_DELAY: Duration = Duration::from_millis(200);
@@ -38,7 +39,7 @@ const REQUEUE_DELAY: Duration = Duration::from_millis(200);
 pub(super) struct Receiver {
     consumer: Arc<Consumer>,
     pub announcer: Announcer,
-    /// Whether a task stays here once it is delivered.
+    /// Whether a delivered task stays here, as in standard delivery. Adaptive delivery may leave it to other workers.
     keeps_tasks: bool,
     /// Whether the broker flags revoked tasks by a header.
     flags_revoked: bool,
@@ -68,9 +69,10 @@ impl Receiver {
         }
     }
 
-    /// Returns `None` if nothing is left to do for the caller.
+    /// Decodes a delivery, recognizes repeats, and builds the request. Returns `None` if the message was dealt with
+    /// here.
     pub(super) async fn receive(&mut self, mut delivery: Delivery, mut ack: AckHandle) -> Option<Received> {
-        // No copy of the message gets the flag, which would outlast the revoke.
+        // The broker's mark of a revoked task is removed, because in a copy of the message it would outlast the revoke.
         let is_flagged = self.flags_revoked && delivery.message.headers.remove(REVOKED_HEADER).is_some();
         self.priorities.check(&self.consumer, &delivery);
         let abandoned_at = abandoned::take_time(&mut delivery).filter(|_| ack.is_from_broker());
@@ -87,7 +89,8 @@ impl Receiver {
             return None;
         }
         let checked = match &decompressed {
-            // Protocol 1 has its id in the body, so no failure can be stored.
+            // An undecompressable body normally fails its task later. Protocol 1 has the id in that body, so it is just
+            // invalid.
             Err(error) if delivery.message.headers.get("task").is_none() => Err(error.clone().into()),
             Err(error) => self.check(&mut delivery.message).await.map_err(|_| error.clone().into()),
             Ok(_) => self.check(&mut delivery.message).await,
@@ -105,11 +108,11 @@ impl Receiver {
                 return None;
             }
         };
-        // A message of protocol 1 has a new body now.
+        // This frees the old body of a message of protocol 1, which reading has converted.
         drop(original);
         if let Some(reason) = dead_letter_reason(&message.headers) {
             tracing::error!("Task {} is rejected permanently: {reason}", label(&message.headers));
-            // Such a broker would hold a rejected message, and deliver it again forever.
+            // A broker that dead-letters only by its own count would deliver a rejected message again forever.
             let quirks = self.consumer.broker.transport.quirks();
             let would_return = self.consumer.keeps_rejected && quirks.only_counts_to_dead_letters;
             if would_return {
@@ -123,7 +126,7 @@ impl Receiver {
         let is_amqp = self.consumer.broker.transport.quirks().speaks_amqp;
         let key = MessageKey::of(&message, [&origin.exchange, &origin.routing_key, &origin.queue], is_amqp);
         let key = key.filter(|_| self.consumer.app.policy.skips_repeats);
-        // The history knows only the connections to the broker. The judge examines what the limit store gives out again.
+        // Only deliveries from the broker are checked for repeats here. The judge examines those from the limit store.
         let is_from_broker = ack.is_from_broker();
         if let Some(key) = key.filter(|_| is_from_broker) {
             ack = match self.recognize(&message.headers, key, origin.redelivered, ack) {
@@ -152,7 +155,8 @@ impl Receiver {
             let info = Arc::new(RequestInfo::new(message, origin, key, connection, task, settings, None));
             return self.receive_unknown(info, ack, is_flagged);
         };
-        // The limit store hands a task over with its first message.
+        // After a handover, the limit store gives out the task's first message again. A task that has started does not
+        // expire, except that an operator's cancellation takes the form of an expiry.
         let continues = !is_from_broker && origin.redelivered && task.task.declared.is_resumable;
         if continues && message.headers.other.get(celeriac_limits::CANCELLED).is_none() {
             message.headers.expires = None;
@@ -161,12 +165,13 @@ impl Receiver {
         if is_from_broker && self.postpones_acks() {
             info.policy.postpone_ack();
         }
+        // The late task of a dead worker may have to wait for the visibility timeout.
         if let Some(last_seen) = abandoned_at
             && let Some(time) = Box::pin(abandoned::restart_time(&self.consumer, &info, last_seen)).await
         {
             Arc::make_mut(&mut info.headers).eta = Some(time);
         }
-        // A pool of processes needs the bytes at a moment when it cannot wait.
+        // A pool of processes needs the decompressed body at a moment when it cannot wait, so that is prepared here.
         let accept = &settings.accept;
         if let Err(error) = decompressed {
             info.decompressed = Some(Box::new(Err(error)));
@@ -202,14 +207,16 @@ impl Receiver {
         None
     }
 
-    /// Whether Celery would run the tasks in its event loop.
+    /// Whether Celery would run the tasks in its event loop, which delays even an early acknowledgement until the
+    /// task's end.
     fn postpones_acks(&self) -> bool {
         self.consumer.pool.executor.blocking() == Blocking::WhileRunning
             && !self.consumer.app.policy.is_adaptive
             && self.consumer.broker.transport.quirks().celery_has_event_loop
     }
 
-    /// Discards a revoked request, and announces one that waits here whatever other workers do.
+    /// Discards a revoked request, and passes any other on. It announces (logs and reports as received) a request that
+    /// is sure to stay on this worker. Others are announced at their start.
     async fn screen(
         &mut self,
         request: Box<Request>,
@@ -219,12 +226,14 @@ impl Receiver {
         let (info, now) = (request.info.clone(), self.consumer.producer.now());
         let revocation = self.consumer.revokes.check(&info, now).or(is_flagged.then_some(Revocation::Id));
         let eta = info.headers.eta.filter(|eta| is_from_broker && *eta > now);
+        // A `map` task obeys the limits of the task that it calls, which takes decoding its arguments.
         if is_from_broker && revocation.is_none() && !note_called(&self.consumer, &info).await {
             self.requeue_undecoded(request).await;
             return None;
         }
         let is_limited = is_from_broker && is_limited(info.limiting_task(), &self.consumer.settings);
         let limiter = self.consumer.limiter.as_ref().filter(|_| is_limited);
+        // The retry of a unique task keeps its lock until its ETA, or gives it up if it is revoked.
         if let Some(limiter) = limiter.filter(|_| revocation.is_some() || eta.is_some()) {
             limiter.note_retry(&info, revocation.is_none(), now);
         }
@@ -244,7 +253,7 @@ impl Receiver {
         Some(Received::Task(request, eta))
     }
 
-    /// Returns a request to its queue whose arguments could not be decoded for its keys.
+    /// Requeues a request because the process that decodes its arguments, which its limits need, has failed.
     pub(super) async fn requeue_undecoded(&self, mut request: Box<Request>) {
         tracing::warn!(
             "The process that decodes task {} has failed: the message is requeued",
@@ -254,7 +263,7 @@ impl Receiver {
         request.ack.refuse(true);
     }
 
-    /// Undoes a compression that only the program has. Returns whether the message can be read now.
+    /// Undoes a compression that only the Python app knows. Returns false if the process that does so has failed.
     async fn decompress_by_app(&self, message: &mut Message) -> Result<bool, DecodeError> {
         let Some(codec) = &self.consumer.codec else { return Ok(true) };
         let compression = message.headers.get("compression").and_then(Value::as_str);
@@ -265,7 +274,7 @@ impl Receiver {
         decompressed.map_err(|reason| DecodeError::Compression { compression: "the body", reason })
     }
 
-    /// Lets the program's serializers check a signature before the message has any effect.
+    /// Lets the app's serializers check a cryptographic signature before the message has any effect.
     async fn check(&self, message: &mut Message) -> Result<(), TaskError> {
         match self.consumer.codec.as_ref().filter(|_| self.is_checked_by_app(message)) {
             Some(codec) => codec.check_task(message).await.map_err(TaskError::Invalid),
@@ -273,6 +282,8 @@ impl Receiver {
         }
     }
 
+    /// Whether the Python app checks the message first: it refuses JSON, as with signed messages, or this is not
+    /// protocol 2.
     fn is_checked_by_app(&self, message: &Message) -> bool {
         self.consumer.codec.is_some()
             && (!accepts_json(&self.consumer.settings.accept) || message.headers.get("task").is_none())
@@ -288,9 +299,11 @@ impl Receiver {
     ) -> Recognized {
         let Consumer { app, recovery, requests, .. } = &*self.consumer;
         let confirms_sends = app.recovery.as_ref().is_none_or(|settings| settings.confirms_sends);
+        // A second delivery waits for the running task if the app always wants that, or if it can be skipped
+        // afterwards. In standard delivery, a task that could expire meanwhile does not wait.
         let may_wait = |info: &RequestInfo| {
             recovery.as_ref().is_some_and(|log| log.settings.policy.always_waits())
-                || info.may_replace_repeat(confirms_sends) && (app.policy.is_adaptive || !info.can_expire())
+                || (info.may_replace_repeat(confirms_sends) && (app.policy.is_adaptive || !info.can_expire()))
         };
         requests.recognize(&headers.id, key, is_redelivered, may_wait, ack)
     }

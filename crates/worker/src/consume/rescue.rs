@@ -3,7 +3,7 @@
 //! | broker | tasks | proof |
 //! |---|---|---|
 //! | Redis | all that wait | Their leases have vanished together with all its data. |
-//! | RabbitMQ | countdowns | Their queue is gone, or the broker has lost its data (`survival.rs`). |
+//! | RabbitMQ | countdowns | Their queue is gone, or the *marker* is: an empty queue that vanishes only with all data. |
 //! | any | countdowns | Their queue has ended with the connection. |
 
 mod survival;
@@ -35,14 +35,15 @@ const MAX_COMPARED: usize = 1000;
 /// The tasks that the broker has lost, and those that it may have lost.
 #[derive(Default)]
 pub(super) struct Rescue {
-    /// By their ETA, and then in the order in which they have waited.
+    /// The tasks that are lost for certain, by their ETA and then by a serial number.
     lost: BTreeMap<(Option<DateTime<Utc>>, u64), Box<Request>>,
     serial: u64,
     /// How many of them the log has yet to mention.
     unlogged: usize,
-    /// Those whose queues the next connection examines.
+    /// The tasks that are lost if the next connection finds their queue gone.
     #[expect(clippy::vec_box, reason = "the machine's tasks are boxes")]
     by_queue: HashMap<Arc<str>, Vec<Box<Request>>>,
+    /// The tasks that are lost if Redis says that their leases have vanished.
     leases: Vec<Leases>,
     pub marker: Marker,
 }
@@ -64,7 +65,7 @@ enum Proof {
 }
 
 impl Proof {
-    /// `None` if nothing can prove it.
+    /// Chooses the proof for one task. `None` if nothing can prove its loss.
     fn of_loss(is_countdown: bool, queue: Option<&TaskQueue>, quirks: Quirks) -> Option<Self> {
         let is_exclusive = queue.is_some_and(|queue| queue.queue.exclusive);
         let is_temporary = is_exclusive || queue.is_some_and(|queue| queue.queue.auto_delete);
@@ -92,13 +93,14 @@ impl Rescue {
         self.keep_again(request);
     }
 
-    /// The same for one that was to run from memory already.
+    /// The same without a log line, for a task that was rescued before.
     pub(super) fn keep_again(&mut self, request: Box<Request>) {
         self.serial += 1;
         self.lost.insert((request.info.headers.eta, self.serial), detached(request));
     }
 
-    /// Takes the waiting tasks of a session that may be lost. Their messages return to their queues, if the broker has them.
+    /// Takes the waiting tasks of a session that may be lost, and keeps each until its [`Proof`] is known. Their
+    /// messages return to their queues, if the broker still has them.
     pub(super) fn question(
         &mut self,
         requests: impl IntoIterator<Item = Box<Request>>,
@@ -127,12 +129,14 @@ impl Rescue {
         }
     }
 
-    /// Forgets those whose queues may have survived. Call it before the queues are declared again.
+    /// Rescues the tasks in `by_queue` whose messages are gone, and forgets the others. Call it before the queues are
+    /// declared again.
     pub(super) async fn examine(
         &mut self,
         connection: &dyn Connection,
         consumer: &Consumer,
     ) -> Result<(), Error> {
+        // An earlier declaration on this connection may have found queues missing, and created them again.
         let missing = std::mem::take(&mut *lock(&consumer.missing_queues));
         for (queue, _) in missing.iter().filter(|(_, error)| is_deleted(error)) {
             self.by_queue.remove(queue.as_str()).into_iter().flatten().for_each(|request| self.keep(request));
@@ -201,7 +205,7 @@ impl Rescue {
     }
 }
 
-/// Gives up its delivery, which returns to the queue.
+/// Separates a request from its delivery. The old handle is dropped, which requeues the message if it still exists.
 fn detached(mut request: Box<Request>) -> Box<Request> {
     request.ack = AckHandle::detached();
     request.show(if request.info.headers.eta.is_some() { State::Scheduled } else { State::Ready });

@@ -1,4 +1,5 @@
-//! The sessions that deliver tasks: one, until many of its tasks wait for their ETA.
+//! The sessions (on RabbitMQ, channels) that deliver tasks. There is only one, until many of its tasks wait for their
+//! ETA.
 //!
 //! For each settled delivery, RabbitMQ searches the unsettled ones of the channel from the oldest on. Behind
 //! a million countdowns, that takes so long that no other task gets through. So the waiting tasks keep their
@@ -70,6 +71,7 @@ impl Sessions {
 }
 
 impl Open {
+    /// Sends the last settlements, for as long as the broker makes progress with them. Returns the session for closing.
     async fn end(mut self) -> Arc<dyn Session> {
         self.acks.end();
         let flushed = loop {
@@ -86,6 +88,7 @@ impl Open {
             );
             self.flusher.abort();
         }
+        // The broker may lack settlements, so the transport's next connection takes them over, if it can.
         if self.acks.is_void() || !matches!(flushed, Ok(Ok(true))) {
             self.acks.clone().hand_over(&*self.session);
         }
@@ -94,8 +97,8 @@ impl Open {
     }
 }
 
-/// Reports the loss of a replaced session. If it still delivers, because its queues have changed meanwhile, the
-/// messages go back.
+/// Watches the events of a replaced session, and reports its loss. If it still delivers, because the worker's queues
+/// have changed meanwhile, the messages go back.
 pub(super) fn watch(
     mut inbox: Inbox,
     session: Arc<dyn Session>,

@@ -1,4 +1,4 @@
-//! The step that consumes the task queues (`celery/worker/consumer/tasks.py`).
+//! The step (Celery's bootstep) that consumes the task queues (`celery/worker/consumer/tasks.py`).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -25,15 +25,17 @@ use crate::shared::{Consumer, Step};
 #[derive(Default)]
 pub(crate) struct ConsumeTasks {
     running: Option<Running>,
-    /// The delivery loop has it while that runs.
+    /// The dispatch machine and its state between two connections. The delivery loop owns it while that runs.
     dispatch: Option<Dispatch>,
-    /// Whether the watchdog has reconnected, and nothing was delivered since.
+    /// Whether the watchdog has reconnected because no messages came, and nothing was delivered since.
     has_reconnected: Arc<AtomicBool>,
+    /// Whether RabbitMQ has refused one prefetch count for all queues, so that later connections do not ask for it.
     is_sharing_refused: bool,
 }
 
 struct Running {
     sessions: Arc<Sessions>,
+    /// Tells the delivery loop to stop consuming. The sessions stay open for the acknowledgements of running tasks.
     quiet: watch::Sender<bool>,
     delivery_loop: Option<JoinHandle<Dispatch>>,
 }
@@ -50,18 +52,21 @@ impl Step for ConsumeTasks {
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         let connection = consumer.broker.current()?;
-        // Before the queues are read, so that no change is missed.
+        // Remote control's changes are followed before the list of queues is read, so that none is missed.
         let changes = consumer.queues.receive_changes();
         let prefetch = Some(celery_count(consumer))
             .filter(|count| *count > 0)
             .map_or(Prefetch::Unlimited, Prefetch::Session);
         let (session, inbox) = connection.open_session(prefetch).await?;
         let rules = rules(consumer, &*connection, &*session);
+        // A broker that is polled may let other messages pass a long run of countdowns.
         if rules.is_adaptive
             && let Some(polling) = session.polling()
         {
             polling.pass_countdowns();
         }
+        // Only at the first start, this checks that workers agree on the limit store, and that priorities have an
+        // order.
         if self.dispatch.is_none() {
             ensure_one_store(consumer, &*connection).await?;
             explain_order(consumer);

@@ -21,8 +21,8 @@ pub(super) struct Subscriber {
 impl Subscriber {
     async fn subscribe(&self, session: &dyn Session, queue: &TaskQueue) -> Result<(), Error> {
         match self.connection.declare(&queue.topology()).await {
-            // It was deleted before it was bound. If its exchange is missing, the second attempt fails as
-            // well.
+            // The queue may have been deleted between its declaration and its binding, so it is declared once more. If
+            // its exchange is missing instead, that fails as well.
             Err(Error::NotFound(_)) => self.connection.declare(&queue.topology()).await?,
             declared => declared?,
         }

@@ -15,14 +15,15 @@ use crate::request::{Outcome, Request, RequestInfo, with_deaths};
 use crate::shared::Consumer;
 use crate::shared::recovery_log::RecoveryLog;
 
-/// How long the queue for answers outlasts the last question.
+/// How long the broker's queue for the judge's answers is kept after the last question.
 const LINGER: Duration = Duration::from_secs(10);
-/// A task waits for another worker only while its expiry is further away than the next question.
+/// A task stops waiting for another worker so long before its expiry, because the next question could come too late.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
-/// The time for an answer about a task whose expiry has come. It may have finished elsewhere.
+/// The least time that the judge gets to answer, even about an expired task, since that may have finished elsewhere.
 const MIN_TIMEOUT: Duration = Duration::from_millis(500);
-/// The first question waits so long, so that a worker can record that `consumer_timeout` has taken its task. Without confirms,
-/// no other task is worth waiting for. It is shorter than the time for which other tasks leave the slot free.
+/// The delay of the first question, in which another worker can record that RabbitMQ's `consumer_timeout` has taken its
+/// task. If sends are not confirmed, a suspect waits for no other kind of run. The delay is shorter than the time for
+/// which the dispatch machine keeps the suspect's slot free.
 const TIMEOUT_NEWS: Duration = Duration::from_millis(400);
 
 struct Question {
@@ -42,7 +43,8 @@ pub(super) struct Suspects {
 
 impl Suspects {
     pub(super) fn new(consumer: &Arc<Consumer>, log: &Arc<RecoveryLog>) -> Self {
-        // The task may be innocent, so by default it waits no longer than with Celery. Its redelivery has taken time too.
+        // A task whose workers died may not be the cause, so by default it is delayed no longer than with Celery. Its
+        // redelivery has taken time too, so it gets only half of the broker's delay.
         let max_delay = match log.settings.policy.always_waits() {
             true => Duration::MAX,
             false => consumer.broker.transport.redelivery_delay() / 2,
@@ -54,6 +56,7 @@ impl Suspects {
         Suspects { consumer: consumer.clone(), recovery, max_delay, questions }
     }
 
+    /// Asks what is to become of a suspect. The future yields `None` if the judge does not answer.
     pub(super) fn ask(
         &self,
         info: Arc<RequestInfo>,
@@ -72,6 +75,7 @@ impl Suspects {
         }
     }
 
+    /// Settles a suspect that does not run here now. `deaths` counts the workers that have died with it.
     pub(super) fn end(&self, mut request: Box<Request>, fate: Fate) {
         let (label, consumer) = (request.info.label(), self.consumer.clone());
         match fate {
@@ -112,7 +116,7 @@ async fn answer(log: Arc<RecoveryLog>, recovery: Recovery, mut asked: mpsc::Unbo
             was_idle = true;
             continue;
         };
-        // The tasks of one timeout arrive together.
+        // The tasks of one `consumer_timeout` arrive together, so only the first question after a pause is delayed.
         if std::mem::take(&mut was_idle)
             && !log.settings.confirms_sends
             && !log.settings.policy.always_waits()
@@ -127,6 +131,7 @@ async fn answer(log: Arc<RecoveryLog>, recovery: Recovery, mut asked: mpsc::Unbo
             fate => fate,
         };
         let answer = asker.ask(&info, left.max(MIN_TIMEOUT), |answer| fate(answer) == Fate::Run).await;
+        // A question is repeated only after the answer `Running`, which stays valid for a while if the judge is silent.
         let last_answer = (!is_first && asker.is_last_answer_valid()).then_some(Answer::Running);
         let _ = reply.send(answer.or(last_answer).map(fate));
     }

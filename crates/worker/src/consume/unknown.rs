@@ -1,8 +1,8 @@
 //! Lets tasks that this worker does not know wait for one that does (`celeriac_wait_for_unknown`).
 //!
-//! The worker holds such a task for a pause, beside its prefetch count like a countdown. Then it puts the message back, so that any
-//! worker can get it, also one of Celery. A copy could run beside its original, push another task out of a full queue, and needs
-//! permissions.
+//! The worker holds such a task for a pause, in which it does not count against the prefetch count. Then it requeues
+//! the message, so that any worker can get it, also one of Celery. It sends no copy, because a copy could run beside
+//! its original, could push another task out of a full queue, and needs the permission to publish.
 
 mod task;
 
@@ -22,17 +22,17 @@ use crate::shared::Consumer;
 
 /// On average, a pause is a quarter of the wait so far, within these limits.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(20));
-/// Among many tasks, a pause is this long for each, so that a worker returns about ten a second.
+/// A pause lasts at least this long for each held task, so that a worker returns about ten a second.
 const PACE: Duration = Duration::from_millis(100);
 /// The least time between two rounds, in each of which the worker puts back all tasks that are due.
 const ROUND: Duration = Duration::from_secs(1);
-/// For how long it takes no messages after a round, so that other workers get them.
+/// For how long the worker takes no messages after a round, so that other workers get them.
 const STAND_BACK: Duration = Duration::from_millis(50);
 /// The most bytes of bodies that wait here. Beyond these and `worker_eta_task_limit`, a task fails at once.
 const MAX_BYTES: usize = 256 << 20;
 /// The most tasks whose first delivery is remembered.
 const MAX_SEEN: usize = 100_000;
-/// The most names that are logged, and the most characters of one.
+/// The most task names that are logged, and the most characters of one.
 const MAX_NAMES: usize = 100;
 const MAX_NAME: usize = 200;
 
@@ -41,6 +41,7 @@ type Tasks = Machine<Box<Request>>;
 /// The unknown tasks of one connection. Those that are dropped return to their queues as they came.
 pub(super) struct UnknownTasks {
     consumer: Arc<Consumer>,
+    /// The held tasks, by the end of their pause and a serial number.
     pausing: BTreeMap<(Instant, u64), Unknown>,
     serial: u64,
     bytes: usize,
@@ -51,7 +52,7 @@ pub(super) struct UnknownTasks {
     logged: HashSet<String>,
 }
 
-/// Since when tasks have waited, for a broker that cannot add that to a message.
+/// When each task first came here, by a hash of its id and retries. Some brokers cannot carry that time in a header.
 #[derive(Default)]
 struct Seen {
     since: HashMap<u64, Instant>,
@@ -72,6 +73,7 @@ impl UnknownTasks {
         }
     }
 
+    /// Starts a task's pause. It fails the task instead if its wait is over, or too many wait.
     pub(super) fn hold(&mut self, mut task: Unknown, machine: &mut Tasks, receiver: &mut Receiver) {
         task.has_waited(self.seen.note(task.info.fingerprint(), task.info.origin.redelivered));
         let is_full = self.pausing.len() >= self.consumer.settings.eta_task_limit || self.bytes > MAX_BYTES;
@@ -114,7 +116,7 @@ impl UnknownTasks {
             return None;
         }
         let now = Instant::now();
-        // Without a claim, another worker may have these messages.
+        // Without a claim (the broker's recent confirmation of its deliveries), another worker may have these messages.
         if machine.facts.has_claim && self.round.is_none_or(|round| now >= round + ROUND) {
             self.settle_due(now, machine, receiver, session);
         }
@@ -126,6 +128,8 @@ impl UnknownTasks {
         self.pausing.keys().next().map(|(due, _)| earliest.map_or(*due, |earliest| earliest.max(*due)))
     }
 
+    /// Makes a round. A due task fails if its wait is over, pauses again if its queue could drop it, and else is put
+    /// back.
     fn settle_due(
         &mut self,
         now: Instant,
@@ -197,7 +201,8 @@ impl Seen {
     }
 }
 
-/// However many tasks the worker holds, other workers get several chances at each.
+/// The mean length of the next pause. It is at most a quarter of the whole `limit`, so other workers get several
+/// chances.
 fn pause(waited: Duration, limit: Duration, held: usize) -> Duration {
     let crowd = PACE.saturating_mul(held.try_into().unwrap_or(u32::MAX));
     (waited / 4).clamp(PAUSES.0, PAUSES.1).max(crowd).min(limit / 4)

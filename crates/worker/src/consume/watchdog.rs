@@ -64,7 +64,8 @@ impl Watchdog {
             INTERVAL.as_secs(),
             describe(queues)
         );
-        // A standby of another consumer finds the same every minute.
+        // Repeats are not warnings: a worker that is the standby of a single active consumer finds the same every
+        // minute.
         match reconnects || !was_stalled {
             true => tracing::warn!("{observed}"),
             false => tracing::info!("{observed}"),

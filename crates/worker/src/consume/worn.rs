@@ -1,7 +1,8 @@
 //! Replaces a countdown by a copy before the delivery limit of its quorum queue drops it.
 //!
-//! Such a countdown is *worn*. Each restart of a worker counts against all countdowns that it holds. A policy can set the limit unseen, so the copy comes as
-//! early as a limit of 2 needs it. The original is acknowledged once the broker has confirmed the copy.
+//! Each restart of a worker returns the countdowns that it holds, and the queue counts each return. A countdown near
+//! the limit is *worn*. A RabbitMQ policy can set the limit without the worker knowing, so the copy is sent early
+//! enough for a limit of 2. The original is acknowledged once the broker has confirmed the copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ pub(super) struct Countdown {
 pub(super) struct WornCountdowns {
     consumer: Arc<Consumer>,
     copies: FuturesUnordered<BoxFuture<'static, Countdown>>,
-    /// It is closed after a failure, which the next copy would meet too.
+    /// Limits the copies that are on their way. It is closed after a failure, which the next copy would meet too.
     turns: Arc<Semaphore>,
 }
 
@@ -53,7 +54,7 @@ impl WornCountdowns {
         WornCountdowns { consumer: consumer.clone(), copies: FuturesUnordered::new(), turns }
     }
 
-    /// The copy of a message, if that is worn and its queue has room for certain.
+    /// The copy to send for a message, if that is worn and the copy cannot push another message out of a full queue.
     pub(super) fn copy_of(&self, delivery: &Delivery) -> Option<Box<Message>> {
         let returns = delivery.redelivered.then(|| delivery_count(&delivery.message.headers))??;
         let queues = self.consumer.queues.lock();
@@ -67,7 +68,8 @@ impl WornCountdowns {
         })
     }
 
-    /// Sends the copy in its turn. The machine gets the task if that cannot be done in time.
+    /// Sends the copy as soon as `turns` allows. If the ETA comes [`NEAR`] first, the dispatch machine gets the
+    /// original.
     pub(super) fn replace(
         &mut self,
         mut request: Box<Request>,
@@ -78,7 +80,8 @@ impl WornCountdowns {
         let Ok(left) = (eta - self.consumer.producer.now() - NEAR).to_std() else {
             return machine.handle(Input::Received(request, Some(eta)));
         };
-        // Beyond that limit, it counts against the prefetch count. RabbitMQ has no exemption that would need a release.
+        // Up to that limit, waiting originals are exempt from the prefetch count. No `release_outside` has to follow,
+        // because on RabbitMQ only the machine keeps track of exemptions.
         if self.copies.len() < self.consumer.settings.eta_task_limit {
             machine.hold_outside(&mut request.ack.ticket, &request.info.origin.queue);
         }
@@ -86,7 +89,7 @@ impl WornCountdowns {
         let copying = async move {
             let mut countdown = Countdown { request, eta, has_copy: false };
             let Ok(Ok(_turn)) = timeout(left, turns.acquire()).await else { return countdown };
-            // Without a claim, another worker may have the message.
+            // If the delivery is not certainly this worker's any more, another worker may have the message.
             if !countdown.request.ack.is_claimed() {
                 return countdown;
             }
@@ -122,7 +125,7 @@ impl WornCountdowns {
     /// Sends the remaining copies, because a return at the shutdown would count as a delivery.
     pub(super) async fn finish(&mut self) {
         self.drain().await;
-        // Only those that are on their way are left then, whose originals must not return beside them.
+        // No further copy starts now. Those on their way are awaited, or their originals would return beside them.
         self.turns.close();
         self.drain().await;
     }

@@ -1,8 +1,11 @@
-//! Decides the limit of a queue's consumer on RabbitMQ.
+//! Decides the prefetch limit of a queue's consumer on RabbitMQ.
 //!
-//! A queue has one consumer, which keeps the limit that it has started with. Each settlement gives it *credit* for another
-//! delivery. The only way to change that is a new consumer, for which the deliveries of the old one do not count. A limit
-//! grows only after a delivery, so an empty queue costs nothing. [`Queue::wanted`] has the decision.
+//! A queue has one consumer, which keeps the limit that it has started with. Its *credit* is the unused part of that
+//! limit, and each settlement gives one back. The only way to change the limit is a *renewal*: a new consumer, for
+//! which the deliveries of the old one do not count. A limit grows only after a delivery, so an empty queue costs
+//! nothing. [`Queue::wanted`] has the decision.
+//!
+//! A *surplus* is more tasks than the worker needs now. A *poll* asks the broker for a queue's messages and consumers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,11 +22,14 @@ const STUCK: Duration = Duration::from_millis(90);
 /// What the worker needs from all its queues together.
 pub(super) struct Need {
     pub now: Instant,
-    /// The prefetch count, and how much of it is unused. Without one, the worker only fills its slots.
+    /// The prefetch count. Without one, the worker only fills its slots.
     pub count: Option<usize>,
+    /// The unused part of the prefetch count.
     pub room: usize,
+    /// Whether the worker holds more than that count.
     pub is_exceeded: bool,
     pub slots: usize,
+    /// How many slots are free.
     pub free: usize,
     /// How many tasks of each queue should wait for a slot.
     pub spare: usize,
@@ -31,7 +37,7 @@ pub(super) struct Need {
     pub is_flowing: bool,
     /// Whether a few surplus tasks cost less than a new consumer for each task.
     pub takes_surplus: bool,
-    /// Whether the worker holds enough tasks that cannot start.
+    /// Whether tasks that cannot start, such as those that wait for a rate limit, fill Celery's prefetch count.
     pub is_crowded: bool,
 }
 
@@ -49,7 +55,7 @@ pub(super) struct Queue {
     pub all: Tally,
     /// How many of its countdowns can expire.
     pub expiring: usize,
-    /// The unsettled deliveries of earlier consumers.
+    /// How many unsettled deliveries each earlier consumer has, by its number.
     earlier: BTreeMap<u32, usize>,
     /// When the current consumer has delivered last.
     pub delivered: Option<Instant>,
@@ -59,15 +65,16 @@ pub(super) struct Queue {
     pub renewed: Option<Instant>,
     /// Whether it has delivered, or lost its consumer, since it was last polled.
     pub has_news: bool,
-    /// What that poll has found.
+    /// What that poll has found: whether the queue has other consumers, and how many messages wait.
     pub has_others: bool,
     pub messages: u64,
-    /// When the worker stops standing back at the latest, and whether it has passed a task on meanwhile.
+    /// When the worker stops standing back at the latest, and whether it has returned a task to the queue meanwhile.
     pub resume_at: Option<Instant>,
     pub has_passed: bool,
-    /// When its consumer was first found full, while that cannot hold the prefetch count.
+    /// When its consumer was first found without credit, although the worker holds less than the prefetch count.
     pub full_since: Option<Instant>,
-    /// When it may be fetched from next, unless the last fetch has found enough.
+    /// When `machine/refill.rs` may next take messages past the consumer. `None` if its last fetch got all that it
+    /// asked for.
     pub fetch_at: Option<Instant>,
     /// When it may be polled next, and after which pause.
     pub poll_at: Option<Instant>,
@@ -95,7 +102,8 @@ impl Queue {
         (self.limit, self.delivered, self.resume_at, self.has_passed) = (limit, None, None, false);
     }
 
-    /// A quorum queue counts a cancelled consumer until its deliveries are settled.
+    /// How many of the queue's consumers are this worker's. A quorum queue counts a cancelled one until its deliveries
+    /// are settled.
     pub(super) fn own_consumers(&self) -> usize {
         usize::from(self.limit > 0) + if self.rules.counts_deliveries { self.earlier.len() } else { 0 }
     }
@@ -104,14 +112,17 @@ impl Queue {
         self.limit.saturating_sub(self.current.unsettled())
     }
 
-    /// The limit of a new consumer, if the queue needs one. A slot has last changed hands at `progress`.
+    /// The limit of a new consumer, if the queue needs one. `progress` is when a task last got or left a slot.
     pub(super) fn wanted(&self, need: &Need, progress: Instant) -> Option<usize> {
+        // Standing back ends when a slot is free. After a poll, it also ends when a slot has changed hands or its time
+        // is up.
         if self.limit == 0 {
             let is_time = self.resume_at.is_some_and(|at| at <= need.now);
-            let is_needed = need.free > 0 || !self.has_news && (Some(progress) > self.renewed || is_time);
+            let is_needed = need.free > 0 || (!self.has_news && (Some(progress) > self.renewed || is_time));
             return is_needed.then(|| self.fitting(need));
         }
         match need.count {
+            // An ordered queue would lose its position by a renewal, so it gets one only if it must.
             count if self.rules.is_ordered || count == Some(UNLIMITED) => {
                 Some(count.unwrap_or(need.slots)).filter(|count| self.limit != *count || self.usable() == 0)
             }
@@ -120,7 +131,8 @@ impl Queue {
         }
     }
 
-    /// The limit that meets a need. A part of the free slots is enough for early tasks, whose credit comes back at their start.
+    /// The limit that meets a need. For early tasks a quarter of the free slots is enough, because their credit comes
+    /// back at their start. Late tasks keep theirs while they run.
     pub(super) fn fitting(&self, need: &Need) -> usize {
         let fitting = match need.count {
             Some(count) if need.takes_surplus => count,
@@ -141,43 +153,46 @@ impl Queue {
         self.limit.saturating_sub(self.current.exempt())
     }
 
-    /// Whether a larger limit takes no surplus now.
+    /// Whether the limit is too low while the worker is idle, so that raising it brings no surplus.
     fn grows_for_free(&self, need: &Need) -> bool {
         self.all.counted() == 0 && need.free >= need.slots && self.limit < self.fitting(need)
     }
 
-    /// The new limit of a worker that holds a prefetch count. While many messages pass, it tolerates a small shortfall.
+    /// The new limit of a worker that has a prefetch count, if it needs one.
     fn for_count(&self, count: usize, need: &Need) -> Option<usize> {
         let (usable, waiting) = (self.usable(), self.all[State::Ready]);
         let is_too_large =
-            self.limit > count || need.is_exceeded && !need.takes_surplus && usable.min(waiting) > 1;
+            self.limit > count || (need.is_exceeded && !need.takes_surplus && usable.min(waiting) > 1);
         let is_too_small = match need.is_flowing {
+            // A busy consumer may lack a quarter of the count beyond the slots, which saves renewals.
             true => usable < count - count.saturating_sub(need.slots) / 4,
-            false => usable < count && self.credit() == 0 || self.grows_for_free(need),
+            false => (usable < count && self.credit() == 0) || self.grows_for_free(need),
         };
-        if is_too_large || is_too_small && need.room > 0 && self.delivered.is_some() {
+        if is_too_large || (is_too_small && need.room > 0 && self.delivered.is_some()) {
             return Some(self.fitting(need));
         }
-        // Other queues may never leave any room.
+        // A consumer that can deliver nothing gets a limit of 1 even without room, because other queues may never leave
+        // any.
         (usable == 0 && waiting == 0 && !self.is_crowded(need)).then_some(1)
     }
 
     /// The new limit of a worker that only fills its slots.
     fn for_slots(&self, need: &Need) -> Option<usize> {
         let running = self.current[State::Running];
-        // So many tasks would wait for a slot.
+        // So many tasks would wait for a slot if the consumer used all its credit, and `most` of them are acceptable.
         let supply = self.usable().saturating_sub(running + self.current[State::Throttled]);
         let most = need.spare + if self.acks_late && need.takes_surplus { need.slots } else { need.free };
         let is_too_large = supply > most.max(1) + self.current[State::Settling];
         if is_too_large {
             return Some(if self.all.with_executor() == 0 { 1 } else { self.fitting(need).min(most.max(1)) });
         }
-        let has_enough = self.all[State::Ready] > 0 || need.free + need.spare == 0 && running > 0;
+        let has_enough = self.all[State::Ready] > 0 || (need.free + need.spare == 0 && running > 0);
         if has_enough || self.is_crowded(need) {
             return None;
         }
+        // The limit grows if the supply covers at most an eighth of the free slots, or if the credit is stuck.
         let delivered = self.delivered?;
-        let is_too_small = supply <= need.free / 8 || self.acks_late && self.grows_for_free(need);
+        let is_too_small = supply <= need.free / 8 || (self.acks_late && self.grows_for_free(need));
         if is_too_small {
             return Some(self.fitting(need));
         }

@@ -6,14 +6,15 @@ use serde::{Deserialize, Serialize};
 
 /// The longest delay of a recovery, as a multiple of the first.
 const MAX_BACKOFF: f64 = 60.0;
-/// With a limit of deliveries, a task runs alone after so many deaths, so that those beside a culprit get through.
+/// With `celeriac_max_deliveries`, a task runs alone on its worker after so many deaths. That finds the task which
+/// kills workers, and lets the others that ran beside it finish.
 const ALONE_AFTER: u32 = 3;
 
 /// What other workers have done with a redelivered task. The recovery log carries it between releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Answer {
-    /// So many have died with it, as far as the log knows.
+    /// So many workers have died while they ran it, as far as the log knows. These are its *deaths*.
     Deaths(u32),
     /// One may still run it.
     Running,
@@ -24,11 +25,13 @@ pub(crate) enum Answer {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Fate {
     Run,
-    /// It runs elsewhere.
+    /// It waits, because another worker may still run it.
     Wait,
+    /// It is acknowledged without a run.
     Acknowledge,
     /// It goes back to its queue with at least this count of deaths.
     Postpone(u32),
+    /// It fails after so many deaths.
     Fail(u32),
 }
 
@@ -40,27 +43,32 @@ pub(crate) struct Recovery {
 }
 
 impl Recovery {
-    /// `known` is the count of deaths in the task's message. Only a further death changes its course. A single one is
-    /// forgiven, unless the limit is so low that it has to be counted.
+    /// Decides by the judge's answer. `known` is the count of deaths in the task's message, and only a death beyond
+    /// these matters.
     pub(crate) fn fate(self, answer: Answer, known: u32, is_last_attempt: bool) -> Fate {
         match answer {
             Answer::Running => Fate::Wait,
             Answer::Finished => Fate::Acknowledge,
             Answer::Deaths(deaths) if deaths <= known => Fate::Run,
             Answer::Deaths(deaths) if is_last_attempt => Fate::Fail(deaths),
+            // Without a limit or a backoff, a count would have no use.
             Answer::Deaths(_) if self.max_deliveries.is_none() && self.backoff.is_zero() => Fate::Run,
+            // A single death is forgiven, unless the limit is so low that it has to be counted.
             Answer::Deaths(1) if self.max_deliveries.is_none_or(|limit| limit > 2) => Fate::Run,
             Answer::Deaths(deaths) => Fate::Postpone(deaths),
         }
     }
 
+    /// Whether a task with so many deaths runs alone. With a low limit, its last attempt does.
     pub(crate) fn is_alone(self, deaths: u32) -> bool {
         self.max_deliveries.is_some_and(|limit| deaths >= ALONE_AFTER.min(limit.saturating_sub(1)))
     }
 
-    /// The delay after this many deaths. `chance` is from 0 to 1, and parts the tasks that have died together.
+    /// The delay after this many deaths: none after one, `backoff` after two, and then twice as long each time.
+    /// `chance`, from 0 to 1, adds up to a quarter, which separates the tasks that have died together.
     pub(crate) fn delay(self, deaths: u32, chance: f64) -> Duration {
         let Some(doublings) = deaths.checked_sub(2) else { return Duration::ZERO };
+        // Dividing by 1.25 leaves room for that quarter.
         let factor = 2f64.powi(doublings.min(16).cast_signed()).min(MAX_BACKOFF / 1.25);
         self.backoff.mul_f64(factor * (1.0 + chance / 4.0))
     }

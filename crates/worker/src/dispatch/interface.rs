@@ -1,4 +1,6 @@
-//! What goes into the machine, and what comes out.
+//! The inputs and outputs of the dispatch machine, which decides when tasks start and how many the worker holds.
+//!
+//! An *exempt* delivery, such as a countdown, does not count against the prefetch limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +15,8 @@ use crate::task::Rate;
 
 /// A request, as the machine sees it.
 pub(crate) trait Task {
-    /// What is left of it while only the broker has its message.
+    /// What remains of a *parked* countdown: beyond `worker_eta_task_limit`, the worker keeps only the right to settle
+    /// it.
     type Parked;
     /// What the judge is told.
     type Question;
@@ -22,7 +25,7 @@ pub(crate) trait Task {
     fn ticket_mut(&mut self) -> &mut Ticket;
     /// Shows remote control why it waits.
     fn show(&self, state: State);
-    /// The same for each delivery of one call.
+    /// A hash that is the same for each delivery of one call.
     fn fingerprint(&self) -> u64;
     fn name(&self) -> &str;
     fn queue(&self) -> &Arc<str>;
@@ -38,7 +41,7 @@ pub(crate) trait Task {
 pub(crate) enum Broker {
     /// Each consumer has a fixed limit above zero, as in RabbitMQ.
     Credit,
-    /// All queues share a limit, which may be zero.
+    /// All queues share a limit, which may be zero, so the worker can stop deliveries.
     Exact,
     /// All queues share a limit above zero.
     #[default]
@@ -55,14 +58,15 @@ pub(crate) struct Rules {
     pub is_adaptive: bool,
     /// How far each task of an earlier connection lowers Celery's count (`worker_enable_prefetch_count_reduction`).
     pub reduction: usize,
-    /// Whether they lower only a count that RabbitMQ is asked to share among the queues, as in Celery 5.7.
+    /// Whether `reduction` applies only if RabbitMQ is asked to share the count among the queues, as in Celery 5.7.
     pub reduces_only_shared: bool,
     /// Whether short tasks raise the prefetch count, and whether long ones also lower it.
     pub grows: bool,
     pub shrinks: bool,
     /// `worker_disable_prefetch`.
     pub is_disabled: bool,
-    /// The most tasks that wait for a slot, where a full pool keeps Celery from polling.
+    /// The most tasks that may wait for a slot. It is set for pools that keep Celery from polling the broker while they
+    /// are full.
     pub beyond_slots: Option<usize>,
     /// `celeriac_fetch_past_countdowns`.
     pub fetches_past_countdowns: bool,
@@ -70,13 +74,14 @@ pub(crate) struct Rules {
     /// `task_acks_late`.
     pub acks_late: bool,
     pub obeys_rates: bool,
+    /// Whether the worker has a limit store.
     pub has_store: bool,
 }
 
 impl Rules {
     /// Whether the worker holds the messages that Celery's would. On RabbitMQ, Celery ignores `worker_disable_prefetch`.
     pub(crate) fn is_standard(&self) -> bool {
-        !(self.is_adaptive || self.is_disabled && self.broker == Broker::Credit)
+        !(self.is_adaptive || (self.is_disabled && self.broker == Broker::Credit))
     }
 }
 
@@ -85,13 +90,14 @@ impl Rules {
 pub(crate) struct QueueRules {
     /// The worker may be without a consumer for a while.
     pub can_pause: bool,
-    /// It may drop a message that returns, or put it at its end.
+    /// It counts how often a message returns, like a quorum queue. So it may drop a returned message, or put it at its
+    /// end.
     pub counts_deliveries: bool,
     /// It drops messages for their age, their number, or a few returns.
     pub drops: bool,
-    /// A new consumer would lose its place, to the next worker or in a stream.
+    /// A new consumer would lose its position: as the single active consumer, or in a stream.
     pub is_ordered: bool,
-    /// When a node crashes, a quorum queue takes back only the deliveries of consumers that are not cancelled.
+    /// It may be a quorum queue. When a node crashes, that does not take back the deliveries of cancelled consumers.
     pub may_strand: bool,
 }
 
@@ -110,12 +116,13 @@ pub(crate) struct Facts {
     pub wall: DateTime<Utc>,
     /// How many tasks can run at once; with `--autoscale`, the maximum.
     pub slots: usize,
-    /// The executor's own count of its tasks. It is lower while a strategy collects some.
+    /// The executor's own count of its tasks. It lacks those that a task's custom Celery strategy holds, as for a
+    /// batch.
     pub load: usize,
-    /// Celery's prefetch count, where 0 is no limit, and whether a step has set it.
+    /// Celery's prefetch count, where 0 is no limit, and whether a bootstep of the app has set it.
     pub celery_count: usize,
     pub is_from_step: bool,
-    /// The count that the executor asks for.
+    /// The prefetch count that the executor asks for, if it wants more than usual.
     pub boost: usize,
     /// How many tasks have ended, and how long the last ones took.
     pub ended: u64,
@@ -123,13 +130,14 @@ pub(crate) struct Facts {
     pub round_trip: Duration,
     /// Whether the broker has lately confirmed that the deliveries are this worker's.
     pub has_claim: bool,
-    /// Whether it obeys [`Action::Exempt`].
+    /// Whether the broker obeys [`Action::Exempt`]. Otherwise the machine raises the limit instead.
     pub exempts: bool,
-    /// Whether it may drop a message that returns.
+    /// Whether the broker may drop a message that returns.
     pub counts_deliveries: bool,
-    /// Whether the app hears of each task that the executor gets, so that none of these may return.
+    /// Whether the app gets the signal `task_received` for each task that the executor gets, so that none of these may
+    /// return.
     pub is_observed: bool,
-    /// Whether waiting writes keep further tasks from starting.
+    /// Whether so many results and messages wait for their servers that no further task may start.
     pub is_held_back: bool,
 }
 
@@ -160,7 +168,7 @@ impl Facts {
 pub(crate) enum Input<T> {
     /// Further deliveries come by a new session.
     Opened(SharedPrefetch),
-    /// A queue has a new consumer with the opening limit.
+    /// A queue has a new consumer, with the limit that `Machine::opening` has returned.
     Subscribed(QueueId, QueueRules),
     Unsubscribed(QueueId),
     /// A delivery shows that its queue counts returns.
@@ -174,11 +182,13 @@ pub(crate) enum Input<T> {
     RateChanged(String, Option<Rate>),
     /// Whether the limit store has a task that may start.
     StoreIsDue(bool),
+    /// The limit store has had its chance at a free slot, so the queues are next.
     StoreHadTurn,
-    /// A worker has started.
+    /// Another worker has started, and may want a share of the tasks that wait for a rate limit.
     Joined,
     /// The answer to [`Action::Ask`], if there is one.
     Judged(Option<Fate>),
+    /// The answers to [`Action::Recall`], [`Action::Renew`] and [`Action::Poll`].
     Recalled(Vec<T>),
     Renewed(QueueId),
     Polled(QueueId, Option<QueueLoad>),
@@ -187,7 +197,7 @@ pub(crate) enum Input<T> {
 }
 
 pub(crate) enum Action<T: Task> {
-    /// Give it to the executor. One that is ahead of the slots may be recalled.
+    /// Give it to the executor. One that `is_ahead` has no free slot yet, and may be recalled.
     Start { task: T, is_ahead: bool },
     /// Take from the executor what has not started.
     Recall,
@@ -199,21 +209,21 @@ pub(crate) enum Action<T: Task> {
     End(T, Fate),
     /// Put them back at their places in their queues.
     Return(Vec<T>),
-    /// Have it delivered again.
+    /// Requeue a parked countdown that is due, so that the broker delivers it again.
     Unpark(T::Parked),
     /// So many more deliveries of a queue are exempt from the limit.
     Exempt(Arc<str>, isize),
     /// Set the limit of the session, and how many settlements may wait for each other.
     Limit(Prefetch, usize),
-    /// Replace a consumer. One that `drains` first gets what is in flight.
+    /// Replace a RabbitMQ consumer by one with this limit. With `drains`, the old one first gets what is in flight.
     Renew { queue: QueueId, limit: Prefetch, drains: bool },
-    /// Take so many messages of a queue past its consumer.
+    /// Take up to so many messages from a queue, whatever the limit of its consumer is.
     Fetch(QueueId, usize),
     /// Count the messages and consumers of a queue.
     Poll(QueueId),
 }
 
-/// What the prefetch limit depends on.
+/// The prefetch limit and its parts, as `inspect stats` shows them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Prefetching {
     /// The most unsettled deliveries, without those that wait for their ETA; none if there is no limit.

@@ -1,6 +1,9 @@
-//! The state of the machine: it holds the tasks that have not started, and counts all by their [`State`].
+//! The state of the dispatch machine: it holds the tasks that have not started, and counts all by their [`State`].
 //!
-//! [`Machine::handle`] takes an input, and [`Machine::step`] runs each rule of `machine/` once. `dispatch.rs` defines the terms.
+//! [`Machine::handle`] takes an input, and [`Machine::step`] runs each rule of `machine/` once.
+//!
+//! An *orphan* is a task of an earlier connection. The *line* is the tasks that wait for a slot, in order. A task is
+//! *ahead* if the executor has it before a slot is free. An *exempt* task does not count against the prefetch count.
 
 mod fetch;
 mod invariants;
@@ -37,27 +40,30 @@ pub(crate) struct Machine<T: Task> {
     rules: Rules,
     waiting: Waiting<T>,
     throttled: RateLimiter<T>,
-    /// The tasks of this connection, of earlier ones, and from the limit store.
+    /// The counts by state of the tasks of this connection, of earlier ones, and from the limit store.
     session: Tally,
     orphans: Tally,
     stored: Tally,
     queues: BTreeMap<QueueId, Queue>,
     link: Link,
+    /// Estimates how many tasks can start soon.
     pace: Pace,
-    /// Numbers consumers, and keeps the order of tasks with equal keys.
+    /// The number of the newest consumer. A ticket has that of its own, which tells its connection and session.
     last_consumer: u32,
-    /// It starts in the middle, which leaves lower numbers for tasks that go first.
+    /// Keeps the order of tasks with equal keys. It starts in the middle, which leaves lower numbers for tasks that go
+    /// first.
     serial: u64,
     random: u64,
     /// When the executor has last got or ended a task.
     progress: Instant,
-    /// When it has got each of those that are ahead of its slots.
+    /// When the executor got each task that is ahead and may be recalled.
     ahead: VecDeque<Instant>,
-    /// The same for all that have no slot yet, where their wait is limited.
+    /// The same for all its tasks without a slot. Only `overdue.rs` needs that, if there is a visibility timeout.
     queued: VecDeque<Instant>,
-    /// Until when the running task has the worker to itself.
+    /// Until when no other task starts, because the running one is suspected of killing workers.
     alone_until: Option<Instant>,
-    /// Each first question to the judge moves this time on. While it is too far ahead, new tasks start without one.
+    /// Limits the rate of questions to the judge. Each first question moves this time on. While it is too far in the
+    /// future, redelivered tasks start without a question.
     asked_until: Instant,
 }
 
@@ -95,21 +101,27 @@ struct Check<T> {
 struct Link {
     first_consumer: u32,
     since: Option<Instant>,
-    /// The limit of each new subscription, and the last one of the session.
+    /// The prefetch limit of each new subscription.
     opening: usize,
+    /// The values of the last [`Action::Limit`].
     limit: Option<(Prefetch, usize)>,
     channel: Channel,
     /// How many of its tasks the executor has settled.
     settled: usize,
+    /// Whether the executor asked for a higher prefetch count at the last step.
     is_boosted: bool,
+    /// Whether the worker fetches nothing, because its tasks have waited beyond the visibility timeout.
     is_blocked: bool,
+    /// Whether an [`Action::Ask`], and whether an [`Action::Poll`], has no answer yet.
     is_asking: bool,
     is_polling: bool,
-    /// The last tasks that the worker has left to others while it stood back.
+    /// The fingerprints of the last tasks that the worker has left to others while it had no consumer.
     passed: VecDeque<u64>,
     rotation: Rotation,
+    /// Whether the limit store has a task that may start, and whether the store is next for a slot, not the queues.
     store_is_due: bool,
     is_stores_turn: bool,
+    /// Whether the line is next for a slot, not the due countdowns.
     is_lines_turn: bool,
 }
 
@@ -122,14 +134,15 @@ struct Channel {
     tasks: Tally,
 }
 
-/// When the backlog of rate limits goes back to its queues.
+/// Times the return of the *backlog* to its queues: the tasks that wait for a rate limit beyond the prefetch count.
 #[derive(Default)]
 struct Rotation {
-    /// Since when the worker has had it.
+    /// Since when the worker has had a backlog without returning any of it.
     since: Option<Instant>,
-    /// When a worker has last started. Nobody knows when it consumes, so the pauses double from then on.
+    /// When another worker last started. Nobody knows when that begins to consume, so the pauses between returns double
+    /// from then on.
     joined: Option<Instant>,
-    /// Whether tasks have come that may join it.
+    /// Whether tasks have come that may join the backlog.
     has_news: bool,
 }
 
@@ -178,7 +191,8 @@ impl<T: Task> Machine<T> {
         self.actions.clear();
     }
 
-    /// Counts a delivery: from a queue, by its current consumer or not, or else from the limit store.
+    /// Counts a delivery, and returns its ticket. `from` is its queue and whether that queue's current consumer has
+    /// delivered it, or `None` for the limit store.
     pub(crate) fn deliver(&mut self, from: Option<(QueueId, bool)>) -> Ticket {
         let mut ticket = Ticket { has_turn: from.is_none(), ..Ticket::default() };
         if let Some((id, is_current)) = from {
@@ -259,7 +273,8 @@ impl<T: Task> Machine<T> {
         self.session.total() + self.orphans.total() + self.stored.total() == self.session[State::Scheduled]
     }
 
-    /// Whether a [`Report`] calls for a step at once. While short tasks flow, the next delivery is soon enough.
+    /// Whether the [`Report`] of a task's settlement or end calls for a step at once. The next delivery is soon enough
+    /// only while many short tasks flow, and no waiting task or limit depends on the exact number of free slots.
     pub(crate) fn awaits_reports(&self) -> bool {
         self.pace.ahead() < 2 * self.facts.slots
             || self.rules.is_disabled
@@ -269,7 +284,8 @@ impl<T: Task> Machine<T> {
             || self.session.total() + self.stored.total() > self.session.with_executor()
     }
 
-    /// Every change of a state before the executor goes through here.
+    /// Moves a task to another state, and updates the counts. All changes before the executor has the task go through
+    /// here.
     pub(crate) fn shift(&mut self, task: &mut T, state: State) {
         let before = *task.ticket();
         task.ticket_mut().state = state;
@@ -279,6 +295,7 @@ impl<T: Task> Machine<T> {
         task.show(state);
     }
 
+    /// Counts that a task has left the state of its ticket, for the state `next` or for good.
     fn left(&mut self, Report { ticket, next, queue }: Report) {
         let is_of_session = ticket.consumer >= self.link.first_consumer;
         self.count(&ticket, -1);
@@ -310,6 +327,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
+    /// Tells the broker of a change in a queue's exempt deliveries. RabbitMQ has no such notion.
     fn exempt(&mut self, queue: &Arc<str>, change: isize) {
         if change != 0 && self.rules.broker != Broker::Credit {
             self.actions.push_back(Action::Exempt(queue.clone(), change));
@@ -318,6 +336,7 @@ impl<T: Task> Machine<T> {
 
     /// A time of up to a quarter more, which keeps workers from acting in step.
     fn jitter(&mut self, time: Duration) -> Duration {
+        // A linear congruential generator. Its top byte, divided by 1024, is below a quarter.
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         time + time * (self.random >> 56) as u32 / 1024
     }

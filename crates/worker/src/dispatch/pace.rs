@@ -1,7 +1,8 @@
 //! Estimates how many tasks a worker can start soon.
 //!
-//! A worker holds as many as its slots finish within the *horizon*, by the mean duration of the last tasks. It holds no more
-//! than it has lately needed, so a worker with little to do takes nothing that it might have to return.
+//! A worker holds as many as its slots finish within the *horizon*, a short time, by the mean duration of the last
+//! tasks. It holds no more than have ended in one of the last *periods*, so a worker with little to do takes nothing
+//! that it might have to return.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use tokio::time::Instant;
 use super::interface::Facts;
 use super::state::Ticket;
 
-/// The horizon is so many round trips to the broker, within these bounds. A slot that waits for one loses 2.5 % at most.
+/// The horizon is so many round trips to the broker, within these bounds. So a slot that waits one round trip for its
+/// next task loses 2.5 % of its time at most.
 const ROUND_TRIPS: u32 = 40;
 const MIN_HORIZON: Duration = Duration::from_millis(50);
 const MAX_HORIZON: Duration = Duration::from_secs(1);
@@ -25,7 +27,7 @@ const MAX_AHEAD: usize = 64;
 const STEP: usize = 4;
 /// For so long a large task or one with a rate limit keeps the count at Celery's.
 const EFFECT: Duration = Duration::from_secs(10);
-/// So many deliveries in a row that wait for their ETA or their limits are a backlog. A pause ends the row.
+/// So many consecutive deliveries that wait for their ETA or their limits are a *backlog*. A [`PAUSE`] ends the streak.
 const BACKLOG: usize = 64;
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -34,15 +36,18 @@ pub(super) struct Pace {
     horizon: Duration,
     ahead: usize,
     period_end: Option<Instant>,
+    /// How many tasks had ended before the current period.
     ended_before: u64,
     /// How many tasks have ended in each of the last periods.
     periods: [usize; REMEMBERED],
+    /// Until when a large task, and one with a rate limit, keep the count at Celery's.
     large_until: Option<Instant>,
     rated_until: Option<Instant>,
-    /// The last deliveries that needed no slot, how many of them had limits, and when the last one came.
-    row: usize,
+    /// The number of consecutive deliveries that needed no slot, how many of them had limits, and when the last one
+    /// came.
+    streak: usize,
     limited: usize,
-    row_at: Option<Instant>,
+    streak_at: Option<Instant>,
 }
 
 impl Pace {
@@ -71,7 +76,7 @@ impl Pace {
 
     /// Whether the worker may take many messages at once without keeping tasks from others.
     pub(super) fn has_backlog(&self) -> bool {
-        self.row >= BACKLOG
+        self.streak >= BACKLOG
     }
 
     pub(super) fn limited(&self) -> usize {
@@ -80,29 +85,31 @@ impl Pace {
 
     /// Whether time alone changes its answers.
     pub(super) fn is_active(&self) -> bool {
-        self.ahead > 0 || self.row_at.is_some()
+        self.ahead > 0 || self.streak_at.is_some()
     }
 
-    /// Notes a delivery. One that needs a slot ends the row of those that do not.
+    /// Notes a delivery. One that needs a slot ends the streak of those that do not.
     pub(super) fn note(&mut self, ticket: &Ticket, is_scheduled: bool, is_limited: bool, now: Instant) {
         if ticket.is_large {
             self.large_until = Some(now + EFFECT);
         }
-        (self.row, self.limited, self.row_at) = match is_scheduled || is_limited {
-            true => (self.row + 1, self.limited + usize::from(!is_scheduled), Some(now)),
+        (self.streak, self.limited, self.streak_at) = match is_scheduled || is_limited {
+            true => (self.streak + 1, self.limited + usize::from(!is_scheduled), Some(now)),
             false => (0, 0, None),
         };
     }
 
+    /// Notes the redelivery of a finished task. Thousands usually follow and need no slot, so that is a backlog at
+    /// once.
     pub(super) fn note_repeat(&mut self, now: Instant) {
-        (self.row, self.row_at) = (BACKLOG, Some(now));
+        (self.streak, self.streak_at) = (BACKLOG, Some(now));
     }
 
     pub(super) fn note_rate(&mut self, now: Instant) {
         self.rated_until = Some(now + EFFECT);
     }
 
-    /// The tasks have turned out to be long.
+    /// Resets the estimate, because the tasks have turned out to be long.
     pub(super) fn stall(&mut self, facts: &Facts) {
         (self.ahead, self.periods, self.ended_before) = (0, [0; REMEMBERED], facts.ended);
     }
@@ -112,10 +119,11 @@ impl Pace {
         self.horizon = (facts.round_trip * ROUND_TRIPS).clamp(MIN_HORIZON, MAX_HORIZON);
         self.large_until.take_if(|until| *until <= now);
         self.rated_until.take_if(|until| *until <= now);
-        if self.row_at.take_if(|at| *at + PAUSE <= now).is_some() {
-            (self.row, self.limited) = (0, 0);
+        if self.streak_at.take_if(|at| *at + PAUSE <= now).is_some() {
+            (self.streak, self.limited) = (0, 0);
         }
         let period = self.horizon * PERIOD;
+        // After a long time without an update, all remembered periods are out of date.
         if self.period_end.is_some_and(|end| now > end + period * REMEMBERED as u32) {
             self.stall(facts);
         }
@@ -128,7 +136,8 @@ impl Pace {
         let needed = self.periods.into_iter().fold(ended, usize::max);
         let soon = self.horizon.as_micros() * facts.slots as u128 / facts.mean.as_micros().max(1);
         let wanted = if needed < FEW { 0 } else { needed.min(soon.try_into().unwrap_or(needed)) };
-        // The estimate is rounded down to a step. It rises at once, and falls only when half of it is too much.
+        // The estimate is the maximum, divided by `STEP` until it fits. It rises at once, and falls only when less than
+        // half of it is wanted.
         let mut step = facts.slots * MAX_AHEAD;
         while step > wanted {
             step /= STEP;

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::task::Rate;
 
-/// The delay of one item that does not delay the next one: timers are coarse.
+/// An item may be released so late without delaying the next one, because timers are coarse.
 const LATE: Duration = Duration::from_millis(5);
 /// The longest interval, which means forever: larger ones would overflow.
 const LONGEST: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
@@ -70,7 +70,8 @@ impl<T> RateLimiter<T> {
         self.turns.iter().take_while(|(turn, _)| *turn <= time).count()
     }
 
-    /// When a further item of a task would be released behind those that go `first`, and the interval after it.
+    /// When a further item of a task would be released, if it waited only behind the leading items for which `first` is
+    /// true. Also returns the task's interval.
     pub(super) fn next_free(
         &self,
         name: &str,

@@ -1,34 +1,34 @@
-//! The states of a task, and how they are counted.
+//! The states of a task in the dispatch machine, and how they are counted.
 
 use std::ops::Index;
 use std::sync::{Arc, Once};
 
 /// Identifies a queue within a connection.
 pub(crate) type QueueId = u32;
-/// The queue of a task that only this worker may have. It cannot return.
+/// Stands for the queue of a task that runs from memory, because the broker has lost its message. It cannot return.
 pub(crate) const NO_QUEUE: QueueId = QueueId::MAX - 1;
 
 /// Where a task is between its delivery and its end.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum State {
-    /// Its message is read, or is settled without a run.
+    /// Its message is being read, or is about to be settled without a run.
     #[default]
     Settling,
     /// It waits for its ETA.
     Scheduled,
-    /// Its ETA has come, and it waits for a slot beside the prefetch count. Only adaptive delivery has this state.
+    /// Its ETA has come, and it waits for a slot outside the prefetch count. Only adaptive delivery has this state.
     Due,
     /// It is on its way to the limit store.
     Offered,
-    /// That store is unavailable or full.
+    /// It waits to be offered again, because the limit store is unavailable or full, or it may be a duplicate.
     Unstored,
     /// It waits for its rate limit.
     Throttled,
-    /// The same, and the worker takes the tasks behind it.
+    /// The same, but outside the prefetch count, so that the worker gets the tasks behind it.
     Backlogged,
     /// It waits for a slot.
     Ready,
-    /// It waits for the judge's answer, or to run alone.
+    /// It waits for the judge's answer, or for the worker to empty so that it can run alone.
     Checking,
     /// Another worker runs it.
     Elsewhere,
@@ -36,7 +36,7 @@ pub(crate) enum State {
     Starting,
     /// The executor has it, and acknowledges it at its end.
     Running,
-    /// It has ended and left its slot. It is acknowledged when its writes are made.
+    /// It has ended and left its slot. It is acknowledged when its result and its messages are written.
     Writing,
     /// It runs, and its message is settled.
     Acknowledged,
@@ -61,10 +61,10 @@ impl State {
 pub(crate) struct Ticket {
     pub(super) state: State,
     pub(super) queue: QueueId,
-    /// Counts up with each new consumer. It is 0 for the limit store.
+    /// The number of the consumer that has delivered it. It is 0 for the limit store.
     pub(super) consumer: u32,
     pub(super) was_scheduled: bool,
-    /// Whether a limit has given it a turn, which it would lose in its queue.
+    /// Whether it comes from the limit store or has waited for its rate limit. Back in its queue, it would wait again.
     pub(super) has_turn: bool,
     /// Whether its queue has counted several deliveries of it.
     pub is_worn: bool,
@@ -74,7 +74,9 @@ pub(crate) struct Ticket {
     pub was_passed_on: bool,
     /// Whether it may have started on another worker, so that the judge is asked first.
     pub is_suspect: bool,
+    /// Whether it is suspected of killing workers, so that no other task may run beside it.
     pub runs_alone: bool,
+    /// Whether it fails if this worker dies too.
     pub is_last_attempt: bool,
     pub is_large: bool,
     pub can_expire: bool,
@@ -82,7 +84,7 @@ pub(crate) struct Ticket {
     pub rank: u8,
 }
 
-/// A task has left the state of this ticket.
+/// Tells the machine that a task has left the state of this ticket.
 #[derive(Debug, Clone)]
 pub(crate) struct Report {
     pub ticket: Ticket,
@@ -97,7 +99,8 @@ impl Ticket {
         self.consumer == 0
     }
 
-    /// Its message is settled.
+    /// Notes that the message is settled. Returns a report the first time: a task with the executor counts on, and any
+    /// other ends.
     pub(crate) fn settle(&mut self) -> Option<Report> {
         let report =
             Report { next: self.state.is_with_executor().then_some(State::Acknowledged), ..self.end() };
@@ -108,7 +111,7 @@ impl Ticket {
         self.state == State::Acknowledged
     }
 
-    /// It has ended, but its writes wait. Only a message that is not settled still counts.
+    /// Notes that the task has left its slot while its writes wait. It counts on only if its message is not settled.
     pub(crate) fn leave_slot(&mut self) -> Option<Report> {
         let next = (self.state != State::Acknowledged).then_some(State::Writing);
         let report = self.state.is_with_executor().then(|| Report { next, ..self.end() })?;
@@ -116,7 +119,7 @@ impl Ticket {
         Some(report)
     }
 
-    /// The worker no longer has it.
+    /// The report that the worker no longer has the task.
     pub(crate) fn end(self) -> Report {
         Report { ticket: self, next: None, queue: None }
     }
@@ -167,7 +170,7 @@ impl Tally {
         self.unsettled() - self.exempt()
     }
 
-    /// Those of them that neither have a slot nor wait for one.
+    /// The counted tasks that neither have a slot nor wait for one.
     pub(super) fn blocked(&self) -> usize {
         self[State::Throttled] + self[State::Settling] + self[State::Offered]
     }

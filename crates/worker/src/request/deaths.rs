@@ -22,7 +22,8 @@ const DEAD_LETTERED: [&str; 7] = [
     "x-last-death-reason",
 ];
 
-/// One of these headers. None counts in a message that was dead-lettered, and sent to its queue again.
+/// Reads a header about deaths. It is ignored in a message that was dead-lettered and then sent to its queue again, so
+/// that such a task starts afresh.
 fn header<'a>(headers: &'a TaskHeaders, name: &str) -> Option<&'a Value> {
     headers.other.get(name).filter(|_| headers.other.get("x-death").is_none())
 }
@@ -38,7 +39,8 @@ pub(crate) fn condemn(headers: &mut Map, reason: &str) {
     headers.insert(DEAD_LETTER_REASON, reason);
 }
 
-/// The headers for a copy with this count. With a reason, it does not run again.
+/// The headers for a copy with this count of deaths. With a reason, the copy does not run again. With `is_alone`, no
+/// other task runs beside it. That header holds the number of retries, so that a retry, which inherits it, ignores it.
 pub(crate) fn with_deaths(
     info: &RequestInfo,
     count: u32,
@@ -67,7 +69,8 @@ impl RequestInfo {
         count.and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
     }
 
-    /// Whether it is a late task whose first delivery this worker has given back, which would look like a death.
+    /// Whether it is a late task whose first delivery this worker has given back. Recovery records that, because the
+    /// redelivery would otherwise look like a death.
     pub(crate) fn is_first_return(&self) -> bool {
         let is_returned = !self.is_settled() && self.progress.end() == Some(End::Orderly);
         self.policy.acks_late

@@ -11,16 +11,18 @@ use super::info::Origin;
 pub(crate) fn read(delivery: Delivery, accept: &Accept) -> (Origin, Result<TaskMessage, TaskError>) {
     let Delivery { redelivered, mut exchange, mut routing_key, queue, mut message, .. } = delivery;
     if delayed::has_delayed(&exchange) {
-        // The routing key mostly encodes the delay: a retry with it would not reach the queue.
+        // RabbitMQ's delayed delivery has put the delay into the routing key, so a retry with it would not reach the
+        // queue.
         (exchange, routing_key) = (String::new(), queue.to_string());
         forget_delay(&mut message.headers);
     }
     (Origin { exchange, routing_key, queue, redelivered }, TaskMessage::decode(message, accept))
 }
 
-/// Whether [`read`] certainly accepts a message, as it does the usual call of protocol 2 without a time or compression.
+/// A quick test of whether [`read`] certainly accepts a message, so that the caller need not keep a copy for an error
+/// report. It passes the usual call of protocol 2 without an ETA, an expiry or compression.
 ///
-/// `TaskHeaders::from_map` replaces an unfit value of any header that is not named here.
+/// Headers that are not named here cannot make a message invalid: `TaskHeaders::from_map` replaces their unfit values.
 pub(crate) fn is_plainly_valid(Message { headers, body, .. }: &Message) -> bool {
     let is_named = |name| matches!(headers.get(name), Some(Value::String(text)) if !text.is_empty());
     let is_plain = |(name, value): (&str, &Value)| match (name, value) {
@@ -30,6 +32,7 @@ pub(crate) fn is_plainly_valid(Message { headers, body, .. }: &Message) -> bool 
         ("eta" | "expires" | "compression" | "timelimit", _) => false,
         _ => true,
     };
+    // A body that starts with `{` may be of protocol 1.
     is_named("task") && is_named("id") && !body.starts_with(b"{") && headers.iter().all(is_plain)
 }
 

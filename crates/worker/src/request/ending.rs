@@ -13,8 +13,9 @@
 //!
 //! Messages that never become a task here, such as invalid ones or those that move to the store, are settled in `consume/`.
 //!
-//! The two decisions fall at different times. A message is settled as soon as the outcome is stored, or at the start. What
-//! a fault may have done to the run is known only when the request is dropped.
+//! [`ending`] and [`redelivery`] are called at different times. A message is settled as soon as the outcome is stored,
+//! or at the start. Whether a fault of the broker has *spoiled* the run, by losing its result or a message that it
+//! sent, is known only when the request is dropped.
 
 use crate::acks::RerunReason;
 
@@ -63,9 +64,11 @@ pub enum Outcome {
     HandedOverWithoutCopy,
     /// Its arguments do not fit the keys of its limits, and its failure is stored.
     Unfit,
-    /// Celery's tracer has raised an error, so its request reports no end. Celery runs a late task again after a restart.
+    /// Celery's `trace_task` itself has raised an error, so no end is reported. Celery runs such a late task again
+    /// after a restart.
     Untraced {
-        /// Whether this was its first delivery. The limit store returns a task at once, so it does that only once.
+        /// Whether this was its first delivery. Only that one is requeued, because the limit store gives it out again
+        /// at once.
         is_first: bool,
     },
     /// Rust cannot read its body or the keys of its limits, or its message is past a limit of Python's decoders.
@@ -173,8 +176,8 @@ pub(crate) struct ConnectionState {
 /// What happens if the message of an acknowledged task is delivered again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Redelivery {
-    /// Why the task must run again then. Without a reason, a delivery that has waited for this run is only acknowledged.
-    /// A rollback is no reason any more once Redis shows that it has lost nothing.
+    /// Why the task must run again then. Without a reason, a second delivery that has waited for this run is only
+    /// acknowledged. `Rollback` stops being a reason once Redis shows that it has lost nothing.
     pub rerun_reason: Option<RerunReason>,
     /// Whether the history of acknowledgements gets an entry, so that this worker skips a later delivery. It skips none
     /// once it has seen two equal messages, because one may be another call.
@@ -183,12 +186,14 @@ pub(crate) struct Redelivery {
     pub is_recorded_as_finished: bool,
 }
 
-/// Decides whether a second run is needless. It repairs what the same fault has done to the first one, so any doubt allows it.
+/// Decides whether a second run is needless. The fault that lost the acknowledgement may also have spoiled the first
+/// run, and a second run repairs that. So any doubt allows it.
 pub(crate) fn redelivery(run: FirstRun, mode: AckMode, connection: ConnectionState) -> Redelivery {
     let is_late = mode != AckMode::Early;
     // The timeout destroys no message, and would end every further run in the same way.
     let would_time_out_again = is_late && connection.has_timed_out;
-    // A result that follows the fault cannot be undone by it.
+    // A rollback can undo only earlier writes. If the connection is lost already and the task sent nothing, its only
+    // write is its result, which follows the fault.
     let may_have_written_before_fault = run.may_have_sent || !connection.is_lost;
 
     // No redelivery repairs a task from the limit store. `reruns.rs` sends a late one again if it may be spoiled.

@@ -30,13 +30,15 @@ pub(crate) struct Handovers {
     pub after: Duration,
     pub queues: Queues,
     pub transport: Arc<dyn Transport>,
-    /// The names of tasks, each with a reason that the worker has given for not handing it over.
+    /// The warnings that were logged, each as a task's name and the reason why it is not handed over.
     pub warned: Mutex<HashSet<(String, String)>>,
 }
 
 impl Handovers {
-    /// `has_progress` says that this run has stored a step or an item.
+    /// Whether and why a task that `ran` for so long stops at this checkpoint. `has_progress` says that this run has
+    /// stored a checkpoint: the result of a step, or of an item of a loop.
     pub(crate) fn stop(&self, info: &RequestInfo, ran: Duration, has_progress: bool) -> Option<Stop> {
+        // Both the soft and the hard time limit are enforced.
         self.stop_before(info.policy.first_limit(true, true), info, ran, has_progress)
     }
 
@@ -51,14 +53,15 @@ impl Handovers {
         if has_progress {
             info.progress.advance();
         }
-        // A task that has started does not expire.
+        // A task that has started does not expire, so the check gets the earliest possible time.
         if self.revokes.check(info, DateTime::<chrono::Utc>::MIN_UTC).is_some() {
             return Some(Stop::Revoked);
         }
         let is_ending = self.shutdown.current() != Shutdown::No;
         let is_long = !self.after.is_zero() && ran.as_millis() >= self.after.as_millis();
-        // The other half is for the step or item that began just before.
+        // The other half of the limit is for the step or item that began just before.
         let is_near_limit = limit.is_some_and(|limit| ran >= limit / 2);
+        // At a shutdown, a handover needs a broker that outlasts this worker.
         let is_due = if is_ending { self.transport.capabilities().durable } else { is_long || is_near_limit };
         if !is_due {
             return None;
@@ -100,7 +103,7 @@ impl Handovers {
 }
 
 impl RequestInfo {
-    /// The number of messages of its call that a handover has replaced.
+    /// How often this call has been handed over.
     pub(crate) fn handovers(&self) -> u32 {
         self.headers.other.get(HANDOVERS).and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0)
     }
@@ -111,6 +114,7 @@ impl RequestInfo {
         CallPolicy::new(&self.headers, &declared, settings)
     }
 
+    /// What a resumable task is told of its earlier runs. `failed` is the id of a failed task that this one retries.
     pub(crate) fn past(&self) -> Past {
         Past {
             handovers: self.handovers(),
@@ -119,6 +123,7 @@ impl RequestInfo {
         }
     }
 
+    /// The copy of its message with which it continues after a handover.
     pub(crate) fn continuation(&self) -> TaskMessage {
         let mut message = self.message();
         forget_deliveries(&mut message);

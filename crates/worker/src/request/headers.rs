@@ -9,9 +9,10 @@ pub const RETRY_OF: &str = "celeriac_retry_of";
 pub(crate) const HANDOVERS: &str = "celeriac_handovers";
 /// The header that says since when a task waits for a worker which has it.
 pub(crate) const UNKNOWN_SINCE: &str = "celeriac_unknown_since";
-/// The header with the number of deliveries that ended with a death.
+/// The header with the number of deliveries that ended with the crash of a process or worker.
 pub(super) const DEATHS: &str = "celeriac_deliveries";
-/// The header of a task that runs alone. It has the number of retries, because a retry inherits all headers.
+/// The header of a task that is suspected of killing workers, and so runs with no other beside it. Its value is the
+/// number of retries, so that a retry, which inherits all headers, can tell that it is not meant.
 pub(super) const ALONE: &str = "celeriac_alone";
 /// The headers in which a quorum queue counts the deliveries of a message.
 pub(crate) const QUEUE_COUNTS: [&str; 2] = ["x-delivery-count", "x-acquired-count"];

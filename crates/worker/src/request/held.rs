@@ -1,7 +1,8 @@
 //! The requests that a worker holds, for remote control and for messages that are delivered again.
 //!
-//! A request stays in the list until its [`Listing`] is dropped. That drop also decides whether a second delivery of its
-//! message runs, by `ending.rs`.
+//! A request stays in the list until its [`Listing`] is dropped. That drop also decides whether a second delivery of
+//! its message runs, by `ending.rs`. The *history* remembers acknowledged messages by their *key*, a hash of their
+//! content. *Twins* are different messages with one key, and are never skipped.
 
 use std::borrow::Borrow;
 use std::collections::{HashMap, HashSet};
@@ -37,18 +38,22 @@ pub(crate) enum Recognized {
 #[derive(Default)]
 pub(crate) struct HeldRequests {
     held: Mutex<HashSet<ById>>,
-    /// Requests whose id a later one has taken, by address. They still count: a long task must not vanish for
-    /// the liveness check. Locked after `held`.
+    /// Requests whose id a later one has taken, by their address in memory. They still count, or the liveness check
+    /// would miss a long task. Lock this after `held`.
     replaced: Mutex<HashMap<usize, Arc<RequestInfo>>>,
     /// The messages that were acknowledged last.
     pub(crate) acknowledged: AckHistory,
     /// The acknowledgements of all sessions that deliver tasks.
     sessions: Mutex<Vec<Weak<SessionAcks>>>,
+    /// The tasks that a shutdown returns, for the log.
     pub(crate) returned: ReturnedTasks,
+    /// The early tasks that have just started, for the recovery log.
     pub(crate) starts: Starts,
+    /// How many tasks have ended, and their mean duration.
     pub(crate) ended: Ends,
     /// By queue, the tasks that wait here for a worker that knows them. They are no requests.
     pub(crate) unregistered: Mutex<HashMap<Arc<str>, u64>>,
+    /// The sender behind [`follow_ends`](Self::follow_ends).
     ends: OnceLock<mpsc::UnboundedSender<Arc<RequestInfo>>>,
 }
 
@@ -75,6 +80,7 @@ impl HeldRequests {
         sessions.push(Arc::downgrade(acks));
     }
 
+    /// The most important kind of settlement that the broker has yet to get on any open session.
     pub(crate) fn owed(&self) -> Owed {
         let sessions = lock(&self.sessions);
         let open = sessions.iter().filter_map(Weak::upgrade).filter(|acks| !acks.is_void());
@@ -86,7 +92,7 @@ impl HeldRequests {
         Unregistered(self.clone(), queue.clone())
     }
 
-    /// Yields the requests whose end concerns other workers. Call it once.
+    /// Yields the requests whose end must go into the recovery log. Call it once.
     pub(crate) fn follow_ends(&self) -> mpsc::UnboundedReceiver<Arc<RequestInfo>> {
         let (sender, ends) = mpsc::unbounded_channel();
         let _ = self.ends.set(sender);
@@ -102,7 +108,7 @@ impl HeldRequests {
         Listing { requests: self.clone(), info: info.clone(), is_moved: false, acknowledgement: None }
     }
 
-    /// Notes why the connection has ended.
+    /// If RabbitMQ's `consumer_timeout` has ended the connection, notes that on all running tasks.
     pub(crate) fn disconnected(&self, error: &Error) {
         if is_consumer_timeout(error) {
             self.at(Stage::Active).iter().for_each(|info| info.progress.time_out());
@@ -128,7 +134,8 @@ impl HeldRequests {
         newest.iter().chain(replaced.values()).find(runs).cloned().or(newest)
     }
 
-    /// Finds out whether a message was delivered again although its task has run or still runs.
+    /// Finds out whether a message was delivered again although its task has run or still runs. `may_wait` says whether
+    /// the second delivery may wait for the end of a running request, instead of running beside it.
     pub(crate) fn recognize(
         &self,
         id: &str,
@@ -198,8 +205,10 @@ impl HeldRequests {
 pub(crate) struct Listing {
     pub(super) requests: Arc<HeldRequests>,
     info: Arc<RequestInfo>,
-    /// Whether a copy waits elsewhere. Its end says nothing about the durations of tasks.
+    /// Whether the message has moved on without a run, so that this request does not count for the mean duration of
+    /// tasks.
     pub(super) is_moved: bool,
+    /// Set once the message is acknowledged. The drop then decides whether a redelivery may be skipped.
     pub(super) acknowledgement: Option<Acknowledgement>,
 }
 
@@ -209,7 +218,8 @@ impl Listing {
         self.requests.returned.add(&self.info.headers);
     }
 
-    /// Lets the history take the next delivery of its message for the first.
+    /// Makes the history forget this delivery, so that the next one, which is not marked as redelivered, is not taken
+    /// for a twin.
     pub(crate) fn expect_again(&self) {
         self.info.key.inspect(|key| self.requests.acknowledged.returned(*key));
     }
@@ -256,7 +266,7 @@ impl Listing {
     fn remember(&self, acknowledgement: &Acknowledgement) {
         let Some(key) = self.info.key else { return };
         let newest = self.requests.find(&self.info.headers.id);
-        // A twin may have arrived before all that the history remembers.
+        // A twin that is still held may have arrived so long ago that the history has forgotten it.
         if newest.is_some_and(|newest| !Arc::ptr_eq(&newest, &self.info) && newest.key == Some(key)) {
             self.requests.acknowledged.add_twins(key);
         } else {
@@ -277,15 +287,18 @@ impl Drop for Listing {
             self.requests.ended.add(progress.duration());
         }
         progress.dropped();
+        // The recovery log needs the end if it has the start, if the end was not orderly, or if a return could look
+        // like a death.
         let concerns_other_workers =
             progress.is_recorded() || progress.end() != Some(End::Orderly) || self.info.is_first_return();
         if concerns_other_workers && let Some(ends) = self.requests.ends.get() {
             let _ = ends.send(self.info.clone()); // the worker has ended
         }
-        // Other parts may keep the details for longer, but must not keep the second delivery.
+        // The `RequestInfo` may live on elsewhere, so a waiting second delivery is requeued now.
         drop(self.info.redelivered.settle());
         let mut requests = lock(&self.requests.held);
-        // A new call may have replaced it.
+        // If a new call with the same id has replaced this request, that call is put back, and this one leaves
+        // `replaced`.
         let listed = requests.take(self.info.headers.id.as_str());
         if listed.as_ref().is_none_or(|listed| !Arc::ptr_eq(&listed.0, &self.info)) {
             requests.extend(listed);

@@ -31,7 +31,7 @@ pub struct RequestInfo {
     pub origin: Origin,
     /// The task that it calls.
     pub task: Arc<TaskEntry>,
-    /// The task with limits whose function it calls, if it is a map.
+    /// For Celery's `map`, `starmap` and `chunks`: the limited task whose function they call.
     pub(crate) called: OnceLock<Arc<TaskEntry>>,
     /// The options of this call: from the message, else the task, else the settings.
     pub policy: CallPolicy,
@@ -43,7 +43,8 @@ pub struct RequestInfo {
     pub(crate) redelivered: Redelivered,
     /// The connection that the worker had when it received the task.
     pub(crate) connection: u32,
-    /// What is announced of it, and the event that waits for its start.
+    /// How much the log, the app and monitors have heard of its receipt, and its `task-received` if that is not sent
+    /// yet.
     pub(crate) announced: Mutex<(Announced, Option<SendEvent>)>,
     /// The bytes of a compressed body, for an executor in another process.
     pub(crate) decompressed: Option<Box<Result<Bytes, DecodeError>>>,
@@ -119,14 +120,14 @@ impl RequestInfo {
         self.headers.expires.is_some() || self.properties.expiration.is_some()
     }
 
-    /// Says that its retry may be with the broker, although this run goes on. An early task then needs no verdict.
+    /// Notes that this run may have sent its retry already. If the worker dies now, others must not fail an early task.
     pub fn note_retry(&self) {
         if !self.policy.acks_late {
             self.progress.spare();
         }
     }
 
-    /// Says when that retry is due.
+    /// Notes when that retry is due, so that a unique task can keep its key until then.
     pub fn note_retry_eta(&self, eta: DateTime<Utc>) {
         let wait = (eta - Utc::now()).num_seconds().clamp(0, u32::MAX.into());
         self.progress.retry_wait.store(wait as u32, Ordering::Relaxed);
@@ -137,7 +138,9 @@ impl RequestInfo {
         matches!(&self.task.task.limits, Ok(Some(limits)) if limits.locks_retries())
     }
 
-    /// Whether a second delivery that waits for this run can be skipped then, if the run succeeds.
+    /// Whether a second delivery could be skipped if this run succeeds. The message must be recognizable. And either
+    /// the broker confirms what tasks send, or only `consumer_timeout` has ended the connection, which loses no
+    /// message.
     pub(crate) fn may_replace_repeat(&self, confirms_sends: bool) -> bool {
         self.key.is_some() && (confirms_sends || self.progress.has_timed_out())
     }
@@ -161,7 +164,7 @@ impl RequestInfo {
         }
     }
 
-    /// Sends `task-received`, if that has waited.
+    /// Sends `task-received`, if it is still unsent. It waits while the task may return to its queue.
     pub(crate) fn send_received(&self) {
         let (level, event) = &mut *lock(&self.announced);
         if let Some(send) = event.take() {
@@ -196,7 +199,8 @@ impl RequestInfo {
         xxhash_rust::xxh3::xxh3_64_with_seed(self.headers.id.as_bytes(), self.headers.retries.into())
     }
 
-    /// The header that tells the next worker what is announced of it.
+    /// The name and value of the header that tells the next worker how much of `announced` is done. The value is the
+    /// number of retries, so that a retry ignores the header.
     pub(crate) fn mark(&self) -> Option<(&'static str, u32)> {
         lock(&self.announced).0.header().zip(Some(self.headers.retries))
     }

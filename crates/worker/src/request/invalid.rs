@@ -8,7 +8,8 @@ use crate::base::arguments::{log_values, without_values};
 /// The most bytes of a body that are logged.
 const LOGGED_BODY: usize = 1024;
 
-/// Logs a message that is not a task, or an invalid one. Only a Python app has the body in that line, as in Celery.
+/// Logs a message that is not a task, or an invalid one. For a Python app the line has the body, as in Celery. For a
+/// Rust program (`is_native`), the body goes only to `log_values`, the separate log of argument values.
 pub(crate) fn log_invalid(error: &TaskError, origin: &Origin, body: &[u8], is_native: bool) {
     let (queue, text) = (&origin.queue, error.to_string());
     let contents = format!("\nThe contents of the message body was: {}", shown(body));

@@ -15,7 +15,8 @@ pub struct CallPolicy {
     pub acks_late: bool,
     /// With `acks_late`, acknowledge also when it failed or timed out.
     pub acks_on_failure_or_timeout: bool,
-    /// The app has not asked for `acks_late`. Whatever its outcome is, it is acknowledged at its end.
+    /// `acks_late` is set only by `postpone_ack`, not by the app. Every outcome is acknowledged
+    /// then.
     pub is_ack_postponed: bool,
     pub(crate) ignore_result: bool,
     pub(crate) store_errors: bool,
@@ -64,8 +65,9 @@ impl CallPolicy {
         }
     }
 
-    /// Celery's event loop sends an early acknowledgement, which a task in that loop delays until its end
-    /// (`celery/worker/consumer/consumer.py`, `call_soon`). So the task outlasts the death of its worker.
+    /// Makes an early task acknowledge at its end, as Celery does in effect with a pool like `solo`: the task blocks
+    /// the event loop that would send the acknowledgement (`celery/worker/consumer/consumer.py`, `call_soon`). So the
+    /// task is delivered again if its worker dies.
     pub(crate) fn postpone_ack(&mut self) {
         if !self.acks_late {
             self.acks_late = true;

@@ -25,13 +25,13 @@ pub enum Stage {
 /// The progress of a request, which other threads can read at any time.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// From the start on it is [`State::Acknowledged`], whenever the message is settled.
+    /// Its state in the dispatch machine. Once the task runs, this is [`State::Acknowledged`], even for a late task.
     state: Mutex<State>,
     /// The start in seconds since 1970, as the bits of a float; zero before the start.
     started: AtomicU64,
     /// The same for its arrival at a worker, if it has waited in the limit store since.
     arrived: AtomicU64,
-    /// The same for the moment at which only the check of its earlier runs kept it from starting.
+    /// The same for the moment when it began to wait for the judge, or for its run on another worker.
     held_up: AtomicU64,
     /// The process that runs it; zero before the start.
     pid: AtomicU32,
@@ -39,10 +39,12 @@ pub struct Progress {
     runtime: AtomicU32,
     /// The seconds for which its retry waits.
     pub(crate) retry_wait: AtomicU32,
+    /// Whether its message is settled, in any way.
     pub(crate) acknowledged: AtomicBool,
     /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], [`HANDED_OVER`], [`FAILED`], [`OTHER`], or 0 before its end.
     outcome: AtomicU8,
-    /// Whether it was acknowledged late, and after its connection was lost.
+    /// Whether it is a late task that was acknowledged only after its connection was lost. The methods explain the next
+    /// flags.
     has_lost_ack: AtomicBool,
     is_doubted: AtomicBool,
     has_sent_nothing: AtomicBool,
@@ -50,7 +52,7 @@ pub struct Progress {
     is_recorded: AtomicBool,
     has_advanced: AtomicBool,
     is_spared: AtomicBool,
-    /// Its id has left the revoked ones while the worker held it.
+    /// It is revoked, although its id has expired from the set of revoked ids while the worker held it.
     pub(crate) stays_revoked: AtomicBool,
     has_timed_out: AtomicBool,
 }
@@ -89,7 +91,8 @@ impl Progress {
         }
     }
 
-    /// When Celery would have started it, if it has waited for the judge or for another worker since.
+    /// When Celery would have started it, if it has waited for the judge or for another worker since. Its expiry is
+    /// checked against that time.
     pub(super) fn held_up(&self) -> Option<DateTime<Utc>> {
         DateTime::from_timestamp_micros((read_time(&self.held_up)? * 1e6) as i64)
     }
@@ -169,7 +172,7 @@ impl Progress {
         self.outcome.load(Ordering::Relaxed) == FAILED
     }
 
-    /// Says that no other worker may fail it, whatever becomes of this one.
+    /// Says that no other worker may fail it if this one dies, because its retry may be sent already.
     pub(super) fn spare(&self) {
         self.is_spared.store(true, Ordering::Relaxed);
     }
@@ -187,7 +190,8 @@ impl Progress {
         self.has_timed_out.load(Ordering::Relaxed)
     }
 
-    /// Says that a fault of the broker may have spoiled this run (`acks/rerun.rs`).
+    /// Says that a fault of the broker may have lost this run's result or a message that it sent. A redelivery then
+    /// runs again.
     pub fn doubt(&self) {
         self.is_doubted.store(true, Ordering::Relaxed);
     }
@@ -206,7 +210,8 @@ impl Progress {
         self.started().is_some() && matches!(self.outcome.load(Ordering::Relaxed), 0 | ABANDONED)
     }
 
-    /// Says that this run has ended without sending a message.
+    /// Says that this run has ended without sending a message, such as the next step of a chain, that the broker could
+    /// lose.
     pub fn sent_nothing(&self) {
         self.has_sent_nothing.store(true, Ordering::Relaxed);
     }
@@ -224,7 +229,7 @@ impl Progress {
         self.outcome.load(Ordering::Relaxed) == RETRIED
     }
 
-    /// Says that this run has stored a step or an item.
+    /// Says that this run of a resumable task has stored a checkpoint, which resets its count of fatal deliveries.
     pub(super) fn advance(&self) {
         self.has_advanced.store(true, Ordering::Relaxed);
     }
@@ -233,7 +238,8 @@ impl Progress {
         self.has_advanced.load(Ordering::Relaxed)
     }
 
-    /// Its checkpoints are stored, so a second delivery would repair nothing.
+    /// Ends it by a handover. That clears any doubt: its checkpoints are stored, so a second delivery would repair
+    /// nothing.
     pub(crate) fn hand_over(&self) {
         self.outcome.store(HANDED_OVER, Ordering::Relaxed);
         self.is_doubted.store(false, Ordering::Relaxed);
@@ -251,7 +257,7 @@ impl Progress {
         self.is_dropped.store(true, Ordering::SeqCst);
     }
 
-    /// `None` while the worker holds it.
+    /// How the request has ended, for the recovery log. `None` while the worker holds it.
     pub(crate) fn end(&self) -> Option<End> {
         self.is_dropped.load(Ordering::SeqCst).then(|| match self.outcome.load(Ordering::Relaxed) {
             ABANDONED if !self.is_spared() => End::Abandoned,
@@ -260,7 +266,7 @@ impl Progress {
         })
     }
 
-    /// Whether other workers know that it runs here.
+    /// Whether the recovery log says that it runs here.
     pub(crate) fn is_recorded(&self) -> bool {
         self.is_recorded.load(Ordering::SeqCst)
     }

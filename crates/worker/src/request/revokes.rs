@@ -27,7 +27,8 @@ pub(crate) const STAMPS: usize = 10_000;
 /// The longest header and value of a stamp, in bytes.
 pub(crate) const SIZE: usize = 1024;
 
-/// A worker that forgets all of its ids names at most so many. Beyond that it says "all", because each worker sends this.
+/// When a worker undoes the revokes of all its ids, it tells the broker at most so many by name. Beyond that it says
+/// "all", because every worker sends the same list.
 pub(crate) const MAX_NAMED: usize = 100;
 
 /// Revoked values by header, as JSON so that they can be hashed.
@@ -47,11 +48,12 @@ pub struct Revokes {
     pub(crate) id_changes: AtomicU64,
     /// The number of changes of the stamps.
     pub(crate) stamp_changes: AtomicU64,
-    /// With a mutex, this type stays `UnwindSafe`.
+    /// Is told of undone revokes. The mutex keeps this type `UnwindSafe`.
     on_forget: Mutex<Option<OnForget>>,
-    /// Only on a broker that flags revoked tasks.
+    /// Updates the table of revokes in a broker that has one (PostgreSQL), from which it flags revoked tasks at their
+    /// delivery.
     rows: Mutex<Option<Rows>>,
-    /// In a program's test, the same moment in seconds since 1970 and by tokio's clock.
+    /// Only in an app's tests, which may control tokio's clock: one moment, in seconds since 1970 and by that clock.
     test_epoch: Option<(f64, Instant)>,
 }
 
@@ -99,8 +101,8 @@ impl Revokes {
         Revokes { ids: Mutex::new(Revoked::new(limit, expires)), ..Revokes::default() }
     }
 
-    /// A revoke lasts for as long as its task is among these requests. With `keeps_random_ids`, that of a random id lasts
-    /// wherever the task waits.
+    /// Makes a revoke outlast its expiry for as long as its task is among these requests. With `keeps_random_ids`, the
+    /// revoke of a random UUID does not expire at all.
     pub(crate) fn lasting(self, requests: Arc<HeldRequests>, keeps_random_ids: bool) -> Self {
         self.ids().on_leave(move |id| requests.keep_revoked(id));
         if keeps_random_ids {
@@ -126,9 +128,10 @@ impl Revokes {
 
     /// Why a request must not run, if so.
     pub fn check(&self, info: &RequestInfo, now: DateTime<Utc>) -> Option<Revocation> {
+        // The time that a task has waited for the judge does not count towards its expiry.
         if info.is_expired(info.progress.held_up().map_or(now, |since| since.min(now))) {
-            // Unlike in Celery, it is not added to the ids. If it is delivered again, its header says the
-            // same; and workers that compare their revoked ids would find differences forever.
+            // Unlike in Celery, an expired task is not added to the revoked ids. A redelivery is expired by its own
+            // header, and workers that compare their revoked ids would find differences forever.
             return Some(Revocation::Expired);
         }
         self.find(info)
@@ -174,6 +177,7 @@ impl Revokes {
     /// Lets these ids run again. Other workers that know them may pass them on once more.
     pub fn forget(&self, ids: &[String]) {
         let known = self.ids().len();
+        // `remove` returns how many ids are left, so 0 means that all are undone.
         let is_all = self.remove(ids) == 0 && known > MAX_NAMED;
         lock(&self.rows).iter().for_each(|rows| if is_all { rows.undo_all() } else { rows.undo(ids) });
     }
@@ -184,7 +188,7 @@ impl Revokes {
         lock(&self.rows).iter().for_each(Rows::undo_all);
     }
 
-    /// Waits for a limited time until the broker flags no forgotten id.
+    /// Waits until the broker has all changes of its table of revokes, but at most for `limit`.
     pub async fn until_stored(&self, limit: Duration) {
         let storing = lock(&self.rows).as_ref().map(|rows| rows.until_stored(limit));
         if let Some(storing) = storing {
@@ -199,7 +203,7 @@ impl Revokes {
         lock(&self.rows).iter().for_each(|rows| rows.redo(ids));
     }
 
-    /// Returns how many are left.
+    /// Removes ids, and tells `on_forget`. Returns how many revoked ids are left.
     fn remove(&self, ids: &[String]) -> usize {
         self.change_ids(|revoked| ids.iter().for_each(|id| revoked.remove(id)));
         let left = self.ids().len();

@@ -22,20 +22,21 @@ impl Request {
         self.settle(Settlement::refusal(requeue))
     }
 
-    /// Says that its task has ended, and waits only for its writes. Other tasks get its slot and its place in the prefetch
-    /// count.
+    /// Says that its task has ended, and waits only until its result and messages are written. Other tasks get its slot
+    /// and its place in the prefetch count.
     pub fn leave_slot(&mut self) {
         self.ack.leave_slot(&self.info.origin.queue);
     }
 
-    /// Says that its message comes again like a new one. That is neither an end nor a sign of a death.
+    /// Marks the request as settled without telling the broker, because its message comes again like a new one or is
+    /// given up. Its drop then counts neither as a task's end nor as a return.
     pub(crate) fn forget(&mut self) {
         self.info.progress.acknowledged.store(true, Ordering::Relaxed);
         self.listing.is_moved = true;
     }
 
-    /// Acknowledges its delivery after a copy of the message was sent. Its task has not run to its end, so this
-    /// acknowledgement is not added to the history.
+    /// Acknowledges its delivery after a copy of the message was sent, and also a second delivery that waits for this
+    /// run. The task has not run to its end, so the worker does not remember the message as one to skip.
     pub(crate) fn ack_for_copy(&mut self) {
         self.info.progress.acknowledged.store(true, Ordering::Relaxed);
         self.listing.is_moved = self.info.progress.started().is_none();
@@ -54,7 +55,8 @@ impl Request {
         let is_first = !self.info.progress.acknowledged.swap(true, Ordering::Relaxed);
         match settlement {
             Settlement::Ack | Settlement::AckNow => {
-                // A second delivery of its message is decided when the listing is dropped.
+                // Whether a redelivery may be skipped is known only at the task's end. The drop of `listing` decides
+                // it.
                 if is_first {
                     self.listing.acknowledgement = Some(self.ack.leave_open());
                 }
@@ -63,6 +65,7 @@ impl Request {
                 } else {
                     self.ack.ack()
                 }
+                // Recovery has to learn of an early task now, because the broker no longer has its message.
                 if is_first && !self.info.policy.acks_late {
                     self.listing.requests.starts.add(&self.info, &self.ack);
                 }
@@ -77,6 +80,7 @@ impl Request {
                     _ => ack.refuse(requeue),
                 };
                 refuse(&mut self.ack);
+                // A second delivery that has waited for this run is settled in the same way.
                 if is_first && let Some(mut second) = self.info.redelivered.settle() {
                     refuse(&mut second);
                 }

@@ -40,7 +40,8 @@ impl Request {
         }
     }
 
-    /// Acknowledges an early task that waits for that. Its record leaves first, so a kill leaves either its message or its record.
+    /// Acknowledges an early task, but only after the record of its start has been sent to the recovery log. So if the
+    /// worker is killed, either the broker still has the message, or other workers know of the task.
     pub fn record_and_ack(&mut self) {
         if self.info.policy.acks_late || self.info.is_settled() {
             return;
@@ -52,11 +53,12 @@ impl Request {
         }
     }
 
+    /// Whether its acknowledgement has been passed to the transport.
     pub(crate) fn has_ack_left(&self) -> bool {
         self.info.is_settled() && self.ack.probe().is_none_or(|ack| ack.transit() >= Transit::Sent)
     }
 
-    /// Waits until its acknowledgement has left for the broker, or for a second after its record.
+    /// Waits until its acknowledgement has been sent, but for at most a second after its record was.
     pub fn until_ack_is_sent(&self) -> impl Future<Output = ()> + use<> {
         self.ack.until_sent()
     }

@@ -1,4 +1,5 @@
-//! The early tasks that have just started. `recovery/young.rs` takes them from here, and records them.
+//! The early tasks that have just started. `recovery/young.rs` takes them from here, and writes a *record* of each to
+//! the recovery log, so that other workers can fail them if this one dies.
 
 use std::sync::{Arc, Mutex, Weak};
 
@@ -9,23 +10,24 @@ use super::info::RequestInfo;
 use crate::acks::{AckHandle, AckProbe, Withheld};
 
 pub(crate) struct Started {
-    /// Most of these tasks end before anybody looks, and their own threads then free them.
+    /// The reference is weak, because most tasks end before recovery looks, and their own threads should free them.
     pub info: Weak<RequestInfo>,
+    /// Tells whether its acknowledgement has reached the broker.
     pub ack: AckProbe,
 }
 
 #[derive(Default)]
 pub(crate) struct Starts {
-    /// `None` while nobody follows them.
+    /// `None` unless recovery has called [`follow`](Self::follow).
     lists: Mutex<Option<Lists>>,
-    /// Notified of the first start after each take, and of each task that waits.
+    /// Notified when `running` gets its first task, and for each task that joins `waiting`.
     pub(crate) changed: Notify,
 }
 
 #[derive(Default)]
 struct Lists {
     may_withhold: bool,
-    /// Tasks whose acknowledgements wait for their records.
+    /// Tasks whose acknowledgements wait for their records. Dropping the [`Withheld`] sends the acknowledgement.
     waiting: Vec<(Arc<RequestInfo>, Withheld)>,
     /// Tasks that are acknowledged, and those of them that were delivered before.
     running: Vec<Started>,
@@ -53,7 +55,8 @@ impl Starts {
         }
     }
 
-    /// `None` if no acknowledgement may wait for its record.
+    /// Keeps an acknowledgement back until the returned guard is dropped. `None` if that is off, or the task has no
+    /// delivery.
     pub(super) fn withhold(&self, ack: &mut AckHandle) -> Option<Withheld> {
         let may_withhold = lock(&self.lists).as_ref().is_some_and(|lists| lists.may_withhold);
         (may_withhold && !ack.is_detached()).then(|| ack.withhold())

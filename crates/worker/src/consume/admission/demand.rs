@@ -13,24 +13,29 @@ use crate::request::Request;
 use crate::shared::Consumer;
 use crate::shared::limiter::View;
 
-/// The longest wait that is planned, in seconds. Later answers tell the rest.
+/// The longest wait that is planned, in seconds. Later answers of the store tell the rest.
 const HORIZON: f64 = 3_600.0;
+/// A source rests if its `rate_limit` allows no start within this time.
 const SOON: Duration = Duration::from_secs(1);
 
-/// The sources that have tasks for this worker.
+/// What the worker asks for in its next exchange with the store.
 #[derive(Default)]
 pub(super) struct Demand {
+    /// For each source with waiting tasks: its limits on this worker, and how many of its tasks the worker would take.
     pub wants: Vec<Want>,
-    /// Those that it does not start soon, for their `rate_limit` or for lack of a slot.
+    /// The sources that the worker does not start soon, because of their `rate_limit` or for lack of a slot. The store
+    /// lets other tasks pass theirs.
     pub rests: Vec<Source>,
-    /// When the first of their tasks may start.
+    /// The earliest time at which a wanted task may start.
     pub due: Option<Instant>,
-    /// Whether the store has other limits for one than this worker.
+    /// Whether the store's limits for some source differ from this worker's.
     pub disagrees: bool,
 }
 
 impl Demand {
-    /// Sources whose task the worker lacks are left to others, and added to `unknown`.
+    /// Computes the demand from the coming `offers`, and from the store's last answer: it came `at` that time, with a
+    /// *backlog* (the count of waiting tasks) for each source. Sources whose task is not registered here are left to
+    /// other workers, and added to `unknown`.
     pub(super) fn of(
         consumer: &Consumer,
         machine: &Machine<Box<Request>>,
@@ -53,6 +58,7 @@ impl Demand {
                 continue;
             };
             let is_consumed = consumer.queues.lock().iter().any(|queue| queue.name() == source.queue);
+            // How many starts the task's `rate_limit` allows now, and if none, when it allows the next.
             let (count, allowed) = machine.allowance(&task.name, task.rate());
             if turns.yields(source) || allowed > Some(at + SOON) {
                 demand.rests.push(source.clone());

@@ -4,7 +4,8 @@
 //! The limit store learns of a task's end after the result store. A caller that has seen the result may call again
 //! in between, and that call is no duplicate. So the result store is asked about a holder that runs.
 //!
-//! No worker has a retry whose countdown waits in the broker, so the broker is asked about a holder that may be gone.
+//! While a holder's retry waits in the broker, no worker has it, so the holder looks gone to the limit store. So the
+//! broker is asked about such a holder.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +17,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::offers::Pending;
 use crate::shared::Consumer;
 
-/// Without an answer of the result store in this time, a call waits for the holder's end, and runs.
+/// How long an answer may take. Without one from the result store, the holder is assumed to have ended, so the call
+/// runs.
 const ANSWER: Duration = Duration::from_secs(20);
-/// Nobody can ask `rpc://` for a result. A holder whose caller has it frees its key within this time.
+/// `rpc://` cannot be asked for a result, so the call waits this long instead: a holder whose caller has got the result
+/// frees its key within this time.
 const AFTER_REPLY: Duration = Duration::from_secs(1);
 /// A call is offered again after half the time that it has waited, within these bounds.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
@@ -29,6 +32,7 @@ pub(super) struct Holders {
     paused: BTreeMap<Instant, Vec<Pending>>,
     /// By the id of a holder.
     questions: BTreeMap<(String, Subject), Question>,
+    /// The number of calls in both maps.
     count: usize,
 }
 
@@ -39,10 +43,13 @@ pub(super) enum Subject {
     HasCountdown,
 }
 
-/// An answer holds only for the calls that came before its question.
+/// The calls that ask the same about one holder. An answer holds only for the calls that came before the question was
+/// sent.
 #[derive(Default)]
 struct Question {
+    /// The question that is under way, with its calls.
     open: Option<(oneshot::Receiver<Option<bool>>, Vec<Pending>)>,
+    /// The calls that came later, and need a new question.
     next: Vec<Pending>,
 }
 
@@ -85,8 +92,11 @@ impl Holders {
             let (answer, calls) = question.take_answered();
             for mut call in calls {
                 match (subject, answer) {
+                    // The holder still ran after the call came, so the limit store may count the call as a duplicate.
                     (Subject::HasEnded, Some(false)) => call.offer.follows = Some(holder.clone()),
+                    // The holder may have ended before the call came, so it does not make the call a duplicate.
                     (Subject::HasEnded, _) => call.offer.overrides = Some(holder.clone()),
+                    // The holder's retry waits in the broker, so the call is a duplicate.
                     (Subject::HasCountdown, Some(true)) => call.scheduled_holder = Some(holder.clone()),
                     (Subject::HasCountdown, _) => {
                         doubtful.push(call);
@@ -116,6 +126,7 @@ impl Holders {
     }
 }
 
+/// Asks in the background about the holder with this `id`, and wakes the delivery loop when the answer is there.
 fn find_out(
     consumer: Arc<Consumer>,
     subject: Subject,

@@ -1,4 +1,7 @@
-//! The limited requests that the store does not have yet, in the order of their arrival. `admission.rs` defines the terms.
+//! The limited requests that the limit store does not have yet, in the order of their arrival.
+//!
+//! An *offer* asks the store to take one. A *round* is one exchange with the store, which answers each offer with a
+//! *verdict*: stored, or why not.
 
 use std::collections::VecDeque;
 
@@ -16,29 +19,30 @@ pub(super) struct Pending {
     pub request: Box<Request>,
     pub offer: Offer,
     pub since: Instant,
-    /// The id of the task that has its unique key, if that task's retry is known to wait in the broker. The call is then a
-    /// duplicate, although no worker has the other task.
+    /// The id of another task that has this call's unique key, if that task's retry is known to wait in the broker.
+    /// This call is then a duplicate, although no worker has the other task.
     pub scheduled_holder: Option<String>,
 }
 
 impl Pending {
+    /// The offer, updated for the time that it has waited here.
     fn current_offer(&self) -> Offer {
         let age = self.since.elapsed().as_secs_f64();
         Offer {
             age,
             expires_in: self.offer.expires_in.map(|seconds| seconds - age),
-            // Once this worker's lease on the message may have ended, another worker may have stored a later delivery of this message.
+            // If this worker's lease on the message may have ended, another worker may have stored it already.
             is_redelivered: self.offer.is_redelivered || !self.request.ack.is_claimed(),
             ..self.offer.clone()
         }
     }
 }
 
-/// Their messages stay with the broker meanwhile.
+/// The requests that wait for a verdict. Their messages stay unacknowledged meanwhile.
 #[derive(Default)]
 pub(super) struct Offers {
     pending: VecDeque<Pending>,
-    /// How many of the first do not count for the prefetch limit.
+    /// How many requests at the front of `pending` do not count against the prefetch limit.
     exempt: usize,
 }
 
@@ -70,7 +74,8 @@ impl Offers {
         Some(pending)
     }
 
-    /// While the store is unavailable or full, makes room for other deliveries, until so many requests are exempt.
+    /// Exempts the first `most` requests from the prefetch limit, so that other tasks arrive while the store is
+    /// unavailable or full.
     pub(super) fn exempt_up_to(&mut self, most: usize, machine: &mut Machine<Box<Request>>) {
         for one in self.pending.iter_mut().take(most).skip(self.exempt) {
             self.exempt += 1;

@@ -1,7 +1,9 @@
-//! Decides whether a busy worker *yields*: it lets the limit store give the key of its waiting task to other tasks.
+//! Decides whether a busy worker *yields*: it lets other tasks pass its own in the limit store, where both wait for the
+//! same limit key. It decides that for each *source*, which is a queue with a task name.
 //!
-//! A key would idle while its first task waits for a slot. But a task that always yields starts only if a slot and its key happen
-//! to be free together. So the worker stops yielding after [`MAX_MISSES`] *misses*, in which it has yielded and then had a slot.
+//! Without yielding, a key would be unused while its first task waits for a slot. But a task that always yields starts
+//! only if a slot and its key happen to be free together. So the worker stops yielding after [`MAX_MISSES`] *misses*:
+//! times when it has yielded and then had a slot, without starting a task of that source.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +14,8 @@ use tokio::time::Instant;
 /// A shorter yield is no miss, because the store lets no other task pass so soon.
 const UNNOTICED: Duration = Duration::from_secs(2);
 
-/// Most keys are free most of the time, so further chances usually spare the key its wait.
+/// Most keys are free most of the time, so a task usually starts within a few chances, and no key has to be kept for
+/// it.
 const MAX_MISSES: u8 = 3;
 
 #[derive(Clone, Copy, Default)]
@@ -26,7 +29,7 @@ struct Turn {
 pub(super) struct Turns(BTreeMap<Source, Turn>);
 
 impl Turns {
-    /// `is_stuck` says that all slots have long tasks.
+    /// `backlogs` counts the waiting tasks of each source in the store. `is_stuck` says that all slots have long tasks.
     pub(super) fn update(&mut self, backlogs: &[Backlog], is_stuck: bool, now: Instant) {
         let before = std::mem::take(&mut self.0);
         for Backlog { source, .. } in backlogs.iter().filter(|backlog| backlog.waiting > 0) {
@@ -44,6 +47,7 @@ impl Turns {
         self.0.get(source).is_some_and(|turn| turn.yields_since.is_some())
     }
 
+    /// Forgets the misses of a source, because one of its tasks starts.
     pub(super) fn note_start(&mut self, queue: &str, task: &str) {
         self.0.retain(|source, _| source.queue != queue || source.task != task);
     }

@@ -1,4 +1,6 @@
 //! Carries out what the dispatch machine decides.
+//!
+//! An *exempt* delivery, such as a countdown, does not count against the prefetch limit.
 
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ impl DeliveryLoop {
     /// Steps the machine until its actions bring it no news. Returns when the next step is due.
     pub(super) async fn step(&mut self) -> Result<Option<Instant>, Error> {
         loop {
-            // An input may have caused a start, which the executor's load has to show.
+            // An input may have caused a start. It is carried out first, so that the measured load includes it.
             let mut exempt = Vec::new();
             self.act(&mut exempt).await;
             self.dispatcher.measure();
@@ -24,6 +26,7 @@ impl DeliveryLoop {
                 (self.acks.has_claim(), self.session.counts_deliveries());
             let (had_parked, was_blocked, next) =
                 (machine.parked() > 0, machine.is_blocked(), machine.step());
+            // The machine is blocked while it returns overdue tasks. It parks countdowns that it has no room for.
             if !was_blocked && machine.is_blocked() {
                 tracing::warn!(
                     "Tasks have waited for a slot beyond the visibility timeout: they return to their queues"
@@ -38,6 +41,7 @@ impl DeliveryLoop {
             let mut has_news = self.act(&mut exempt).await;
             if !exempt.is_empty() {
                 self.consumer.pool.wake();
+                // If the transport cannot exempt deliveries, the machine raises the limit instead, in another step.
                 let exempts = self.session.exempt_from_prefetch(&exempt).await?;
                 has_news |= std::mem::replace(&mut self.dispatcher.machine.facts.exempts, exempts) != exempts;
             }
@@ -47,7 +51,8 @@ impl DeliveryLoop {
         }
     }
 
-    /// Carries out all actions, but only collects the changes of exemptions. Returns whether the machine needs another step.
+    /// Carries out all actions, except that it only collects in `exempt` by how much each queue's exempt deliveries
+    /// change. Returns whether the machine needs another step.
     async fn act(&mut self, exempt: &mut Vec<(Arc<str>, isize)>) -> bool {
         let mut has_news = false;
         while let Some(action) = self.dispatcher.machine.actions.pop_front() {
@@ -99,12 +104,14 @@ impl DeliveryLoop {
                     };
                     self.open.fetches.push(fetching.boxed());
                 }
+                // Dropping the handle requeues the message, so the broker delivers the parked countdown again.
                 Action::Unpark(ack) => drop(ack),
                 Action::Exempt(queue, change) => match exempt.last_mut() {
                     Some((last, sum)) if Arc::ptr_eq(last, &queue) => *sum += change,
                     _ => exempt.push((queue, change)),
                 },
                 Action::Limit(prefetch, batch) => self.acks.set_limit(prefetch, batch),
+                // Replaces a RabbitMQ consumer by one with another limit.
                 Action::Renew { queue, limit, drains } => {
                     let (session, name) = (self.session.clone(), Arc::<str>::from(self.name_of(queue)));
                     tracing::debug!("prefetch count of {name}: {limit:?}");
@@ -120,7 +127,8 @@ impl DeliveryLoop {
                 Action::Poll(queue) => {
                     let (connection, name) =
                         (self.subscriber.connection.clone(), self.name_of(queue).to_owned());
-                    // The machine counts its own consumers only where it renews them.
+                    // The number of consumers matters only on RabbitMQ, where the machine may cancel its own in favour
+                    // of others.
                     let minds_consumers = self.session.credit().is_some();
                     let counting = async move {
                         let load = if minds_consumers {
@@ -140,6 +148,8 @@ impl DeliveryLoop {
         has_news
     }
 
+    /// Returns tasks to their queues by dropping them, and discards revoked ones. If the broker cannot note in a header
+    /// that a task was already logged as received, the announcer remembers that.
     #[expect(clippy::vec_box, reason = "executors take boxes")]
     fn put_back(&mut self, tasks: Vec<Box<Request>>) {
         tracing::debug!("{} tasks would wait for a slot, and return to their queues", tasks.len());

@@ -1,5 +1,6 @@
-//! Keeps the delivery loop subscribed: at its start, after changes by remote control, when the broker cancels a consumer, and
-//! when a session is full (`sessions.rs`). It also has the watchdog check queues that deliver nothing.
+//! Keeps the delivery loop subscribed: at its start, after changes by remote control, when the broker cancels a
+//! consumer, and when a session is *full*: it has so many unsettled deliveries that RabbitMQ gets slow. It also has the
+//! watchdog check queues that deliver nothing.
 
 use std::mem::replace;
 use std::sync::Arc;
@@ -19,8 +20,10 @@ use crate::request::{RequestInfo, Stage};
 use crate::shared::Change;
 
 impl DeliveryLoop {
+    /// Subscribes the first session of a connection to all queues.
     pub(in crate::consume) async fn subscribe(&mut self, rules: &Rules) -> Result<(), Error> {
         let (connection, queues) = (&*self.subscriber.connection, self.consumer.queues.all());
+        // A missing queue proves that its messages are lost, so this comes before the queues are declared again.
         self.dispatcher.rescue.examine(connection, &self.consumer).await?;
         for queue in &queues {
             self.types.examine(connection, queue).await?;
@@ -39,7 +42,7 @@ impl DeliveryLoop {
             self.apply_limit(limit).await?;
         }
         if rules.shrinks || self.session.credit().is_some() {
-            // Only a prefetch count that follows this time needs it exactly.
+            // A prefetch count that shrinks for long tasks depends on the round trip, so it gets a second sample.
             let samples = if rules.shrinks { 2 } else { 1 };
             self.dispatcher.machine.facts.round_trip = self.subscriber.round_trip(samples).await;
         }
@@ -54,7 +57,7 @@ impl DeliveryLoop {
         self.acks.send(&*self.session, 0).await
     }
 
-    /// Returns the limit of a new session for these queues.
+    /// Tells the machine of a new session for these queues, and returns its prefetch limit.
     fn begin_session(&mut self, queues: &[TaskQueue]) -> Prefetch {
         self.open.sharing = self.types.sharing(queues);
         self.dispatcher.handle(Input::Opened(self.open.sharing));
@@ -66,6 +69,8 @@ impl DeliveryLoop {
         self.dispatcher.machine.opening(&rules)
     }
 
+    /// Tells RabbitMQ's transport not to replace consumers when the session's limit changes. The machine decides that
+    /// itself.
     fn keep_consumers<'a>(&self, session: &'a dyn Session) -> impl Future + use<'a> {
         let shares = self.open.sharing != SharedPrefetch::No;
         OptionFuture::from(session.credit().map(|credit| credit.keep_consumers(shares)))
@@ -95,7 +100,8 @@ impl DeliveryLoop {
         }
     }
 
-    /// Waits for all renewals and fetches. A late renewal would replace a new consumer, and a fetch's tags belong to its session.
+    /// Waits for all fetches, and for all renewals, which replace a consumer to change its limit. A late renewal would
+    /// replace a new consumer, and the tags of a fetch belong to the current session.
     pub(super) async fn finish_requests(&mut self) -> Result<(), Error> {
         self.step().await?;
         while let Some(renewed) = self.open.renewals.next().await {
@@ -112,6 +118,7 @@ impl DeliveryLoop {
         match change {
             Change::AddQueue(queue) => {
                 self.types.examine(&*self.subscriber.connection, &queue).await?;
+                // Only classic queues can share a limit, so any other needs a session without a shared one.
                 if self.open.sharing != SharedPrefetch::No && !self.types.is_classic(&queue) {
                     self.replace_session(inbox).await?;
                 }
@@ -137,7 +144,8 @@ impl DeliveryLoop {
         Ok(())
     }
 
-    /// Whether the session has too many unsettled deliveries, and its consumers may end.
+    /// Whether the session has too many unsettled deliveries, and can be replaced. It cannot if a queue may *strand*
+    /// them: after a node's crash, a quorum queue does not take back the deliveries of a cancelled consumer.
     pub(super) fn is_session_full(&self) -> bool {
         let sharing = self.dispatcher.machine.sharing();
         let may_strand = |queue: &TaskQueue| self.types.rules(queue, sharing).may_strand;
@@ -179,18 +187,19 @@ impl DeliveryLoop {
         // RabbitMQ 4.3 takes back messages that a consumer of a quorum queue has not settled in time, and
         // delivers them again. The messages of a deleted queue are gone.
         let length = self.subscriber.connection.queue_len(name).await;
-        // Another worker may have declared a deleted queue again.
+        // A classic queue that exists counts as deleted too: another worker may have declared it again.
         let was_deleted = length.as_ref().map_or_else(is_deleted, |_| self.types.is_classic(&queue));
-        // A lease of Redis outlasts its queue.
+        // The countdowns of a deleted queue run from memory, except on Redis, where a delivery outlasts its queue.
         if was_deleted && !self.consumer.broker.transport.quirks().leases_outlast_queues {
             let Dispatcher { machine, rescue, .. } = &mut self.dispatcher;
             for request in machine.take_scheduled(|request| *request.info.origin.queue == *name) {
                 rescue.keep(request);
             }
         }
-        // A queue whose node is down delivers its messages again later.
+        // Unless the queue is gone, it may deliver the waiting tasks again, also if its node is down now. So they go
+        // back.
         if length.is_ok() || !was_deleted {
-            // Only after a lost connection is a delivery recognized as that of a task which still runs.
+            // A task that still runs forces a reconnect: only then is its second delivery recognized as such.
             let is_taken = |info: &Arc<RequestInfo>| *info.origin.queue == *name && !info.is_settled();
             if length.is_ok() && self.consumer.requests.at(Stage::Active).iter().any(is_taken) {
                 return Err(consumer_timeout(name));
@@ -212,6 +221,7 @@ impl DeliveryLoop {
     pub(super) async fn check_queues(&mut self) -> Result<(), Error> {
         let machine = &self.dispatcher.machine;
         let scheduled = machine.prefetching().scheduled;
+        // Some brokers deliver nothing more to a worker that holds 65,535 countdowns, which is no stall.
         let limits_countdowns =
             !machine.facts.exempts || self.consumer.broker.transport.quirks().limits_countdowns;
         let is_full = limits_countdowns && scheduled >= usize::from(u16::MAX);

@@ -1,4 +1,5 @@
-//! Leaves the queues to other workers while all slots are stuck behind a stalled log.
+//! Leaves the queues to other workers while all slots are stuck because the log's output, a pipe or a disk, takes
+//! nothing.
 //!
 //! Celery's worker blocks as a whole then. It takes nothing more from Redis, and RabbitMQ takes its messages back after
 //! the missed heartbeats. This one stays alive, so it has to return them itself.
@@ -29,6 +30,7 @@ impl DeliveryLoop {
         }
         let (started, now, stuck) =
             (self.consumer.counters.started.value(), Instant::now(), &mut self.open.stuck);
+        // The time starts anew whenever a task has started, or the log is only slow.
         stuck.since.take_if(|(before, _)| *before != started || !OUTPUT.has_stalled());
         let (_, since) = *stuck.since.get_or_insert((started, now));
         let is_pushed = self.consumer.broker.transport.quirks().pushes_deliveries;
@@ -39,6 +41,7 @@ impl DeliveryLoop {
         Ok(Some(now + CHECK))
     }
 
+    /// Unsubscribes and returns the waiting tasks, unless a queue must keep its consumer, as an auto-delete queue must.
     async fn leave_queues(&mut self, inbox: &mut Inbox) -> Result<(), Error> {
         let queues = self.consumer.queues.all();
         if !queues.iter().all(|queue| self.types.rules(queue, self.open.sharing).can_pause) {

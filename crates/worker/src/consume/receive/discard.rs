@@ -1,4 +1,5 @@
-//! Ends the tasks that do not run: revoked, unregistered, invalid and dismissed ones.
+//! Ends the tasks that do not run: revoked, unregistered and invalid ones, and those *dismissed* by their limits, such
+//! as duplicates. Their results are stored in the background.
 
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ impl Receiver {
         None
     }
 
+    /// Fails an unregistered task, and rejects its message. `unrun` keeps a copy of such messages for operators.
     pub(in crate::consume) fn discard_unknown(&mut self, Unknown { info, mut ack, .. }: Unknown) {
         self.consumer.counters.unregistered.count();
         let (backend, unrun) = (self.consumer.pool.backend.clone(), self.consumer.unrun.clone());
@@ -39,6 +41,8 @@ impl Receiver {
         });
     }
 
+    /// Logs and rejects a message that is no valid task. If its headers still name a task and an id, that task may also
+    /// fail.
     pub(super) async fn discard_invalid(
         &mut self,
         message: Message,
@@ -53,6 +57,7 @@ impl Receiver {
             notify_rejected(&**observer, message.clone(), &origin, &error).await;
         }
         let (backend, unrun) = (consumer.pool.backend.clone(), consumer.unrun.clone());
+        // `is_final` says that a rejection ends the task's workflow. With Celery it does not.
         let may_fail = unrun.is_final && trusts_senders(&consumer.settings.accept);
         self.discarding.spawn(async move {
             let ((message, is_named), reason) = (salvage(message), error.to_string());
@@ -75,7 +80,8 @@ impl Receiver {
         None
     }
 
-    /// The same for one that the worker gives back as it stops. If it has only expired, its message says so.
+    /// The same for a request that the worker gives back as it stops, except that an expired one is passed on: the next
+    /// worker sees the expiry in its message.
     pub(in crate::consume) fn unless_cancelled(&mut self, request: Box<Request>) -> Option<Box<Request>> {
         let is_cancelled =
             self.consumer.app.policy.keeps_revokes && self.consumer.revokes.find(&request.info).is_some();

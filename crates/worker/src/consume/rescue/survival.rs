@@ -21,15 +21,16 @@ pub(super) async fn is_gone(connection: &dyn Connection, queue: &str) -> Result<
     }
 }
 
-/// RabbitMQ does not find a queue whose node is down either, but says so.
+/// Whether an error means that the queue is deleted. RabbitMQ also answers "not found" while the queue's node is down,
+/// and only the text tells these apart.
 pub(in crate::consume) fn is_deleted(error: &Error) -> bool {
     let is_down =
         |reason: &str| ["is down", "is stopped", "timeout"].iter().any(|text| reason.contains(text));
     matches!(error, Error::NotFound(reason) if !is_down(reason))
 }
 
-/// An empty durable queue of a worker with countdowns. If RabbitMQ loses its data, other workers and clients declare the
-/// task queues again, but not this one.
+/// An empty durable queue that a worker declares while it holds countdowns. Its absence proves that RabbitMQ has lost
+/// its data. The task queues cannot prove that, because other workers and clients declare them again.
 #[derive(Default)]
 pub(in crate::consume) struct Marker {
     /// Its name, once the broker has confirmed it, and when it was last declared.
@@ -57,6 +58,7 @@ impl Marker {
         });
     }
 
+    /// Whether the marker is gone before its expiry, so that the broker has lost its data. Call it after a reconnect.
     pub(super) async fn has_vanished(&mut self, connection: &dyn Connection) -> Result<bool, Error> {
         self.renew_at = None;
         let Some((name, declared)) = lock(&self.declared).clone() else { return Ok(false) };

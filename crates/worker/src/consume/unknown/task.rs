@@ -23,10 +23,11 @@ pub(in crate::consume) struct Unknown {
     /// When it has arrived here, and how long it had waited by then.
     arrival: Instant,
     before: Duration,
-    /// Its header [`UNKNOWN_SINCE`]; see [`stamp`].
+    /// The value for its header [`UNKNOWN_SINCE`], which tells the next worker how long it has waited; see [`stamp`].
     stamp: u32,
     /// Whether its queue could drop it if it returned.
     is_fragile: bool,
+    /// Counts the task in the worker's statistics until it is dropped.
     _counted: Unregistered,
 }
 
@@ -59,6 +60,7 @@ impl Unknown {
         Request::new(self.info.clone(), self.ack, consumer.requests.list(&self.info))
     }
 
+    /// Notes that it had waited at least so long before this delivery.
     pub(super) fn has_waited(&mut self, time: Duration) {
         self.before = self.before.max(time);
     }
@@ -75,7 +77,8 @@ impl Unknown {
     /// over or the worker stops, because the broker could drop it.
     pub(super) fn may_return(&self, session: &dyn Session) -> bool {
         let is_past_half = self.waited() >= self.left();
-        // A policy can lower the delivery limit unseen, so a message that RabbitMQ has counted returns only once more.
+        // A RabbitMQ policy can lower the delivery limit without the worker knowing. So a message with one counted
+        // return goes back only once more, in the second half of its wait.
         let has_return_left = match returns(&self.info) {
             ..=0 => true,
             1 => is_past_half,
@@ -84,6 +87,7 @@ impl Unknown {
         has_return_left && !self.is_fragile && !session.counts_deliveries()
     }
 
+    /// Requeues the message. Where the broker can, it gets the stamp instead of the flag `redelivered`.
     pub(super) fn put_back(mut self, session: &dyn Session) {
         if let Some(tag) = self.ack.tag().filter(|_| self.ack.is_claimed())
             && let Some(polling) = session.polling()
@@ -99,7 +103,8 @@ fn returns(info: &RequestInfo) -> i64 {
     delivery_count(&info.headers.other).filter(|_| info.origin.redelivered).unwrap_or(0)
 }
 
-/// Whether another worker can get the message, and no other task waits for it.
+/// Whether waiting makes sense in this queue: another worker can get the message, the queue does not drop it, and no
+/// other task is stuck behind it, as in a FIFO queue of SQS.
 fn can_wait_in(task_queue: &TaskQueue, returns: i64) -> bool {
     let TaskQueue { queue, exchange, .. } = task_queue;
     let limit = task_queue.delivery_limit().unwrap_or(DELIVERY_LIMIT);
@@ -109,8 +114,11 @@ fn can_wait_in(task_queue: &TaskQueue, returns: i64) -> bool {
     is_shared && !would_be_dropped && !queue.name.ends_with(".fifo")
 }
 
-/// The header of a message, and the wait that it shows. A returning message can get only one number. Its lowest byte has the retries,
-/// because a retry inherits all headers. The others have the second after the first delivery, which wraps around in 194 days.
+/// Returns the value for [`UNKNOWN_SINCE`], and how long the task has waited by the value `found` in its message.
+///
+/// A requeued message can get only one number. Its lowest byte has the task's retries, because a retry inherits all
+/// headers and must start a new wait. The other three have the second after the first delivery, which wraps around in
+/// 194 days.
 fn stamp(found: Option<u32>, now: u32, retries: u32) -> (u32, Duration) {
     let at = |second: u32| second << 8 | retries & 0xff;
     match found.filter(|found| found & 0xff == retries & 0xff) {

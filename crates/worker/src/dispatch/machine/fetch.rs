@@ -7,6 +7,9 @@
 //! | `window` | the prefetch count in effect: the depth, or more during a backlog of tasks that need no slot |
 //! | `limit` | the window. Without one, it is what fills the free slots. |
 //! | `session_limit` | what the broker is told, unless each consumer gets a limit of its own from `credit.rs` |
+//!
+//! An *orphan* is a task of an earlier connection that still runs. An *exempt* task, such as a countdown, does not
+//! count against the limit. A *backlog* is a long run of deliveries that need no slot now, such as countdowns.
 
 use std::time::Duration;
 
@@ -18,12 +21,12 @@ use crate::dispatch::{Action, Broker, Facts, Prefetching, QueueId, QueueRules, S
 
 /// The prefetch count during a backlog of tasks that do not run now.
 const BACKLOG_COUNT: usize = 250;
-/// For longer tasks a new consumer costs next to nothing.
+/// Tasks below this mean duration are brief. For longer ones, a new consumer for each task costs next to nothing.
 const BRIEF: Duration = Duration::from_secs(1);
 /// For so long after a reconnect, a running late task leaves room for its own message. Celery's workers would run that again.
 const REDELIVERY: Duration = Duration::from_secs(5);
 
-/// How many unsettled deliveries the executor may have: for good, and while tasks are short.
+/// How many unsettled deliveries the executor may have: `kept` in any case, and `most` while tasks are short.
 pub(super) struct Depth {
     pub kept: usize,
     pub most: usize,
@@ -36,7 +39,8 @@ impl<T: Task> Machine<T> {
         queue.acks_late = self.rules.acks_late || self.awaited() > 0;
         self.link.limit = None;
         self.link.opening = match need.count {
-            // A new consumer may keep this limit when the countdowns are long gone.
+            // If the limit turns out not to be shared, the consumer keeps it for good, so it gets no extra room for
+            // countdowns.
             _ if self.link.channel.sharing == SharedPrefetch::Perhaps => self.limit(),
             _ if self.has_session_limit() => self.session_limit(),
             _ if queues.iter().any(QueueRules::keeps_consumer) => self.fixed_count().unwrap_or(need.slots),
@@ -60,7 +64,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// `None` with `worker_disable_prefetch`.
+    /// Celery's prefetch count, or `None` with `worker_disable_prefetch`.
     fn fixed_count(&self) -> Option<usize> {
         let count = match self.facts.celery_count {
             0 => UNLIMITED,
@@ -72,16 +76,17 @@ impl<T: Task> Machine<T> {
     /// Celery holds fewer tasks while those of a lost connection keep their slots (`celery/worker/consumer/consumer.py`).
     fn reduced(&self, celery_count: usize) -> usize {
         let is_shared = self.link.channel.sharing != SharedPrefetch::No;
-        if !self.rules.is_standard() || self.rules.reduces_only_shared && !is_shared {
+        if !self.rules.is_standard() || (self.rules.reduces_only_shared && !is_shared) {
             return celery_count;
         }
+        // Each orphan lowers the count by one step, and each task that is settled since raises it by one.
         let step = self.rules.reduction;
         let lowest = celery_count.saturating_sub(step * self.orphans.with_executor()).max(step);
         let left = lowest.saturating_add(step.saturating_mul(self.link.settled));
         celery_count.min(left + self.held_again())
     }
 
-    /// How many running tasks have got their message again.
+    /// How many orphans have got their message again. That second delivery is held, and needs room in the count.
     fn held_again(&self) -> usize {
         self.orphans.with_executor().min(self.session[State::Settling])
     }
@@ -96,10 +101,10 @@ impl<T: Task> Machine<T> {
 
     /// Whether the worker keeps no task that will not start soon.
     pub(super) fn is_paced(&self) -> bool {
-        !self.rules.is_standard() && (self.rules.is_disabled || self.rules.shrinks && self.is_flexible())
+        !self.rules.is_standard() && (self.rules.is_disabled || (self.rules.shrinks && self.is_flexible()))
     }
 
-    /// The most tasks that may be taken beyond the slots, if they may have to return.
+    /// The cap on the adaptive count. It is Celery's count if a queue counts returns, or tasks wait for a rate limit.
     fn ceiling(&self) -> usize {
         let counts =
             self.facts.counts_deliveries || self.queues.values().any(|queue| queue.rules.counts_deliveries);
@@ -115,6 +120,7 @@ impl<T: Task> Machine<T> {
         let kept = boost.min(self.ceiling()).max(if self.rules.shrinks { 0 } else { celery_count });
         let timed = match self.pace.timed(celery_count).min(self.ceiling()) {
             ahead if ahead == 0 || !self.rules.grows => 0,
+            // Late tasks stay unsettled while they run, so the slots count too.
             ahead if self.rules.shrinks && self.queues.values().any(|queue| queue.acks_late) => ahead + slots,
             ahead => ahead,
         };
@@ -130,7 +136,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// How many running tasks expect their message again.
+    /// How many late orphans still expect the second delivery of their message.
     pub(super) fn awaited(&self) -> usize {
         let is_new = self.link.since.is_some_and(|since| self.facts.now < since + REDELIVERY);
         let late = if is_new && !self.rules.is_disabled { self.orphans[State::Running] } else { 0 };
@@ -138,12 +144,13 @@ impl<T: Task> Machine<T> {
     }
 
     pub(super) fn limit(&self) -> usize {
-        // Due countdowns must not hide an older or more urgent task in the queue.
+        // One more place lets the worker see the head of the queue, which may be older or more urgent than due
+        // countdowns.
         let peek = self.waiting.due.len().min(1);
         if let Some(count) = self.window() {
             return count.saturating_add(peek);
         }
-        // Tasks that are held back take no slots from others, up to Celery's number of prefetched tasks.
+        // Tasks that wait for a rate limit or the limit store get extra places, up to Celery's count beyond the slots.
         let most = match self.facts.celery_count {
             0 => UNLIMITED,
             count => count.saturating_sub(self.facts.slots),
@@ -159,6 +166,7 @@ impl<T: Task> Machine<T> {
         self.rules.broker != Broker::Credit || self.rules.is_standard()
     }
 
+    /// The limit for the broker. It includes the exempt tasks, unless the broker leaves these out by itself.
     fn session_limit(&self) -> usize {
         let exempt = if self.link.channel.sharing != SharedPrefetch::No {
             self.link.channel.tasks.exempt()
@@ -170,7 +178,8 @@ impl<T: Task> Machine<T> {
         self.limit().min(self.pool_limit()).saturating_add(exempt)
     }
 
-    /// The most deliveries that count, in a worker that is blocked, or whose pool stops polling when it is full.
+    /// A further cap on the limit: 0 while tasks are returned for the visibility timeout, and little more than the
+    /// slots for a pool that keeps Celery from polling while it is full.
     fn pool_limit(&self) -> usize {
         if self.link.is_blocked {
             return 0;
@@ -186,11 +195,13 @@ impl<T: Task> Machine<T> {
         self.session.with_executor() - self.session[State::Running] + self.orphans.with_executor()
     }
 
+    /// Sums up what the worker needs, from which `credit.rs` derives the limit of each RabbitMQ consumer.
     fn need(&self) -> Need {
         let Facts { now, slots, celery_count, ended, mean, .. } = self.facts;
         let (count, free, held) = (self.window(), self.free() + self.awaited(), self.session.counted());
         let is_flowing = count.is_some() && (self.pace.ahead() > 0 || self.pace.has_backlog());
         let is_brief = ended > 0 && mean < BRIEF && (free > 0 || now < self.progress + BRIEF);
+        // While all slots are busy, the unused credit of an active queue counts as if it were delivered already.
         let will_deliver = |queue: &&Queue| !is_flowing && free == 0 && queue.all.total() > 0;
         let coming =
             self.queues.values().filter(will_deliver).map(Queue::credit).fold(held, usize::saturating_add);
@@ -204,7 +215,7 @@ impl<T: Task> Machine<T> {
             free,
             spare: usize::from(!self.rules.is_disabled),
             is_flowing,
-            takes_surplus: is_flowing || is_brief && !self.rules.is_disabled && celery_count > slots,
+            takes_surplus: is_flowing || (is_brief && !self.rules.is_disabled && celery_count > slots),
             is_crowded: celery_count > 0 && self.session.blocked() >= celery_count,
         }
     }
@@ -218,13 +229,15 @@ impl<T: Task> Machine<T> {
         }
     }
 
+    /// Sets the session's limit, and replaces each RabbitMQ consumer whose own limit no longer fits.
     pub(super) fn fetch(&mut self) {
         if self.rules.is_standard() {
             // A settlement that waited would leave its place empty meanwhile.
             return self.set_limit(1);
         }
         let mut need = self.need();
-        // The broker answers each batch of settlements with as many deliveries.
+        // The broker answers each batch of settlements with as many deliveries. So a batch is only an eighth of the
+        // count, but at least 4, or half of a count below 8.
         let batch =
             need.count.filter(|_| need.is_flowing).map_or(1, |count| (count / 8).max(count.min(8) / 2));
         self.set_limit(batch.clamp(1, 128));
@@ -243,9 +256,11 @@ impl<T: Task> Machine<T> {
         renewals.into_iter().for_each(|(id, limit)| self.renew(id, limit));
     }
 
+    /// Replaces a queue's consumer by one with this limit, or by none for 0.
     pub(super) fn renew(&mut self, id: QueueId, limit: usize) {
         let Some(queue) = self.queues.get_mut(&id) else { return };
-        // Nobody has taken what the worker has passed on, so it does not do that again at once.
+        // The worker resumes, and nobody has taken the tasks that it returned. A later poll keeps it from returning
+        // them again at once.
         if queue.limit == 0 && queue.messages > 0 {
             queue.poll_at = Some(self.facts.now + 2 * TICK);
         }

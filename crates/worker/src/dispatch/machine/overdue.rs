@@ -1,7 +1,8 @@
 //! Returns the tasks that have waited for a slot beyond the visibility timeout.
 //!
-//! Other workers take such a task from Celery's. This one renews its lease, so behind hung tasks it would wait forever. The
-//! worker is *blocked* then: it fetches nothing until a slot is free, or it would get the same tasks again.
+//! With Celery, other workers take such a task once that timeout is over. This worker renews its leases, so behind hung
+//! tasks it would wait forever. After returning it, the worker is *blocked*: it fetches nothing until a slot is free,
+//! or it would get the same tasks again.
 
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ impl<T: Task> Machine<T> {
 
     pub(super) fn return_overdue(&mut self) {
         let Some(max_wait) = self.max_wait() else { return };
+        // `queued` has the times at which the executor got tasks without a slot. The oldest have got one by now.
         let without_slot = self.busy().saturating_sub(self.facts.slots);
         self.queued.drain(..self.queued.len().saturating_sub(without_slot));
         if self.free() > 0 {
@@ -37,6 +39,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
+    /// Returns the tasks that wait for a slot, except those that run from memory and so have no queue.
     fn return_line(&mut self) {
         let (staying, leaving) = std::mem::take(&mut self.waiting.line)
             .into_iter()

@@ -1,8 +1,9 @@
-//! Keeps the prefetch count on a consumer of RabbitMQ that is never replaced.
+//! Fills the prefetch count where a consumer of RabbitMQ is never replaced by one with a higher limit.
 //!
-//! Such a consumer has the limit with which it has started, unless the channel shares one. Countdowns may fill it, and the
-//! pool may outgrow it. Celery's worker stalls then. This one fetches the missing messages one by one, which strands none at
-//! the crash of a node, and needs no second consumer.
+//! Such a consumer keeps the limit with which it has started, unless all queues of the channel share one. Countdowns
+//! may fill that limit, and the pool may outgrow it. Celery's worker stalls then. This one *fetches* the missing
+//! messages one by one, outside the consumer. That needs no second consumer, and cancels none: after a node's crash, a
+//! quorum queue would not take back the deliveries of a cancelled one.
 
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ impl<T: Task> Machine<T> {
         if self.rules.broker != Broker::Credit || sharing == SharedPrefetch::Yes {
             return None;
         }
+        // The worker has asked for a shared limit, but RabbitMQ may apply it to each consumer without saying so.
         let is_unsure = sharing == SharedPrefetch::Perhaps;
         // Only a shared limit that has grown lets a consumer exceed the one that it has started with.
         if is_unsure && self.queues.values().any(|queue| queue.current.unsettled() > queue.limit) {
@@ -38,6 +40,8 @@ impl<T: Task> Machine<T> {
         let (count, mut next) = (self.window().unwrap_or(self.facts.slots), None);
         let free = self.free();
         for (id, queue) in &mut self.queues {
+            // Adaptive delivery replaces the consumer instead, where that is safe. Streams and single active consumers
+            // allow no fetch.
             let may_fetch = (self.rules.is_standard() || queue.rules.may_strand) && !queue.rules.is_ordered;
             // If the limit is shared, the tasks of the other queues count too.
             let held = if is_unsure { self.session.counted() } else { queue.all.counted() };
@@ -45,7 +49,8 @@ impl<T: Task> Machine<T> {
             if !self.rules.fetches_past_countdowns {
                 missing = missing.saturating_sub(queue.all[State::Scheduled]);
             } else if self.rules.is_standard() {
-                // Celery leaves the places of countdowns empty. A task that waited in one of them could expire there.
+                // Celery leaves the places of countdowns unused. They are filled only for free slots, because a task
+                // that waited in one could expire there. The places of countdowns that can expire stay unused.
                 let for_slots = free.min(missing.saturating_sub(queue.expiring));
                 missing = missing.saturating_sub(queue.all[State::Scheduled]).max(for_slots);
             }
@@ -55,7 +60,8 @@ impl<T: Task> Machine<T> {
             if !may_fetch || queue.is_changing || queue.credit() > 0 || missing == 0 {
                 continue;
             }
-            // If the limit is shared after all, the missing messages are on their way.
+            // If the limit is shared after all, the missing messages are on their way, so the fetch waits for them
+            // first.
             let since = *queue.full_since.get_or_insert(self.facts.now);
             let awaited = is_unsure.then(|| since + PAUSE + self.facts.round_trip);
             if let Some(at) = awaited.max(queue.fetch_at).filter(|at| *at > self.facts.now) {
@@ -63,6 +69,7 @@ impl<T: Task> Machine<T> {
                 continue;
             }
             queue.is_changing = true;
+            // After a fetch that emptied the queue, one message is enough to test it.
             let most = if queue.fetch_at.is_some() { 1 } else { BATCH };
             self.actions.push_back(Action::Fetch(*id, missing.min(most)));
         }

@@ -4,6 +4,9 @@
 //! order, so for these the worker *polls* the queue first. While messages wait there, no consumer is idle, and nothing is to
 //! be gained. If a queue of RabbitMQ is empty and has another consumer, the worker *stands back*: it cancels its own until
 //! a slot changes hands or the others have gone, and returns its tasks.
+//!
+//! The *line* is the tasks that wait for a slot. A task is *ahead* if the executor has it before a slot is free. The
+//! worker is *paced* if it keeps no task that will not start soon. [`Broker::Credit`] is RabbitMQ.
 
 use std::time::Duration;
 
@@ -14,7 +17,7 @@ use super::{Machine, TICK};
 use crate::dispatch::credit::Queue;
 use crate::dispatch::{Action, Broker, QueueId, State, Task};
 
-/// The time between two polls of a queue: usually, after a change, and while it has a backlog that does not fall.
+/// The time between two polls of a queue: usually, after a change, and while it stays above [`LONG_QUEUE`] messages.
 const POLL: Duration = Duration::from_millis(400);
 const SOON: Duration = Duration::from_millis(4);
 const SELDOM: Duration = Duration::from_secs(2);
@@ -23,7 +26,7 @@ const LONG_QUEUE: u64 = 1_000;
 const REFUSED: Duration = Duration::from_secs(20);
 /// So long before its expiry, a task has to be with a worker.
 const EXPIRING: Duration = Duration::from_secs(1);
-/// So many tasks are recognized when they come back.
+/// The number of returned tasks that are remembered, to recognize them when they come back.
 const REMEMBERED: usize = 64;
 
 impl<T: Task> Machine<T> {
@@ -40,7 +43,7 @@ impl<T: Task> Machine<T> {
     fn is_overdue(&self) -> bool {
         let mut oldest =
             self.waiting.line.front().into_iter().chain(self.first_due().map(|(_, first)| first));
-        self.is_stuck() || self.free() == 0 && oldest.any(|(since, _)| self.has_waited(*since))
+        self.is_stuck() || (self.free() == 0 && oldest.any(|(since, _)| self.has_waited(*since)))
     }
 
     /// Takes tasks back from the executor when those before them have turned out to be long.
@@ -51,11 +54,12 @@ impl<T: Task> Machine<T> {
             .min(self.submitted().saturating_sub(self.depth().kept));
         self.ahead.drain(..self.ahead.len().saturating_sub(ahead));
         let is_late = self.ahead.front().is_some_and(|since| self.is_stuck() || self.has_waited(*since));
+        // Tasks also come back when the executor stops asking for a higher prefetch count (its boost).
         let was_boosted = std::mem::replace(&mut self.link.is_boosted, self.facts.boost > 0);
         if is_late || self.is_stuck() {
             self.pace.stall(&self.facts);
         }
-        if is_late || was_boosted && !self.link.is_boosted {
+        if is_late || (was_boosted && !self.link.is_boosted) {
             self.ahead.clear();
             self.actions.push_back(Action::Recall);
         }
@@ -69,11 +73,13 @@ impl<T: Task> Machine<T> {
         // Recalled tasks are older than those in the line, and return together with them.
         let is_overdue =
             self.is_overdue() && !self.actions.iter().any(|action| matches!(action, Action::Recall));
-        let has_credit = self.rules.broker == Broker::Credit;
+        let is_rabbitmq = self.rules.broker == Broker::Credit;
+        // Nothing returns if the deliveries may not be this worker's, or the broker could drop or at once redeliver
+        // them.
         if !self.facts.has_claim || self.facts.counts_deliveries || self.rules.broker == Broker::ByQueue {
             return None;
         }
-        if is_overdue && !has_credit {
+        if is_overdue && !is_rabbitmq {
             let ahead = self.busy().saturating_sub(self.facts.slots);
             let held = self.session.counted() - self.session[State::Starting].saturating_sub(ahead);
             self.return_last(held.saturating_sub(self.limit()), None);
@@ -81,8 +87,9 @@ impl<T: Task> Machine<T> {
         let (is_paced, is_stuck) = (is_overdue && self.is_paced(), self.is_stuck());
         let needs_poll = |queue: &Queue| {
             let may_stand_back = is_paced && is_stuck && queue.has_news && queue.rules.can_pause;
-            if has_credit {
-                queue.limit == 0 || may_stand_back || is_overdue && queue.all[State::Ready] > 0
+            // A poll decides whether to resume consuming, to stand back, or to return waiting tasks.
+            if is_rabbitmq {
+                queue.limit == 0 || may_stand_back || (is_overdue && queue.all[State::Ready] > 0)
             } else {
                 is_paced && queue.all[State::Due] > 0
             }
@@ -111,16 +118,18 @@ impl<T: Task> Machine<T> {
         let (ticket, is_expiring) = (task.ticket(), self.time_to_live(task) == Some(Duration::ZERO));
         let Some(queue) = self.queues.get(&ticket.queue) else { return false };
         let is_doubtful = match (self.rules.broker, queue.rules) {
-            // A policy may have given its message a time to live that is over.
+            // A RabbitMQ policy may have given a countdown's message a time to live that is over by now.
             (Broker::Credit, _) if ticket.was_scheduled => true,
             (Broker::Credit, rules) => rules.counts_deliveries && (ticket.is_redelivered || rules.drops),
             (_, rules) => rules.counts_deliveries,
         };
+        // A task that `has_turn` has already waited for its limit, and would have to do so again.
         from.is_none_or(|id| id == ticket.queue)
             && !(ticket.has_turn || is_doubtful || is_expiring || self.would_starve(task))
     }
 
-    /// A task that comes back has found no idle worker. It would lose its place to another backlog each time it left.
+    /// Whether a task that was returned before must stay. It has found no idle worker, and each time it left, the tasks
+    /// of another queue or those that wait for a rate limit would pass it.
     fn would_starve(&self, task: &T) -> bool {
         let competes = |(id, queue): (&QueueId, &Queue)| {
             *id != task.ticket().queue && queue.messages > 0 && queue.all[State::Ready] > 0
@@ -157,6 +166,7 @@ impl<T: Task> Machine<T> {
         count
     }
 
+    /// Removes the first due countdown of this queue that may leave, to return it.
     fn take_due(&mut self, id: QueueId) -> Option<T> {
         let mut due = self.waiting.due.range((id, 0, 0)..(id + 1, 0, 0)).take_while(|_| self.is_paced());
         let key = *due.find(|(_, (_, task))| self.may_leave(task, None))?.0;
@@ -168,12 +178,14 @@ impl<T: Task> Machine<T> {
         self.link.is_polling = false;
         let Some(queue) = self.queues.get_mut(&id).filter(|queue| !queue.is_changing) else { return };
         let QueueLoad { messages, consumers } = load.unwrap_or_default();
+        // The queue is long, and has shrunk by an eighth at most.
         let is_steady = messages >= LONG_QUEUE.max(queue.messages - queue.messages / 8) && queue.limit > 0;
         (queue.messages, queue.has_others) = (messages, consumers > queue.own_consumers());
         queue.has_news = false;
-        // The other consumers of a quorum queue may all be cancelled ones.
+        // The worker resumes if nobody else consumes. The other consumers of a quorum queue may all be cancelled ones,
+        // which shows in messages that nobody takes.
         let is_neglected = messages > 0 && !queue.has_passed && queue.all[State::Ready] == 0;
-        if !queue.has_others || is_neglected && queue.rules.counts_deliveries {
+        if !queue.has_others || (is_neglected && queue.rules.counts_deliveries) {
             queue.resume_at = Some(self.facts.now);
         }
         let usual = match load {
@@ -207,6 +219,7 @@ impl<T: Task> Machine<T> {
             return Some(SOON);
         }
 
+        // Long tasks beyond the limit return even if no other worker is idle.
         let has_surplus =
             is_slow && movable().count() > limit.max(self.window().unwrap_or(self.facts.slots + 1));
         let may_return = !rules.counts_deliveries && (is_wanted || has_surplus);
@@ -214,11 +227,13 @@ impl<T: Task> Machine<T> {
         if is_wanted && limit == 0 && self.return_first(id) {
             return Some(SOON);
         }
-        // Of several, the worker's own consumer may get some again although another one is idle.
+        // If several return, the worker's own consumer may get some again although another is idle, so it polls again
+        // soon.
         (returned > 1).then_some(TICK)
     }
 
-    /// The tasks of a quorum queue go one at a time, so that at most one finds no consumer.
+    /// Returns the first task of this queue that may leave, and says whether there was one. The tasks of a quorum queue
+    /// go one at a time, so that at most one finds no consumer.
     fn return_first(&mut self, id: QueueId) -> bool {
         let place = self.waiting.line.iter().position(|(_, task)| self.may_leave(task, Some(id)));
         let Some(task) = place.and_then(|place| self.waiting.line.remove(place)) else { return false };
@@ -227,7 +242,7 @@ impl<T: Task> Machine<T> {
         true
     }
 
-    /// Leaves its waiting tasks to the queue's other consumers.
+    /// Forgets a queue that is no longer consumed, and leaves its waiting tasks to other consumers where that is safe.
     pub(super) fn unsubscribed(&mut self, id: QueueId) {
         let is_plain = |queue: &Queue| queue.rules.can_pause && !queue.rules.counts_deliveries;
         if self.is_paced() && self.queues.get(&id).is_some_and(is_plain) {

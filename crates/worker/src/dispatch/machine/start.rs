@@ -1,9 +1,12 @@
-//! Decides which task gets the next slot: one from the limit store, then one that another worker may have ended by now, and
-//! then the head of the line or a due countdown.
+//! Decides which task gets the next slot: one from the limit store, then one that has waited for its run on another
+//! worker, and then the head of the *line* (all other ready tasks, in order) or a due countdown.
 //!
 //! Before a redelivered late task starts, the judge is asked whether another worker runs it. That question counts as the task's
 //! start, so it is asked only when a slot is free. Later tasks wait a moment for the first answer, which keeps their order and
 //! that slot. They never wait for a further one.
+//!
+//! Short tasks may go *ahead*: the executor gets them before a slot is free. A task that is suspected of killing
+//! workers runs *alone*, with no other beside it.
 
 use std::time::Duration;
 
@@ -12,8 +15,8 @@ use tokio::time::Instant;
 use super::{Check, DueKey, Machine};
 use crate::dispatch::{Action, Fate, State, Task, Ticket};
 
-/// A worker asks one question in this time in the long run. Short tasks are redelivered by the thousand, and one that has
-/// started is among the first.
+/// After a first burst, a worker asks one question in this time, and other redelivered tasks start without one. Short
+/// tasks are redelivered by the thousand, and those that had started are among the first.
 const QUESTION: Duration = Duration::from_millis(500);
 /// The pause before the next question about a task that runs on another worker.
 const ASK_AGAIN: Duration = Duration::from_millis(1300);
@@ -21,6 +24,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(1300);
 const HOLD: Duration = Duration::from_millis(500);
 /// How long other tasks wait for one that runs alone: until it starts, and again while it runs. Its last attempt has no limit.
 const ALONE: Duration = Duration::from_secs(300);
+/// About ten years.
 const FOREVER: Duration = Duration::from_secs(300 << 20);
 
 /// The list of `Waiting` that has the next task.
@@ -55,7 +59,8 @@ impl<T: Task> Machine<T> {
         self.slots().saturating_sub(self.busy())
     }
 
-    /// How many tasks of the limit store would start at once. While the broker is silent, they could send nothing.
+    /// How many tasks of the limit store would start at once. None do while the broker is silent, because they could
+    /// send nothing.
     pub(crate) fn free_for_store(&self) -> usize {
         if !self.facts.has_claim {
             return 0;
@@ -75,16 +80,20 @@ impl<T: Task> Machine<T> {
         self.session[State::Starting] + self.session[State::Running]
     }
 
+    /// Submits waiting tasks to the executor, or to the judge's check, until the next one has to wait for a slot.
     pub(super) fn start(&mut self) {
         let (now, is_busy) = (self.facts.now, self.busy() > 0);
         self.alone_until.take_if(|until| !is_busy || *until <= now);
         let depth = self.depth();
+        // An app that gets `task_received` must not hear of tasks that may be recalled, so none goes beyond
+        // `depth.kept`.
         let most = if self.facts.is_observed { depth.kept } else { depth.most };
         let is_store_next = self.link.store_is_due && self.link.is_stores_turn;
         while self.advance_check()
             && !self.facts.is_held_back
             && let Some((source, ticket)) = self.next(is_store_next)
         {
+            // The burst is 16 questions, and two for each slot.
             let may_ask = || self.asked_until < now + QUESTION * (16 + 2 * self.facts.slots as u32);
             let asks = ticket.is_suspect && (source == Source::Elsewhere || ticket.runs_alone || may_ask());
             // A countdown in the executor would pass an urgent task that is still in its queue.
@@ -103,7 +112,8 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// Makes a task the one that the judge is asked about, or lets it wait for that. One that `is_new` has not waited yet.
+    /// Makes a task the one that the judge is asked about, or sets it aside while another is. `is_first` says that no
+    /// question about it was asked yet, and `is_new` that it was not set aside before.
     fn check(&mut self, mut task: T, is_first: bool, is_new: bool) {
         let now = self.facts.now;
         self.asked_until = self.asked_until.max(now) + QUESTION * is_new.into();
@@ -132,13 +142,14 @@ impl<T: Task> Machine<T> {
     /// Advances the check of a task, and returns whether others may start.
     fn advance_check(&mut self) -> bool {
         let (now, is_busy) = (self.facts.now, self.busy() > 0);
+        // A task that has waited too long for the worker to empty goes back to its queue.
         let is_late = |check: &mut Check<T>| !check.is_asked && now >= check.since + ALONE;
         if let Some(check) = self.waiting.checking.take_if(is_late) {
             self.end(check.task, Fate::Postpone(0));
         }
         let is_held_up = self.is_held_up();
         let Some(mut check) = self.waiting.checking.take() else { return self.alone_until.is_none() };
-        if !(self.link.is_asking || is_busy && check.task.ticket().runs_alone) {
+        if !(self.link.is_asking || (is_busy && check.task.ticket().runs_alone)) {
             (check.is_asked, self.link.is_asking) = (true, true);
             self.actions.push_back(Action::Ask { question: check.task.question(), is_first: check.is_first });
         }
@@ -150,14 +161,15 @@ impl<T: Task> Machine<T> {
         !is_held_up
     }
 
-    /// The oldest of the most urgent countdowns of each queue. Ranks mean nothing between queues.
+    /// Takes the most urgent due countdown of each queue, and returns the oldest of these. Ranks (priorities, lowest
+    /// first) cannot be compared between queues.
     pub(super) fn first_due(&self) -> Option<(&DueKey, &(Instant, T))> {
         let from = |queue| self.waiting.due.range((queue, 0, 0)..).next();
         std::iter::successors(from(0), |((queue, ..), _)| from(queue + 1))
             .min_by_key(|((.., serial), _)| *serial)
     }
 
-    /// Countdowns and the line take turns where a priority may hide in the queue. Otherwise the longer wait decides.
+    /// Chooses the next task. With `is_store_next`, the last free slot is kept for the limit store.
     fn next(&self, is_store_next: bool) -> Option<(Source, Ticket)> {
         if let Some(task) = self.waiting.admitted.front() {
             return Some((Source::Admitted, *task.ticket()));
@@ -169,8 +181,11 @@ impl<T: Task> Machine<T> {
             (Some((since, line)), Some((due_since, due))) => {
                 let is_line = match due.1.rank {
                     rank if line.1.queue == due.1.queue && line.1.rank != rank => line.1.rank < rank,
+                    // It has waited in another worker already.
                     _ if line.1.was_passed_on => true,
+                    // No task in the queue can be more urgent than this countdown, so the longer wait decides.
                     0 => since < due_since,
+                    // A more urgent task may hide in the queue, so the two take turns.
                     _ => self.link.is_lines_turn,
                 };
                 Some(if is_line { line } else { due })
@@ -183,7 +198,8 @@ impl<T: Task> Machine<T> {
         next.filter(|_| !is_store_next || self.free() > 1)
     }
 
-    /// Also returns whether a question about the task would be the first.
+    /// Removes the next task from this list, and notes whose turn is next. Also returns whether a question about the
+    /// task would be the first.
     fn take(&mut self, source: Source) -> Option<(T, bool)> {
         self.link.is_stores_turn |= source != Source::Admitted;
         if matches!(source, Source::Due(_) | Source::Line) {
@@ -219,6 +235,7 @@ impl<T: Task> Machine<T> {
         self.actions.push_back(Action::Start { task, is_ahead });
     }
 
+    /// Acts on the judge's answer about the checked task. Without an answer, the task runs.
     pub(super) fn judged(&mut self, fate: Option<Fate>) {
         self.link.is_asking = false;
         let Some(Check { mut task, .. }) = self.waiting.checking.take_if(|check| check.is_asked) else {

@@ -1,8 +1,9 @@
-//! Holds tasks for Celery's `rate_limit`, in one *lane* for each name. Their messages stay with the broker.
+//! Holds tasks for Celery's `rate_limit`, in one *lane* for each task name. Their messages stay unacknowledged. A task
+//! gets its *turn* when its rate allows a start, and then waits for a slot.
 //!
-//! With a limit store they block no others: a worker with a free slot takes them as a *backlog* beyond its prefetch count.
-//! From time to time it gives back the later ones, which is a *rotation*. So other workers get their share, and no delivery
-//! reaches RabbitMQ's `consumer_timeout`.
+//! With a limit store, such tasks block no others: a worker with a free slot moves them to a *backlog*, which does not
+//! count against its prefetch count. From time to time it gives back the later ones, which is a *rotation*. So other
+//! workers get their share, and no delivery reaches RabbitMQ's `consumer_timeout`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,10 +16,10 @@ use crate::task::Rate;
 
 /// So long before its rate limit allows it, a task is taken from the limit store.
 const EARLY: Duration = Duration::from_millis(10);
-/// A backlog is given back after this part of the time that it needs, but within the longest time.
+/// A rotation is due after an eighth of the time that the backlog needs to drain, and after [`LONGEST`] at the latest.
 const PART: u32 = 8;
 const LONGEST: Duration = Duration::from_secs(600);
-/// Two rotations are at least this far apart for each task of the backlog, which counts as at least so many.
+/// Two rotations are at least this far apart for each task of the backlog, counting at least [`FEWEST`] tasks.
 const EACH_RETURN: Duration = Duration::from_millis(10);
 const FEWEST: u32 = 100;
 
@@ -26,7 +27,8 @@ fn is_stored<T: Task>(task: &T) -> bool {
     task.ticket().is_from_store()
 }
 
-/// A backlog keeps what the broker would do: priorities count, and queues take turns. A task with a permit goes first.
+/// Where a new task goes in its lane, to keep the broker's order: lower ranks (priorities) come first, and queues take
+/// turns. A task from the limit store holds a permit, and so goes first.
 fn place_in<T: Task>(lane: &VecDeque<T>, task: &T) -> usize {
     if is_stored(task) {
         return 0;
@@ -53,6 +55,7 @@ impl<T: Task> Machine<T> {
         if self.rules.has_store
             && let Some(task) = lane.pop_back()
         {
+            // A task that can expire moves forward, so that it starts within half of its remaining time.
             let place = place_in(lane, &task).min(starts_left(&task, interval, &self.facts) / 2);
             lane.insert(place.max(lane.partition_point(is_stored)), task);
         }
@@ -65,7 +68,8 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// How many may get their turn. A backlog would pile up before busy slots, and then start all at once.
+    /// How many tasks may get their turn now. Without this bound, a backlog would pile up before busy slots, and then
+    /// start all at once.
     pub(super) fn room_for_turns(&self) -> usize {
         if !self.rules.has_store {
             return usize::MAX;
@@ -96,6 +100,8 @@ impl<T: Task> Machine<T> {
         }
     }
 
+    /// Grows the backlog while a slot is free, and rotates it when that is due. The broker must take returns without
+    /// harm.
     pub(super) fn pass_backlog(&mut self) {
         let can_give_back =
             matches!(self.rules.broker, Broker::Credit | Broker::Exact) && !self.facts.counts_deliveries;
@@ -113,7 +119,8 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// A quorum queue counts each return, and a policy of RabbitMQ may drop a countdown for its age.
+    /// Whether a task can safely go back to its queue. A quorum queue counts each return, and a policy of RabbitMQ may
+    /// drop a former countdown for its age.
     fn may_return(&self, ticket: &Ticket) -> bool {
         let rules = self.queues.get(&ticket.queue).map(|queue| queue.rules).unwrap_or_default();
         let has_queue = !ticket.is_from_store() && ticket.queue != NO_QUEUE;
@@ -121,8 +128,9 @@ impl<T: Task> Machine<T> {
         has_queue && !(is_old || rules.counts_deliveries || rules.keeps_consumer())
     }
 
-    /// Moves throttled tasks into the backlog. One that its queue has counted several times is left out: a worker that keeps
-    /// crashing would bring a whole queue to its delivery limit. So is one that might expire here, because others may be sooner.
+    /// Moves throttled tasks into the backlog, with two exceptions. A *worn* task, whose queue has counted several
+    /// deliveries, is left out, or a worker that keeps crashing would bring a whole queue to its delivery limit. So is
+    /// a task that expires before its lane could drain four times, because another worker may start it sooner.
     fn grow_backlog(&mut self) {
         let (mut throttled, newest) = (std::mem::take(&mut self.throttled), self.session[State::Throttled]);
         for (interval, lane) in throttled.lanes() {
@@ -153,17 +161,20 @@ impl<T: Task> Machine<T> {
             (count, needed) = (count.saturating_add(length), needed.max(interval.saturating_mul(length)));
         }
         let least = count.max(FEWEST) * EACH_RETURN;
+        // After another worker has `joined`, each pause is as long as the time since then, so the pauses double.
         let pause = joined.map_or(LONGEST, |joined| since - joined).min(needed / PART);
         self.facts.now >= since + pause.max(least).min(LONGEST)
     }
 
+    /// Makes a rotation: each lane keeps its first tasks, and returns the others to their queues.
     pub(super) fn return_backlog(&mut self) {
         if self.link.rotation.since.take().is_none() {
             return;
         }
         let (mut throttled, mut returned) = (std::mem::take(&mut self.throttled), Vec::new());
         for (interval, lane) in throttled.lanes() {
-            // The older half keeps its order, as far as it starts before the next rotation is due.
+            // A worker with a free slot keeps the older half, and a busy one only Celery's count or less. No lane keeps
+            // more than can start within `LONGEST`.
             let is_consumed =
                 lane.iter().all(|task| is_stored(task) || self.queues.contains_key(&task.ticket().queue));
             let most = match self.free() {

@@ -1,4 +1,7 @@
-//! Decides where a task waits: for its ETA, for its limits, or in line.
+//! Decides where a task waits: for its ETA, for its limits, or in the *line* of tasks that only need a slot.
+//!
+//! Countdowns are *exempt*: they do not count against the prefetch count. Beyond `worker_eta_task_limit` they are
+//! *parked*: the worker keeps only the right to settle them, and has them delivered again when they are due.
 
 use std::sync::Arc;
 
@@ -12,8 +15,11 @@ impl<T: Task> Machine<T> {
         let ticket = *task.ticket();
         if !ticket.is_from_store() {
             self.queues.entry(ticket.queue).and_modify(|queue| queue.acks_late |= ticket.acks_late);
-            let is_passed = self.session[State::Backlogged] > 0 && self.free() > 0 && task.rate().is_some();
-            self.pace.note(&ticket, eta.is_some() || is_passed, self.is_limited(&task), self.facts.now);
+            // Like a countdown, a task that joins those waiting for a rate limit needs no slot now. `pace` counts such
+            // deliveries.
+            let joins_backlog =
+                self.session[State::Backlogged] > 0 && self.free() > 0 && task.rate().is_some();
+            self.pace.note(&ticket, eta.is_some() || joins_backlog, self.is_limited(&task), self.facts.now);
         }
         let Some(eta) = eta else { return self.admit(task) };
         task.ticket_mut().was_scheduled = true;
@@ -24,7 +30,8 @@ impl<T: Task> Machine<T> {
 
     /// Admits the countdowns that are due, and parks the latest ones beyond `worker_eta_task_limit`.
     pub(super) fn release_due(&mut self) {
-        // Without a claim they would be dropped, and the broker may come back without them.
+        // Nothing is due unless the broker has lately confirmed the deliveries (`has_claim`). The executor would drop
+        // such tasks, and the broker may come back without their messages.
         let Facts { wall, has_claim, .. } = self.facts;
         let is_due = |(eta, _): &(DateTime<Utc>, u64)| has_claim && *eta <= wall;
         while let Some(first) = self.waiting.parked.first_entry().filter(|first| is_due(first.key())) {
@@ -50,7 +57,8 @@ impl<T: Task> Machine<T> {
         self.rules.has_store && task.has_limits()
     }
 
-    /// Subjects a task that is due to its limits.
+    /// Sends a due task on: to the limit store unless it comes from there (`has_turn`), to its rate limit, or to the
+    /// line.
     fn admit(&mut self, mut task: T) {
         if !task.ticket().has_turn && self.is_limited(&task) {
             self.shift(&mut task, State::Offered);
@@ -66,6 +74,8 @@ impl<T: Task> Machine<T> {
     pub(super) fn line_up(&mut self, mut task: T, again: bool) {
         let since = self.facts.now.checked_sub(self.pace.max_wait() * again.into()).unwrap_or(self.facts.now);
         let ticket @ Ticket { queue, was_scheduled, has_turn, rank, .. } = *task.ticket();
+        // In adaptive delivery, due countdowns wait apart from the line, by queue, rank (priority, lowest first) and
+        // arrival.
         let is_due = was_scheduled && !has_turn && !self.rules.is_standard();
         self.shift(&mut task, if is_due { State::Due } else { State::Ready });
         if is_due {
@@ -75,7 +85,8 @@ impl<T: Task> Machine<T> {
         } else if ticket.is_from_store() {
             self.waiting.admitted.push_back(task);
         } else {
-            // Beside due countdowns, it passes the less urgent tasks of its queue. Each of them would let a countdown go first.
+            // While countdowns are due, the task passes the less urgent ones of its queue in the line. Otherwise each
+            // of those would let a countdown start before it.
             let is_passed =
                 |other: &Ticket| other.queue == queue && other.rank > rank && !self.waiting.due.is_empty();
             let last_before = self.waiting.line.iter().rposition(|(_, other)| !is_passed(other.ticket()));
@@ -84,7 +95,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// Gives up those of the tasks that wait for their ETA which `is_taken` chooses.
+    /// Removes and returns the countdowns that `is_taken` chooses.
     pub(crate) fn take_scheduled(&mut self, is_taken: impl Fn(&T) -> bool) -> Vec<T> {
         let (taken, left): (Schedule<T>, _) =
             std::mem::take(&mut self.waiting.scheduled).into_iter().partition(|(_, task)| is_taken(task));
@@ -101,7 +112,7 @@ impl<T: Task> Machine<T> {
         self.exempt(queue, 1);
     }
 
-    /// Such a delivery is settled.
+    /// Ends the exemption of a delivery that [`hold_outside`](Self::hold_outside) has counted.
     pub(crate) fn release_outside(&mut self, queue: &Arc<str>) {
         self.exempt(queue, -1);
     }

@@ -11,7 +11,7 @@ use celeriac_broker::backoff::Backoff;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// With more ids that wait, remote control takes no further command.
+/// While so many ids wait, remote control takes no further command.
 const CAPACITY: usize = 500_000;
 /// The most ids that the store gets at once.
 const BATCH: usize = 500;
@@ -34,13 +34,15 @@ struct Queue {
 impl RevokedResults {
     /// Queues these ids, and starts the one task that stores the queue, unless that runs.
     ///
-    /// `store` gets a batch and whether the store has failed since its revoke. It returns the ids that it has not stored.
+    /// `store` gets a batch, and whether an outage of the result store has delayed it. It returns the ids that it has
+    /// not stored.
     pub(crate) fn store<F>(&self, ids: Vec<String>, store: impl Fn(Vec<String>, bool) -> F + Send + 'static)
     where
         F: Future<Output = Vec<String>> + Send,
     {
         let (shared, mut has_work) = (self.0.clone(), false);
         shared.send_modify(|queue| {
+            // Only a call that finds the queue idle does the storing. The task that any other call spawns ends at once.
             has_work = queue.added == queue.stored && !ids.is_empty();
             queue.added += ids.len();
             queue.ids.extend(ids);

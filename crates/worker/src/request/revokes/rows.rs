@@ -1,4 +1,5 @@
-//! Keeps PostgreSQL's rows of revokes in step when the program undoes revokes. That broker flags each task that has such a row.
+//! Updates PostgreSQL's table of revokes when the app takes revokes back. That broker has a row for each revoked id,
+//! and flags such a task when it delivers it.
 //!
 //! The sender of a revoke writes its row. An *undo* deletes rows, and may overtake a revoke that is still on its way to this worker.
 //! So a revoke that arrives soon after an undo causes a *redo*, which writes its row again.
@@ -23,14 +24,14 @@ const REORDERED: f64 = 60.0;
 const CAPACITY: usize = 50_000;
 /// The first and the longest pause after a failure.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
-/// For an undo, the empty key stands for all ids.
+/// In an undo, the empty id stands for all ids.
 const ALL: String = String::new();
 
 pub(crate) struct Rows {
     changes: mpsc::Sender<Change>,
     /// How many of them the broker does not have yet.
     open: watch::Sender<usize>,
-    /// The keys that were undone recently, and when all were.
+    /// The ids that were undone recently, each with its time, and the time of the last undo of all ids.
     undone: Mutex<(Revoked, f64)>,
 }
 
@@ -46,7 +47,8 @@ impl Rows {
         Rows { changes, open, undone: Mutex::new((Revoked::new(REVOKES_MAX, REORDERED), f64::MIN)) }
     }
 
-    /// As in Celery, a revoke without a lifetime never expires (`celery/utils/collections.py`, `LimitedSet`).
+    /// Writes the rows that revoke these ids and stamps. As in Celery, a lifetime of zero means that they never expire
+    /// (`celery/utils/collections.py`, `LimitedSet`).
     pub(crate) async fn write(
         publisher: &PublisherConnection,
         ids: &[String],
@@ -106,6 +108,7 @@ impl Rows {
     }
 }
 
+/// Sends the changes to the broker in order. It retries after connection errors, and gives a change up after any other.
 async fn store_all(
     publisher: Arc<PublisherConnection>,
     lifetime: Duration,
