@@ -25,22 +25,14 @@ use crate::server::{IO, Server};
 /// commits each statement by itself, so this stores nothing and answers with `null`.
 const SEND: &str = "CASE WHEN pg_current_xact_id_if_assigned() IS NULL THEN 'null' ELSE @schema@.send_in($1::text, $2::bytea) END";
 
-/// The answer of the function `send_in`.
+/// The answer of the function `send_in`. `Missing` names an exchange that does not exist. `Unseen` names one that has
+/// no queue for a message, in a transaction whose snapshot may be too old to show that queue.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Sent {
-    Stored {
-        transaction: String,
-        queues: Vec<String>,
-    },
-    /// This exchange does not exist.
-    Missing {
-        missing: String,
-    },
-    /// This exchange has no queue for a message, but the transaction's snapshot may be too old to show one.
-    Unseen {
-        unseen: String,
-    },
+    Stored { transaction: String, queues: Vec<String> },
+    Missing { missing: String },
+    Unseen { unseen: String },
 }
 
 /// What a transport keeps for the transactions of its callers.
