@@ -13,7 +13,7 @@ from celery import states
 from .threads import close_django_connections
 from .watcher import Watcher, address, batches
 
-#: A task is looked up again after a tenth of its wait so far, within these seconds. Celery always takes the longest.
+#: The next lookup follows after a tenth of the wait so far, within these seconds. Celery always pauses for `LONGEST`.
 SHORTEST, LONGEST = 0.05, 0.5
 
 
@@ -37,6 +37,7 @@ class Poller(Watcher):
                 sleep(SHORTEST)
 
     def _open(self, cleanup: ExitStack) -> Any:
+        """Returns a backend for this thread that keeps its connection, or the task's own if that is another store's."""
         backend = self.app._get_backend()
         if address(backend) != address(self.backend):
             return self.backend
@@ -52,6 +53,7 @@ class Poller(Watcher):
 
 
 def _may_have_ended(backend: Any, ids: list[str]) -> list[str]:
+    """Asks SQLAlchemy's or django-celery-results' table which tasks have ended. For other stores, returns all ids."""
     ready, texts = list(states.READY_STATES), [str(task_id) for task_id in ids]
     if hasattr(backend, "ResultSession"):
         table = backend.task_cls

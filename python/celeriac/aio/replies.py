@@ -1,4 +1,4 @@
-"""Receives results of `rpc://` for `aio.wait`. They are messages, for which all threads of an app share one queue."""
+"""Receives the results of `rpc://` for `aio.wait`. These *replies* come in one queue for all threads of an app."""
 
 from __future__ import annotations
 
@@ -42,6 +42,7 @@ class Replies(Watcher):
         self.recent: deque[Reply] = deque(maxlen=RECENT)
 
     def send(self, signature: Any, options: dict[str, Any], callers_queue: str) -> Any:
+        """Sends the signature with the shared queue as `reply_to`. `callers_queue` is that of the calling thread."""
         # This list keeps the replies alive: the first ones to a large group arrive before its last task is sent.
         expected = []
 
@@ -98,7 +99,7 @@ class Replies(Watcher):
             return self.replies.setdefault(task_id, Reply(self.backend))
 
     def _redirect(self, signature: Any, callers_queue: str) -> None:
-        """`freeze()` has addressed the replies to the thread that called it."""
+        """Points the replies of a frozen signature to the shared queue. `freeze()` chose the queue of its thread."""
         if signature["options"].get("reply_to") == callers_queue:
             signature["options"]["reply_to"] = self.queue.name
         for member in getattr(signature, "tasks", ()):

@@ -51,9 +51,10 @@ def members(result: Any, with_parents: bool = False) -> list[Any]:
 
 
 def detach(result: Any) -> Any:
+    """Ends the subscriptions of a result and of its members, and gives each of them a `Detached` backend."""
     for member in members(result, with_parents=True):
         if member.backend is not None and member.backend.is_async:
-            # A task with a backend of its own has subscribed, if it is in a group.
+            # A group subscribes through each task's own backend, which `unsubscribed` has not patched.
             member.backend.remove_pending_result(member)
             member.backend = Detached(member.backend)
     return result
@@ -65,7 +66,7 @@ def _nothing(*_: Any, **__: Any) -> None:
 
 @contextmanager
 def unsubscribed(backend: Any, on_task_call: Callable[..., None] = _nothing) -> Iterator[None]:
-    """Stops subscriptions, but only of this thread: with `result_backend_thread_safe`, others share the backend."""
+    """Stops this thread's subscriptions. Other threads may share the backend (`result_backend_thread_safe`)."""
     substitutes = {"on_task_call": on_task_call, "add_pending_result": _nothing, "remove_pending_result": _nothing}
     for name in substitutes if backend.is_async else ():
         method = getattr(backend, name)
@@ -79,4 +80,5 @@ def unsubscribed(backend: Any, on_task_call: Callable[..., None] = _nothing) -> 
 
 
 def _choose(name: str, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Calls the substitute of a backend's method if this thread is within `unsubscribed`, or else the method."""
     return getattr(_thread, name, method)(*args, **kwargs)

@@ -1,4 +1,4 @@
-"""Calls `apply_async` on another thread, which takes on what Celery knows about the caller's."""
+"""Calls `apply_async` on another thread, which gets the caller's current app, task and request."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from .threads import Threads, shared
 #: The most sends of an app at once. Celery's pool has 10 connections, so some remain for other threads.
 THREADS = 8
 
+#: How many eager sends are nested here. Each depth has one thread, since the outer send blocks its own.
 _eager_depth = ContextVar("eager_depth", default=0)
 
 

@@ -11,12 +11,12 @@ from typing import Any
 
 from .watcher import BATCH, Watcher, batches
 
-#: Seconds between reads of all awaited keys, since Redis announces a change at most once, and between pings.
+#: Seconds between two *sweeps*, which ping Redis and read all awaited keys, in case an announcement was lost.
 SWEEP = 5.0
 
 
 def is_plain_redis(backend: type) -> bool:
-    """A subclass that connects or reads in its own way, as for a cluster or to decrypt, must be asked itself."""
+    """Whether `Subscriber` can read this class's keys: not if it overrides how to connect or read, as to decrypt."""
     for base in backend.__mro__:
         if (base.__module__, base.__name__) == ("celery.backends.redis", "RedisBackend"):
             return True
@@ -55,7 +55,7 @@ class Subscriber(Watcher):
             with closing(client.pubsub()) as pubsub:
                 yield from self._listen(client, pubsub)
         finally:
-            # A backend of the app's may share its pool. Some classes of pools lack this parameter.
+            # The app's backend may share the pool, so only idle connections close. Some pools lack the parameter.
             with suppress(TypeError):
                 client.connection_pool.disconnect(inuse_connections=False)
 
@@ -69,7 +69,7 @@ class Subscriber(Watcher):
             while pubsub.connection and len(changed) < BATCH and pubsub.connection.can_read(timeout=0):
                 # `get_message()` reads nothing while redis-py believes that there is no subscription.
                 message, is_answered = pubsub.handle_message(pubsub.parse_response(block=False)), True
-                # The read after a subscription is confirmed finds a result that was stored before.
+                # A confirmed subscription counts as a change, since the result may have been stored before it.
                 if message and message["type"] in ("subscribe", "message") and message["channel"] in channels:
                     changed.append(channels[message["channel"]])
                     yield
@@ -78,7 +78,7 @@ class Subscriber(Watcher):
             elif is_answered:
                 self._fetch(client, list(self.receivers))
                 if channels:
-                    # This serves as the ping, and needs no further permission.
+                    # A repeated subscription serves as the ping, because `PING` would need a further permission.
                     pubsub.subscribe(next(iter(channels)))
                 next_sweep, is_answered = monotonic() + SWEEP, not channels
             else:
@@ -118,6 +118,7 @@ class Subscriber(Watcher):
             selector.select(seconds)
 
     def _wake(self) -> None:
+        """Ends `_sleep`. While a change is pending, an earlier call has already sent the byte."""
         if not self.to_subscribe and not self.to_unsubscribe:
             with suppress(BlockingIOError):
                 self.waker.send(b".")

@@ -21,7 +21,7 @@ _shared: dict[Hashable, Any] = {}
 
 
 class TimedOut(exceptions.TimeoutError, TimeoutError):
-    """Code that comes from Celery expects the one base class, and code that comes from asyncio the other."""
+    """Both Celery's `TimeoutError` and Python's, so that an app can catch either."""
 
 
 class Answer:
@@ -29,7 +29,7 @@ class Answer:
 
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
-        # A future refuses `StopIteration` as its exception, and logs others that nobody has retrieved.
+        # An error is part of the result: a future refuses `StopIteration`, and logs exceptions that nobody retrieves.
         self.future: asyncio.Future[tuple[Any, BaseException | None]] = self.loop.create_future()
 
     def give(self, value: Any = None, error: BaseException | None = None) -> None:
@@ -100,13 +100,13 @@ def start(function: Callable[[], None]) -> None:
 
 
 def shared(key: Hashable, create: Callable[[], T]) -> T:
-    """The process's one object with this key. A fork keeps its parent's unused: their end would close its sockets."""
+    """The process's one object with this key. A fork never frees its parent's, which would close shared sockets."""
     key = os.getpid(), key
     return cast(T, _shared.get(key) or _shared.setdefault(key, create()))
 
 
 def close_django_connections() -> None:
-    """Django does this only in threads that serve requests."""
+    """Closes this thread's database connections. Django does that only in threads that serve requests."""
     if database := sys.modules.get("django.db"):
         with suppress(Exception):
             database.connections.close_all()

@@ -1,4 +1,4 @@
-"""The twin of `celeriac.postgres.send_in`. The caller's connection stays on its loop, and the broker's in threads."""
+"""The async form of `celeriac.postgres.send_in`. The caller's connection works on its loop, the broker's in threads."""
 
 from __future__ import annotations
 
@@ -28,7 +28,8 @@ async def send_in(transaction: Any, signature: Signature, /, **options: Any) -> 
     from ..postgres.transactions.in_tests import frozen, is_test
 
     app, caller = app_of(signature, "send_in"), await async_caller_of(transaction)
-    caller.plain.require_transaction()
+    caller.plain.require_transaction()  # `plain` is the synchronous view of the same connection
+    # A test's broker is not its database, or it never commits. So the ids are chosen now, and a hook sends later.
     if is_test(app, caller.plain.connection):
         with unsubscribed(app.backend):
             signature, result = frozen(signature, options)
@@ -40,9 +41,10 @@ async def send_in(transaction: Any, signature: Signature, /, **options: Any) -> 
 
     call = Call(app)
     caller.plain.require_postgres()
+    # The query `question` shows whether the caller's transaction can write to the broker's database.
     await in_thread(call.destination.prepare)
     await in_thread(call.destination.check, await caller.fetch(call.destination.question))
-    with call.collecting():
+    with call.collecting():  # the messages become `call.rows` instead of being published
         result = await send(signature, **options)
     if call.rows:
         call.conclude(await caller.fetch(*call.insert()))

@@ -46,11 +46,13 @@ async def wait(
     if not isinstance(result, (AsyncResult, ResultSet)):
         raise TypeError(f"wait() takes a result, or a task's id and its app, and not {type(result).__name__}")
 
+    # The parents in a chain are watched only for a failure. `missing` has the members whose values are needed.
     watched = [member for member in members(result, with_parents=propagate) if not member.ignored]
     missing = {id(member) for member in members(result) if not member.ignored}
     answer = Answer()
 
     def arrive(member: Any, outcome: Outcome) -> None:
+        """Takes one task's outcome. The answer is the first member that has failed, or `None` once all have ended."""
         if isinstance(outcome, Exception):
             return answer.give(error=outcome)
         if not member._cache:

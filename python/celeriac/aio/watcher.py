@@ -23,7 +23,7 @@ W = TypeVar("W", bound="Watcher")
 IDLE, RETRY = 30.0, 0.5
 #: The most ids in one request. Old versions of SQLite take 999 parameters.
 BATCH = 500
-#: The drivers of stores share no base class for these.
+#: The names of exceptions that mean an unreachable store. The drivers share no base class for them.
 OUTAGES = {"BackendGetMetaError", "ConnectionError", "ConnectionFailure", "InterfaceError", "OperationalError"}
 
 logger = logging.getLogger("celeriac.aio")
@@ -74,13 +74,13 @@ class Watcher:
         """Called with the lock, for a task's first waiter."""
 
     def on_unwanted(self, task_id: str) -> None:
-        """Called with the lock, after its last."""
+        """Called with the lock, when a task has no waiter left."""
 
     def is_needed(self) -> bool:
         return bool(self.receivers) or monotonic() - self.last_needed < IDLE
 
     def read(self, load: Callable[[Any], dict[str, Any]], argument: Any) -> Outcome:
-        """A result that cannot be decoded fails only its own waiters."""
+        """Returns `load(argument)` as an outcome. An error other than an outage fails only the waiters of this task."""
         try:
             meta = dict(load(argument))
             if meta["status"] in states.READY_STATES and meta.get("children"):
@@ -132,7 +132,7 @@ def has_ended(outcome: Outcome) -> bool:
 
 
 def address(backend: Any) -> tuple[type, Any]:
-    """Each thread has its own backend for the same store, and a task may have one for another store."""
+    """Identifies the store. Each thread has its own backend object for it, and a task may use another store."""
     return type(backend), backend.url
 
 

@@ -1,4 +1,4 @@
-"""`worker -B`: the scheduler, in a process beside the children."""
+"""`worker -B`: runs the scheduler in a process of its own, beside those of the pool."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ..messenger.program import name_program
 from ..system import green
 from ..system.processes import Processes
 
-#: How long the process may take to hand over and to write its schedule, in seconds.
+#: Seconds that the process may take to release the leader's lease and to write its schedule.
 STOP_TIMEOUT = 3
 #: Seconds before a process that has failed starts again.
 FIRST_PAUSE, LONGEST_PAUSE = 1, 30
@@ -35,6 +35,7 @@ class Beat:
         self.options = link.current().options
 
     def start(self) -> None:
+        # `let_go` makes the new process close the descriptors by which this one watches its other children.
         pid: int = process.forked(ForkProcess(target=self.run, name="Beat"), self.processes.let_go)
         self.pid = pid
         self.processes.watch(pid, self.on_exit)
@@ -54,14 +55,14 @@ class Beat:
     def run(self) -> None:
         """Runs in the new process."""
         process.die_with(self.parent)
-        green.leave_greenlets(self.worker.runner.name)
+        green.leave_greenlets(self.worker.runner.name)  # those of gevent or eventlet survive the fork
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
         time.sleep(self.pause)
         from .service import Service
 
-        name_program(self.options)
+        name_program(self.options)  # tells this process which `celeriac` to start as its messenger
         worker = self.worker
         service = Service(worker.app, schedule_filename=worker.schedule_filename, scheduler_cls=worker.scheduler)
         service.embedding = {"is_embedded": True, "metrics_socket": self.options.get("beat_metrics")}
-        service.remote_control = False  # the worker answers for it
+        service.remote_control = False  # the worker answers commands of remote control
         service.start(embedded_process=True)

@@ -1,6 +1,6 @@
 """Describes the entries of `beat_schedule` to the messenger, which decides when they are due. Times are microseconds.
 
-The messenger computes intervals and crontabs. Any other schedule is `external`, and it asks `is_due` about that.
+The messenger computes intervals and crontabs itself. About any other schedule, an `external` one, it asks `is_due`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ CRON_FIELDS = ("minute", "hour", "day_of_month", "month_of_year", "day_of_week")
 
 
 def describe(entry: Any) -> tuple[Any, ...]:
-    """The task, the details, the kind of schedule, the schedule and its time zone."""
+    """Returns the task's name, the digest by `details`, the kind of schedule, the schedule and its time zone."""
     if not isinstance(entry.task, str) or not entry.task:
         raise TypeError(f"task must be the name of a task, not {entry.task!r}")
     if not hasattr(entry.schedule, "is_due"):
@@ -48,7 +48,7 @@ def schedule_of(schedule: Any) -> tuple[str, Any, str | None]:
 
 
 def zone_of(crontab: Any) -> str | None:
-    """The name of its zone. Apps give a crontab another one by `nowfun`, which may also be a clock of their own."""
+    """The name of a crontab's time zone, which `nowfun` may replace. `None` if `nowfun` is not the real clock."""
     zone = crontab.tz
     if crontab.nowfun is not None:
         now = crontab.now()
@@ -59,7 +59,7 @@ def zone_of(crontab: Any) -> str | None:
 
 
 def details(entry: Any) -> str:
-    """A digest of the arguments and the route. It is the same in every instance, so dynamic routers are not asked."""
+    """A digest of the arguments and the route. All schedulers must get the same one, so dynamic routers are skipped."""
     app = entry.app
     routes = (router(entry.task) for router in app.amqp.routes if isinstance(router, MapRoute))
     route: Any = next(filter(None, routes), {})
@@ -69,10 +69,10 @@ def details(entry: Any) -> str:
 
 
 def destination(entry: Any) -> str:
-    """A digest of where its tasks go, with all routers. Two deployments of one app may differ in nothing else."""
+    """A digest of the entry's route, by all routers. It tells apart deployments of an app that differ only in that."""
     app, route = entry.app, None
     task = app.tasks.get(entry.task)
-    with suppress(Exception):  # the run reports it
+    with suppress(Exception):  # the error appears when the task is sent
         route = app.amqp.router.lookup_route(entry.task, entry.args or (), entry.kwargs, dict(entry.options), task)
     route = route if isinstance(route, Mapping) else {"queue": route}
     queue, exchange, key = (
@@ -87,7 +87,7 @@ def digest(value: Any) -> str:
 
 
 def stable(value: Any) -> Any:
-    """What all processes see of a value. A date or another object may be made at the start: only its type counts."""
+    """The part of a value that is equal in all processes. Of a date or another object, only the type counts."""
     if value is None or type(value) in (bool, int, float, str, bytes):
         return value
     if isinstance(value, (str, int, float, Decimal, Enum, PurePath, UUID, timedelta)):
@@ -122,15 +122,15 @@ def on_clock_of(entry: Any, moment: int) -> datetime:
 
 
 def is_due(entry: Any, last_run: int) -> tuple[int | None, int | None]:
-    """Since how long the entry is due, if it is, and when to ask again."""
+    """Returns how late the entry is (`None` if not due), and the pause until the next check (`None` if unknown)."""
     entry.last_run_at = on_clock_of(entry, last_run)
     due, pause = entry.is_due()
-    is_known = isinstance(pause, (int, float)) and pause < 2**32
+    is_known = isinstance(pause, (int, float)) and pause < 2**32  # excludes infinity and NaN too
     return overdue(entry) if due else None, int(max(pause, 0) * SECOND) if is_known else None
 
 
 def overdue(entry: Any) -> int:
-    """How late a due entry is. Only the schedules of Celery and of django-celery-beat are known to tell."""
+    """How late a due entry is, or 0. Only the estimates of Celery's and django-celery-beat's schedules are trusted."""
     with suppress(Exception):
         if type(entry.schedule).is_due.__module__.startswith(("celery.", "django_celery_beat.")):
             return max(0, int(-entry.schedule.remaining_estimate(entry.last_run_at).total_seconds() * SECOND))

@@ -27,12 +27,12 @@ from ..client.link import Link
 from . import entries
 from .producer import Message, capturing, without_waiting_for_results
 
-#: Seconds after which a scheduler that has stood by may have missed a run of which the broker has no record.
+#: If the broker has no last runs, a scheduler counts as outdated once it has not been current for so many seconds.
 STALE = 15
 
 
 class LeaseLost(BaseException):
-    """Passes Celery's handlers, which would count the run as sent."""
+    """Ends a tick. It is no `Exception`, because Celery's handlers would catch it and count the run as sent."""
 
 
 class Lease:
@@ -45,7 +45,7 @@ class Lease:
         self.next_tick = 0.0
         #: When the scheduler last knew every run, in microseconds; 0 once it is discarded.
         self.current_at = 0
-        #: The name and the lateness of the run that is being sent, and whether the messenger has its time.
+        #: The name and the lateness of the run that is being sent, and whether `send` has reported it to the messenger.
         self.run = ("", 0)
         self.is_recorded = False
         #: `beat_schedule` before any scheduler has changed it.
@@ -84,7 +84,7 @@ class Lease:
         return 0
 
     def connect(self, scheduler: Any) -> Link:
-        # The entries of a class with a file are the app's, and another version must not wait for this one.
+        # Only instances with the same `version` compete for a lease: they have the same entries, or the same database.
         version = version_of(self.service.app) if has_own_store(scheduler) else database_of(scheduler)
         link: Link = self.service.connect("leased", **{"class": qualname(scheduler), "version": version})
         self.link = link
@@ -101,9 +101,10 @@ class Lease:
             scheduler = self.replace(scheduler)
         for name, entry in scheduler.schedule.items():
             if (last_run := last_runs.get(entries.text(name))) is not None:
-                with suppress(AttributeError, OverflowError, TypeError):  # its entries have other times
+                with suppress(AttributeError, OverflowError, TypeError):  # the class has another kind of time
                     entry.last_run_at = max(entry.last_run_at, entries.on_clock_of(entry, last_run))
-        # django-celery-beat has emptied it to fill it again. `None` would make it do so twice, and repeat a run.
+        # `None` makes Celery rebuild its heap from the new times. An empty heap means that django-celery-beat is
+        # about to rebuild it anyway, and a second rebuild would repeat a run.
         if getattr(scheduler, "_heap", None):
             scheduler._heap = None
         if not isinstance(scheduler, beat.PersistentScheduler):
@@ -124,6 +125,7 @@ class Lease:
         return self.service.scheduler
 
     def lead(self, scheduler: Any, own_tick: Callable[[], Any]) -> None:
+        """Runs one tick of the scheduler's own class, once the messenger has confirmed that the term still lasts."""
         try:
             self.request("confirm")
             pause = own_tick()
@@ -141,7 +143,7 @@ class Lease:
         with without_waiting_for_results(self.service.app):
             result = own(entry, *args, **kwargs)
         if not self.is_recorded:
-            self.send()
+            self.send()  # without messages, it only records the run
         return result
 
     def send(self, *messages: Message) -> None:
@@ -152,7 +154,7 @@ class Lease:
             if time.monotonic() - start > 1:  # another instance may lead by now, and have stored later runs
                 self.request("confirm")
         except LeaseLost:
-            # The scheduler counts this run already, and must not store that.
+            # The scheduler has already marked this run as done, and must not store that, since it may not be sent.
             discard(self.service.scheduler)
             self.current_at = 0
             raise
@@ -186,7 +188,7 @@ def has_own_store(scheduler: Any) -> bool:
 
 
 def version_of(app: Any) -> str:
-    """Of `beat_schedule` alone: the entries that a class adds may differ from one moment to the next."""
+    """A digest of `beat_schedule`. It omits the entries that a class adds, which may change at any moment."""
     described = {}
     for name, fields in app.conf.beat_schedule.items():
         with suppress(Exception):  # an invalid entry counts as absent

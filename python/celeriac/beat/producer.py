@@ -24,7 +24,7 @@ KNOWN_EXCHANGES = ("direct", "topic", "fanout")
 
 
 def capturing(scheduler: Any, take: Callable[[Message], None]) -> Any:
-    """A producer of the scheduler's class. Its connection opens only for what the messenger cannot declare."""
+    """Returns a producer that passes each message to `take`. It connects only to declare what the messenger cannot."""
     conf = scheduler.app.conf
     attributes = {"take": staticmethod(take), "facts": {}, "is_amqp": amqp_fields.is_amqp(conf, conf.broker_write_url)}
     cls = type("CapturingProducer", (Capturing, scheduler.Producer), attributes)
@@ -58,7 +58,7 @@ class Capturing:
             properties["reply_to"] = properties["reply_to"].name
         properties = {**{name: encodable(value) for name, value in properties.items()}, "priority": int(priority or 0)}
         if self.is_amqp:
-            headers = amqp_fields.written(headers)
+            headers = amqp_fields.written(headers)  # converted as py-amqp would write them
         envelope = {"content-type": content_type, "content-encoding": content_encoding, "properties": properties}
         self.take({
             "envelope": json.dumps({**envelope, "headers": headers}),
@@ -78,7 +78,7 @@ class Capturing:
 
 
 def encodable(option: Any) -> Any:
-    """py-amqp leaves out the options that it does not know, so one that JSON lacks must not stop the run."""
+    """Converts an option that JSON cannot hold. It must not fail the run, since py-amqp ignores unknown options."""
     try:
         json.dumps(option)
     except (TypeError, ValueError):
@@ -87,6 +87,7 @@ def encodable(option: Any) -> Any:
 
 
 def describe(entity: Any) -> Any:
+    """Describes a queue or an exchange for the messenger to declare, or returns `None` if kombu has to declare it."""
     if not isinstance(entity, Queue):
         return plain({"exchange": simple(entity.as_dict())}) if entity.type in KNOWN_EXCHANGES else None
     bindings = [entity, *entity.bindings]
@@ -97,7 +98,7 @@ def describe(entity: Any) -> Any:
 
 @contextmanager
 def without_waiting_for_results(app: Any) -> Iterator[None]:
-    """Celery subscribes to each result. Nobody reads it here, and an outage of the store would lose the run."""
+    """Stops Celery from subscribing to results. Beat reads none, and an outage of the store would lose the run."""
     backend = app.backend
     if getattr(backend.on_task_call, "__module__", None) not in ("celery.backends.redis", "celery.backends.rpc"):
         yield

@@ -24,12 +24,13 @@ class Service(beat.Service):
     lease: Lease | None = None
     #: Further fields of the messenger's first message, for `worker -B`.
     embedding: dict[str, Any] = {}
-    #: Hidden from the messenger: a program's scheduler often has its worker's environment, with that port and file.
+    #: Hidden from the messenger. A scheduler that a program starts often inherits the worker's health port and file.
     workers_variables: tuple[str, ...] = ("CELERIAC_HTTP", "CELERIAC_LIVENESS_FILE")
 
     @cached_property
     def scheduler(self) -> Any:
         installed.require(private_names.SCHEDULER)
+        # Celery's own classes give way to `SharedScheduler`. RedBeat has its own lock. Any other runs under a lease.
         aliases = dict(load_extension_class_names("celery.beat_schedulers"))
         cls = symbol_by_name(self.scheduler_cls, aliases=aliases)
         has_own_lock = any(base.__module__.startswith("redbeat.") for base in getattr(cls, "__mro__", ()))
@@ -45,15 +46,15 @@ class Service(beat.Service):
         for name in () if embedded_process else filter(os.environ.get, self.workers_variables):
             logger.warning("beat: Leaving %s to the worker. Only `celeriac beat` has health checks.", name)
         super().start(embedded_process)
-        # Celery's loop takes any `SystemExit` for a regular end.
+        # Celery's loop swallows `SystemExit`, so the exit code that the messenger has sent is raised again.
         if self.link is not None and "exit" in self.link.heard:
             raise SystemExit(self.link.heard["exit"])
 
     def connect(self, mode: str, **facts: Any) -> Link:
-        """Starts a messenger, and stops the one before."""
+        """Starts a messenger, and stops the one before. `mode` is `shared`, `leased` or `standalone`."""
         if self.link is not None:
             self.link.close()
-        shield.install()
+        shield.install()  # keeps a signal from ending the scheduler while a run is half sent
         self.link = start.messenger({**start.facts(self.app, mode), **self.embedding, **facts}, self.workers_variables)
         self.link.wait_until_started()
         return self.link

@@ -1,4 +1,8 @@
-"""Replaces Celery's own scheduler classes. The messenger decides what is due, and this class builds the messages."""
+"""Replaces Celery's own scheduler classes. The messenger decides what is due, and this class builds the messages.
+
+`link.heard` keeps the messenger's last message of each kind: `last_runs` to save, `stopped` with the final last runs,
+`standalone` with the reason why it cannot schedule, and `publishes` if this class has to send the tasks itself.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ class SharedScheduler(beat.Scheduler):
         self.link: Link | None = None
         #: The errors of the entries that Celery's class refuses, by their names.
         self.invalid: dict[Any, str] = {}
-        #: The names and the entries that the messenger knows, by its numbers.
+        #: The names and the entries that the messenger knows. It refers to them by their index.
         self.names: list[Any] = []
         self.entries: list[Any] = []
         self.next_check = 0.0
@@ -43,7 +47,7 @@ class SharedScheduler(beat.Scheduler):
                 self.schedule[name] = self.Entry(**dict(fields, name=name, app=self.app))
             except Exception as error:
                 self.invalid[name] = repr(error)
-        if self.schedule_filename:  # as Celery's `Scheduler`, which removes them again
+        if self.schedule_filename:  # without a file, Celery's `Scheduler` ends up without these entries too
             self.install_default_entries(self.schedule)
 
     def tick(self) -> float:
@@ -86,7 +90,7 @@ class SharedScheduler(beat.Scheduler):
         try:
             given = dict(self.app.conf.beat_schedule.get(name, ())).get("last_run_at")
             start = given and entries.micros(given)
-            if last_run and last_run[1] == 0:  # that is only when the file was made
+            if last_run and last_run[1] == 0:  # without a run, the time is only that of the entry's creation
                 start, last_run = last_run[0], ()
             destination = entries.destination(entry), queue_of(self.app, vars(entry))
             return (entries.text(name), *entries.describe(entry), *destination, start, *last_run)
@@ -98,7 +102,7 @@ class SharedScheduler(beat.Scheduler):
             return [self.prepare_run(self.entries[number], task_id) for number, task_id in runs]
 
     def prepare_run(self, entry: Any, task_id: str) -> tuple[str, Any]:
-        """Goes through `apply_entry`, which logs Celery's lines and which instrumentation wraps."""
+        """Returns `ready` with the messages, or `postponed` or `failed` with the error. Tracing wraps `apply_entry`."""
         self.captured.clear()
         self.error = None
         options, entry.options = entry.options, {"task_id": task_id, **entry.options}
@@ -117,7 +121,7 @@ class SharedScheduler(beat.Scheduler):
         return bool(self.service.link.heard.get("publishes"))
 
     def own_producer(self) -> Any:
-        """Unlike Celery's, it does not wait for the broker: the messenger tries the run again."""
+        """A producer that fails at once without a broker, unlike Celery's. The messenger then tries the run again."""
         return self.Producer(self.connection, auto_declare=False)
 
     def apply_async(self, *args: Any, **kwargs: Any) -> Any:
@@ -146,7 +150,7 @@ class SharedScheduler(beat.Scheduler):
 
     def save(self, last_runs: list[tuple[str, int, int]]) -> None:
         """Writes Celery's file. An instance that does not lead knows no runs, and only touches a file that exists."""
-        if not self.schedule_filename or not last_runs and schedule_file.touch(self.schedule_filename):
+        if not self.schedule_filename or (not last_runs and schedule_file.touch(self.schedule_filename)):
             return
         known, stored = {name: (time, count) for name, time, count in last_runs}, {}
         for name, entry in zip(self.names, self.entries):
@@ -158,4 +162,5 @@ class SharedScheduler(beat.Scheduler):
 
 
 def invalid(name: Any, error: str) -> tuple[str, ...]:
+    """Describes an entry that cannot run, in the form of `describe`: no task, no details, and the error as schedule."""
     return entries.text(name), "", "", "broken", entries.text(error)

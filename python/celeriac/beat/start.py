@@ -1,4 +1,4 @@
-"""What a messenger is told first. `crates/python/src/beat/start.rs` reads it."""
+"""Starts a scheduler's messenger, and builds its first message, which `crates/python/src/beat/start.rs` reads."""
 
 from __future__ import annotations
 
@@ -41,5 +41,5 @@ def facts(app: Any, mode: str) -> dict[str, Any]:
 
 
 def names(value: Any) -> list[str]:
-    """A variable has commas between them."""
+    """Reads a list of names. An environment variable gives it as one text with commas."""
     return [name.strip() for name in value.split(",")] if isinstance(value, str) else list(map(str, value))

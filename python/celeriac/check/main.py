@@ -32,9 +32,9 @@ from .prerequisites import liveness_obstacle, problems
 from .redis_rights import broker_rights
 from .store import examine_store
 
-#: The exit codes that `process.rs` knows.
+#: The exit codes that `crates/cli/src/check/process.rs` knows. `OWN_COMMAND`: the app has its own command `check`.
 FAILED, USAGE, OWN_COMMAND = 1, 2, 42
-#: Their receivers open connections and start servers. They may also change what the report says.
+#: The check does not send these, since receivers open connections and start servers. So its report may be incomplete.
 SKIPPED_SIGNALS = ("worker_init", "worker_process_init")
 #: The files that the worker would write, by option.
 FILES: dict[str, Any] = {}
@@ -51,7 +51,7 @@ def main(run_command: Callable[[], None]) -> None:
 
 
 def find_backend(by_url: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
-    """SQLAlchemy's backend would create its tables as soon as it exists."""
+    """Wraps `by_url`, to keep SQLAlchemy's backend from creating its tables when it is constructed."""
     cls, url = by_url(*args, **kwargs)
     if hasattr(cls, "_create_tables"):
         cls._create_tables = lambda _: None
@@ -64,8 +64,9 @@ def load(find_app: Callable[[Any], Any], given: dict[str, Any]) -> Any:
     except BaseException as error:
         cause = error.__cause__ if isinstance(error, application.Unusable) else None
         fail(FAILED, f"cannot import the app: {describe(cause or error)}")
-    # Celery's command finds what an import adds only if it loads the app while it reads its options.
-    group = getattr(sys.modules.get("celery.bin.celery"), "__dict__", {}).get("celery")  # a lazy module stays so
+    # An app may add its own command `check` to Celery's. That takes precedence if `check_may_be_hidden` allows it, and
+    # if Celery would find it: only a version that imports the app while it parses `-A` does.
+    group = getattr(sys.modules.get("celery.bin.celery"), "__dict__", {}).get("celery")  # triggers no lazy import
     loads_early = group is not None and any(option.type.name == "application" for option in group.params)
     added = group and loads_early and group.commands.get("check")
     if added and not type(added).__module__.startswith("celeriac.") and given["check_may_be_hidden"]:
@@ -74,6 +75,7 @@ def load(find_app: Callable[[Any], Any], given: dict[str, Any]) -> Any:
 
 
 def parse(parse_options: Callable[[Any, Any], Any], app: Any, given: dict[str, Any]) -> Any:
+    """Wraps the parser of the worker's options (`start/check.py`): reports its errors, and notes the `FILES`."""
     try:
         context = parse_options(app, given)
     except click.ClickException as error:
@@ -99,7 +101,7 @@ def set_up(invoke: Callable[[Any], Any], context: Any) -> None:
 
 
 def serve(worker: Any) -> NoReturn:
-    """Takes the place of `Worker.start`. The pool and the bootsteps do not start."""
+    """Replaces `Worker.start`: sends the report, and then answers questions. No pool or bootstep starts."""
     installed.require(private_names.CHECK)
     FILES["statedb"] = worker.statedb
     # The files of a running worker stay as they are.
@@ -113,7 +115,7 @@ def serve(worker: Any) -> NoReturn:
         "coroutines": coroutine_tasks(worker),
         "undeclared": sorted(name for name, task in worker.app.tasks.items() if needs_declaration(task)),
     }
-    worker.runner.prepare_coroutines()  # it refuses their invalid settings
+    worker.runner.prepare_coroutines()  # raises if a setting for coroutines is invalid
     fetch_policy(worker.app, messenger)
     messenger.send(("ready", {**report(worker, worker.report_notes), **facts}))
     questions: dict[str, Callable[..., Any]] = {
@@ -135,14 +137,14 @@ def serve(worker: Any) -> NoReturn:
 
 
 def coroutine_tasks(worker: Any) -> list[str]:
-    """Those that Celery would not await. An app with coroutines and a pool class of its own has that to run them."""
+    """The `async def` tasks that Celery would not await. An app's own pool class is assumed to await them."""
     if worker.runner.name == "custom":
         return []
     return sorted(name for name, task in worker.app.tasks.items() if is_coroutine_task(task))
 
 
 def fast_paths(worker: Any, timeout: float) -> dict[str, str]:
-    """The state of each path, as a process of the pool would report it."""
+    """Whether each of celeriac's shortcuts through Celery's code is on, as a process of the pool would report it."""
     if worker.runner.uses_celery_pool:
         task = next(filter(needs_celery_pool, worker.app.tasks.values()), None)
         reason = f"{task.name} has its own Request or Strategy" if task else "the app has its own pool class"
@@ -154,7 +156,7 @@ def fast_paths(worker: Any, timeout: float) -> dict[str, str]:
 
 
 def describe(error: BaseException) -> str:
-    """An exception in one line, with the app's last line that led to it. The source may have passwords."""
+    """An exception in one line, with its last place in the app's code. The source may have passwords: it is omitted."""
     if isinstance(error, SystemExit) and isinstance(error.code, str):
         return error.code.removeprefix("Error: ")
     folders = (sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))

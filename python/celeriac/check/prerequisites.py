@@ -19,7 +19,7 @@ Problem = tuple[str, str, str]
 
 
 def problems(worker: Any, files: dict[str, Any], has_skipped_receivers: bool) -> list[Problem]:
-    """`files` has those that the worker would write, by option. This process has its user and folder by now."""
+    """`files` maps options to the files that the worker would write. This process has the worker's user and folder."""
     return [
         *unwritable_files(files, worker.hostname),
         *unwritable_pool_folders(worker),
@@ -38,8 +38,8 @@ def unwritable_files(files: dict[str, Any], hostname: str) -> Iterator[Problem]:
 
 
 def liveness_obstacle(name: str, timeout: float) -> str | None:
-    """The worker follows no link, and writes only a regular file (`health/liveness_file.rs`)."""
-    if os.path.islink(name) or os.path.exists(name) and not os.path.isfile(name):
+    """Why the worker could not write its liveness file, or `None`. It follows no link, and needs a regular file."""
+    if os.path.islink(name) or (os.path.exists(name) and not os.path.isfile(name)):
         return f"{os.path.abspath(name)} is not a regular file"
     return write_obstacle(name, is_in_place=True)
 
@@ -68,7 +68,7 @@ def unwritable_pool_folders(worker: Any) -> Iterator[Problem]:
 
 
 def missing_serializers(conf: Any, has_skipped_receivers: bool) -> Iterator[Problem]:
-    """A receiver that did not run may register a serializer. kombu registers a stand-in for a missing msgpack."""
+    """Finds msgpack's placeholder in kombu, and unknown names, unless a skipped signal receiver may register them."""
     for setting in ("task_serializer", *(["result_serializer"] if conf.result_backend else [])):
         name = conf[setting]
         codec = registry._encoders.get(name)

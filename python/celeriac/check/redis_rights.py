@@ -13,12 +13,13 @@ from kombu import Connection
 from ..kept_revokes import NAMESPACES
 from ..report.connection import alternate
 
-#: The commands of `crates/redis` besides those for channels. Each has as many arguments as it needs, after its key.
+#: The commands that the worker uses on keys, each with the number of arguments that it needs after its key.
 COMMANDS = {
     "DEL": 0, "EXISTS": 0, "GET": 0, "HDEL": 1, "HEXISTS": 1, "HGET": 1, "HSET": 2, "LLEN": 0, "LPUSH": 1, "LRANGE": 2,
     "LTRIM": 2, "PEXPIRE": 1, "RPUSH": 1, "SADD": 1, "SET": 1, "SMEMBERS": 0, "SREM": 1, "ZADD": 2, "ZRANGE": 2,
     "ZRANGEBYSCORE": 2, "ZREM": 1, "ZSCAN": 1, "ZSCORE": 1,
 }  # fmt: skip
+#: Samples of the worker's own keys. They follow the first prefix in `NAMESPACES` that the user may access.
 OWN_KEYS = ("owners", "queues", "exchanges", "owner.name", "consumers.name", "bound.name")
 
 
@@ -67,7 +68,11 @@ class Rehearsal:
 
 
 def broker_rights(app: Any, role: str, url: str, host: str, port: int | None, uses: Any, timeout: float) -> Any:
-    """The missing rules of `ACL SETUSER`: `basics` for every worker, and a list for each of `uses` (`rights.rs`)."""
+    """Returns the missing rules of `ACL SETUSER`, and facts about the server, for `crates/cli/src/check/rights.rs`.
+
+    `basics` has the rules that every worker needs. Each of `uses` is one use of the broker, given as a list of steps,
+    and gets its own list. `role` chooses the connection: `read`, `write` or `control`.
+    """
     if role == "control":
         connection = Connection(url)
     else:
@@ -78,12 +83,12 @@ def broker_rights(app: Any, role: str, url: str, host: str, port: int | None, us
     channel = connection.transport.create_channel(connection.transport)
     eviction = eviction_policy(channel.client)
     redis = Rehearsal(channel.pool)
-    # A provider names its user only when it is asked.
+    # A credential provider is not asked for its user's name, so the advice shows a placeholder.
     login = channel.pool.connection_kwargs
     user = login.get("username") or ("USER" if login.get("credential_provider") else "default")
     server = {"user": user, "eviction": eviction}
     topics = partial(channel_names, channel, "sentinel_fanout_compat=true" in url)
-    if redis.denies("EVAL", "return 0", 0):
+    if redis.denies("EVAL", "return 0", 0):  # all tests of keys need it, so nothing else is reported
         return {**server, "basics": ["+eval"], "has_tracking": True, "may_block": True, "uses": []}
     return {
         **server,
@@ -134,7 +139,7 @@ def denied_basics(redis: Rehearsal, channel: Any) -> Iterator[str]:
 def denied_steps(
     redis: Rehearsal, channel: Any, topics: Callable[..., list[str]], steps: Iterable[list[str]]
 ) -> Iterator[str]:
-    """Each step is an action on a name: a queue's `lists`, an exchange's `table` of bindings, or its channel."""
+    """The missing rules for steps on a queue's `lists`, an exchange's `table` of bindings, or a fanout's channel."""
     prefix = channel.global_keyprefix
     for action, name, key in steps:
         if action == "lists":
@@ -150,7 +155,7 @@ def denied_steps(
 
 
 def channel_names(channel: Any, has_old_names: bool, exchange: str, key: str) -> list[str]:
-    """Behind sentinels, the worker may also use the name without the database, whichever of them this kombu has."""
+    """The channels of a fanout exchange. `has_old_names` adds kombu's old one for sentinels, with `{db}` unfilled."""
     rest = channel._get_publish_topic(exchange, key).removeprefix(channel.keyprefix_fanout).replace("#", "*")
     given = channel.fanout_prefix
     old = given if isinstance(given, str) else type(channel).keyprefix_fanout if given else ""
@@ -159,5 +164,5 @@ def channel_names(channel: Any, has_old_names: bool, exchange: str, key: str) ->
 
 
 def denied_keys(redis: Rehearsal, prefix: str, names: Iterable[str]) -> Iterator[str]:
-    """The lists of priorities have control characters, which a rule matches by `?`."""
+    """A rule for each denied key. `?` stands for the control characters in the names of kombu's priority lists."""
     return (re.sub(r"[\x00-\x1f]", "?", f"~{prefix}{name}") for name in names if redis.denies_key(prefix + name))

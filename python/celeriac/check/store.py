@@ -14,7 +14,7 @@ from .redis_rights import Rehearsal
 
 GRANT = "Grant them: the manual's page on security has the least privileges."
 CORRECT = "Check result_backend, its credentials and its TLS options, and that its library is installed."
-#: The characters of an exception that are shown. Those about sentinels describe every connection pool.
+#: The most characters of an exception that are shown. An error about sentinels would list every connection pool.
 LONGEST_ERROR = 300
 #: The commands for chords (`celery/backends/redis.py`), with the number of their arguments after the key.
 ORDERED_CHORDS = {"ZADD": 2, "ZCOUNT": 2, "ZRANGE": 2}
@@ -31,6 +31,7 @@ class Store:
     def __init__(self) -> None:
         self.server: str | None = None
         self.tls: str | None = None
+        #: Each has a status, a subject, a message and advice.
         self.findings: list[tuple[str, str, str, str]] = []
         self.refuses_scripts = False
 
@@ -58,7 +59,7 @@ def examine_store(app: Any, timeout: float) -> dict[str, Any]:
         examine(backend, store, timeout)
     except Exception as error:
         text = hide_password(f"{type(error).__name__}: {error}", app)
-        # The cut is between words: a part of a URL would not be recognized, and would show its password.
+        # The cut is between words, because the later masking of passwords would not recognize half a URL.
         text = shorten(text, LONGEST_ERROR, placeholder=" ...", break_long_words=False, break_on_hyphens=False)
         store.add("error", "connection", text, CORRECT)
     return vars(store)
@@ -86,6 +87,7 @@ def examine_redis(backend: Any, store: Store, timeout: float) -> None:
     missing = denied(redis, {"GET": 0, write: count}, key, backend.task_keyprefix)
     if redis.denies("PUBLISH", key, ""):
         missing.append(f"+publish &{text_of(backend.task_keyprefix)}*")
+    # With all permissions, a replica or a server without free memory still refuses the write.
     if not missing and (refusal := redis.refusal_of(write, key, *[0] * count)):
         store.add("error", "results", f"Redis stores nothing: {refusal}", "Use a master that has free memory.")
         return
@@ -105,7 +107,7 @@ def denied_for_chords(redis: Any, backend: Any, group: bytes) -> list[str]:
 
 
 def denied(redis: Any, commands: dict[str, int], key: bytes, prefix: bytes) -> list[str]:
-    """Redis refuses a command and a key in the same way, so the key is named if no command may use it."""
+    """The missing rules. Redis refuses a command and a key alike, so if all commands fail, the key's rule is added."""
     missing: list[str] = redis.denied_commands(commands, key)
     return [" ".join([*missing, f"~{text_of(prefix)}*"])] if len(missing) == len(commands) else missing
 
@@ -123,17 +125,17 @@ def tls_of(context: Any) -> str:
 
 
 def examine_database(backend: Any, store: Store, timeout: float) -> None:
-    """A session of the backend would create the tables."""
+    """Reads through a plain engine of SQLAlchemy, because a session of the backend would create the tables."""
     from celery.backends.database.session import SessionManager
     from sqlalchemy import inspect, select
     from sqlalchemy.engine import make_url
 
     url = make_url(backend.url)
     store.server = url.render_as_string(hide_password=True)
-    # The engine reports a host as a mistake in the URL.
+    # An SQLite URL with a host is left to the engine, which reports that mistake.
     if url.get_backend_name() == "sqlite" and not url.host and not is_file_there(url.database, store):
         return
-    # Since Celery 5.7 it passes each engine to `database_engine_callback`.
+    # From Celery 5.7, the backend's own manager passes each engine to the app's `database_engine_callback`.
     sessions = getattr(backend, "session_manager", None) or SessionManager()
     engine = sessions.get_engine(backend.url, **backend.engine_options)
     table = backend.task_cls.__table__
@@ -147,7 +149,7 @@ def examine_database(backend: Any, store: Store, timeout: float) -> None:
 
 
 def is_file_there(path: Any, store: Store) -> bool:
-    """An engine for SQLite creates the file."""
+    """Whether connecting to SQLite creates no file. Otherwise, it adds a finding."""
     if not path or str(path).startswith((":memory:", "file:")) or os.path.exists(path):
         return True
     if os.access(os.path.dirname(os.path.abspath(path)), os.W_OK):
@@ -191,7 +193,7 @@ def examine_disabled(backend: Any, store: Store, timeout: float) -> None:
 
 
 def examine_other(backend: Any, store: Store, timeout: float) -> None:
-    # Its URL may have a key in any place.
+    # The URL is not shown, because it may hold a secret key in any place.
     store.server = type(backend).__name__
     store.add("not_checked", "connection", "using this backend may change the store; it is the same as with Celery")
 

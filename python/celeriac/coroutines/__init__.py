@@ -2,7 +2,7 @@
 
 | module | job |
 |---|---|
-| `functions` | finds a task's functions, and who awaits them; an app without coroutines imports no other |
+| `functions` | finds a task's functions, and who awaits them; the only module that an app without coroutines imports |
 | `awaiting` | wraps a task's function, and awaits what it returns to the tracer |
 | `blocks` | gives a coroutine the state of the synchronous code that has returned it unawaited |
 | `callers` | tells Celery's calls of a task, which are awaited, from the app's |
@@ -35,7 +35,10 @@ from .functions import is_coroutine_task as is_coroutine_task
 
 
 def prepare(app: Any, awaits_all: bool = False) -> None:
-    """Must precede the tracers, so that Sentry's wrapper gets the outcome. `awaits_all` is for the pool asyncio."""
+    """Wraps the coroutine tasks, before the tracers are built, so that Sentry's wrapper there sees the outcome.
+
+    The pool asyncio sets `awaits_all`: the worker then awaits any awaitable that any task returns.
+    """
     for task in list(app.tasks.values()):
         prepare_task(task, awaits_all)
 
@@ -48,7 +51,7 @@ def prepare_task(task: Any, awaits_all: bool = False) -> None:
 
 
 def await_eager_tasks() -> Callable[[], None]:
-    """For a process without a worker. Returns what ends this for tasks that have not been called."""
+    """Makes `Task.apply` await coroutines without a worker. Returns an undo; tasks called until then stay wrapped."""
     from celery import Task
 
     original = Task.apply
@@ -64,7 +67,7 @@ def await_eager_tasks() -> Callable[[], None]:
 
 @contextmanager
 def serving(wait_for: Callable[[Any], bool]) -> Iterator[None]:
-    """Surrounds the life of a worker."""
+    """Surrounds the life of a worker. Each coroutine is offered to `wait_for`, which returns whether it has run it."""
     WAITERS.append(wait_for)
     try:
         yield
@@ -75,12 +78,12 @@ def serving(wait_for: Callable[[Any], bool]) -> Iterator[None]:
 
 
 def refuse_if_green(pool: Any, call: Any) -> bool:
-    """A waiter for `serving`. All other greenlets of the thread would find the loop running."""
+    """A `wait_for` of `serving` that refuses gevent and eventlet, whose other greenlets would find the loop running."""
     if pool.is_green:
         raise RuntimeError(f"{call.name} is a coroutine, which gevent and eventlet cannot run; use another pool")
     return False
 
 
 def needs_declaration(task: Any) -> bool:
-    """Whether it fails unless the app's own code around it runs its coroutine."""
+    """Whether an `async def` task lacks `awaited_by`, and fails unless the app's code around it runs the coroutine."""
     return not awaited_by(task) and awaiter_of(task) == APP and is_async(function_of(task))

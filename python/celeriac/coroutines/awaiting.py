@@ -1,7 +1,8 @@
 """Wraps a task's function, so that Celery's synchronous tracer gets the outcome of its coroutine.
 
-The wrapper is the innermost one, so automatic retries, pydantic and a base class get the outcome. Another one around
-`__call__` takes what has come through unawaited.
+The wrapper is the innermost one, so automatic retries, pydantic and a base class see the outcome. A second wrapper
+around `__call__` handles a coroutine that is still unawaited there. `install` sets two attributes on the task:
+`celeriac_awaited_by` says who awaits, `WORKER` or `APP`. `celeriac_awaits_all` extends that to any awaitable.
 """
 
 from __future__ import annotations
@@ -40,11 +41,11 @@ NO_WATCH = nullcontext()
 
 class Awaiting(Wrapper):
     __slots__ = ("has_blocks", "is_checked", "is_outermost", "task")
-    #: Whether it wraps a synchronous decorator around an `async def`.
+    #: Whether it wraps a synchronous decorator, whose `with` blocks may set state that `blocks.py` saves as a snapshot.
     has_blocks: bool
     #: Whether `warn_if_unawaited` has seen its function.
     is_checked: bool
-    #: Whether no code of the app follows it.
+    #: Whether its value returns straight to Celery, with no code of the app around it.
     is_outermost: bool
     #: `None` around a `__call__`, which may serve several tasks.
     task: Any
@@ -84,11 +85,11 @@ def install(task: Any, awaits_all: bool) -> None:
     awaits_all = awaits_all or awaited_by(task) == WORKER
     task.celeriac_awaits_all = awaits_all or getattr(task, "celeriac_awaits_all", False)
     calls, task.celeriac_awaited_by = own_calls(task), awaiter_of(task)
-    follow_tracer(task.request_stack)
+    follow_tracer(task.request_stack)  # `task.request` then works in the coroutine's thread too
     database.import_asgiref()
     if asgiref := sys.modules.get("asgiref.sync"):
         soft_limits.pass_asgiref(asgiref.SyncToAsync)
-    database.bound_of(task.app)  # a wrong value stops the start
+    database.bound_of(task.app)  # an invalid `celeriac_django_connections` stops the start
     callers.follow_errbacks()
     if calls and not is_wrapped(calls[0]):
         task.__class__.__call__ = AwaitingMethod.around(as_function(getattr_static(task.__class__, "__call__")))
@@ -101,7 +102,7 @@ def install(task: Any, awaits_all: bool) -> None:
 
 
 def as_function(method: Any) -> Any:
-    """A decorator such as `async_to_sync` leaves an object that only its `__get__` gives the task."""
+    """Makes a plain function of a descriptor, such as `async_to_sync` leaves, which gets the task only by `__get__`."""
     if isfunction(method) or not hasattr(type(method), "__get__"):
         return method
     return wraps(method)(lambda task, /, *args, **kwargs: method.__get__(task, type(task))(*args, **kwargs))
@@ -135,11 +136,12 @@ def is_ours(task: Any, value: Any, is_outermost: bool) -> bool:
     if awaiter is None or not (is_coroutine or task.celeriac_awaits_all):
         return False
     outer = CURRENT.get(None)
+    # A worker's coroutine calls this task. It gets the coroutine, since waiting here would block the worker's loop.
     if outer and not outer.is_eager and asyncio._get_running_loop():
-        return False  # to wait for `apply()` would block the worker's loop
+        return False
     if not callers.is_called_by_celery(task):
         return False
-    # An eager call in the app's own coroutine returns to code that can await it.
+    # No code of the app is left to await it. Only under a running loop, the caller of an eager call still could.
     if awaiter == APP and is_outermost and not asyncio._get_running_loop():
         unawaited.fail(task, value)
     if awaiter == APP:
@@ -168,6 +170,7 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
             running.run(task, call)
         return call.outcome()
     finally:
+        # A `loan` shows the tracer's thread-local values to the coroutine, which must not see those of later tasks.
         if call.loan is not None:
             call.loan.detach()
         database.finish(call)

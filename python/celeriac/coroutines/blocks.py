@@ -7,7 +7,7 @@
 2. The worker calls the decorators within a `Watch`, and the `Noting` leaves a `Snapshot` of the state there.
 3. If a coroutine comes back unawaited, the worker runs it in that state. A decorator may as well run it itself.
 
-Under an `async def` decorator, the call comes after the watch has ended. There `with_variables` does the third step.
+Under an `async def` decorator, the coroutine is created after the watch has ended, so `with_variables` does step 3.
 A function that step 1 cannot reach runs as it is.
 """
 
@@ -32,7 +32,7 @@ WATCH: ContextVar[Watch | None] = ContextVar("celeriac.watch", default=None)
 
 
 class Noting(Proxy):
-    """Stands for a coroutine function. It equals that and has its attributes, but `is` and `type` tell them apart."""
+    """Stands for a coroutine function, and notes the state at each call. Only `is` and `type` tell the two apart."""
 
     def __init__(self, function: Any) -> None:
         object.__setattr__(self, "function", function)
@@ -42,6 +42,7 @@ class Noting(Proxy):
         if watch := current_watch():
             watch.snapshot = Snapshot(watch.task.app)
         elif (call := CURRENT.get(None)) and (first := call.first_context) and asyncio._get_running_loop():
+            # A running coroutine creates it. `first` has the context variables from before the task set any.
             now = copy_context().items()
             changed = {each: value for each, value in now if value is not first.get(each, ABSENT)}
             return with_variables(changed, coroutine) if changed else coroutine
@@ -68,7 +69,7 @@ def target(noting: Noting) -> Any:
 
 
 def note_creations(function: Any) -> bool:
-    """Returns whether the task's function has a synchronous decorator around a coroutine function."""
+    """Gives each synchronous decorator around a coroutine function a `Noting`. Returns whether there is any."""
     if creates_coroutine(function) and not hasattr(function, "__wrapped__"):
         return False
     found = [unbound(layer) for layer in layers(function) if type(layer) is not Noting]
@@ -77,7 +78,7 @@ def note_creations(function: Any) -> bool:
 
 
 def give_proxies(decorator: Any) -> bool:
-    """A decorator keeps its function in its closure, or in an attribute. Returns whether it now has a proxy."""
+    """Replaces the coroutine functions in a decorator's closure and attributes. Returns whether it has a `Noting`."""
     wrapped, has_proxy = getattr(decorator, "__wrapped__", None), False
     places = [(cell, "cell_contents") for cell in getattr(decorator, "__closure__", None) or ()]
     places += [(decorator, name) for name in {*getattr(decorator, "__dict__", ()), "__wrapped__"}]
@@ -103,7 +104,7 @@ def unbound(function: Any) -> Any:
 
 
 async def with_variables(variables: dict[ContextVar[Any], Any], coroutine: Any) -> Any:
-    """Thread-local values cannot follow, because other coroutines run in this thread meanwhile."""
+    """Awaits it with these context variables. Thread-local values cannot be set, as other coroutines would see them."""
     tokens = [each.set(value) for each, value in variables.items() if each.get(ABSENT) is not value]
     try:
         return await coroutine
@@ -143,6 +144,7 @@ class Snapshot:
         ]
 
     def run(self, function: Any, *args: Any) -> Any:
+        """Calls the function with the saved variables and thread-local values, and then restores the current ones."""
         for variable, saved in self.variables.items():
             self.context.run(variable.set, saved.as_it_was())
         replaced = []
@@ -168,7 +170,7 @@ class Watch:
         self.snapshot: Snapshot | None = None
 
     def take(self, awaitable: Any) -> Snapshot | None:
-        """Raises if the blocks have entered and left a transaction or a schema, which nothing can enter again."""
+        """Returns the snapshot. Raises if it has a transaction or schema that the decorator has entered and left."""
         snapshot, self.snapshot = self.snapshot, None
         if snapshot is None:
             return None
@@ -195,7 +197,7 @@ def watching(task: Any) -> Iterator[Watch]:
 
 
 def current_watch() -> Watch | None:
-    """A coroutine or a thread that has inherited the variable is outside the blocks."""
+    """The watch of this thread and loop. Code that has only inherited the variable runs outside the decorator."""
     watch = WATCH.get()
     return watch if watch and watch.place == place() else None
 

@@ -21,7 +21,7 @@ from celery.utils.threads import get_ident  # the current greenlet, if that pack
 from . import lifespans
 from .soft_limits import SoftLimitCancellation, pass_task_groups
 
-#: In a task's coroutine, and in all that it starts.
+#: The current call. It is set in a task's coroutine, and in all that this starts.
 CURRENT: ContextVar[Call] = ContextVar("celeriac.call")
 
 
@@ -38,11 +38,11 @@ class Call:
     is_soft_limit_due = False
     #: Its use of Django's connections, if the app has any.
     session: Any = None
-    #: Where its thread-sensitive functions run, unless other tasks need that thread.
+    #: The `TracerThread` that runs its functions of `sync_to_async`; `None` if they run in another thread.
     tracer_thread: Any = None
     #: The tracer's thread-local values, if the coroutine or its functions run in another thread.
     loan: Any = None
-    #: Whether other tasks use the loop at the same time, and the tracer's thread.
+    #: Whether other tasks use its loop, and its tracer's thread, at the same time. The pool asyncio sets them.
     shares_loop = shares_thread = False
 
     def __init__(self, task: Any, awaitable: Any) -> None:
@@ -50,11 +50,12 @@ class Call:
         self.name, self.id, self.is_eager = task.name, requests[0].id, requests[0].is_eager
         self.request = traced_request(requests)
         if self.request is not None:
-            self.request.celeriac_is_awaited = True
+            self.request.celeriac_is_awaited = True  # so `callers.py` leaves inner coroutines to this one
         self.awaitable = awaitable
         self.thread = threading.get_ident()
         #: The key of the tracer in Celery's stacks, while it waits.
         self.tracer = ident({})
+        #: The storage and the key of each copy of a stack that `ident` has made, for `leave` to remove.
         self.copies: list[tuple[dict[Any, Any], Any]] = []
         self.context = copy_context()
         self.context.run(CURRENT.set, self)
@@ -64,7 +65,7 @@ class Call:
 
     def start(self, loop: asyncio.AbstractEventLoop) -> asyncio.Task[None]:
         self.loop_thread = threading.get_ident()
-        # A task factory would hide the driver. Sentry's would also report a retry as an error.
+        # This bypasses the loop's task factory, which would hide the `Driver`. Sentry's also reports retries as errors.
         self.task = self.context.run(asyncio.Task, Driver(self, self.run()), loop=loop)
         return self.task
 
@@ -98,7 +99,7 @@ class Call:
         return self.value
 
     def leave(self) -> None:
-        """Background tasks keep this object, so it drops the outcome and its way to the tracer's later requests."""
+        """Drops the outcome and the key to the tracer's stacks, because background tasks may keep this object alive."""
         if self.request is not None:
             vars(self.request).pop("celeriac_is_awaited", None)
         self.tracer = self.request = self.value = self.error = None
@@ -106,7 +107,7 @@ class Call:
             dict.pop(*self.copies.pop(), None)
         if self.task is not None and self.task.done():
             if getattr(self.awaitable, "cr_frame", None) and self.awaitable.cr_await is None:
-                self.awaitable.close()  # it has not begun
+                self.awaitable.close()  # it never started, and Python would warn of that
             self.task = self.context = self.interruption = None  # type: ignore[assignment]
             self.awaitable = None
         self.first_context = None
@@ -160,7 +161,7 @@ def call_of(task: asyncio.Task[Any] | None) -> Call | None:
 
 
 def ident(storage: dict[Any, Any]) -> Any:
-    """The caller's key in a stack. Each other thread gets a copy of the tracer's, because it may call tasks."""
+    """The caller's key in a stack. The loop's thread uses the tracer's. Others may call tasks, so each gets a copy."""
     call = CURRENT.get(None)
     if call is None:
         return get_ident()
@@ -174,6 +175,6 @@ def ident(storage: dict[Any, Any]) -> Any:
 
 
 def follow_tracer(stack: Any) -> None:
-    """Makes a stack of Celery's show a coroutine and its threads what their tracer has."""
+    """Makes one of Celery's per-thread stacks use `ident`, so that a coroutine sees its tracer's entries."""
     if getattr(stack, "__ident_func__", None) is get_ident:  # an app with a loop of its own may have replaced it
         stack.__ident_func__ = partial(ident, stack._local.__storage__)

@@ -24,9 +24,11 @@ def is_called_by_celery(task: Any) -> bool:
     """Whether Celery calls it as a task, as an errback or for `map`. Any other caller gets the coroutine."""
     request = traced_request(requests_of(task)) if _task_stack.top is task else None
     if request is not None:
+        # Under a foreign tracer, only the pool asyncio or `awaited_by="worker"` makes the worker await it.
         if not (task.celeriac_awaits_all or is_in_celerys_tracer()):
             return False
-        # An `async def __call__` is already being awaited, and awaits the function itself.
+        # `celeriac_is_awaited` means that the worker awaits an `async def __call__`, which awaits the function itself.
+        # A running loop means that a coroutine of the app is the caller, unless the call is eager.
         return not request.get("celeriac_is_awaited") and (request.is_eager or not asyncio._get_running_loop())
     return (task.name in ERRBACKS.get() or is_mapped(task)) and not asyncio._get_running_loop()
 
@@ -34,18 +36,19 @@ def is_called_by_celery(task: Any) -> bool:
 def is_in_celerys_tracer() -> bool:
     """A pool such as celery-aio-pool has a tracer of its own, which awaits coroutines on the pool's loop."""
     frames = (frame for frame, _ in walk_stack(sys._getframe()) if frame.f_globals is vars(trace))
-    # The tracer is a closure. The module's function of the same name calls that of any pool.
+    # Celery's tracer is a closure. The module-level `trace_task` does not count, since it calls any pool's tracer.
     return any(frame.f_code.co_name == "trace_task" and frame.f_code.co_freevars for frame in frames)
 
 
 def is_mapped(task: Any) -> bool:
+    """Whether `celery.map` or `celery.starmap` calls it. That is the top of the stack, or right below this task."""
     maps = (each for each in _task_stack.stack[-2:] if each.name in MAPS)
     return any((each.request.kwargs or {}).get("task", {}).get("task") == task.name for each in maps)
 
 
 @cache
 def follow_errbacks() -> None:
-    """Celery calls an errback directly, just as an app would."""
+    """Patches Celery to set `ERRBACKS`, because its direct call of an errback looks just like a call by the app."""
     original = Backend._call_task_errbacks
 
     @wraps(original)

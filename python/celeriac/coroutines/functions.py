@@ -16,22 +16,22 @@ from celery.exceptions import ImproperlyConfigured
 from ..compat.own_settings import own_setting
 
 WORKER, APP = "worker", "app"
-#: Their wrappers and hooks do not block, run no coroutine, and keep their state in the request or in context variables.
+#: Packages whose wrappers and hooks do not block, run no coroutine, and keep no thread-local state.
 HARMLESS = frozenset(("celeriac", "celery", "ddtrace", "django_structlog", "opentelemetry", "sentry_sdk"))
 #: The modules of Celery's wrappers for automatic retries and for pydantic, within which the worker awaits.
 RETRYING, VALIDATING = "celery.app.autoretry", "celery.app.base"
 #: How many decorators are looked through.
 MAX_LAYERS = 32
-#: The ways of the running pools to wait for a `Call`. If none returns true, the loop of the calling thread runs it.
+#: Each running pool adds a function that may run a coroutine's `Call`. If none returns true, this thread's loop does.
 WAITERS: list[Callable[[Any], bool]] = []
 
 
 class Proxy:
-    """What a decorator holds in place of its function."""
+    """The base of what `blocks.py` puts into a decorator in place of its function. `layers` looks through it."""
 
 
 class Wrapper(partial):  # type: ignore[type-arg]
-    """`iscoroutinefunction` looks through a `partial`, so the app still finds its `async def`."""
+    """The base of the worker's wrappers. It is a `partial`, so `iscoroutinefunction` still finds the `async def`."""
 
     __slots__ = ()
 
@@ -39,7 +39,7 @@ class Wrapper(partial):  # type: ignore[type-arg]
     def around(cls, function: Any) -> Any:
         self = cls(function.__func__, function.__self__) if type(function) is MethodType else cls(function)
         update_wrapper(self, function)
-        if type(function) is MethodType and sys.version_info < (3, 12):  # it would unwrap this, and show `self`
+        if type(function) is MethodType and sys.version_info < (3, 12):  # `signature` would unwrap it, and show `self`
             with suppress(TypeError, ValueError):
                 vars(self)["__signature__"] = signature(function)
         return self
@@ -59,7 +59,7 @@ def awaited_by(task: Any) -> str | None:
 
 
 def awaiter_of(task: Any) -> str:
-    """Without the option, the app's synchronous code around the task gets the coroutine, as it does in Celery."""
+    """Who awaits the task's coroutine. Without `awaited_by`, the app does if it has synchronous code around it."""
     return awaited_by(task) or (APP if has_synchronous_call(task) or has_own_run(task) else WORKER)
 
 
@@ -97,7 +97,7 @@ def module_of(function: Any) -> str:
 
 
 def function_of(task: Any) -> Any:
-    """Automatic retries wrap `_orig_run`."""
+    """The task's function. With `autoretry_for`, `run` is Celery's wrapper, and `_orig_run` is the function."""
     return getattr(task, "_orig_run", None) or task.run
 
 
@@ -132,7 +132,7 @@ def layers(*functions: Any) -> Iterator[Any]:
 
 
 def is_async_def(value: Any) -> bool:
-    """`iscoroutinefunction` also takes a synchronous proxy of one, such as a decorator of wrapt."""
+    """Stricter than `iscoroutinefunction`, which also accepts a synchronous proxy, such as a decorator of wrapt."""
     return type(value) is FunctionType and bool(value.__code__.co_flags & CO_COROUTINE)
 
 

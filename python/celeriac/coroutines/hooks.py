@@ -1,4 +1,7 @@
-"""Finds the app's synchronous code that runs in a task's tracer, around its coroutine."""
+"""Finds the app's *hooks*: its synchronous code that Celery's tracer runs around a task's coroutine.
+
+A hook may keep thread-local state, so it decides which threads the task can use. `HARMLESS` packages keep none.
+"""
 
 from __future__ import annotations
 

@@ -14,14 +14,14 @@ from typing import Any, Generic, TypeVar, overload
 
 T = TypeVar("T")
 
-#: After a failure, tasks wait so many seconds for the next attempt. They may not need the resource.
+#: After a failure, tasks wait at most so many seconds for the next attempt, since they may not need the resource.
 RETRY_WAIT = 1.0
 
 logger = logging.getLogger(__name__)
 
-#: Those that a worker opens before a task.
+#: The lifespans that are not lazy, which a worker opens before a task.
 _declared: list[Lifespan[Any]] = []
-#: By lifespan and loop. Those that are open are in the order in which they became so.
+#: The holder of each lifespan on each loop, in the order of opening. `close_all` closes them in reverse.
 _holders: dict[tuple[Lifespan[Any], asyncio.AbstractEventLoop], Holder] = {}
 
 
@@ -66,7 +66,7 @@ class Lifespan(Generic[T]):
 
 
 class Holder:
-    """One task opens and closes a resource, as task groups require. `asyncio.run` cancels it at its end."""
+    """Keeps one resource open. One asyncio task opens and closes it, as task groups require. Cancelling closes it."""
 
     def __init__(self, declared: Lifespan[Any], loop: asyncio.AbstractEventLoop) -> None:
         for key in _holders.copy():
@@ -93,7 +93,7 @@ class Holder:
         try:
             async with declared.manager() as value:
                 if not self.opened.done():
-                    _holders[self.key] = _holders.pop(self.key)
+                    _holders[self.key] = _holders.pop(self.key)  # moves it to the end
                     self.opened.set_result(value)
                     declared.has_failed = False
                     with suppress(asyncio.CancelledError):
@@ -118,7 +118,7 @@ class Holder:
 
 
 async def open_all() -> None:
-    """A task runs without those that cannot open, and gets their error only if it asks for them."""
+    """Opens the declared lifespans. If one fails, the task runs anyway, and gets the error only if it uses that one."""
     for declared in _declared:
         loop = asyncio.get_running_loop()
         holder = _holders.get((declared, loop)) or Holder(declared, loop)

@@ -1,7 +1,8 @@
 """Shows the `threading.local` values of a task's tracer, such as its tenant, to code that runs in another thread.
 
-That is the coroutine on a shared loop, and a function of `sync_to_async` that cannot have the tracer's thread. The
-borrowing thread serves other tasks too. So for each step or function, `Loan.run`
+The *tracer* is Celery's synchronous code around the task, and its thread is the *owner* of the values. A *borrower* is
+the thread of a shared loop, or one that runs a function of `sync_to_async` in place of the tracer's thread. The
+borrower serves other tasks too. So for each step of the coroutine, and for each function, `Loan.run`
 
 1. puts the task's values in place of the thread's own,
 2. runs the code, and copies its changes to the task's values,
@@ -46,12 +47,12 @@ class Borrowed:
     def __init__(self, table: Table, own: Values, name: str) -> None:
         self.table, self.own, self.name, self.hidden = table, own, name, own.get(name, ABSENT)
         value = table.values.get(name, ABSENT)
-        self.is_withheld = is_bound_to_thread(value)  # the borrower opens one for the tenant that it sees
+        self.is_withheld = is_bound_to_thread(value)  # the borrower opens its own loop or SQLite connection
         self.shown = ABSENT if self.is_withheld else value
         put(own, name, self.shown)
 
     def pass_change(self) -> None:
-        """A borrower that chooses another tenant does so for the whole task."""
+        """Copies a value that the borrower has changed, such as the tenant, to the task's values."""
         value = self.own.get(self.name, ABSENT)
         if value is not self.shown and not self.is_withheld and not is_bound_to_thread(value):
             put(self.table.values, self.name, value)
@@ -69,7 +70,7 @@ class Loan:
         self.app, self.owner = task.app, threading.get_ident()
         #: By the identity of their `threading.local`.
         self.tables: dict[int, Table] = {}
-        #: What each thread has at the moment.
+        #: The names that each thread is borrowing at the moment, by its id.
         self.borrowed: dict[int, list[Borrowed]] = {}
         #: Why the app's code must not run in another thread.
         self.refusal: str | None = None
@@ -85,7 +86,7 @@ class Loan:
         for table in self.tables.copy().values():
             table.names.update(table.values.copy())  # a function in the owner's thread may have set more
             if table.names:
-                with suppress(Exception):  # the `__init__` of a subclass, which the app's own access meets too
+                with suppress(Exception):  # a subclass's `__init__` runs here; the app's own access gets its error
                     own = thread_locals.values_of(table.local)
                     borrowed += [Borrowed(table, own, name) for name in table.names.copy()]
         self.borrowed[threading.get_ident()] = borrowed
@@ -111,7 +112,7 @@ class Loan:
 
 
 def lend_to_loop(call: Call, loop: Any) -> None:
-    """Each step of a task of asyncio passes `call_soon`, also those of the tasks that the coroutine starts."""
+    """Patches `call_soon`, which schedules every step of an asyncio task, so that each runs within its call's loan."""
     if call.loan.refusal:
         raise RuntimeError(call.loan.refusal)
     if getattr(loop, "celeriac_lends", False):
@@ -128,7 +129,7 @@ def lend_to_loop(call: Call, loop: Any) -> None:
 
 
 def step(call: Call, callback: Callable[..., Any], *args: Any) -> None:
-    """A background task that outlives the coroutine may serve other tenants."""
+    """Runs one step, with the loan only while the coroutine lives. Later, a background task may serve other tenants."""
     if call.task is None or call.task.done() or threading.get_ident() == call.thread:
         callback(*args)
     else:
@@ -136,7 +137,7 @@ def step(call: Call, callback: Callable[..., Any], *args: Any) -> None:
 
 
 def tables_of_thread(app: Any) -> list[tuple[Any, Values]]:
-    """Without the values with which Celery, Django, asgiref and asyncio tell threads apart."""
+    """This thread's locals and their values, except those that Celery, Django, asgiref and asyncio need per thread."""
     if not thread_locals.can_lend():
         return []
     withheld = [_state._tls, app._local, *database.thread_bound()]

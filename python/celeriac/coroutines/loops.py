@@ -36,7 +36,7 @@ class Origin(Enum):
     CREATED = auto()
     #: The app has set it for the thread. It stays open, because the app may use it in `worker_process_shutdown`.
     ADOPTED = auto()
-    #: It is the parent process's. To use or free it would remove the parent's sockets from the selector of both.
+    #: A fork has inherited it. To use or free it would remove the parent's sockets from the selector that both share.
     INHERITED = auto()
 
 
@@ -56,7 +56,7 @@ def checked_out(call: Call) -> Iterator[Loop]:
     try:
         yield loop
     finally:
-        database.detach(loop)
+        database.detach(loop)  # the app's own coroutines get asgiref's thread for `sync_to_async` again
         if os.getpid() == pid:  # else the task has forked
             _idle[loop] = IdleLoop(origin, threading.current_thread())
 
@@ -74,6 +74,7 @@ def reuse() -> tuple[Loop, Origin] | None:
 
 
 def adopt_or_create(call: Call) -> tuple[Loop, Origin]:
+    """Takes the loop that the app has set for this thread, if it is usable and a worker runs the task, or a new one."""
     worker_process_shutdown.connect(close_idle)
     is_in_worker = not call.is_eager or any(is_delivered(task.request) for task in _task_stack.stack)
     if not is_in_worker or asyncio._get_running_loop():  # a test's loop may end before the next call
@@ -127,7 +128,10 @@ def close_idle(**_: Any) -> None:
 
 
 def close(loop: Loop, origin: Origin = Origin.CREATED, since: float | None = None) -> None:
-    """Lifespans end first, because they may need their background tasks. Loops that end together share `since`."""
+    """Closes the app's resources (`celeriac.lifespan`) before the background tasks that they may need, then the loop.
+
+    The timeout counts from `since`, so loops that close together share it.
+    """
     deadline = (since or monotonic()) + CLOSE_TIMEOUT
     if loop.is_closed() or loop.is_running():
         return
@@ -155,7 +159,7 @@ def wait(loop: Loop, tasks: set[Any], deadline: float) -> None:
 
 @cache
 def close_lifespans_before_app() -> None:
-    """The app's own receiver may close an adopted loop, so this one comes first."""
+    """Puts a receiver first in `worker_process_shutdown`, because one of the app may close an adopted loop."""
     worker_process_shutdown.connect(close_lifespans_of_adopted)
     worker_process_shutdown.receivers.insert(0, worker_process_shutdown.receivers.pop())
 

@@ -1,4 +1,8 @@
-"""Runs one coroutine to its end, on the loop of the thread that calls it. The pool asyncio has its own way."""
+"""Runs one coroutine to its end, on the loop of the thread that calls it. The pool asyncio has its own way.
+
+A *function* here is one that the coroutine passes to `sync_to_async`. While this thread runs one, a second thread, the
+*stand-in*, runs the loop. The app's *state* is what it keeps in a `threading.local`, such as a tenant.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from .loops import CLOSE_TIMEOUT, Loop
 from .signals import interrupting
 from .tracer_thread import TracerThread
 
-#: The turns that a loop gets before a task, in which pools notice the connections that were closed meanwhile.
+#: The turns that a loop gets before a task, so that connection pools notice what was closed while it stood still.
 CATCH_UP_TURNS = 3
 
 
@@ -70,11 +74,11 @@ def run_on(loop: Loop, call: Call, functions: TracerThread | None) -> None:
     def start(turns: int) -> None:
         if turns:
             loop.call_soon(start, turns - 1)
-        elif call.tracer is not None:
+        elif call.tracer is not None:  # else the caller has stopped waiting for the call
             call.start(loop).add_done_callback(end)
 
     def end(task: Any) -> None:
-        # What a failed `gather` has left would pause with its locks and transactions, and go on within the next task.
+        # Cancels what a failed `gather` has left running. It would keep its locks, and go on within the next task.
         if left := [each for each in asyncio.all_tasks(loop) if is_abandoned(each) and each.cancel()]:
             loop.create_task(asyncio.wait(left, timeout=CLOSE_TIMEOUT)).add_done_callback(stop)
         else:
@@ -102,7 +106,7 @@ def run_on(loop: Loop, call: Call, functions: TracerThread | None) -> None:
                 if is_stray_exit(error):
                     loops.log_escape(error)
                     continue
-                # A signal handler has raised it. The coroutine may clean up, until the next one does.
+                # A signal handler has raised it. The coroutine is cancelled and may clean up, until a second signal.
                 call.interrupt(error)
                 if is_cleaning_up or call.task is None or call.task.done():
                     raise
@@ -118,15 +122,17 @@ def is_abandoned(task: Any) -> bool:
 
 
 def is_shutdown(error: BaseException) -> bool:
+    # billiard sets this flag when a signal tells the process to exit.
     is_exit = isinstance(error, SystemExit) and _should_have_exited[0]
     return bool(is_exit) or isinstance(error, (WorkerShutdown, WorkerTerminate))
 
 
 def is_stray_exit(error: BaseException) -> bool:
-    """Whether a child task or callback has raised it. That may be another task's, so it ends only its awaiter."""
+    """Whether an exit comes from an asyncio task or callback, and not from a shutdown. The loop then goes on."""
     if _should_have_exited[0] or isinstance(error, (WorkerShutdown, WorkerTerminate)):
         return False
     codes = [frame.f_code for frame, _ in walk_tb(error.__traceback__)]
     names = {code.co_name.rpartition(".")[2] for code in codes}
-    is_callback = "_run" in names and "_invoke_signals" not in names  # uvloop calls signal handlers in a callback
+    # `Handle._run` calls each callback. uvloop calls signal handlers that way too, through `_invoke_signals`.
+    is_callback = "_run" in names and "_invoke_signals" not in names
     return is_callback or any(code.co_flags & CO_COROUTINE for code in codes)

@@ -1,8 +1,8 @@
 """Turns the signal of a time limit into an interruption of the coroutine.
 
 The pool's handler raises wherever the thread is, which is mostly in the loop's own code. So its exception is given to
-the loop instead. If a coroutine blocks the loop, the signal is repeated, and raises there. So it does in a function
-of `sync_to_async` that holds the thread.
+the loop instead. If a coroutine blocks the loop, or a function of `sync_to_async` holds the thread (`tracer_thread`),
+a helper thread repeats the signal, and the handler then raises the exception within the blocking code.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Any
 
 from .call import Call
 
-#: That of a soft limit in a child, and that of all interruptions in the pool solo.
+#: SIGUSR1 brings a soft limit to a pool's process. SIGURG brings all interruptions in the pool solo.
 SIGNALS = (signal.SIGUSR1, signal.SIGURG)
 #: After this many seconds without a turn, the loop counts as blocked.
 BLOCKED_AFTER = 0.1
@@ -43,7 +43,7 @@ class Handler:
     def __init__(self, number: int, call: Call, loop: asyncio.AbstractEventLoop) -> None:
         self.number, self.call, self.loop = number, call, loop
         self.original: Any = signal.getsignal(number)
-        #: What the loop has not taken yet.
+        #: The exception of the pool's handler, until the loop delivers it to the coroutine.
         self.error: BaseException | None = None
         self.is_repeated = False
         self.repeating = allocate_lock()
@@ -80,7 +80,9 @@ class Handler:
         return bool(self.call.tracer_thread and self.call.tracer_thread.is_interrupted())
 
     def raise_if_blocked(self, frame: FrameType | None) -> None:
+        """Raises the pending exception, unless the signal has hit asyncio, asgiref or this package."""
         module = module_of(frame)
+        # The loop does not run in this thread now, so a function of `sync_to_async` holds the thread.
         if self.call.tracer_thread and asyncio._get_running_loop() is not self.loop:
             # A nested `async_to_sync` has to serve its coroutine, which is being cancelled.
             waiter = module_of(frame.f_back) if frame and module == "threading" else module

@@ -31,7 +31,7 @@ from .loops import Loop, current_loop, run_until
 
 #: A function pauses the loop for at most so many seconds.
 PAUSE = 0.01
-#: The seconds between two looks for a signal that the function keeps from its handler.
+#: Seconds between two checks for a signal whose handler cannot run, because the function is blocked in C code.
 WATCH_INTERVAL = 0.25
 
 #: The owner of each stand-in that runs a loop.
@@ -39,7 +39,7 @@ _owners: dict[int, int] = {}
 
 
 def is_possible() -> bool:
-    """SQLAlchemy's queries wait in greenlets, which bind the loop to its thread."""
+    """Whether another thread can run the loop. SQLAlchemy's async queries wait in greenlets, which cannot move."""
     return "sqlalchemy.ext.asyncio" not in sys.modules and thread_locals.can_lend()
 
 
@@ -63,7 +63,7 @@ def standing_in(call: Call, loop: Loop) -> Iterator[None]:
         if stand_in.thread.is_alive():
             loop.call_soon_threadsafe(stand_in.stop)
             stand_in.thread.join()
-        stand_in.loan.settle()
+        stand_in.loan.settle()  # the owner gets the thread-local values that the stand-in has added
         call.loop_thread = stand_in.owner
 
 
@@ -95,7 +95,7 @@ class StandIn:
             self.loop.stop()
 
     def watch_for_signal(self) -> None:
-        """A driver such as psycopg2 lets no signal handler run until its query ends."""
+        """Cancels the query if a time limit or revoke is signalled. psycopg2 lets no handler run until a query ends."""
         if self.is_recalled.is_set() or self.was_signalled:
             return
         if job_signals.is_signalled():
@@ -110,14 +110,14 @@ def asgiref_needs_running_loop() -> bool:
 
 
 def wake_owner(loop: Loop) -> None:
-    """In the loop's thread. If a stand-in has the loop, the owner is busy, and looks for work when it is back."""
+    """Stops the loop, so that the owner looks for work. With a stand-in, the owner does that when its function ends."""
     if threading.get_ident() not in _owners:
         loop.stop()
 
 
 @contextmanager
 def known_to_asgiref_as(owner: int) -> Iterator[None]:
-    """asgiref's `Local` shows a value only in the thread that has set it."""
+    """Gives this thread the owner's id for asgiref, whose `Local` shows a value only in the thread that has set it."""
     vars(sys.modules["asgiref.local"])["threading"] = Threading()
     _owners[threading.get_ident()] = owner
     try:

@@ -49,7 +49,7 @@ class StateLoan:
         """`taken` has already copied the new entries back."""
 
     def used(self) -> list[Any]:
-        """A holder has a weak reference, whose callback is bound to a weak reference to its local."""
+        """The owner's locals. Each holder has a weak reference, whose callback is bound to a weak reference to it."""
         holders = (each for key, each in self.owner.copy().items() if str(key).startswith("thread.local."))
         callbacks: list[Any] = [watcher.__callback__ for each in holders for watcher in weakref.getweakrefs(each)]
         return [local for each in callbacks if each and (local := each.__self__()) is not None]
@@ -90,7 +90,7 @@ class KeyLoan:
             self.added = [(each, table[key]) for each, table in tables(key, sentinel) if id(each) not in skipped]
 
     def settle(self) -> None:
-        """Only the owner's own access gives a local its watcher for the owner."""
+        """Copies the added values in the owner's thread, since only an access there creates the owner's watcher."""
         for each, values in self.added:
             with suppress(Exception):  # the `__init__` of a subclass runs
                 values_of(each).update(values)
@@ -153,7 +153,7 @@ def state_address() -> Any:
 
 
 def key_and_sentinel() -> tuple[Any, Any]:
-    """Those of the calling thread. They are not kept there, because a sentinel must end with its thread."""
+    """The calling thread's key and sentinel. They are not cached, because a sentinel must die with its thread."""
     probe = threading.local()  # a new local has one watcher, for the thread that creates it
     (watcher,) = next(field for field in gc.get_referents(probe) if type(field) is set)
     _, key = watcher.__callback__.__self__

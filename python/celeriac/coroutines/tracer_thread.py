@@ -1,6 +1,7 @@
 """Runs the thread-sensitive functions of a coroutine in its tracer's thread, as `async_to_sync` does.
 
-Only there do they see what a base class or a hook keeps in a `threading.local`, such as a tenant. The price is that
+The *tracer* is Celery's synchronous code around the task, and a *function* is one that `sync_to_async` runs. Only in
+that thread does a function see what a base class or a hook keeps in a `threading.local`, such as a tenant. In return,
 the task cannot end before its functions, so a task whose thread can have no such state leaves them to another thread.
 """
 
@@ -39,7 +40,7 @@ class TracerThread:
         #: The function that was running at an interruption, and the exception that it has not got yet.
         self.interrupted: tuple[Future[Any], BaseException] | None = None
         self.submitting = threading.Lock()
-        #: It keeps a cancellation from hitting the query of the next function, or of a hook.
+        #: Held while a query is cancelled, so that this cannot hit a query of the next function or of a hook.
         self.cancelling = threading.Lock()
         if self.session is not None:
             self.session.raise_if_interrupted = self.raise_if_interrupted
@@ -78,7 +79,7 @@ class TracerThread:
                 self.interrupted = None
 
     def interrupt(self, error: BaseException) -> None:
-        """The task cannot end before its running function does. Any thread, or a signal handler, may call this."""
+        """Interrupts the running function, which the task must outlast. Any thread or signal handler may call this."""
         if (future := self.running) is not None:
             self.interrupted = future, copy(error)
             self.cancel_query_later(self.is_interrupted)
@@ -112,7 +113,7 @@ class TracerThread:
 
 def may_have_state(task: Any) -> bool:
     """Whether the app may keep something for the task's functions in this thread, which has a loop of its own."""
-    if connections.are_configured():  # the coroutine itself may choose a tenant, or the view around an eager call
+    if connections.are_configured():  # with Django, the coroutine or a view around it may choose a tenant
         return True
     if threading.current_thread() is threading.main_thread() and has_process_hook():
         return True
@@ -121,7 +122,7 @@ def may_have_state(task: Any) -> bool:
 
 @contextmanager
 def unknown_to_asgiref() -> Iterator[None]:
-    """asgiref notes the loop in a function's thread for good. A later `async_to_sync` would wait for that loop."""
+    """Undoes asgiref's note of the loop in this thread, since a later `async_to_sync` would wait for that loop."""
     notes = vars(sys.modules["asgiref.sync"].SyncToAsync.threadlocal)
     before = notes.copy()
     try:
@@ -133,7 +134,7 @@ def unknown_to_asgiref() -> Iterator[None]:
 
 @contextmanager
 def outside_of_loop() -> Iterator[None]:
-    """For the thread of a coroutine that waits for an eager call. Django refuses queries where a loop is running."""
+    """Hides the running loop while a coroutine waits for an eager call, because Django refuses queries under a loop."""
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     if task is not None:
         asyncio.tasks._leave_task(loop, task)

@@ -16,7 +16,7 @@ def is_handover() -> bool:
 
 
 def is_unwinding(run: Run) -> bool:
-    """False for a task that has swallowed its interruption, so that its next step interrupts it again."""
+    """Whether the run's `Interrupted` is still being raised. If the task has swallowed it, the next step raises it."""
     error: Any = sys.exc_info()[1] if run.stop else None
     while error is not None and not isinstance(error, Interrupted):
         # A `TaskGroup` raises the interruption in a group.

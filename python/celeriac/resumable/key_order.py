@@ -1,7 +1,7 @@
 """Notices a loop's source function that filters by its key but orders by something else, and so skips items.
 
-Keys in no order prove nothing, since a service may look an id up to continue after it. But a source that compares them
-returns some again, and has then skipped others.
+The *source* gets the key of the last finished item, and its *answer* has the next items. Unordered keys alone prove
+nothing, since a service may look an id up to continue after it. A source that also repeats a key has skipped others.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-#: Python and databases order these alike.
+#: The types that Python and databases order alike. Texts may differ by collation.
 NUMBERS = frozenset({int, float, Decimal, date, datetime})
 COMPARABLE = NUMBERS | {str, bytes, UUID, tuple}
 MAX_KEYS = 10_000
@@ -22,7 +22,7 @@ MAX_KEYS = 10_000
 class KeyOrder:
     def __init__(self, name: str, key: Callable[[Any], Any], warn: Callable[[str], None]) -> None:
         self.name, self.key, self.warn = name, key, warn
-        #: The last keys of the source's current answer, and the directions between them. Both mean no order.
+        #: The last keys of the current answer. `rises` has `True` if they have risen, and `False` if they have fallen.
         self.keys: deque[Any] = deque(maxlen=MAX_KEYS)
         self.rises: set[bool] = set()
         #: The keys of the answer before, if they were in no order.
@@ -40,7 +40,7 @@ class KeyOrder:
         return any(map(self.add, self.keys_of_rows(item, key))) if type(item) is list else self.add(key)
 
     def keys_of_rows(self, batch: list[Any], key: Any) -> list[Any]:
-        """A list of rows whose key is that of the last one is a batch that the source has made."""
+        """The key of each row if the item is a batch: a list of rows whose key is that of its last. Else only `key`."""
         try:
             is_batch = is_model(batch[-1]) or (isinstance(batch[-1], (dict, tuple)) and type(key) in NUMBERS)
             if is_batch and self.key(batch[-1:]) == key:
@@ -62,4 +62,5 @@ class KeyOrder:
 
 
 def is_model(item: Any) -> bool:
+    """Whether it is an instance of a model of Django (`_meta`) or of SQLAlchemy (`__mapper__`)."""
     return hasattr(type(item), "_meta") or hasattr(type(item), "__mapper__")

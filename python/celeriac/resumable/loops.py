@@ -84,7 +84,7 @@ def refuse(name: str, kind: str, **options: Any) -> None:
 
 
 class Loop(Generic[T]):
-    #: What the task has set it to by the end of the last finished item.
+    #: The task's own value, such as a total. A later run gets it as it was after the last finished item.
     state: Any
 
     def __init__(self, run: Run, name: str, source: Source, state: Any) -> None:
@@ -92,9 +92,10 @@ class Loop(Generic[T]):
         self.has_state, self.is_used = state is not NO_STATE, False
         if self.has_state:
             scope = run.current_scope()
+            # The stored list has the states of the enclosing loops first, and this loop's own last.
             stored = scope and scope.data["states"].get(name)
             self.state = deepcopy(stored[-1] if stored else state)
-            #: The argument and a copy of it. They show a task that changes the argument, and takes it for the state.
+            #: The argument and a copy of it, to detect a task that changes the argument instead of `loop.state`.
             self.first_state = state, deepcopy(state)
 
     def __iter__(self) -> Iterator[T]:
@@ -108,7 +109,7 @@ class Loop(Generic[T]):
         raise CheckpointError(f"{self.name!r}: collecting the items would count them as finished; use a for loop")
 
     def open(self, generator: Callable[[Position | None], G]) -> G:
-        if is_unwinding(self.run):
+        if is_unwinding(self.run):  # an interruption is unwinding the task, so a loop in its cleanup is empty
             return generator(None)
         if self.is_used:
             raise CheckpointError(f"the name {self.name!r} is used twice")
@@ -149,4 +150,5 @@ class Loop(Generic[T]):
             await self.run.async_checkpoint(is_end=True)
 
     def starts_with_checkpoint(self, position: Position) -> bool:
+        """An outermost loop always does. An inner one starts once for each item, so it does only if one is due."""
         return not position.has_ended and (len(self.run.loops) == 1 or monotonic() >= self.run.due)

@@ -1,6 +1,7 @@
 """Tells a message that continues a resumable task from a new call with the same id.
 
-A call that is killed, revoked or purged cannot remove its checkpoints. So it is the next call that has to ignore them.
+A *call* is one send of a task, with all its retries and handovers. Its *record* holds its checkpoints. A call that is
+killed, revoked or purged cannot remove that record, so the next call with the same id has to ignore it.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from .record import Record, new_record
 
 #: The header with a random text for a call whose id may have been used before. All later messages inherit it.
 TOKEN = "celeriac_call"
-#: The header of `failed retry` with the id of the task that has failed.
+#: The header in which the command `celeriac failed retry` names the task that has failed.
 RETRY_OF = "celeriac_retry_of"
 #: On these brokers, both celeriac and kombu mark every message that comes again.
 MARKING_BROKERS = ("amqp", "pyamqp", "librabbitmq", "postgres", "redis", "sentinel")
@@ -31,13 +32,13 @@ class Message:
         self.call = self.call_of(self.id)
         self.failed_id = str(request.get(RETRY_OF) or "")
         self.token = str(request.get(TOKEN) or "")
-        #: `send_task` and other languages add no token, and only their process tells their calls apart.
+        #: Tells calls with one id apart. `send_task` and other languages add no token, so the sending process serves.
         self.sender = self.token or str(request.get("origin") or "")
         self.handovers = request.get("celeriac_handovers") or 0
         #: It is greater for each later message of a call.
         self.number = [request.retries or 0, self.handovers]
         self.is_original = not (any(self.number) or self.failed_id)
-        is_copy = request.get("celeriac_deliveries") is not None
+        is_copy = request.get("celeriac_deliveries") is not None  # a worker has resent it after a crash
         self.is_redelivered = is_copy or bool((request.delivery_info or {}).get("redelivered"))
         #: Whether nothing shows an earlier run.
         self.is_first = self.is_original and not self.is_redelivered
@@ -49,7 +50,7 @@ class Message:
         return str(uuid5(NAMESPACE_OID, call.encode(errors="replace").decode()))
 
     def new_record(self) -> Record:
-        """Its idempotency keys follow from the message where they can, so that they outlast the checkpoints."""
+        """An empty record. A random id or a token determines its idempotency keys, so they survive its loss."""
         first_id = self.failed_id or self.id
         unique = first_id if is_random(first_id) else self.token
         key = self.call_of(unique) if unique else None
@@ -73,6 +74,7 @@ class Message:
             return False
         if self.is_redelivered:
             return True
+        # A broker that marks no redeliveries may still repeat a message, and only that can explain the same random id.
         return is_random(self.id) and not marks_redeliveries(self.task.app.conf)
 
     def is_ended_by(self, error: BaseException) -> bool:

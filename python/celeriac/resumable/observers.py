@@ -27,7 +27,7 @@ def hide_handovers() -> None:
 
 @cache
 def hide_from(cls: Any) -> None:
-    """The block ends as a success. A check-in that stayed open would time out, since the next run has its own."""
+    """Makes the block end as a success at a handover. A Sentry check-in that stayed open would time out instead."""
     original = cls.__exit__
 
     @wraps(original)

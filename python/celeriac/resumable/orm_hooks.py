@@ -1,4 +1,7 @@
-"""Reports Django's writes, commits and rollbacks to `uncommitted.py`, and tells by its SQL what a statement does."""
+"""Reports Django's writes, commits and rollbacks to `uncommitted.py`, and tells by its SQL what a statement does.
+
+An *owner* is a connection or session, and its *work* is its transaction's changes. Checkpoints wait for their commit.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ def statements(beginning: str) -> re.Pattern[str]:
     return re.compile(comments + beginning, re.IGNORECASE | re.DOTALL)
 
 
-#: How the statement of `postgres/transactions/call.py` begins.
+#: The comment that begins celeriac's statement for sending tasks in a transaction. That SELECT writes rows.
 SENDS = r"/\* celeriac sends tasks"
 WRITES_ROWS = statements(rf"(insert|update|delete|merge|replace|call|{SENDS}|with\b.*(\binto|\bset|\bdelete\s+from))\b")
 WRITES_TABLES = statements(r"(create(?!\s+temp)|alter|drop|truncate|refresh|do|copy\s+[^(\s].*\bfrom)\b")
@@ -45,6 +48,7 @@ def on_statement(owner: Any, sql: Any) -> None:
 
 
 def on_savepoint(owner: Any, verb: str, name: str) -> None:
+    """`later_savepoints` has those set since a step counted the work as done. A rollback to another loses that work."""
     work = last_work(owner)
     if not work or work.later_savepoints is None:
         return
@@ -90,7 +94,7 @@ def hook_django() -> None:
     call_after(Connection, "set_autocommit", switched)
     call_after(Connection, "rollback", discarded)
     call_after(Connection, "close", discarded)
-    # Each new connection begins with it, also after a `close` that has failed.
+    # Django calls `check_settings` for each new connection, so this catches a transaction whose `close` has failed.
     call_after(Connection, "check_settings", discarded)
 
 

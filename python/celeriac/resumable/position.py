@@ -3,6 +3,10 @@
 The loop sets `key` before each item, and calls `advance` after it and `finish` at its end. Only at a checkpoint does
 `write` copy the cursor into the `scope` around the loop, whose tables `record.py` describes. An item is *begun* if it
 has steps or loops of its own, and is not finished. Its scope is stored in the table `inner`.
+
+A *scope* holds the checkpoints of the task or of one item. The *cursor* is the key of the last finished item, and the
+*states* are the values of `loop.state` of this loop and those around it. The source's `order` says what a cursor means,
+and its `ends` are the last keys that existed when the loop began.
 """
 
 from __future__ import annotations
@@ -86,7 +90,7 @@ class Position:
         others = [one for one in begun if one is not data and not one.get("rows")]
         if begun and data is None:
             self.warn_of(begun[-1])
-        # Its inner loops would put back states that lack the items in between.
+        # The item starts anew if the states have changed since it began: its inner loops would restore outdated ones.
         if data is None or data.get("states") and not is_same(data["before"], before):
             data = {"item": item, "before": before, "rows": rows}
         self.data["inner"][self.name] = [*others[-MAX_BEGUN:], data]
@@ -112,11 +116,11 @@ class Position:
 
     def check_end_of_item(self) -> None:
         run = self.run
-        # Its body has swallowed the interruption of an inner step or loop.
+        # If the run has stopped, the loop's body has swallowed the interruption of an inner step or loop.
         run.raise_if_stopped()
         if run.steps or self not in run.loops:
             raise CheckpointError(f"{self.name!r}: a step or loop must end within the item in which it has begun")
-        while run.loops[-1] is not self:  # it was left by `break`, and its iterator must not go on
+        while run.loops[-1] is not self:  # an inner loop was left by `break`; resuming it is an error
             run.loops.pop().is_routine = False
         run.require_commit(self.name)
         self.states.check_arguments()
@@ -139,7 +143,7 @@ class Position:
             del self.run.resumed[first:]
 
     def finish(self) -> bool:
-        """Returns whether the end has to be stored now. That of an inner loop would cost a write for each item."""
+        """Ends the loop, and returns whether to store that now. For an inner loop, it would cost a write per item."""
         if self in self.run.loops:
             del self.run.loops[self.run.loops.index(self) :]
         if self.has_ended:
@@ -160,7 +164,7 @@ class Position:
             cursor = self.data["cursors"][name] = self.source.cursor(key)
             self.run.has_advanced = True
             self.run.scope.data.update(step=name, cursor=saferepr(cursor, 200)[:200])
-        if self.has_ended or key is not NO_ITEM and self.data["cursors"][name] is None:
+        if self.has_ended or (key is not NO_ITEM and self.data["cursors"][name] is None):  # the item was the last
             self.data["loops"][name] = True
 
     def put(self, table: str, value: Any) -> None:

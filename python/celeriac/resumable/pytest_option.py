@@ -24,10 +24,10 @@ from .workers import HANDOVER
 
 
 class Interruptions:
-    """It counts them, because a suite without any proves nothing."""
+    """The pytest plugin. It counts the interruptions, because a suite without any proves nothing."""
 
     def __init__(self, config: Any) -> None:
-        # Forked tests and workers share it.
+        # One counter in shared memory, so that forked tests and workers add to it.
         self.counts = memoryview(mmap.mmap(-1, 8)).cast("Q")
         INTERRUPTERS.append(self)
         for app in list(_get_active_apps()):
@@ -65,7 +65,7 @@ class Interruptions:
 
 
 class Function(partial):  # type: ignore[type-arg]
-    """Gives a run to a test that calls `task.run()`. `iscoroutinefunction` looks through a `partial`."""
+    """Lets a test call `task.run()` directly, by giving it a `Run`. As a `partial`, it stays a coroutine function."""
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         call = partial(self.func, *self.args, *args, **self.keywords, **kwargs)
@@ -73,7 +73,7 @@ class Function(partial):  # type: ignore[type-arg]
 
 
 class Repeated:
-    """One call. The run's own reasons to stop, such as a revoke, come first."""
+    """One call, which is repeated after each interruption. The run's own reasons to stop, such as a revoke, win."""
 
     def __init__(self, run: Run, call: Any, on_interruption: Callable[[], None]) -> None:
         self.run, self.function, self.on_interruption = run, call.func, on_interruption
@@ -129,13 +129,14 @@ class Repeated:
 
     def interrupt(self, is_end: bool) -> None:
         run = self.run
+        # As on a worker: only before a step or item, after progress, with no step running and no uncommitted writes.
         if not is_end and run.has_advanced and run.is_idle() and not run.transactions.uncommitted.holds_back():
             self.is_interrupted, run.stop = True, HANDOVER
         run.raise_if_stopped()
 
 
 def copied(value: Any) -> Any:
-    """Each run gets its arguments from the message. Other objects, such as a test's mocks, stay the same."""
+    """Copies containers, as each run would decode them anew from the message. Other objects, such as mocks, stay."""
     if type(value) is dict:
         return {key: copied(part) for key, part in value.items()}
     return type(value)(map(copied, value)) if type(value) in (list, tuple, set) else value

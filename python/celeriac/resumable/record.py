@@ -1,6 +1,6 @@
-"""The stored form of a call's checkpoints. `crates/worker/src/task/resume/record.rs` describes its head.
+"""The stored form of a call's checkpoints. `crates/worker/src/task/resume/record.rs` describes its top fields.
 
-The task itself is a *scope*, and so is each begun item that has steps or loops. A scope has these fields:
+The task itself is a *scope*, and so is each *begun* (unfinished) item of a loop with steps or loops. A scope has:
 
 | field | content |
 |---|---|

@@ -1,7 +1,8 @@
 """One *run* of a resumable task: from the call of its function to its end, or to its stop at a checkpoint.
 
 `Run` tracks the open steps and loops, refuses those that could not be resumed, and keeps their values in `record`
-(`record.py`). `StoredRun` adds what only a worker does: it stores that record, and stops.
+(`record.py`). `StoredRun` adds what only a worker does: it stores that record, and stops. A `Scope` has the checkpoints
+of the task, or of one item of a loop. A loop's *cursor* is the key of its last finished item.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ class OpenLoop(Protocol):
     scope: Scope
     states: Any
     is_routine: bool
-    #: A weak reference. Only the iterator's end of life shows a `break` in `async for`.
+    #: A weak reference to the loop's iterator. After a `break` in `async for`, only its death shows the loop's end.
     iterator: Callable[[], Any]
 
     def scope_of_item(self) -> Scope | None: ...
@@ -72,10 +73,10 @@ class Run:
     def __init__(self, app: Any) -> None:
         # MongoDB's `bson` is not one of kombu's.
         self.serializer = "json" if app.conf.result_serializer == "bson" else app.conf.result_serializer
-        #: Each change replaces it, because another thread may be storing it.
+        #: The checkpoints. Each change makes a new object, because another thread may be storing the old one.
         self.record = new_record()
         self.changing = threading.RLock()
-        self.outer_error = sys.exc_info()[1]
+        self.outer_error = sys.exc_info()[1]  # what the caller is handling, and not the task
         self.warnings: set[str] = set()
         self.transactions = Transactions()
         self.rewind()
@@ -91,12 +92,12 @@ class Run:
         self.loops: list[OpenLoop] = []
         #: The scopes of unfinished items that an earlier run has begun.
         self.resumed: list[Scope] = []
-        self.has_advanced = False
+        self.has_advanced = False  # whether this run has finished a step or an item
         #: The time of a loop's next checkpoint.
         self.due = 0.0
         #: Why the task has been interrupted.
         self.stop: str | None = None
-        #: The names of the last idempotency key, and of the last step in an item that had a key of its own name.
+        #: The last name given to `idempotency_key`, and the last step in a loop of that name. `steps.py` warns by them.
         self.key_name: str | None = None
         self.keyed_step: str | None = None
 
@@ -118,7 +119,7 @@ class Run:
             CURRENT.reset(run)
 
     def current_scope(self) -> Scope | None:
-        """`None` if a loop is open, and the caller is not in its item."""
+        """The scope for a new step or loop. `None` if a loop is open, and the caller is outside of its current item."""
         while self.loops and self.loops[-1].iterator() is None:
             self.loops.pop()
         if not self.loops:
@@ -127,7 +128,7 @@ class Run:
 
     def begin(self, name: str) -> Scope:
         self.raise_if_stopped()
-        # A later run skips the step, and so could not tell which names that has taken.
+        # A later run skips the outer step, and so could not tell which names were used inside it.
         if WITHIN_STEP.get(None) is self:
             raise CheckpointError(f"{name!r} is inside a step, and steps cannot be nested")
         with self.changing:
@@ -177,7 +178,7 @@ class Run:
             if not self.is_in_handler():
                 self.on_progress(scope, name)
             elif scope.has_unfinished_loop():
-                scope.data["handlers"][name] = True
+                scope.data["handlers"][name] = True  # cleanup after an error; a later run warns if it skips it
             if scope is self.scope:
                 scope.data.update(step=name, cursor=None)
             try:

@@ -1,6 +1,7 @@
 """Loads, saves and removes a resumable task's checkpoints, its *record*. The store may fail, and have other writers.
 
-A *final* record is that of a call that has ended. It expires like a result.
+A *call* is one send of a task, with all its messages: the original, retries and handovers. `message.number` orders
+them. A *final* record is that of a call that has ended. It expires like a result.
 """
 
 from __future__ import annotations
@@ -38,13 +39,13 @@ class Saver:
         self.is_failing = False
         #: Whether a later message of the call runs too.
         self.is_superseded = False
-        #: Whether the run is done with the record, which its next run may have by now.
+        #: Whether this run must write no more, because the task's next run may own the record by now.
         self.is_closed = False
         #: Whether the checkpoints have expired or been replaced while the task waited in its queue.
         self.has_lost_record = False
 
     def earlier_success(self) -> dict[str, Any] | None:
-        """That of a run whose acknowledgement was lost. An id that is not random may have been an earlier call's."""
+        """The stored result of a run whose acknowledgement was lost. Only a random id proves that it is this call's."""
         if self.message.is_redelivered and is_random(self.message.id):
             with self.tolerating("read"):
                 return self.store.success(self.message.id)
@@ -57,7 +58,7 @@ class Saver:
             with self.tolerating("read"):
                 source = message.id
                 found, has_ended = self.store.read(source)
-                if not found and message.failed_id:
+                if not found and message.failed_id:  # `celeriac failed retry` has resent the task under a new id
                     source = message.failed_id
                     found, has_ended = self.store.read(source)
                 break
@@ -115,7 +116,7 @@ class Saver:
                 self.write(record, is_final, is_final)
 
     def write(self, record: Record, is_final: bool, was_final: bool) -> None:
-        if was_final:  # Celery never replaces it
+        if was_final:  # it is stored as a success, which Celery never overwrites
             self.store.remove(self.message.id)
         self.store.write(self.message.id, {**record, "message": self.message.number}, is_final)
         self.stored = record
@@ -123,7 +124,7 @@ class Saver:
         self.due = monotonic() + INTERVAL
 
     def is_of_later_message(self, found: Record | None) -> bool:
-        """Whether a later message of the call wrote it. A kill or a lost connection in a handover leaves two."""
+        """Whether a later message of the call wrote the record. An interrupted handover may leave two messages."""
         if not (found and self.stored and is_random(self.message.id)):
             return False
         return bool(found["call"] == self.message.call and found["message"] > self.message.number)
@@ -135,12 +136,12 @@ class Saver:
             self.is_closed = True
             with self.tolerating("remove"):
                 found, _ = self.store.read(self.message.id)
-                # A replacement has the same id, and may have started.
+                # After `Task.replace`, the record may be that of the new task, which has the same id.
                 if not found or found["call"] != self.message.call:
                     return
                 with self.tolerating("remove"):
                     return self.store.remove(self.message.id)
-                self.store.write(self.message.id, found, is_final=True)
+                self.store.write(self.message.id, found, is_final=True)  # removal has failed, so let it expire
 
     @contextmanager
     def tolerating(self, action: str) -> Iterator[None]:

@@ -1,4 +1,8 @@
-"""The steps and loops of a task or of one item, and whether a run finds its way back to where the last one stopped."""
+"""The steps and loops of a task or of one item, and whether a run finds its way back to where the last one stopped.
+
+`data` is the stored form (`record.py`). Its `place` is the last step or loop that has begun. `loops` has ended loops,
+`cursors` and `inner` the progress of loops, and `handlers` the steps that ran while an exception was being handled.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ class Scope:
         self.names.add(name)
         if name == self.awaited:
             self.awaited = None
-        # The next run need not have the exception, so it is not expected here.
+        # A step in an exception handler does not become the `place`, since the next run may not raise that exception.
         if is_in_handler:
             return
         if self.awaited is None:

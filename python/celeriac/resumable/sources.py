@@ -1,4 +1,7 @@
-"""Where the items of a loop come from: a query, a list, pages with tokens, or a function of the cursor."""
+"""Where the items of a loop come from: a query, a list, pages with tokens, or a function of the cursor.
+
+The *cursor* says where a later run continues. A *begun* item has finished some of its steps, but not all.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ from .run import CheckpointError, Run
 #: An item and its key. The key is read first, because the task may change or delete the item.
 Pair = tuple[Any, Any]
 
-#: A copy of these would cost more than the rest of an item.
+#: Keys of these types need no `deepcopy`, which would cost more than the rest of an item.
 IMMUTABLE = frozenset({int, str, float, bytes, date, datetime, Decimal, UUID})
 #: The rows that one query fetches, unless a batch has more.
 PAGE = 2000
@@ -32,10 +35,10 @@ PAGE = 2000
 class Source:
     """The loop calls `fetch` while `has_more`. Each call gives the pairs of item and key that follow `last`."""
 
-    #: What the cursor means, unless it is the task's own key.
+    #: Describes the order of the cursor, so that a later run notices a change. `None` if the task supplies the keys.
     order: str | None = None
     has_more = True
-    #: What keeps the loop from items that were added after it began, as plain data.
+    #: The last keys that existed when the loop began, as plain data. The loop leaves out items beyond them.
     ends: Any = None
 
     def start(self, cursor: Any, discard: Callable[[], None]) -> None:
@@ -66,7 +69,7 @@ class Source:
         return []
 
     def begin_with(self, rows: list[Any]) -> None:
-        """Makes the first page of these rows, which a begun item had. Its own steps may have unlisted them."""
+        """Makes the rows of a begun item the first page, since its steps may have taken them out of the filter."""
 
 
 class Query(Source):
@@ -144,7 +147,7 @@ class Pages(Source):
 
     def __init__(self, run: Run, name: str, function: Callable[[Any], Any], token: Callable[[Any], Any]) -> None:
         self.run, self.name, self.function, self.token = run, name, function, token
-        #: The token of page 1, 2, 4, 8 and so on shows a cycle of any length (Brent's method).
+        #: `earlier` is the token of page 1, 2, 4, 8 and so on. Meeting it again shows any cycle (Brent's method).
         self.count, self.earlier = 0, None
 
     def fetch(self) -> Iterable[Pair]:
@@ -181,7 +184,7 @@ class Function(Source):
         #: The first key in the last answer.
         self.first = None
         self.query_order, self.key_order = OrderCheck(name, run.warn), KeyOrder(name, key, run.warn)
-        #: A query of MongoEngine can be called too, as can its `filter`, but with a condition instead of a key.
+        #: Whether the "function" may be a query of MongoEngine or its `filter`. Both are callable, but take no key.
         self.may_be_query = isinstance(getattr(function, "__self__", function), (Iterable, AsyncIterable))
 
     def fetch(self) -> Iterable[Pair]:
@@ -217,7 +220,7 @@ class Function(Source):
         return self.function(self.run.copy(self.name, self.last))
 
     def needs_trial(self, answer: Any) -> bool:
-        """Only what behaves like such a query gets a key early. Another source may take that for a finished item."""
+        """Whether to test, before any work, that the source accepts a key. A real function might act on that key."""
         is_needed, self.may_be_query = self.may_be_query and self.last is None and callable(answer), False
         return is_needed
 
@@ -241,6 +244,7 @@ class Function(Source):
             if isinstance(answer, (list, tuple)) and len(answer) == 1 and may_be_page(item):
                 return item, None
             raise CheckpointError(f"{self.name!r}: the key of an item is None")
+        # `has_more` is false for an answer's first item. Only that key is serialized, to compare it with stored ones.
         stored = key if self.has_more else self.run.copy(self.name, key)
         if key == self.last or stored == self.after or stored == self.first or self.key_order.repeats(item, key):
             self.discard()
@@ -248,7 +252,7 @@ class Function(Source):
             raise CheckpointError(f"{self.name!r}: the key {key!r} comes twice; {rule}")
         if not self.has_more:
             self.has_more, self.first = True, stored
-        is_immutable = type(key) in IMMUTABLE or type(key) is tuple and IMMUTABLE.issuperset(map(type, key))
+        is_immutable = type(key) in IMMUTABLE or (type(key) is tuple and IMMUTABLE.issuperset(map(type, key)))
         self.last = key if is_immutable else deepcopy(key)
         return item, self.last
 
@@ -258,7 +262,7 @@ class Batches(Source):
 
     def __init__(self, source: Source, size: int) -> None:
         self.source, self.size, self.order = source, size, source.order
-        #: The size of a begun batch, which a deploy does not change.
+        #: The size of a begun batch. It keeps that size even if a deploy has changed `batch=`.
         self.begun = 0
 
     @property

@@ -1,6 +1,7 @@
 """Listens to SQLAlchemy's writes, commits and rollbacks, so that no checkpoint gets ahead of an open transaction.
 
-It reports to `uncommitted.py`, and to the run's `Transactions`. An *owner* is a session or a connection.
+It reports to `uncommitted.py`, and to the run's `Transactions`. An *owner* is a session or a connection. Its *work*,
+the changes in its current transaction, is kept in its attribute `celeriac_work`.
 """
 
 from __future__ import annotations
@@ -19,7 +20,9 @@ from .uncommitted import end_work, last_work
 class Follower(Protocol):
     """What the listeners need of a run's `Transactions`."""
 
+    #: The owners that the task uses in a transaction, and whether each has written.
     owners: dict[Any, bool]
+    #: Whether it is a direct or eager call. Transactions that began before it are then its caller's, and are ignored.
     has_caller: bool
 
 
@@ -31,7 +34,7 @@ MAX_SESSIONS = 16
 
 
 class DuringRuns:
-    """An engine's `_has_events`. While that is true, each query goes through all kinds of events, used or not."""
+    """Replaces `Engine._has_events`, which slows every query while it is true. This one is true only within a run."""
 
     def __get__(self, engine: Any, owner: Any = None) -> bool:
         return CURRENT.get() is not None
@@ -44,7 +47,7 @@ def open_sessions() -> list[Any]:
 
 @contextmanager
 def following_loads(sessions: list[Any]) -> Iterator[None]:
-    """For sessions that have begun before the run. On all sessions, this event would slow each row of each task."""
+    """Notices when the task loads rows in sessions older than the run. A global listener would slow every task."""
     if not sessions:
         yield
         return
@@ -75,7 +78,7 @@ def install() -> None:
         listen(Engine, "commit" + kind, on_commit)
         listen(Engine, "rollback" + kind, on_rollback)
     listen(Engine, "handle_error", on_error)
-    if not has_other_listeners:  # one that the app adds later replaces this
+    if not has_other_listeners:  # a listener that the app adds later sets it to `True` again
         Engine._has_events = DuringRuns()
     listen(Session, "after_transaction_create", on_session_begin)
     listen(Session, "after_attach", on_attach)
@@ -110,7 +113,7 @@ def on_execute(connection: Any, cursor: Any, statement: str, *_: Any) -> None:
 
 def on_commit(connection: Any, *_: Any) -> None:
     if not end_work(connection, is_committed=True):
-        connection.celeriac_work = None
+        connection.celeriac_work = None  # so `on_error` cannot mark an earlier transaction as failed
     on_end(connection)
 
 
@@ -120,13 +123,13 @@ def on_rollback(connection: Any, *_: Any) -> None:
 
 
 def on_error(context: Any) -> None:
-    """The event `commit` comes before the commit, which may still fail."""
+    """Takes a commit back if it has failed (an error without a statement). The event `commit` comes before it."""
     if context.statement is None and (work := last_work(context.connection)):
         work.is_committed = False
 
 
 def on_session_begin(session: Any, transaction: Any) -> None:
-    """The sessions of all tasks come here and to the next three listeners, so these return early."""
+    """Notes the session in `SESSIONS`. This and the next three listeners run for all tasks, so they must be cheap."""
     is_outermost = transaction.parent is None
     if is_outermost:
         known = SESSIONS.get()

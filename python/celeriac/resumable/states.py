@@ -12,7 +12,7 @@ class States(list[Any]):
     """The loops whose `state` belongs to a cursor: those around its loop, and that loop itself."""
 
     def snapshot(self) -> bytes:
-        """An item that fails halfway may have changed the states in place. pickle is the quickest deep copy."""
+        """Copies the states, which an item that fails halfway may change in place. pickle is the quickest deep copy."""
         try:
             return pickle.dumps([loop.state for loop in self])
         except (pickle.PicklingError, AttributeError, TypeError) as error:
@@ -22,6 +22,7 @@ class States(list[Any]):
         return not is_same(pickle.loads(snapshot), [loop.state for loop in self])
 
     def check_arguments(self) -> None:
+        """Refuses a task that changes the object that it passed as `state=`. `first_state` has that and a copy."""
         for loop in self:
             if not is_same(*loop.first_state):
                 raise CheckpointError(f"{loop.name!r}: change the loop's attribute `state`, and not its first value")

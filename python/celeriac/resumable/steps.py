@@ -33,13 +33,14 @@ def step(name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwar
 
 
 def is_async(function: Any) -> bool:
-    """Before Python 3.12, `sync_to_async` has only asyncio's mark. A manager of Django wraps its queryset's methods."""
+    """Also detects the async methods of Django's managers, and `sync_to_async` by asyncio's mark before Python 3.12."""
     if hasattr(getattr(function, "__self__", None), "get_queryset"):
         function = unwrap(function)
     return iscoroutinefunction(function) or type(getattr(function, "_is_coroutine", None)) is object
 
 
 def perform_sync(run: Run, name: str, function: Any, args: Any, kwargs: Any) -> Any:
+    """Runs one step. In cleanup code after an interruption, a handover skips it, and a revoke runs it unrecorded."""
     if is_unwinding(run):
         return skip(run, name) if is_handover() else function(*args, **kwargs)
     scope = run.begin(name)
@@ -72,6 +73,7 @@ def within(run: Run, scope: Scope, name: str) -> Iterator[None]:
     """Surrounds a step: notes that it has begun, and refuses one that changes the state of a loop around it."""
     states = run.loops[-1].states if run.loops and not run.steps else None
     before, begun = states and states.snapshot(), len(scope.names)
+    # `run.steps` has the open steps: `False` at the checkpoint before the function, and `True` while that runs.
     run.steps[name], token = False, WITHIN_STEP.set(run)
     try:
         yield
@@ -81,7 +83,7 @@ def within(run: Run, scope: Scope, name: str) -> Iterator[None]:
     finally:
         del run.steps[name]
         WITHIN_STEP.reset(token)
-    # Beside a concurrent step, the change may be that of its caller.
+    # If another step has begun meanwhile, the code around that one may have made the change.
     if states and len(scope.names) == begun and states.differ_from(before):
         raise CheckpointError(f"{name!r} changes a loop's state, but a later run skips it; return a value instead")
 
@@ -94,7 +96,7 @@ def keep(run: Run, scope: Scope, name: str, value: Any) -> None:
         raise CheckpointError(f"{name!r} returns an awaitable; pass an `async def` function that awaits it")
     run.require_commit(name)
     run.keep_step(scope, name, value)
-    # The name of a step belongs to its item, but that of a key to the whole call.
+    # A step's name may repeat in each item, but an idempotency key of that name would be the same for all items.
     if run.loops and name == run.key_name:
         if name == run.keyed_step:
             run.warn(f"uses idempotency_key({name!r}) for several items; add the item's id to the name")

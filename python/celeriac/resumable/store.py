@@ -52,6 +52,7 @@ def weakness(backend: Any) -> str | None:
 
 
 def why_not_shared(backend: Any) -> str | None:
+    """Names the store if other processes cannot read it. django-celery-results' `CacheBackend` uses Django's cache."""
     cache: set[str] = set()
     if "CacheBackend" in class_names(backend) and hasattr(backend, "cache_backend"):
         cache = class_names(backend.cache_backend)
@@ -102,7 +103,7 @@ class Store:
         except (ContentDisallowed, DecodeError, KeyError, TypeError) as error:
             if isinstance(error.__context__, SoftTimeLimitExceeded):
                 raise error.__context__ from None
-            self.remove(task_id)  # Celery reads before it writes
+            self.remove(task_id)  # Celery reads before each write, so an unreadable record would fail all writes
             return None, False
         record = meta.get("result")
         is_known = isinstance(record, dict) and record.get("version") in VERSIONS
@@ -110,11 +111,11 @@ class Store:
         return record if is_whole else None, meta["status"] == states.SUCCESS
 
     def write(self, task_id: str, record: Record, is_final: bool) -> None:
-        """Some stores let only final states expire, and the other final states must hold an exception."""
+        """A final record is a success: some stores expire only ready states, and the other ones need an exception."""
         is_write_once = class_names(self.backend) & WRITE_ONCE
         if is_write_once and self.backend.get_task_meta(task_id + SUFFIX, cache=False)["status"] != states.PENDING:
             self.remove(task_id)
-        # Without a request, Celery adds all tasks that the current one has sent.
+        # Without a request of its own, Celery would store the current task's children with the record.
         self.backend.store_result(task_id + SUFFIX, record, states.SUCCESS if is_final else STATE, request=Context())
         if not is_final and hasattr(self.backend, "expire") and 0 < (self.backend.expires or 0) < LIFETIME:
             try:
@@ -125,7 +126,7 @@ class Store:
                 pass
 
     def success(self, task_id: str) -> dict[str, Any] | None:
-        """The stored success of a call that has no checkpoints left. With any, the task itself may have stored it."""
+        """The task's stored success, if no checkpoints are left. With any, the task itself may have set that state."""
         meta: dict[str, Any] = self.backend.get_task_meta(task_id, cache=False)
         return meta if meta["status"] == states.SUCCESS and not self.read(task_id)[0] else None
 

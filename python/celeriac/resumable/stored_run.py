@@ -1,7 +1,8 @@
 """A run of a resumable task on a worker: when it saves its checkpoints, where it stops, and how it ends.
 
 At each checkpoint, it asks the worker whether to stop. At a *handover*, the task returns to its queue, and any worker
-continues it. That needs stored progress, no running step and no uncommitted writes.
+continues it. That needs stored progress, no running step and no uncommitted writes. The *record* holds the checkpoints,
+and the `Saver` writes it. A *call* is one send of the task, with all its retries and handovers.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from .workers import HANDOVER, REVOKED, Worker
 
 T = TypeVar("T")
 
-#: Kubernetes kills a worker 30 s after SIGTERM.
+#: The seconds without a chance to stop that get a warning. Kubernetes kills a worker 30 s after SIGTERM.
 LONG_STEP = 25.0
 #: Why a run stops when a later message of its call is running too.
 SUPERSEDED = "superseded"
@@ -48,7 +49,7 @@ class StoredRun(Run):
         self.has_warned_of_step = False
         self.uncommitted = self.transactions.uncommitted
         if not self.request.is_eager:
-            self.transactions.include_outer()
+            self.transactions.include_outer()  # also follows transactions that began before the task
 
     def load(self) -> None:
         def stop_if_asked() -> None:
@@ -86,7 +87,7 @@ class StoredRun(Run):
         saver = self.saver
         if monotonic() >= saver.due or (is_end and not saver.is_failing):
             self.save()
-        # What has destroyed the checkpoints during one handover would do so again, and the task would never end.
+        # After a handover has lost the record, the run's length causes no further one, or the task might never end.
         seconds = 0 if saver.has_lost_record else monotonic() - self.began
         stop = self.worker.ask(seconds, self.has_progress)
         if stop == HANDOVER and not saver.is_failing:
@@ -121,7 +122,7 @@ class StoredRun(Run):
 
     def save(self, is_final: bool = False) -> None:
         with self.saver.lock:
-            # A concurrent step changes these three in the opposite order.
+            # A concurrent step changes `uncommitted`, then `record`, then `has_advanced`. They are read in reverse.
             has_advanced = self.has_advanced
             record = self.record
             if self.uncommitted.holds_back():
@@ -140,7 +141,7 @@ class StoredRun(Run):
             return
         effect = "it stores no checkpoint and is not handed over while they are not committed"
         self.warn(f"has writes in a transaction that outlasts a step or item: {effect}")
-        # A loop that commits now and then would seldom be at a checkpoint just then.
+        # The next item after the commit gets a checkpoint. A timed one would seldom fall right after a commit.
         self.uncommitted.after_commit(make_checkpoint_due)
         if is_final and self.saver.stored:
             self.saver.save(self.saver.stored, is_final)
@@ -149,7 +150,7 @@ class StoredRun(Run):
         self.save(is_final)
         record = self.record
         if not self.saver.is_closed:
-            # `task_postrun` may still commit. This thread's connection is then in the middle of that.
+            # `task_postrun` may still commit. Another thread then saves, since this one's connection is committing.
             self.uncommitted.after_commit(lambda: in_thread(self.saver.amend, record).result())
 
     def start_over(self) -> None:
@@ -177,7 +178,7 @@ class StoredRun(Run):
 
     @contextmanager
     def retrying(self) -> Iterator[None]:
-        """The retry may start on another worker before this run has ended."""
+        """Surrounds `Task.retry`. It saves first, because the retry may start elsewhere before this run has ended."""
         self.raise_if_stopped()
         self.keep_cursors()
         outside_of_loop(self.save_at_end)
@@ -185,7 +186,7 @@ class StoredRun(Run):
             yield
         except Retry:
             if self.transactions.is_in_own_atomic():
-                # With django-celery-results, the exception rolls the write back. A new record is written again.
+                # `Retry` rolls django-celery-results' write back. A copy counts as changed, so it is saved again.
                 self.record = dict(self.record)
             else:
                 self.saver.is_closed = True

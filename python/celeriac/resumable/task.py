@@ -1,4 +1,8 @@
-"""Gives `resumable=True` its meaning. Celery has no hook for options, and its signals would slow every other task."""
+"""Gives `resumable=True` its meaning, by a patch of `Task.bind` that adds the base class `Resumable` to such tasks.
+
+Celery has no hook for options, and its signals would slow every other task. A request gets `celeriac_run`, its
+`StoredRun`, and `celeriac_arguments`, the digest of its arguments at the start.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ INTERRUPTERS: list[Any] = []
 class Resumable:
     """The first base class of a resumable task."""
 
-    #: For the report. An app that never imports this package may have an option `resumable` of its own.
+    #: Marks the task for the worker. `resumable` cannot, since an app may have an option of that name for itself.
     celeriac_resumable = True
     name: str
     request: Any
@@ -48,8 +52,8 @@ class Resumable:
         request, inner = self.request, super().__call__  # type: ignore[misc]
         if request.called_directly or hasattr(request, "celeriac_run"):
             return perform(Run(self.app), partial(inner, *args, **kwargs))
-        request.celeriac_run = None
-        # As Celery's tracer does: `Task.__call__` would hide the request of an eager call.
+        request.celeriac_run = None  # a nested call of the task with this request is then a direct one
+        # Like Celery's tracer, this calls `run` if it can, since `Task.__call__` would hide an eager call's request.
         call = partial(inner if self.has_own_call else self.run, *args, **kwargs)
         if request.is_eager:
             return EAGER.get(perform_eagerly)(self, call)
@@ -69,7 +73,8 @@ class Resumable:
             run.load()
         elif not (run := request.get("celeriac_run")):
             return inner(args, kwargs, *more, **options)
-        # The reprs identify the call. They stay although a tuple has become a list, and change although they are cut.
+        # Checkpoints belong to a call by its reprs. So the retry keeps them exactly if its arguments are the same. If
+        # new arguments have the same shortened repr, a space makes it differ.
         reprs = {name: request.get(name) or "" for name in ("argsrepr", "kwargsrepr")}
         given = request.args if args is None else args, request.kwargs if kwargs is None else kwargs
         if digest(*given) != request.celeriac_arguments:
@@ -92,7 +97,7 @@ class Resumable:
 
 
 class SendsToken(Task):
-    """The last base class before Celery's, because the task's own classes may choose the id or the headers."""
+    """Adds a random token to a call with a given id. It comes last, since the app's classes may choose that id."""
 
     def apply_async(self, *args: Any, **options: Any) -> Any:
         task_id = args[2] if len(args) > 2 else options.get("task_id")
@@ -138,7 +143,7 @@ def perform_stored(run: StoredRun, call: Callable[[], Any]) -> Any:
 
 
 def digest(args: Any, kwargs: Any) -> int:
-    """It shows a change that the task has made in place, too."""
+    """A hash of the arguments' content, so that it also shows a change that the task has made in place."""
     return hash(repr((list(args), sorted(kwargs.items()))))
 
 
@@ -186,6 +191,7 @@ def warn_once(text: str) -> None:
 
 def install() -> None:
     def bind(cls: Any, app: Any) -> Any:
+        # After the first binding, the class also has the app's defaults, which are no contradiction.
         own = {} if "__bound__" in vars(cls) else vars(cls)
         refused = [name for name in ("acks_late", "reject_on_worker_lost") if own.get(name) is False]
         bound = original(cls, app)

@@ -35,7 +35,7 @@ def run_interrupted(task: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) ->
 
 
 class Interrupter(Store):
-    """The worker and the store of one call."""
+    """Plays both the result store and the worker for one call. As the worker, it always asks for a handover."""
 
     def __init__(self, message: dict[str, Any]) -> None:
         self.id, self.message = str(uuid4()), message
@@ -47,6 +47,7 @@ class Interrupter(Store):
         request = task.request
         if request.id != self.id or self.is_running:  # a subtask or a replacement
             return perform_eagerly(task, call)
+        # A retry with other arguments starts without checkpoints, as on a worker.
         if request.retries != self.message.get("retries", 0) and digest(request.args, request.kwargs) != self.arguments:
             self.record = None
         self.arguments = digest(request.args, request.kwargs)

@@ -1,7 +1,7 @@
 """Finds a transaction that the task itself holds open at a checkpoint, which is an error in every kind of call.
 
 A checkpoint would outlast its rollback, and the next run would skip the work. On a worker, `uncommitted` prevents that
-for all other transactions.
+for all other transactions: a step or an item *covers* the writes before it, and its checkpoint waits for their commit.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ class Transactions:
         #: SQLAlchemy's sessions and connections that the task uses in a transaction, and whether it has written.
         self.owners: dict[Any, bool] = {}
         self.outer_depth = django_depth()
-        #: Whether those that began before the task are its caller's, such as a test's.
+        #: Whether it is a direct or eager call. Older transactions are then its caller's, such as a test's.
         self.has_caller = True
         self.outer_sessions: list[Any] = []
         self.uncommitted = Uncommitted()
 
     def include_outer(self) -> None:
-        """On a worker, an older transaction is that of a signal, a hook or an earlier task."""
+        """Follows older transactions too. On a worker, they are those of a signal, a hook or an earlier task."""
         self.has_caller, self.outer_sessions = False, sqlalchemy_hooks.open_sessions()
         for session in self.outer_sessions:
             if not has_unflushed(session):  # else the task's changes could not be told from these
@@ -49,7 +49,7 @@ class Transactions:
         install_hooks(with_django=not self.has_caller)
 
     def has_open(self, is_alone: bool) -> bool:
-        """Whether a checkpoint here is an error. Beside concurrent steps, a session may be that of another one."""
+        """Whether a checkpoint here is an error. Unless `is_alone`, a session's changes may be a concurrent step's."""
         self.listen()  # the task may have imported a library
         if (is_alone and self.has_changes()) or self.is_in_own_atomic():
             return True
@@ -90,4 +90,5 @@ def django_connections() -> list[Any]:
 def django_depth() -> int:
     """The number of transactions and savepoints that code has opened in this thread, and not the setting AUTOCOMMIT."""
     connections = (one for one in django_connections() if not one.autocommit)
+    # A connection outside autocommit has an `atomic` block open only if its settings would have autocommit on.
     return sum(bool(one.settings_dict["AUTOCOMMIT"]) + len(one.savepoint_ids) for one in connections)

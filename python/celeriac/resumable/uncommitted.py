@@ -1,7 +1,8 @@
 """Holds checkpoints back until the writes that they cover are committed, whoever has opened the transaction.
 
-The end of a step or an item *covers* the writes before it. If one of these is rolled back, the run's record is ahead of
-the database for good. `orm_hooks` reports what happens on each *owner*: a connection, or a session of SQLAlchemy.
+The end of a step or an item *covers* the writes before it: the stored checkpoints, the *record*, count them as done.
+If one is rolled back, the record is ahead of the database for good. `orm_hooks` reports what happens on each *owner*:
+a connection, or a session of SQLAlchemy.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ class Work:
         self.owner = weakref.ref(owner)
         self.is_open = True
         self.is_committed = False
-        #: `None` until it is covered. Then the savepoints since, to which a rollback does no harm.
+        #: `None` until it is covered. Then the savepoints set since: a rollback to these loses no covered write.
         self.later_savepoints: set[str] | None = None
         self.after_commit: Callable[[], None] | None = None
 
@@ -35,7 +36,7 @@ class Uncommitted:
 
     def __init__(self) -> None:
         self.lock = threading.RLock()
-        #: With the steps that have added to each.
+        #: The work that may have writes to cover, each with the `STEP` markers of the steps that have added to it.
         self.uncovered: dict[Work, set[object]] = {}
         self.covered: set[Work] = set()
 
@@ -47,7 +48,7 @@ class Uncommitted:
             self.uncovered.setdefault(work, set()).add(STEP.get())
 
     def cover(self, is_alone: bool, unchanged: Container[Any] = ()) -> None:
-        """Leaves out what only concurrent steps have written. `unchanged` saves a second look at these sessions."""
+        """Covers this step's writes, or all if it `is_alone`. `unchanged` has sessions with nothing to flush."""
         own_step = STEP.get()
         STEP.set(object())
         if not self.uncovered:
@@ -75,7 +76,7 @@ class Uncommitted:
     def wait_for(self, work: Work) -> None:
         work.later_savepoints = set()
         self.covered = {one for one in self.covered if not one.is_committed}
-        if all(one.is_open for one in self.covered):  # else one is lost, and no other matters
+        if all(one.is_open for one in self.covered):  # else one was rolled back, which holds back for good
             self.covered = self.covered | {work}
 
     def holds_back(self) -> bool:
@@ -111,7 +112,7 @@ def begin_work(owner: Any) -> Work:
     work = last_work(owner)
     if not work or not work.is_open:
         owner.celeriac_work = work = Work(owner)
-        if hasattr(owner, "_has_events"):  # a connection of SQLAlchemy, which may be committed after the run
+        if hasattr(owner, "_has_events"):  # SQLAlchemy must report this connection's commit even after the run
             owner._has_events = True
     return work
 

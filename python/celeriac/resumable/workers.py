@@ -37,7 +37,7 @@ class Worker(Protocol):
 
 
 class Stopped(Ignore):
-    """The messenger settles the task (`answers.py`)."""
+    """Ends a stopped task without a result. `answers.py` passes `celeriac_stop` to the messenger, which settles it."""
 
     def __init__(self, stop: str) -> None:
         super().__init__(stop)
@@ -73,12 +73,12 @@ class Messenger:
 class CeleryWorker:
     """Celery's worker. It requeues the message as it is, so a task stops only where that cannot lose it."""
 
-    #: In the main process, whose task may be all that keeps the event loop from ending.
+    #: Set at a shutdown, for a task that runs in the main process. It may be all that keeps the event loop from ending.
     has_signal = False
-    #: A byte that forked processes see too. They wait for the end of the event loop: billiard writes a `Reject` in two
+    #: A shared byte, set when the event loop has ended. Forked tasks stop only then: billiard writes a `Reject` in two
     #: parts, and a loop that ends between them loses it. The worker would then hang for 30 s, and hold the message.
     has_closed: Any = bytearray(1)
-    #: None in a process that was spawned.
+    #: Celery's worker object, or `None` in a process that was spawned.
     worker: Any = None
     #: The tasks' own time limits, as the main process applies them.
     limits: ClassVar[dict[str, mmap.mmap]] = {}
@@ -89,6 +89,7 @@ class CeleryWorker:
         setting = own_setting(app, "celeriac_handover_after")
         setting = setting.total_seconds() if hasattr(setting, "total_seconds") else setting
         self.longest = float(HANDOVER_AFTER if setting is None else setting or 0)
+        # `route` is the message's exchange and routing key. Either may name a queue that is deleted with its workers.
         route = [(request.delivery_info or {}).get(name) for name in ("exchange", "routing_key")]
         temporary = (one for one in app.amqp.queues.consume_from.values() if one.auto_delete or one.exclusive)
         is_temporary = any(one.name == route[1] or one.exchange and one.exchange.name == route[0] for one in temporary)
@@ -127,10 +128,12 @@ class CeleryWorker:
         of_task = LIMITS.unpack(shared) if shared else limits_of(self.task)
         of_worker = limits_of(self.worker) if self.worker else (conf.task_time_limit, conf.task_soft_time_limit)
         sources = self.request.timelimit or (0, 0), of_task, of_worker
+        # The request's limit comes before the task's and the worker's. gevent has no soft limit, and 0 means none.
         hard, soft = (next((float(one[kind]) for one in sources if one[kind]), 0) for kind in (0, 1))
         return hard if "celery.concurrency.gevent" in pool else min(hard or soft, soft or hard)
 
     def ask(self, seconds: float, has_progress: bool) -> str | None:
+        # It hands over at a shutdown, at half of the time limit, and after `longest` seconds, unless that is 0.
         is_ending, is_near_limit = self.has_signal or self.has_closed[0], 0 < self.limit / 2 <= seconds
         if not (is_ending or is_near_limit or 0 < self.longest <= seconds):
             return None
@@ -166,7 +169,7 @@ def limits_of(owner: Any) -> tuple[float, float]:
 
 
 def share_limits(task: Any) -> mmap.mmap:
-    """Remote control changes a task only in the main process, and that counts from the consumer's next start."""
+    """Shares the task's limits with forks. A change by remote control counts from the consumer's next start."""
 
     def start_strategy(*args: Any, **kwargs: Any) -> Any:
         with suppress(TypeError, ValueError):  # remote control sets any value

@@ -143,7 +143,7 @@ class CacheClient:
 
 
 def share(worker: Any) -> None:
-    """Moves what another process of this worker needs."""
+    """Moves the broker and the results into the file, if they are in memory and another process needs them."""
     if described(worker._conninfo).is_in_memory:
         share_broker()
         # The messenger declares them in the file, but kombu routes by the exchanges that it knows.
@@ -176,7 +176,7 @@ def share_results() -> None:
 
 
 def replace_in(report: Any) -> None:
-    """Names the files to the messenger. An app without servers gets a limit store, too."""
+    """Replaces the URLs in memory by those of the files, in the messenger's report, and adds a limit store."""
     in_memory = [one for one in report["connection"].values() if one["url"].startswith("memory:")]
     for connection in in_memory:
         connection["url"] = f"sqlite:///{folder()}/broker.db"
@@ -186,10 +186,11 @@ def replace_in(report: Any) -> None:
 
 
 def forget_tasks() -> None:
-    """What Celery's worker has taken from memory ends with it, so a countdown does not reach the next test."""
-    if not folder.cache_info().currsize:
+    """Deletes the messages that a worker has taken, as Celery's would lose them, so none reaches a later test."""
+    if not folder.cache_info().currsize:  # no file has been created
         return
     query("DELETE FROM kombu_message WHERE id IN (SELECT id FROM celeriac_message WHERE deliveries > 0)")
+    # The queues `celeriac.recovery.*` are the recovery log, in which workers record their running tasks.
     query("DELETE FROM kombu_message WHERE queue_id IN (SELECT id FROM kombu_queue WHERE name LIKE 'celeriac.rec%')")
     # The next test may declare its queues with other arguments.
     for table in ("celeriac_message", "celeriac_queue", "celeriac_exchange"):

@@ -32,7 +32,7 @@ WORKERS: list[Any] = []
 
 
 def in_place_of_celerys() -> Any:
-    """A context manager. Tests import `start_worker` by name, so it replaces what that calls."""
+    """Patches the helper that Celery's `start_worker` calls, since tests import `start_worker` itself by name."""
     installed.require(private_names.TESTING)
     return patch.object(celerys, "_start_worker_thread", running)
 
@@ -54,7 +54,7 @@ def running(
     defaults = dict.fromkeys(("without_heartbeat", "without_mingle", "without_gossip"), True)
     hostname = anon_nodename(prefix=f"gen{len(WORKERS)}-" if WORKERS else "gen")
     with ExitStack() as stack:
-        sockets.ALL.append(sockets.Sockets())
+        sockets.ALL.append(sockets.Sockets())  # each worker has its own sockets to its messenger
         stack.callback(sockets.ALL.remove, sockets.ALL[-1])
         worker = cls(app=app, **{**defaults, "hostname": hostname, **options})
         stack.enter_context(tracing(worker))
@@ -77,7 +77,7 @@ def tracing(worker: Any) -> Iterator[None]:
         # A suite may forbid `socket.socket`, which Celery's worker does not need for a broker in memory.
         for module in filter(None, (hub, sys.modules.get("celeriac.resumable.workers"))):
             _shared.enter_context(patch.object(module, "socket", _socket, create=True))
-        for undo in (memory.forget_tasks, gc.unfreeze):
+        for undo in (memory.forget_tasks, gc.unfreeze):  # the pool prefork freezes the collector
             _shared.callback(undo)
     WORKERS.append(worker)
     trace._localized[:] = tracer_state(worker)
@@ -100,6 +100,7 @@ def tracer_state(worker: Any) -> tuple[Any, Any, str]:
 
 
 def by_hostname(original: Any) -> Any:
+    """Wraps `fast_trace_task`, so that it uses the tasks and the name of the worker that has received the request."""
     def fast_trace_task(name: str, task_id: str, request: Any, *body: Any, **options: Any) -> Any:
         for worker in reversed(WORKERS):
             if worker.hostname == request.get("hostname"):
@@ -115,6 +116,6 @@ def stop(worker: Any, thread: Thread, timeout: float) -> None:
             worker.terminate()
         thread.join(timeout)
     if thread.is_alive() and (link := worker.sockets.link):
-        os.kill(link.options["messenger"], signal.SIGKILL)
+        os.kill(link.options["messenger"], signal.SIGKILL)  # the messenger's process id
     if thread.is_alive() and worker.is_ready.is_set():
         raise RuntimeError(f"The worker has not stopped within {timeout} s. Raise `shutdown_timeout` for long tasks.")

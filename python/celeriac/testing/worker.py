@@ -25,7 +25,7 @@ class EmbeddedRequests(Requests):
             super().on_signal(name, arguments)
 
     def on_log(self, level: int, logger: str, text: str, data: dict[str, Any], created: float) -> None:
-        """Tests compare their records, and Celery's test worker does not log that it is ready."""
+        """Drops the info lines that Celery's test worker would not log, because tests compare their log records."""
         is_muted = logger == "celery.apps.worker" or (logger == strategy.logger.name and not self.worker.logs_received)
         if level > logging.INFO or not is_muted:
             super().on_log(level, logger, text, data, created)
@@ -42,21 +42,22 @@ class EmbeddedLoop(Loop):
     requests_class = EmbeddedRequests
 
     def take_process(self) -> None:
+        """Installs no signal handlers, and keeps the test's process alive when the messenger ends."""
         self.link.outlive_messenger()
 
     def report(self) -> Any:
         report = super().report()
         memory.replace_in(report)
-        # A test may lower the level at any time.
+        # The messenger passes on records from INFO at least, because a test may lower the log level at any time.
         report["worker"]["log_through_app"] = min(logging.INFO, report["worker"]["log_through_app"])
         report["worker"]["pool_restarts"] = True
-        # No other worker comes that has an unknown task.
+        # An unknown task does not wait, since no other worker will come that knows it.
         if report["conf"].get("celeriac_wait_for_unknown") is None:
             report["conf"]["celeriac_wait_for_unknown"] = 0
         return report
 
     def leave(self, end: Exit) -> None:
-        """The threads of tasks run on, as with Celery."""
+        """Does not end the process. The threads of running tasks go on, as with Celery."""
 
 
 class EmbeddedWorker(Worker, WorkController):
@@ -74,7 +75,7 @@ class EmbeddedWorker(Worker, WorkController):
         memory.share(self)
 
     def note_log_level(self) -> None:
-        """Celery reads it only when it builds a task's strategy (`celery/worker/strategy.py`)."""
+        """Notes whether "Task received" is logged. Celery decides that only when it builds a task's strategy."""
         self.logs_received = strategy.logger.isEnabledFor(logging.INFO)
 
     def create_hub(self) -> Any:

@@ -6,6 +6,9 @@
 | `session` | the connections of one task, which are its tracer's |
 | `threads` | chooses the thread of each function |
 | `slots` | bounds the tasks that have connections at once |
+
+The *tracer* is Celery's synchronous code around a task. A *function* is one that `sync_to_async` runs. A `Call` has a
+`tracer_thread` if its functions run in the tracer's thread, and a `loan` if other threads borrow that thread's locals.
 """
 
 from __future__ import annotations
@@ -45,13 +48,13 @@ def bound_of(app: Any) -> int:
 
 
 def has_one_thread(app: Any) -> bool:
-    """Whether the app wants all functions of a shared loop in one thread."""
+    """Whether `celeriac_django_connections` is 1, so that all tasks of a loop run their functions in one thread."""
     return connections.are_configured() and bound_of(app) == 1
 
 
 @cache
 def import_asgiref() -> None:
-    """If a coroutine were the first to import it, its functions would run in asgiref's own thread."""
+    """Imports asgiref before any task runs. `prepare` would miss a later import, and leave functions to its thread."""
     with suppress(ImportError):
         import_module("asgiref.sync")
 
@@ -89,14 +92,14 @@ def begin(app: Any, call: Call) -> None:
     if call.session is not None:
         follow_connections()
         if call.shares_thread:
-            call.session.leave_to_others()
+            call.session.leave_to_others()  # the thread's other tasks need its connections
     if (loop := asyncio.get_running_loop()) not in _threads:
         _threads[loop] = QueryThreads(bound_of(app))
     attach_again(loop)
 
 
 def forget_outer_threads() -> None:
-    """asgiref would prefer the thread of the code around an eager call, which waits for that call."""
+    """Keeps asgiref from running functions in the thread around an eager call, which is blocked by that call."""
     module = sys.modules["asgiref.sync"]
     if getattr(module.AsyncToSync.executors, "current", None):
         del module.AsyncToSync.executors.current
@@ -141,7 +144,7 @@ def call_blocking(task: Any, name: str, /, *args: Any, **kwargs: Any) -> Any:
     """Calls a method of `STORING` as if no loop ran, since Django refuses queries there. It blocks with any store."""
     method = partial(bound(task, name), *args, **kwargs)
     loop, call = asyncio._get_running_loop(), CURRENT.get(None)
-    if loop is None or call is None or (call.is_eager and name != "update_state"):  # these would run tasks
+    if loop is None or call is None or (call.is_eager and name != "update_state"):  # eagerly, the others run tasks
         return method()
     asyncio._set_running_loop(None)
     try:
@@ -153,6 +156,6 @@ def call_blocking(task: Any, name: str, /, *args: Any, **kwargs: Any) -> Any:
 
 
 def bound(task: Any, name: str) -> Any:
-    """Looked up late, because a test may patch the class."""
+    """The class's own method, bound to the task. It is looked up at each call, because a test may patch the class."""
     member = getattr_static(type(task), name)
     return member.__get__(task, type(task)) if hasattr(member, "__get__") else member

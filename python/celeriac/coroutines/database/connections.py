@@ -61,11 +61,12 @@ def substitute(connection: Any) -> Any:
     """A new, closed connection with the attributes that the app or its backend has added, such as a tenant."""
     new = type(connection)(connection.settings_dict, connection.alias)
     vars(new).update(added_to(connection))
-    close([new])  # a backend then forgets what it has set in the database's session
+    close([new])  # a backend such as django-tenants then forgets what it has set on the old connection
     return new
 
 
 def added_to(connection: Any) -> dict[str, Any]:
+    """The attributes that the app or its backend has added to a connection, beyond those of Django's base class."""
     if (names := _plain_names.get(type(connection))) is None:
         from django.db.backends.base.base import BaseDatabaseWrapper
 
@@ -92,7 +93,7 @@ def close(connections: Iterable[Any]) -> None:
 
 
 def cancel_queries(connections: Iterable[Any]) -> None:
-    """From any thread. The drivers of PostgreSQL and Oracle have the first method, and that of SQLite the second."""
+    """Works from any thread. The drivers of PostgreSQL and Oracle have `cancel`, and that of SQLite `interrupt`."""
     for each in connections:
         with suppress(Exception):  # it is closed, or its driver has neither
             (getattr(each.connection, "cancel", None) or each.connection.interrupt)()

@@ -25,10 +25,10 @@ from .connections import Connections, is_open
 PLAIN = re.compile(
     r"[\s(]*(select\b.*\bfrom\b|select[^(]*$|with|insert|update|delete|begin|savepoint|release|rollback)", re.I | re.S
 )
-#: The functions that do so within such a statement.
+#: The SQL functions that leave a lock or a setting in the connection, even within such a statement.
 STATEFUL = re.compile(r"(_lock(_shared)?|set_config)\s*\(", re.I)
 
-#: The session whose function a thread runs.
+#: Its attribute `session` is the `Session` whose function this thread runs.
 RUNNING = threading.local()
 
 
@@ -37,7 +37,7 @@ class Session:
 
     #: Whether a function has run, and whether a statement may have left something in a connection, such as a lock.
     has_begun = has_state = False
-    #: The `Slots` of its loop, if other tasks use that too.
+    #: The `Slots` that bound the connections of its loop; `None` if no other task uses that loop.
     slots: Any = None
     #: Whether the tracer has left its connections to the queries for good, and whether the last query has ended.
     is_abandoned = has_ended = False
@@ -45,7 +45,7 @@ class Session:
     def __init__(self, lent: Connections) -> None:
         self.lent, self.connections = lent, dict(lent)
         self.in_transaction = {alias for alias, each in lent.items() if each.in_atomic_block}
-        #: Those that the queries have opened.
+        #: The connections that the queries have opened, and the functions that `threads.py` has submitted for it.
         self.opened: list[Any] = []
         self.unfinished: list[Future[Any]] = []
         self.lock = threading.RLock()
@@ -59,7 +59,7 @@ class Session:
 
     def run(self, function: Callable[[], Any]) -> Any:
         self.note(is_idle=False)
-        outer = getattr(RUNNING, "session", None)  # its function makes an eager call
+        outer = getattr(RUNNING, "session", None)  # set if another task's function makes this eager call
         try:
             with connections.installed(self.connections):
                 if not self.has_begun:
@@ -81,7 +81,10 @@ class Session:
             self.slots.note(self, is_idle)
 
     def run_on_loop(self, function: Callable[[], Any], is_tracer: bool) -> Any:
-        """Blocks the loop. The task's queries may need that, so it uses substitutes in place of waiting for them."""
+        """Runs a blocking function in the loop's thread. `is_tracer` says that this is the tracer's thread too.
+
+        The task's running queries may need the loop, so it takes new connections instead of waiting for theirs.
+        """
         if is_tracer and not self.is_busy():
             return function()
         kept = {alias: self.lent[alias] for alias in self.in_transaction if is_tracer}
@@ -98,7 +101,7 @@ class Session:
             self.slots.acquire(self)
         if connection not in self.opened:
             self.opened.append(connection)
-            # `execute_wrapper` removes the last one at the end of its block.
+            # It goes first, because the app's `with execute_wrapper()` removes the last wrapper when its block ends.
             connection.execute_wrappers.insert(0, self.on_statement)
 
     def on_statement(self, execute: Any, sql: Any, parameters: Any, many: bool, context: dict[str, Any]) -> Any:
@@ -115,7 +118,7 @@ class Session:
 
     def may_reconnect(self) -> bool:
         """Whether the task would not notice that its connections are closed."""
-        if self.has_state or (self.has_begun and self.cursors):  # an iterator has one
+        if self.has_state or (self.has_begun and self.cursors):  # a queryset's iterator keeps a cursor
             return False
         return not any(is_open(each) and (each.in_atomic_block or not each.autocommit) for each in self.opened.copy())
 
@@ -127,7 +130,7 @@ class Session:
             connections.close(opened)
 
     def give_back(self, is_running: bool) -> None:
-        """In the tracer's thread. It gets substitutes for connections that are still in use."""
+        """Ends the loan, in the tracer's thread. The tracer gets new connections in place of those still in use."""
         if not (is_running or self.unfinished):
             return
         with self.lock:
@@ -153,6 +156,7 @@ class Session:
 
 @cache
 def follow_connections() -> None:
+    """Patches Django, so that the running session learns of each new connection, and can interrupt at each cursor."""
     from django.db.backends.base.base import BaseDatabaseWrapper
 
     original, original_connect = BaseDatabaseWrapper.cursor, BaseDatabaseWrapper.connect

@@ -1,6 +1,7 @@
 """Bounds how many tasks of a loop have Django connections at once. Each of these *holders* has one *slot*.
 
-A task waits for a slot in its own thread, just before it connects. It may take that of an idle holder.
+A task, here its `Session`, waits for a slot in its own thread, just before it connects. It may take the slot of an idle
+holder. These slots are not the worker's slots for tasks.
 """
 
 from __future__ import annotations
@@ -17,17 +18,17 @@ from .session import Session
 SETTING = "celeriac_django_connections"
 #: A task keeps its connections for so many seconds after a query, because another one often follows.
 GRACE = 0.005
-#: Tasks that keep theirs may be waiting for one that has none. So after this many seconds, one more may connect.
+#: Holders that cannot give up their slots may wait for a task that has none. So after these seconds, one more connects.
 STALL = 5.0
 
 
 class Slots:
     def __init__(self, bound: int) -> None:
         self.bound = bound
-        #: Since when each has made no query, or `None` while it makes one.
+        #: Since when each holder has made no query, or `None` while it makes one.
         self.holders: dict[Session, float | None] = {}
         self.changed = threading.Condition()
-        #: Only one of the waiting tasks watches the others.
+        #: Waiting tasks queue at this lock, so only one at a time looks for a slot.
         self.turn = threading.Lock()
         self.has_warned = False
 

@@ -1,4 +1,8 @@
-"""The executor of `sync_to_async` for one loop: it chooses the thread of each function. Only that loop calls it."""
+"""The executor of `sync_to_async` for one loop: it chooses the thread of each function. Only that loop calls it.
+
+A task's `Call` has a `tracer_thread` if its functions run in the thread of Celery's tracer, a `loan` if other threads
+borrow that thread's `threading.local` values, and a `session` with its connections if the app uses Django.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from .slots import Slots
 class QueryThreads(Executor):
     def __init__(self, bound: int) -> None:
         self.slots = Slots(bound)
-        #: That of lifespans and background tasks, and of tasks without one of their own.
+        #: The thread for `celeriac.lifespan`, for background tasks, and for tasks that get no thread of their own.
         self.main = ThreadPoolExecutor(1)
         #: The tasks that have made a query and have not ended, and their threads.
         self.users: dict[Session, ThreadPoolExecutor] = {}
@@ -52,10 +56,10 @@ class QueryThreads(Executor):
         return future
 
     def thread_for_task(self) -> ThreadPoolExecutor:
-        """A new one has no `threading.local` of another task."""
+        """A new thread, without the thread-local values of other tasks; or `main`, if the bound is one connection."""
         if self.slots.bound > 1:
             with suppress(RuntimeError):  # the system allows no more
-                (thread := ThreadPoolExecutor(1)).submit(int)
+                (thread := ThreadPoolExecutor(1)).submit(int)  # a call that does nothing starts the thread now
                 return thread
         return self.main
 
@@ -72,6 +76,6 @@ class QueryThreads(Executor):
 
     def close(self) -> None:
         if connections.are_configured():
-            with suppress(RuntimeError):  # as above
+            with suppress(RuntimeError):  # the interpreter is exiting
                 self.main.submit(lambda: connections.close(connections.of_thread().values()))
         self.main.shutdown(wait=False)

@@ -33,7 +33,10 @@ class OrderCheck:
             await sync_to_async(self.refuse_loss)(*suspect)
 
     def suspect(self, answer: Any, after: Any) -> tuple[Any, Any] | None:
-        """The previous answer and the lookup of the cursor, if rows may lie between them. It runs no query."""
+        """If the order does not fit the cursor, warns, and returns the arguments for `refuse_loss`. It runs no query.
+
+        `answer` is the queryset that the function has returned for the cursor `after`. A *bound* is a `<` or `>` in it.
+        """
         query, previous, self.previous = answer.query, self.previous, None
         if not hasattr(query, "extra_order_by") or query.is_empty():
             return None
@@ -44,7 +47,7 @@ class OrderCheck:
             return None
         self.previous = answer
         bounds = [lookup for lookup in lookups(query.where, ("AND", "OR")) if lookup.lookup_name in DESCENDS]
-        if previous is not None:  # a bound that stays is not the cursor, even if it has its value
+        if previous is not None:  # a bound that both queries have is a fixed filter, and not the cursor
             earlier = list(lookups(previous.query.where, ("AND", "OR")))
             bounds = [lookup for lookup in bounds if lookup not in earlier]
         values = after if isinstance(after, (list, tuple)) else [after]
@@ -70,7 +73,7 @@ class OrderCheck:
         later = {f"{field}__{lookup.lookup_name}": after}
         # The rows that no later page can have, the last first. One more than a page suffices to find an unseen one.
         behind = list(rows.exclude(**later).reverse().values_list("pk", flat=True)[: len(page) + 1])
-        # Instances show which rows the page had. Values show only how many, unless `distinct` has merged some.
+        # Instances tell which rows the page had. Plain values tell only how many, and with `distinct` not even that.
         if isinstance(page[-1], query.model) and vars(page[-1]).get(field) in (after, None):
             seen = {row.pk for row in page}
             behind = [key for key in behind if key not in seen]
@@ -78,7 +81,7 @@ class OrderCheck:
             return
         if not behind:
             return
-        # A row that has only just come to match the filter is behind the cursor in a right order too. So the order is
+        # Even in a right order, a row that has just begun to match the filter is behind the cursor. So the order is
         # wrong only if it puts this row after one of its rivals, the rows at or beyond the cursor.
         from django.db.models import Q
 

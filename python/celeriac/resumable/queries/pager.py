@@ -46,7 +46,8 @@ class Pager(ABC):
         #: The keys of the last page, and whether rows followed it.
         self.keys: list[Any] = []
         self.has_more = True
-        #: How many finished rows in succession have moved ahead. The cursor has it, since a run may see only one.
+        #: How many finished rows in succession the task has moved ahead of the cursor, by changing a column of the
+        #: order. The count is stored in the cursor, since each run may see only one move.
         self.moves = 0
         #: Pairs of a place and the encoded last value there. It is `None` until the first page is read.
         self.ends: list[list[Any]] | None = None
@@ -80,9 +81,10 @@ class Pager(ABC):
         return items[:size], keys[:size]
 
     def find_ends(self) -> list[list[Any]]:
-        """A new row has a greater id, wherever it is in the order. With other keys, it may at least come last.
+        """Finds the ends: the greatest value of each integer id, or else the last value of the order's first term.
 
-        A first term that can change gets no end, because an old row could move beyond it.
+        A new row has a greater id wherever it sorts. With other keys, it is noticed only if it sorts last. A first term
+        that can change gets no end, because an old row could move beyond it.
         """
         own = [at for at in self.unique if at == self.unique[0] or not self.may_be_null(self.terms[at].expression)]
         places = {at if set(map(type, self.values_at(at, self.keys))) == {int} else 0 for at in own}
@@ -105,13 +107,13 @@ class Pager(ABC):
         return [value for value in values if value is not None]
 
     def before_end(self) -> list[Any]:
-        """The condition for the first term. One for another could keep the database from using the order's index."""
+        """The condition that keeps the first term within its end. One for another term could spoil the index scan."""
         expression, is_descending, _ = self.terms[0]
         ends = (decode(value) for place, value in self.ends or () if place == 0)
         return [self.compare(expression, ">=" if is_descending else "<=", end) for end in ends]
 
     def without_new(self, items: list[Any], keys: list[Any]) -> Iterable[tuple[Any, Any]]:
-        """The pairs of a page, but for those whose id is beyond the end."""
+        """Pairs items with keys, and drops the rows whose id is beyond its end. The SQL has checked only place 0."""
         pairs: Iterable[tuple[Any, Any]] = zip(items, keys)
         for place, end in self.ends or ():
             if place:
@@ -119,7 +121,7 @@ class Pager(ABC):
         return pairs
 
     def fetch_again(self, cursors: list[Any]) -> Page:
-        """The rows of an unfinished item with their old keys, also if its steps have taken them out of the filter."""
+        """Rereads the rows of an unfinished item under their old keys, even if they no longer match the filter."""
         rows, self.moves = [self.parse(cursor)[0] for cursor in cursors], self.parse(cursors[-1])[1]
         self.keys, self.has_more = rows if len(self.terms) > 1 else [row[0] for row in rows], True
         found: dict[str, Any] = {}
@@ -134,7 +136,7 @@ class Pager(ABC):
         return [*values, {"moves": self.moves}] if self.moves else values
 
     def parse(self, cursor: list[Any]) -> tuple[tuple[Any, ...], int]:
-        """Its values and its moves."""
+        """Splits a stored cursor into the values of the terms and the count `moves`."""
         count = len(self.terms)
         return tuple(map(decode, cursor[:count])), cursor[count]["moves"] if cursor[count:] else 0
 
@@ -153,7 +155,7 @@ class Pager(ABC):
         places = {expression: place for place, expression in enumerate(terms)}
         self.unique = list(dict.fromkeys(places[term.expression] for term in unique))
         self.nulls_are_largest = nulls_are_largest
-        #: What a cursor means.
+        #: The order as text. It is stored with the cursor, so a later run notices a changed order.
         self.order = ", ".join(map(self.describe, self.terms))
 
     def describe(self, term: Term) -> str:
@@ -213,6 +215,7 @@ class Pager(ABC):
             return
         is_ahead = self.any_of(ranges)
         moved = sum(len(self.read([*conditions, is_ahead], None)[1]) for conditions in self.among(finished))
+        # The count goes on only while at least half of the finished rows move.
         self.moves = self.moves + moved if 2 * moved >= len(finished) else 0
         if moved:
             self.warn(f"may repeat rows of {self.name!r} that have moved ahead in the order {self.order}; {ADVICE}")

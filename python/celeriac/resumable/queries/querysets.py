@@ -1,4 +1,8 @@
-"""The `Pager` for a Django queryset: finds its order and its unique columns, and reads the rows after a cursor."""
+"""The `Pager` for a Django queryset: finds its order and its unique columns, and reads the rows after a cursor.
+
+A *term* is one expression of the order, and its *place* is its index there. A row's *key* has its values for the terms.
+They are selected as further columns, `celeriac_key_N`, and removed from each row before the task sees it.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ from .pager import Page, Pager, Term
 PLAIN = (models.AutoField, models.BigAutoField, models.IntegerField, models.BigIntegerField, models.CharField)
 #: How to select a value that the driver would convert with a loss, such as SQLite's text for a time, or a `real`.
 EXACT = {"sqlite": "+({})", "postgresql": "({})::text"}
+#: The values of an `IN (...)` in SQL. `compile` sorts them, because they may come from a set.
 LIST = re.compile(r"(?<= IN \()(?:'[^']*'|[^'()])*")
 
 
@@ -82,9 +87,9 @@ class QuerysetPager(Pager):
                 self.refuse(f"a queryset with {what} cannot be paged; choose the rows with filter()")
 
     def unique_parts(self, query: Any, ordered: list[Any]) -> list[Any]:
-        """The expressions that tell the rows apart."""
+        """The expressions that tell rows apart: the primary keys, or with DISTINCT or GROUP BY what forms a group."""
         joined: list[Any] = []
-        multiplied: set[str] = set()
+        multiplied: set[str] = set()  # the aliases of tables that may give several rows for one of the model's
         for alias, join in query.alias_map.items():
             if join.parent_alias and query.alias_refcount[alias]:
                 field = join.join_field
@@ -104,12 +109,13 @@ class QuerysetPager(Pager):
         parts = [column for part in parts for column in unwrap(part)]
         if not set(self.primary_key).issubset(parts):
             return parts
+        # The primary key determines all other parts, except those from a table in `multiplied`.
         return self.primary_key + [
             part for part in parts if not part.contains_aggregate and multiplied & {c.alias for c in columns(part)}
         ]
 
     def attribute(self, expression: Any) -> str | None:
-        """Where an instance has the value anyway, which saves a column."""
+        """The attribute in which a model instance has this term's exact value, so that it needs no further column."""
         if self.shape is iterables.ModelIterable and expression in self.primary_key:
             return expression.target.attname if type(expression.target) in PLAIN else None
         return None
@@ -136,6 +142,7 @@ class QuerysetPager(Pager):
         return rows, list(zip(*values)) if len(values) > 1 else values[0]
 
     def drop_filter(self, query: Any) -> None:
+        """Removes the conditions that only choose rows. With GROUP BY, those that affect a group's content stay."""
         if query.group_by is None:
             query.where = WhereNode()
             query.promote_joins(list(query.alias_map))
@@ -201,7 +208,7 @@ def primary_key(model: Any, alias: str) -> list[Any]:
 
 
 def unwrap(expression: Any) -> list[Any]:
-    """Splits a composite key, drops a constant, and makes the mentions of one column equal."""
+    """The columns of an expression: splits a composite key, drops a constant, and makes equal columns compare equal."""
     if isinstance(expression, Ref):
         return unwrap(expression.source)
     if isinstance(expression, Col):

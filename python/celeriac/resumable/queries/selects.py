@@ -1,4 +1,7 @@
-"""The `Pager` for SQLAlchemy's `select` or `Query`: finds its order and unique columns, and reads its pages."""
+"""The `Pager` for SQLAlchemy's `select` or `Query`: finds its order and unique columns, and reads its pages.
+
+A *term* is one expression of the order. A row's *key* has its values for the terms, which are selected as last columns.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from sqlalchemy.sql import elements, expression, operators
 
 from .pager import Page, Pager, Term
 
-#: Other databases are told where to put NULLs.
+#: Whether NULLs sort last in an ascending order. For other databases, the query says NULLS FIRST or NULLS LAST.
 NULLS_ARE_LARGEST = {"postgresql": True, "sqlite": False, "mysql": False, "mariadb": False, "mssql": False}
 MODIFIERS = (operators.asc_op, operators.desc_op, operators.nulls_first_op, operators.nulls_last_op)
 COMPARISONS = {"=": eq, "<": lt, ">": gt, "<=": le, ">=": ge, "IN": operators.in_op}
@@ -40,7 +43,7 @@ class SelectPager(Pager):
         self.select = select.order_by(None)
         entity = sa.inspect(select.column_descriptions[0].get("entity"), raiseerr=False)
         self.connect(session, entity)
-        # The joins of eager loaders go away with the entities.
+        # Selecting only NULL drops the entities, and with them the joins of eager loaders. The query's own tables stay.
         bare = self.select.group_by(None).with_only_columns(sa.null(), maintain_column_froms=True)
         self.froms = bare.get_final_froms()
         order = list(map(self.term, flatten(select._order_by_clauses)))
@@ -68,7 +71,7 @@ class SelectPager(Pager):
             if isinstance(part, elements.Over) or is_aggregate and not select._group_by_clauses:
                 self.refuse("a window function or an aggregate would see only one page; put it in a subquery")
         for option in select._with_options:
-            # SQLAlchemy 1.4 has `_to_bind`, with attributes in its paths.
+            # Looks for `contains_eager()` on a collection. SQLAlchemy 1.4 has `_to_bind` and tuples as paths.
             for load in getattr(option, "_to_bind", None) or getattr(option, "context", None) or ():
                 if "eager_from_alias" not in getattr(load, "local_opts", ()):
                     continue
@@ -122,6 +125,7 @@ class SelectPager(Pager):
         if select._distinct or select._group_by_clauses:
             clauses = [*select.selected_columns, *ordered] if select._distinct else select._group_by_clauses
             parts = dict.fromkeys(self.term(clause).expression for clause in flatten(clauses))
+            # If a table's whole primary key is among the parts, its other columns add nothing.
             whole = {table for table, _ in tables(self.froms) if is_within(table.primary_key, parts)}
             keys = {column for table in whole for column in table.primary_key}
             return [part for part in parts if part in keys or not is_within(tables_in(part), whole)]
@@ -140,6 +144,7 @@ class SelectPager(Pager):
         return unique
 
     def exact(self, part: Any) -> Any:
+        """Selects a term as the driver's own value, which a cursor can compare without a loss."""
         kind = getattr(part.type, "impl", part.type)
         # MySQL sorts an ENUM by its number but compares its text, and it rounds a FLOAT.
         is_inexact = getattr(kind, "native_enum", False) or kind.__visit_name__.lower() == "float"
@@ -177,6 +182,7 @@ class SelectPager(Pager):
         return list(items), list(map(key, rows))
 
     def unfiltered(self) -> Any:
+        """The query without the conditions that only choose rows. Those that join tables or affect a group stay."""
         select, terms = self.select.where(), {term.expression for term in self.terms}
         whole = {table for table, _ in tables(self.froms) if is_within(table.primary_key, terms)}
         keyed = {table for table, _ in tables(self.froms) if len(table.primary_key)}
