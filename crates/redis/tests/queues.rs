@@ -75,6 +75,14 @@ async fn prefixes_keep_apart() {
     }
 }
 
+#[tokio::test]
+async fn a_prefix_is_no_pattern() {
+    let url = celeriac_testkit::redis().fresh_url();
+    let connection = connect(&format!("{url}?global_keyprefix=%5Bapp%5D")).await;
+    declare(&connection, "q").await;
+    assert_eq!(connection.bindings().await.unwrap().len(), 1);
+}
+
 /// A message in any list wakes the session at once. If it waited for the next poll, this test would time out.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_step_wakes_the_session() {

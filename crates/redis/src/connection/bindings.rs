@@ -7,7 +7,7 @@ use crate::client::RedisClient;
 
 pub(super) async fn bindings(client: &RedisClient) -> Result<Vec<Binding>, Error> {
     let odd = |_| Error::NotAccepted("unexpected reply to SCAN".to_owned());
-    let prefix = client.keys.prefixed("_kombu.binding.");
+    let prefix = client.keys.glob("_kombu.binding.");
     let mut bindings = Vec::new();
     let mut cursor = "0".to_owned();
     loop {
