@@ -1,4 +1,4 @@
-"""Keeps Celery's own worker from running limited tasks, whose limits it would ignore. It sends no message for that."""
+"""Keeps Celery's own worker from running tasks with cluster-wide limits, which it would ignore."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ REFUSAL = (
 
 
 def check(worker: Any) -> None:
+    """Exits if a limited task is routed to a queue of this worker. The check sends no message."""
     from celery import signals
 
     app, command = worker.app, sys.modules.get("celery.apps.worker")
@@ -29,9 +30,9 @@ def check(worker: Any) -> None:
 
 
 def queue_of(app: Any, name: str) -> Any:
-    """The router gets its own queues, because it adds those that are missing, and the worker would consume them."""
+    """The task's queue, or `None`. The router gets a copy of the queues, or the worker would consume those it adds."""
     router, task = app.amqp.Router(app.amqp.Queues(app.conf.task_queues), True), app.tasks[name]
-    # The app's own router may need the arguments.
+    # A router of the app may fail, because it gets no arguments of a call.
     with suppress(Exception):
         options = {"queue": task.queue} if getattr(task, "queue", None) else {}
         return router.route(options, name, (), {}, task)["queue"].name
@@ -39,7 +40,7 @@ def queue_of(app: Any, name: str) -> Any:
 
 
 def note_arrival(request: Any, **_: Any) -> None:
-    """A call may name another queue than its route."""
+    """Logs a limited task that arrives all the same, because its call has named another queue than its route."""
     if limits_of(request.task):
         log_once(request.task.name)
 

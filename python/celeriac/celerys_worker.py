@@ -1,6 +1,6 @@
 """Makes Celery's own worker await `async def` tasks, which it would report as successes without running them.
 
-Importing the package installs this, before or after Celery. celeriac's worker has another `start`.
+Importing the package installs this, before or after Celery. celeriac's worker replaces `start`, and is not affected.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ def install() -> None:
 
 
 def change_pool(module: Any) -> None:
-    """Only the pool of producers changes. A connection that also consumes would hang in a wait within a wait."""
+    """Only the pool of producers gets confirms. A consumer that sent would hang, waiting within its own wait."""
     original = module.AMQP.producer_pool
 
     def producer_pool(amqp: Any) -> Any:
@@ -30,7 +30,7 @@ def change_pool(module: Any) -> None:
             connection = amqp.app.connection_for_write()
             if connection.transport_cls in ("amqp", "amqps", "pyamqp"):
                 connection.transport_options = {"confirm_publish": True, **connection.transport_options}
-                limit = amqp.app.pool.limit  # the app's pool sets that of all new pools
+                limit = amqp.app.pool.limit  # creating the app's pool sets the limit of all new pools
                 amqp._producer_pool = module.pools.producers[connection]
                 amqp._producer_pool.limit = limit
         return original.__get__(amqp)
@@ -43,7 +43,7 @@ def change_channel(module: Any) -> None:
 
 
 def in_turn(original: Callable[..., Any], channel: Any, *args: Any, **kwargs: Any) -> Any:
-    """Threads or greenlets may share a producer, but only one can read its socket."""
+    """Publishes under a lock: threads or greenlets may share a producer, but only one can read its confirms."""
     from threading import RLock
 
     with vars(channel).setdefault("celeriac_turn", RLock()):

@@ -1,7 +1,8 @@
 """Keeps Django's tests from the real queue, where one of the project's databases is the broker.
 
-The broker follows a database in PostgreSQL to its test database. It is `memory://` while the tests have none, and for
-SQLite, whose test database has no file or is locked by the test. Only a process with Django's test tools changes.
+On PostgreSQL, the broker *follows* the database: its URL becomes that of the test database, as a `Followed` string.
+It is `memory://` while there is no test database, and for SQLite, whose test database has no file or is locked by the
+test. Only a process that imports Django's test tools is affected. `is_of_django` says whether its tests are running.
 """
 
 from __future__ import annotations
@@ -120,13 +121,13 @@ def followed(url: Any) -> Any:
     name = given.get("dbname") or os.environ.get("PGDATABASE") or given.get("user")
     databases = [each for each in connections.all() if each.vendor == "postgresql" and real_name(each) == name]
     if replaced := next(filter(is_replaced, databases), None):
-        own = {option: given[option] for option in DEFAULTS if option in given}
+        own = {option: given[option] for option in DEFAULTS if option in given}  # the broker's, such as `schema`
         return Followed(f"postgresql://?{urlencode({**parameters_of(replaced.settings_dict), **own}, quote_via=quote)}")
     return Followed(MEMORY) if databases else url
 
 
 def parameters_of(database: dict[str, Any]) -> dict[str, str]:
-    """Those of libpq."""
+    """The parameters of libpq for an entry of Django's `DATABASES`."""
     names = {"dbname": "NAME", "user": "USER", "password": "PASSWORD", "host": "HOST", "port": "PORT"}
     options = {name: value for name, value in database["OPTIONS"].items() if name != "assume_role"}
     texts = {name: value for name, value in options.items() if isinstance(value, (str, os.PathLike))}
@@ -138,4 +139,5 @@ def real_name(connection: Any) -> str:
 
 
 def is_replaced(connection: Any) -> bool:
+    """Whether the test runner has switched this connection to a test database."""
     return str(connection.settings_dict["NAME"]) != real_name(connection)

@@ -1,4 +1,4 @@
-"""Runs the tasks of a child of the pool, or of the pool solo, one after the other. `Jobs.run` is the life of each.
+"""Runs tasks one after the other, in a child of the pool or in the pool solo. `Jobs.run` runs one task.
 
 A *job* is a task as the messenger (the Rust process) sends it: a tuple of its number, the *token*, and the arguments of
 Celery's tracer. Several come in one packet. An *answer* says how a job has ended (`answers.py`). Answers are held for
@@ -33,9 +33,10 @@ if TYPE_CHECKING:
 HOLD = 5_000_000
 #: The longest wait for an acknowledgement, in nanoseconds. Only a messenger that is frozen or gone takes so long.
 ACK_TIMEOUT = 2_000_000_000
-#: After so many milliseconds without a job, the process waits for RabbitMQ's confirms.
+#: After so many milliseconds without a job, the process waits for RabbitMQ to confirm what its tasks have sent.
 IDLE = 5
-#: This bit in the page's `UNACKNOWLEDGED` marks a job that is too short to wait for its acknowledgement.
+#: The page's `UNACKNOWLEDGED` has the token of an early task until that is acknowledged. This bit is set there if the
+#: task is too short to wait for that.
 NO_WAIT = 1 << 63
 #: The size of the page, and where the copy of the held answers starts.
 PAGE, HELD_START = 4096, 80
@@ -44,7 +45,10 @@ Job = tuple[Any, ...]
 
 
 class Jobs:
-    """Stands for both queues of billiard's worker loop, which gets jobs by `next` and reports by `put`."""
+    """Stands for both queues of billiard's worker loop, which gets jobs by `next` and reports by `put`.
+
+    `watch_memory` adds the process's size to each answer. `exit_state` is the answer to a task's `SystemExit`.
+    """
 
     def __init__(self, packets: wire.Packets, page: Any, watch_memory: bool = False, exit_state: str = "exit") -> None:
         self.packets, self.page, self.watch_memory, self.exit_state = packets, page, watch_memory, exit_state
@@ -53,15 +57,16 @@ class Jobs:
         #: The answers that have not been sent, and when the job of the first one began.
         self.answers: deque[Any] = deque()
         self.held_since = 0
-        #: When the last job began. The time on the page moves while its limits pause.
+        #: When the last job began. The page's `SINCE` can be later, because time limits count from there.
         self.began = 0
-        #: The last job. billiard's loop holds this list until the next one.
+        #: The last job's arguments. billiard's loop keeps this list until the next job, so `trim` empties it.
         self.job: list[Any] = []
         #: The last job's `MemoryError`. It ends Celery's worker, whose restart frees what has leaked.
         self.memory_error: MemoryError | None = None
-        #: The name of the last task, if its growth is measured.
+        #: The name of the last task, if the messenger wants to know by how much it raises the process's memory.
         self.measured: str | None = None
         self.growth = Growth(packets)
+        #: The writes of results that Redis has yet to confirm, if this process may go on without waiting for them.
         self.deferred: Deferred | None = None
         self.heap: Heap | None = None
         self.poll = wire.poll()
@@ -92,7 +97,8 @@ class Jobs:
         """Reports the start. Unless `NO_WAIT`, it waits until the task is acknowledged, so no kill repeats it."""
         self.packets.send(("began", token, self.began))
         while self.page[UNACKNOWLEDGED] == token and (waited := monotonic_ns() - self.began) < ACK_TIMEOUT:
-            if self.poll.poll(5) and self.page[UNACKNOWLEDGED] == token:  # another packet precedes `wake`
+            # The messenger's packet `wake` ends the poll. If another unread packet ends it, a sleep avoids spinning.
+            if self.poll.poll(5) and self.page[UNACKNOWLEDGED] == token:
                 sleep(min(waited / 4e9, 0.005))
             self.page[SINCE] = monotonic_ns()  # its time limits begin afterwards
 
@@ -103,13 +109,13 @@ class Jobs:
             self.growth.end(token, self.measured)
         rss = mem_rss() if self.watch_memory else 0
         answer = answers.answer(token, returned, value, self.page[SINCE], rss, self.exit_state)
-        answer += answers.doubt(self.began)
+        answer += answers.doubt(self.began)  # whether a message that the task has sent may be lost
         self.memory_error = None
         if answer[1] != "ok":
             error = answers.exception(value[1] if returned else value)
             self.memory_error = error if isinstance(error, MemoryError) else None
         if self.deferred and self.deferred.token == token:
-            answer = answers.sent(answer, self.deferred.value)
+            answer = answers.sent(answer, self.deferred.value)  # `confirm` adds a second answer when it is stored
         self.answers.append(answer)
 
     def put(self, message: tuple[int, Any]) -> None:
@@ -125,7 +131,7 @@ class Jobs:
         awaits_store = self.confirm()
         while not (self.waiting and (job := self.take())):
             self.flush()
-            if confirms.trailing:
+            if confirms.trailing:  # RabbitMQ has yet to confirm a message of an earlier task
                 confirms.catch_up(lambda: not self.poll.poll(IDLE))
             if awaits_store and self.deferred:
                 try:
@@ -142,7 +148,7 @@ class Jobs:
         return TASK, (job[0], None, self.run, self.job, {})
 
     def trim_when_idle(self, heap: Heap | None) -> None:
-        """Makes `receive` time out when a trim is due. Unlike a poll, that costs no system call for each job."""
+        """Makes `receive` time out after `heap.delay` idle seconds, for `trim`. A poll would cost a call per job."""
         self.heap = heap
         if heap:  # only this end of the socket gets the timeout, and the messenger never waits at it
             timeout = struct.pack("ll", *divmod(int(heap.delay * 1e6), 10**6))
@@ -150,7 +156,7 @@ class Jobs:
                 self.packets.socket.setsockopt(SOL_SOCKET, SO_RCVTIMEO, timeout)
 
     def trim(self) -> None:
-        """Returns memory to the system, once for each idle time."""
+        """Returns free memory to the system, and then waits for a packet, so that it runs once in each idle period."""
         self.job.clear()
         if self.heap:
             self.heap.trim()
@@ -181,7 +187,7 @@ class Jobs:
             self.packets.send(("left", tuple(job[0] for job in reversed(left))))
 
     def confirm(self, wait: bool = False) -> bool:
-        """Adds the answers for results that were stored without waiting (`fast/deferred.py`). True if more are due."""
+        """Adds the answers for the `deferred` results that Redis has replied to. True if more replies are due."""
         if not (self.deferred and self.deferred.is_due()):
             return False
         for answer in self.deferred.outcomes(self.flush, wait):
@@ -198,7 +204,7 @@ class Jobs:
         return True
 
     def flush(self, *_: Any) -> None:
-        """Sends the answers. It handles a signal, too, which may come at any time: each answer is taken once."""
+        """Sends the held answers. It is also a signal handler and can interrupt itself, so it pops them one by one."""
         ended = []
         try:
             while self.answers:
@@ -209,7 +215,7 @@ class Jobs:
             self.packets.socket.send(packet)
 
     def disown(self) -> None:
-        """In what a task has forked: it must neither run jobs nor write to the page."""
+        """Called in a process that a task has forked, which must neither run jobs nor write to the shared page."""
         self.waiting, self.deferred, self.measured, self.heap = [], None, None, None
         self.packets.close()
         self.page = memoryview(bytearray(PAGE)).cast("Q")

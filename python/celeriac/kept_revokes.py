@@ -15,9 +15,9 @@ from .compat.own_settings import own_flag
 
 REVOKING = ("revoke", "terminate", "revoke_by_stamped_headers")
 KEPT = (*REVOKING, "pause_queue", "resume_queue")
-#: A worker keeps its own keys under the first of these that it may use (`crates/redis/src/namespace.rs`).
+#: The prefixes of Redis keys. A worker uses the first that its user may write (`crates/redis/src/namespace.rs`).
 NAMESPACES = ("celeriac.", "_kombu.binding_celeriac.", "_kombu.binding._celeriac.")
-#: As `MAX_NOTES` in `crates/broker/src/ledger.rs`.
+#: The most notes of a ledger, which drops the oldest. It equals `MAX_NOTES` in `crates/broker/src/ledger.rs`.
 MAX_NOTES = 50_000
 
 
@@ -30,7 +30,7 @@ def change_control(module: Any) -> None:
 
     @wraps(original)
     def broadcast(control: Any, command: Any, *args: Any, **options: Any) -> Any:
-        # A starting worker listens before it reads, so in this order it gets the revoke in one of the two ways.
+        # Store first, then broadcast. A starting worker subscribes and then reads the store, so it cannot miss both.
         if command in KEPT:
             try:
                 keep(control, command, *args, **options)
@@ -52,7 +52,7 @@ def keep(
     *_: Any,
     **options: Any,
 ) -> None:
-    """The parameters are those of `Control.broadcast`, whose further options are arguments too."""
+    """Stores a command. The parameters are those of `Control.broadcast`, whose options are arguments too."""
     app = control.app
     is_set = own_flag(app, "celeriac_keep_revokes", False)
     named = {name: options[name] for name in ("task_id", "headers", "queue") if name in options}
@@ -65,7 +65,7 @@ def keep(
     name, serializer = f"revokes.{control.mailbox.namespace}", control.mailbox.serializer
     with app.connection_or_acquire(connection) as used:
         if used.transport.driver_type == "redis":
-            # The broadcast reports a broker that is away, and only an app that has asked needs to hear of a refusal.
+            # The broadcast reports an outage anyway, and a refusal matters only to an app with `celeriac_keep_revokes`.
             with nullcontext() if is_set else suppress(Exception):
                 leave_note(used.default_channel, name, text_of(request, serializer), is_set)
         elif used.transport.driver_type == "amqp" and is_set:
@@ -77,8 +77,8 @@ def keep(
 
 
 def send_copy(connection: Any, queue: str, request: dict[str, Any], serializer: str) -> None:
-    """The broadcast reaches this queue too, unless a restart of the broker has removed its binding."""
-    # A user who may not write to it loses the channel.
+    """Sends the command to RabbitMQ's queue of kept commands. The broadcast misses it if a restart has unbound it."""
+    # RabbitMQ closes the channel of a user who may not write there. Workers take `expires` for the time of sending.
     with suppress(Exception), connection.channel() as channel:
         route = {"exchange": "", "routing_key": queue, "headers": {"expires": time.time()}}
         connection.Producer(channel).publish(request, serializer=serializer, **route)
@@ -106,7 +106,7 @@ def leave_note(channel: Any, name: str, text: str, always: bool) -> None:
     script = (get_data(__name__, "notes.lua") or b"").decode()  # the package may be in a zip
     keys = [f"{channel.global_keyprefix}{namespace}ledger.{name}.notes" for namespace in NAMESPACES]
     with channel.conn_or_acquire() as client:
-        for action in ("join", "add") if always else ("join",):
+        for action in ("join", "add") if always else ("join",):  # "join" writes only to a key that a worker has made
             for key in keys:
                 with suppress(NoPermissionError):
                     if client.eval(script, 1, key, action, int(time.time() * 1000), text, MAX_NOTES):

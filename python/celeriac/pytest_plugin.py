@@ -29,7 +29,7 @@ def pytest_configure(config: Any) -> None:
 
 
 class Switch:
-    """It counts the workers, because a suite without any proves nothing."""
+    """Makes Celery's fixtures start celeriac's worker. It counts them, because a suite without any proves nothing."""
 
     def __init__(self, config: Any) -> None:
         try:
@@ -44,7 +44,7 @@ class Switch:
         stack.enter_context(in_place_of_celerys())
         stack.callback(await_eager_tasks())
         config.add_cleanup(stack.close)
-        # Tests that run in forked processes share both.
+        # The folder for temporary files and the counter are created now, so that tests in forked processes share them.
         memory.root()
         self.started = memoryview(mmap.mmap(-1, 8)).cast("Q")
         test_worker_starting.connect(self.count)
@@ -69,7 +69,7 @@ class Switch:
 
 
 class Reminder:
-    """`celeriac run pytest` looks as if it tested celeriac."""
+    """Warns that `celeriac run pytest`, which sets `CELERIAC_PROGRAM`, does not test celeriac without `--celeriac`."""
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         text = "celeriac: without --celeriac, fixtures start Celery's worker, which ignores limits"

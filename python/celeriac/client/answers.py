@@ -1,4 +1,4 @@
-"""What the monitor asks of the app (`crates/cli/src/monitor/python_app.rs`). Values travel as kombu's JSON."""
+"""Answers the monitor's questions about the app (`crates/cli/src/monitor/python_app.rs`). Values are kombu's JSON."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ class Answers:
         self.app = app
 
     def attach(self, link: Link) -> None:
+        """Registers the methods by name. They return a single value in a list, because a text stands for an error."""
         link.answers.update(decode=self.decode, encode=self.encode, is_resumable=self.is_resumable)
         slow: tuple[Callable[..., Any], ...] = (self.result, self.send, self.resend, self.abort)
         link.slow_answers.update({answer.__name__: partial(with_fresh_database, answer) for answer in slow})
@@ -43,7 +44,7 @@ class Answers:
     def result(self, task_id: str) -> Any:
         meta = self.app.backend.get_task_meta(task_id, cache=False)
         value, traceback, call = meta.get("result"), meta.get("traceback"), self.stored_call(meta)
-        # The values of a resumable task's steps need not be JSON.
+        # A resumable task's checkpoint is stored as a result. Only its position is shown: its values need not be JSON.
         if task_id.endswith(".checkpoint") and isinstance(value, dict) and "handovers" in value:
             value = {name: value.get(name) for name in ("step", "cursor", "handovers")}
         shown = (repr(value) if isinstance(value, BaseException) else saferepr(value, MAX_REPR))[: 4 * MAX_REPR]
@@ -65,6 +66,7 @@ class Answers:
         return [self.apply_async(name, args, kwargs, options).id]
 
     def resend(self, ids: list[str]) -> None:
+        """Sends a task again under a new id, with the arguments from its stored result, directly to this queue."""
         task_id, new_id, root_id, queue, *reprs = ids
         call = self.stored_call(self.app.backend.get_task_meta(task_id, cache=False))
         if call is None:
@@ -93,13 +95,13 @@ class Answers:
         task = self.app.tasks.get(name)
         send = partial(self.app.send_task, name) if task is None else task.apply_async
         result = send(args, kwargs, **options)
-        # Celery has subscribed to the result, which nobody reads that way.
+        # Celery has subscribed to the result, but the monitor reads results only from the store.
         self.app.backend.remove_pending_result(result)
         return result
 
 
 def with_fresh_database(answer: Callable[[Any], Any], argument: Any) -> Any:
-    """Django replaces a broken connection only between its own requests."""
+    """Answers after closing Django's stale connections, which Django itself does only between HTTP requests."""
     if database := sys.modules.get("django.db"):
         database.close_old_connections()
     return answer(argument)

@@ -1,4 +1,4 @@
-"""Finds an app's queues. They tell it from other deployments, such as staging, with the same tasks on one broker."""
+"""Finds an app's queues. They distinguish it from other deployments with the same tasks and broker, such as staging."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from kombu.common import Broadcast
 
 
 def deployment_facts(app: Any) -> dict[str, Any]:
-    """The queues that the app defines, or routes its tasks and periodic tasks to, and whether it names any at all."""
+    """The queues that the app defines or routes to. `names_queues` is false with no routes and only the default."""
     default = app.conf.task_default_queue
     calls = [{"task": name} for name in app.tasks if not name.startswith("celery.")]
     routed = {place for call in [*calls, *app.conf.beat_schedule.values()] for place in places_of(app, call)}
@@ -21,7 +21,7 @@ def deployment_facts(app: Any) -> dict[str, Any]:
 
 
 def routed_queues(app: Any) -> list[str]:
-    """The queues that tasks are sent to. Routes may name tasks that only another app has."""
+    """The queues that the monitor expects tasks in, without broadcasts. Routes may name tasks of another app."""
     calls = [
         *({"task": name} for name in app.tasks if not name.startswith("celery.")),
         *app.conf.beat_schedule.values(),
@@ -37,15 +37,15 @@ def routed_queues(app: Any) -> list[str]:
 
 
 def queue_of(app: Any, entry: Mapping[str, Any]) -> str | None:
-    """Where a periodic task goes, as `places_of` names it. Celery's own tasks belong to every deployment."""
+    """The most exact of a periodic task's `places_of`. `None` for Celery's own tasks, which every deployment has."""
     places = [] if str(entry["task"]).startswith("celery.") else places_of(app, entry)
     return places[-1] if places else None
 
 
 def places_of(app: Any, call: Mapping[str, Any]) -> list[str]:
-    """The queue of a call, then `EXCHANGE/KEY` if these decide where it goes. A router may fail without the arguments.
+    """The name of a call's queue, then `EXCHANGE/KEY` if the route has one of these and only the default queue.
 
-    `call` has the keys of an entry in `beat_schedule`.
+    `call` has the keys of an entry in `beat_schedule`. The list is empty if a router fails, as without arguments.
     """
     places = []
     with suppress(Exception):

@@ -31,6 +31,7 @@ def run(app: Any, words: list[str]) -> None:
         # This comes first, because it adds the queues of the routes to the app's.
         "routes": routes_of(app, notes),
         "tasks": queues_of(app),
+        # The options of each task, for a Rust task of the same name.
         "twins": {name: twin_of(task, notes) for name, task in app.tasks.items() if not name.startswith("celery.")},
         "result_backend": setting_facts(app, [])["conf"]["result_backend"],
         "settings": settings_of(app, notes),
@@ -56,7 +57,10 @@ def queues_of(app: Any) -> dict[str, str]:
 
 
 def any_connection(app: Any) -> dict[str, Any]:
-    """The connection for a placeholder URL. An address from the environment gets the settings, but no URL options."""
+    """The connection for a placeholder host. It shows which options the settings add to any broker URL.
+
+    A Rust program that gets another URL from its environment needs these, but not the options in the app's own URL.
+    """
     driver = app.connection_for_write().transport.driver_type
     scheme = connection_facts(app.connection_for_write, [])["url"].partition(":")[0]
     kind = scheme if scheme in ("sentinel", "postgres", "postgresql") else driver
@@ -64,13 +68,13 @@ def any_connection(app: Any) -> dict[str, Any]:
         return connection_facts(app.connection_for_write, [])
     url = f"{kind}://{ANY_HOST}"
     if driver == "postgresql" and app.conf.broker_use_ssl:
-        # The setting is refused without this parameter, and asks for TLS at every address.
+        # `broker_use_ssl` is refused without `sslmode` in the URL, and it demands TLS for any address.
         url += f"?sslmode={app.connection_for_write().transport.address.given.get('sslmode', 'verify-full')}"
     return connection_facts(partial(app.connection_for_write, url), [])
 
 
 def settings_of(app: Any, notes: Notes) -> dict[str, Any]:
-    """The settings by the names that a Rust program has for them."""
+    """The settings by their names in a Rust program. `notes` gets a warning for each that the program cannot follow."""
     conf: dict[str, Any] = setting_facts(app, [])["conf"]
     options = conf["result_backend_transport_options"] or {}
     conf["result_global_keyprefix"] = options.get("global_keyprefix")

@@ -17,9 +17,9 @@ from ..messenger.program import start_messenger
 from ..report.credentials import ask_provider
 from .shield import shield
 
-#: Seconds after which code of the app counts as hung. The heartbeats stop then, and another instance takes over.
+#: Seconds after which code of the app counts as hung. Heartbeats to the messenger stop, so a standby takes over.
 HUNG = 300
-#: Seconds that the messenger may take to hand over.
+#: Seconds that the messenger may take to stop, and to pass a scheduler's leadership on.
 STOP_TIMEOUT = 2.5
 #: The number of threads for slow questions, and the most questions that wait for them.
 THREADS = 4
@@ -30,14 +30,14 @@ class Link:
     """Call `serve` in a loop. It answers the messenger's questions, logs its lines, and keeps the rest in `heard`."""
 
     def __init__(self, command: str, start: dict[str, Any], logger: logging.Logger, hidden: Sequence[str] = ()) -> None:
-        """`hidden` names the environment variables that the messenger does not get."""
+        """Runs `celeriac COMMAND` without the variables in `hidden`, and sends it `start` as the first message."""
         self.logger = logger
-        #: What answers the messenger's questions, by their names. Text stands for an exception.
+        #: The function for each question of the messenger, by its name. A text as the answer is an error message.
         self.answers: dict[str, Callable[[Any], Any]] = {"credentials": ask_provider}
         #: The same for questions that wait for a server. Threads answer them, so that they hold up no others.
         self.slow_answers: dict[str, Callable[[Any], Any]] = {}
         self.slow_questions: SimpleQueue[tuple[Any, ...]] | None = None
-        #: The content of the last message of each other kind.
+        #: The last message of each other kind. `standalone` has the reason why the messenger cannot work.
         self.heard: dict[str, Any] = {}
         self.is_open = False
         self.busy_since: float | None = None
@@ -59,7 +59,7 @@ class Link:
         while self.is_open:
             if (since := self.busy_since) is None or time.monotonic() - since < HUNG:
                 self.send(("pulse",))
-            shield.remind()
+            shield.remind()  # repeats a signal that `busy` has delayed for too long
             wire.sleep(1)
 
     def send(self, message: Any) -> None:
@@ -67,7 +67,7 @@ class Link:
             self.stream.send(message)
 
     def wait_until_started(self) -> None:
-        """Serves until the messenger says who publishes, or that it cannot work. Its health checks run by then."""
+        """Serves until a scheduler's messenger has connected (`publishes`) or given up. Health checks run by then."""
         while self.is_open and not {"publishes", "standalone"} & self.heard.keys():
             self.serve(1)
 
@@ -144,7 +144,7 @@ class Link:
                 self.busy_since = None
 
     def close(self) -> None:
-        """Has the messenger hand over to another instance, and waits for that."""
+        """Asks the messenger to stop and to give up its leadership, and waits for that, unless it interrupts `busy`."""
         if self.is_open and self.busy_since is None:
             self.send(("stop",))
             deadline = time.monotonic() + STOP_TIMEOUT
@@ -162,7 +162,7 @@ class Link:
 
 
 def reap(pid: int) -> None:
-    """A messenger whose broker does not answer takes longer to end. A thread waits for that one."""
+    """Waits up to 250 ms for the messenger's exit, and then in a thread: a silent broker can delay that exit."""
     with suppress(ChildProcessError):  # the app has reaped it
         for _ in range(50):
             if wire.waitpid(pid, os.WNOHANG)[0]:

@@ -27,7 +27,7 @@ from .link import Link
 
 
 def run(app: Any, words: list[str], beat_name: Any) -> None:
-    """`words` are the command and its arguments."""
+    """`words` are the command and its arguments. `beat_name` is the setting that names the app's shared schedule."""
     app.loader.import_default_modules()
     signals: list[int] = []
     for signum in (signal.SIGTERM, signal.SIGINT):
@@ -39,7 +39,7 @@ def run(app: Any, words: list[str], beat_name: Any) -> None:
     link.close()
     if not signals:
         sys.exit(f"Error: {link.heard.get('standalone', 'the messenger has ended')}")
-    sys.exit(0 if words[0] == "monitor" else 128 + signals[0])
+    sys.exit(0 if words[0] == "monitor" else 128 + signals[0])  # a signal is the normal end only of `monitor`
 
 
 def purge_limited(app: Any, queues: Iterable[str]) -> bool:
@@ -55,7 +55,7 @@ def purge_limited(app: Any, queues: Iterable[str]) -> bool:
 
 
 def facts(app: Any, words: list[str], beat_name: Any) -> Any:
-    """`crates/python/src/client/start.rs` reads them."""
+    """The messenger's start message, which describes the app (`crates/python/src/client/start.rs`)."""
     return plain({
         **setting_facts(app, []),
         "celeriac": celeriac.__version__,
@@ -70,15 +70,15 @@ def facts(app: Any, words: list[str], beat_name: Any) -> Any:
         "tasks": list(app.tasks),
         # Tasks may still wait in the store after a deploy has removed the last limit.
         "needs_limits": words[0] == "limits" or has_store(app),
-        # Loading a backend may wait for its server, and `failed` needs it only for resumable tasks.
-        "has_results": words[0] == "failed" or words[0] != "limits" and has_results(app),
+        # Loading a backend may wait for its server. `failed` loads it later, if a task is resumable; `limits` never.
+        "has_results": words[0] == "failed" or (words[0] != "limits" and has_results(app)),
         "routed_queues": routed_queues(app),
         **deployment_facts(app),
     })  # fmt: skip
 
 
 def has_results(app: Any) -> bool:
-    """Only the sender of a task gets its result by `rpc://`."""
+    """Whether the monitor can read results. With `rpc://`, only the sender of a task can."""
     try:
         return not isinstance(app.backend, (DisabledBackend, RPCBackend))
     except Exception as error:

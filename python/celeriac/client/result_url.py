@@ -13,9 +13,9 @@ from ..report.tls import redis_parameters
 from ..report.transport_options import sentinel_kwargs
 from ..report.values import Notes
 
-#: Stands for any address (`crates/cli/src/export/settings.rs`).
+#: A placeholder host, for a URL that shows only what the settings add (`crates/cli/src/export/settings.rs`).
 ANY_HOST = "any.invalid"
-#: Options of PostgreSQL's clients that a Rust program reads besides those of TLS, and those that it lacks.
+#: The options of libpq that a Rust program reads besides those of TLS (`PASSED`), and those that the export lacks.
 PASSED = {
     "application_name", "channel_binding", "connect_timeout", "gssencmode", "host", "load_balance_hosts", "options",
     "port", "target_session_attrs",
@@ -61,7 +61,7 @@ def result_url(app: Any, notes: Notes) -> str:
 
 
 def any_result_url(app: Any) -> str:
-    """The URL that the settings make of any address of Redis. Empty for another store."""
+    """A Redis URL with `ANY_HOST`, whose options a Rust program adds to a URL from its environment. Else empty."""
     url = result_url(app, [])
     if not url.startswith(("redis", "sentinel")):
         return ""
@@ -72,7 +72,7 @@ def any_result_url(app: Any) -> str:
 
 
 def sqlalchemy_url(backend: Any, notes: Notes) -> str:
-    """SQLAlchemy accepts characters in a password that other readers take for its end."""
+    """Builds the URL anew, since SQLAlchemy accepts unescaped characters in a password that Rust's parser does not."""
     from sqlalchemy.engine import make_url
 
     url = make_url(backend.url)
@@ -97,21 +97,21 @@ def django_url(backend: Any, notes: Notes) -> str:
     if role := database["OPTIONS"].get("assume_role"):
         escaped = re.sub(r"[\\\s]", r"\\\g<0>", role)
         options["options"] = f"{options.get('options', '')} -c role={escaped}".strip()
-    if host.startswith("/") or "," in host:
+    if host.startswith("/") or "," in host:  # a Unix socket or a list of hosts goes into the query
         host, port, options = "", None, {"host": host, "port": port or None, **options}
     server = authority(database["USER"], database["PASSWORD"], host, port)
     return f"django-db+postgresql://{server}/{quote(str(database['NAME']), safe='')}{query(options)}"
 
 
 def libpq_options(given: dict[str, Any], setting: str, notes: Notes) -> dict[str, Any]:
-    """Options that are neither passed on nor named are for Django or the driver."""
+    """The options for the URL. It warns of `LACKING` and of `ssl` or `ssl_*`. The rest is for Django or the driver."""
     for name in sorted(name for name in given if name in LACKING or re.match("ssl($|_)", name)):
         notes.append(f"{setting}: {name}: give the program the whole URL in CELERIAC_RESULT_BACKEND")
     return {name: value for name, value in given.items() if name in PASSED or re.match("ssl[a-z]", name)}
 
 
 def redis_url(app: Any, given: dict[str, Any], notes: Notes) -> str:
-    """`given` are the arguments of redis-py's connections."""
+    """`given` are the arguments of redis-py's connections: with `path` for a Unix socket, with `hosts` for Sentinel."""
     transport = app.conf.result_backend_transport_options or {}
     if given.get("credential_provider"):
         notes.append("redis_backend_credential_provider: it is Python code; give the program a URL with a password")

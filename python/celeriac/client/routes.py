@@ -21,7 +21,7 @@ FLAGS = {re.IGNORECASE: "i", re.DOTALL: "s", re.MULTILINE: "m", re.VERBOSE: "x"}
 
 
 def routes_of(app: Any, notes: Notes) -> list[Options]:
-    """The options of the app's own tasks come first, because they precede the routes."""
+    """One route for each task name, then one for each pattern. A task's own options override those of its route."""
     tables = tables_of(app.conf.task_routes, notes)
     routers = [MapRoute(table) for table in tables]
 
@@ -29,7 +29,7 @@ def routes_of(app: Any, notes: Notes) -> list[Options]:
         return next((route for router in routers if (route := router(name)) is not None), {})
 
     names = {key: route_of(key) for table in tables for key, _ in table if not is_pattern(key)}
-    # Python has regular expressions that Rust refuses, so the known tasks do not depend on them.
+    # Rust may refuse a regular expression of Python, so every known task with a route then gets one by its name.
     has_regex = any(isinstance(key, re.Pattern) for table in tables for key, _ in table)
     for name, task in sorted(app.tasks.items()):
         route = route_of(name)
@@ -47,7 +47,7 @@ def routes_of(app: Any, notes: Notes) -> list[Options]:
 
 
 def tables_of(routes: Any, notes: Notes) -> list[list[tuple[Any, Any]]]:
-    """The routers that are data (`celery/app/routes.py`, `prepare`)."""
+    """The routers that are no code, each as pairs of a name or pattern and a route (`celery/app/routes.py`)."""
     tables = []
     for router in routes if isinstance(routes, (list, tuple)) else [routes]:
         if isinstance(router, (Mapping, list, tuple)):
@@ -70,13 +70,14 @@ def selector(key: Any) -> Options:
 
 
 def own_options(task: Any, route: Options, conf: Any) -> Options:
-    """A task has the app's defaults as its own options, so these precede its route too."""
+    """The task's routing options. Those equal to the app's defaults are kept only where they override the route."""
     own = {name: getattr(task, name, None) for name in ("queue", "exchange", "routing_key", "expires", *OTHERS)}
     defaults = {name: conf[setting] for name, setting in OTHERS.items() if name not in route}
     return {name: value for name, value in own.items() if value not in (None, defaults.get(name))}
 
 
 def converted(app: Any, route: Any, label: str, notes: Notes) -> Options:
+    """The route with only the options that Rust supports. `notes` gets each other one, after `label`."""
     given = {"queue": route} if isinstance(route, (str, Queue)) else dict(route)
     options = destination(app, given)
     for name, value in given.items():
@@ -98,7 +99,7 @@ def is_portable(name: str, value: Any) -> bool:
 
 
 def destination(app: Any, route: Options) -> Options:
-    """A queue, and an exchange with a key if these decide (`celery/app/amqp.py`, `send_task_message`)."""
+    """The queue, or the exchange and key, to which Celery would send (`send_task_message` in `celery/app/amqp.py`)."""
     named, exchange, key = (route.get(name) for name in ("queue", "exchange", "routing_key"))
     if not (named or exchange or key):
         return {}
@@ -108,6 +109,7 @@ def destination(app: Any, route: Options) -> Options:
     else:
         queue = queues[named or app.conf.task_default_queue]
     kind = route.get("exchange_type") or getattr(queue.exchange, "type", "direct")
+    # The queue's name suffices with a direct exchange, or if the route has only a queue whose exchange is no fanout.
     if not (exchange and key) and (kind == "direct" or not (exchange or key or kind == "fanout")):
         return {"queue": queue.name}
     exchange = exchange or queue.exchange

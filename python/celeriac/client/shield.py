@@ -1,4 +1,4 @@
-"""Keeps a signal from ending the scheduler while a run is half sent."""
+"""Delays signals, so that they do not end the scheduler while it is sending a periodic task."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Shield:
         return time.monotonic() - self.since > MAX_DELAY
 
     def remind(self) -> None:
-        """Another thread calls this, to interrupt a block that takes too long."""
+        """Sends overdue signals again, so that their handlers run within the block. Another thread calls it."""
         for signum in list(self.delayed) if self.is_overdue() else ():
             os.kill(os.getpid(), signum)
 

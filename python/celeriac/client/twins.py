@@ -10,7 +10,7 @@ from celery import exceptions
 from ..report.tasks import INHERITED, task_facts
 from ..report.values import LIMIT, TIME_LIMIT, Notes, flag, normalised
 
-#: The options whose defaults are settings. These are exported by themselves, so that a program can change them.
+#: The options whose defaults are settings. The export has those settings too, so that a program can change them.
 SETTINGS = {
     **INHERITED,
     **{name: f"task_{name}" for name in ("acks_late", "acks_on_failure_or_timeout", "track_started")},
@@ -27,7 +27,7 @@ DEFAULTS = {
 
 
 def twin_of(task: Any, notes: Notes) -> str:
-    """As JSON, without what is empty or has its default."""
+    """The task's options, limits and retried exceptions as JSON, without what is empty or has its default."""
     facts = {**task_facts(task, []), **retry_facts(task, notes)}
     defaults = {**DEFAULTS, **{name: task.app.conf[setting] for name, setting in SETTINGS.items()}}
     parts = {
@@ -44,6 +44,7 @@ def retry_facts(task: Any, notes: Notes) -> dict[str, Any]:
     facts["retry_backoff"] = int(max(1, float(facts["retry_backoff"]))) if facts["retry_backoff"] else 0
     facts["retry_backoff_max"] = int(facts["retry_backoff_max"])
     readers = {"retry_jitter": flag}
+    # `retry_kwargs` overrides two options. A reader converts a value to the form that Rust reads.
     given = (getattr(task, "autoretry_for", None) and getattr(task, "retry_kwargs", None)) or {}
     for name, option, reader in ("max_retries", "max_retries", LIMIT), ("countdown", "default_retry_delay", TIME_LIMIT):
         if given.get(name) is not None:
@@ -53,7 +54,10 @@ def retry_facts(task: Any, notes: Notes) -> dict[str, Any]:
 
 
 def class_names(task: Any, option: str) -> list[str]:
-    """An option's exceptions, with their subclasses in their package and the task's. Others may not be imported."""
+    """The names of an option's exceptions, and of their subclasses in the same package or in the task's.
+
+    Subclasses in other packages are left out, because they may not be imported.
+    """
     pending = list(getattr(task, option, None) or ())
     names: dict[str, None] = {}
     if Exception in pending or BaseException in pending:
@@ -69,8 +73,8 @@ def class_names(task: Any, option: str) -> list[str]:
 
 
 def without_unused_defaults(limits: dict[str, Any]) -> dict[str, Any]:
-    """The default of a parameter may be a secret. A unique task without a key needs all of them."""
+    """Drops the defaults of the task's parameters that no key of a limit names as `{name}`: they may be secret."""
     values = limits["values"]
-    uses_all = values.get("unique") and "unique_key" not in values
+    uses_all = values.get("unique") and "unique_key" not in values  # all arguments then form the key
     defaults = {name: value for name, value in limits["defaults"].items() if uses_all or f"{{{name}" in str(values)}
     return {**limits, "defaults": defaults}

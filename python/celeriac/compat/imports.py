@@ -11,7 +11,7 @@ _installed: dict[str, tuple[Callable[[Any], None], ...]] = {}
 
 
 def install(changes: dict[str, Callable[[Any], None]]) -> None:
-    """Each change is made once. A module may have several."""
+    """`changes` has a patching function for each module's name. Each is installed once; a module may have several."""
     if not any(isinstance(finder, Finder) for finder in sys.meta_path):
         sys.meta_path.insert(0, Finder())
     added = {name: change for name, change in changes.items() if change not in _installed.get(name, ())}
@@ -30,7 +30,7 @@ class Finder:
     """Lets the other finders look for a module, and wraps the loader that they choose."""
 
     def __init__(self) -> None:
-        #: Instrumentation libraries have such finders too, and ask this one in turn.
+        #: The names being looked up. This ends the recursion when `find_spec` or another such finder asks this one.
         self.searching: set[str] = set()
 
     def find_spec(self, name: str, path: Any = None, target: ModuleType | None = None) -> Any:

@@ -1,4 +1,4 @@
-"""Checks the installed packages against what a feature needs (`private_names.py`).
+"""Checks that the installed packages have the private names that a feature of celeriac uses (`private_names.py`).
 
 It searches the source of a module for each name. That finds the attributes of instances too, and imports nothing: the
 order of imports decides which loggers an app disables (`logs.py`).
@@ -13,7 +13,7 @@ from functools import cache
 
 from .private_names import Feature
 
-#: The newest versions whose source the fast paths were compared with (`python/tests/originals.txt`).
+#: The newest versions that the fast paths (our faster copies) were compared with (`python/tests/originals.txt`).
 NEWEST = {"celery": (5, 7), "kombu": (5, 7), "amqp": (5, 4), "redis": (8, 2)}
 #: Earlier versions have their names in other modules, and are not checked.
 OLDEST = {"django": (3, 2), "sqlalchemy": (1, 4)}
@@ -44,7 +44,7 @@ def lacks(feature: Feature) -> str | None:
 
 
 def is_too_new(feature: Feature) -> str | None:
-    """Says which package is newer than its `NEWEST`. Celery counts for every feature."""
+    """Says which of the feature's packages, or Celery, is newer than its `NEWEST`."""
     for package in dict.fromkeys(("celery", *(module.partition(".")[0] for module in feature.names))):
         if package in NEWEST and version_of(package) > NEWEST[package]:
             return f"{describe(package)} is newer than this celeriac"
@@ -52,7 +52,7 @@ def is_too_new(feature: Feature) -> str | None:
 
 
 def version_of(package: str) -> tuple[int, ...]:
-    """Its first two numbers, or none."""
+    """The major and minor version. It is empty for Python's own modules and for a package without a version."""
     text = "" if package in STANDARD else str(getattr(sys.modules.get(package), "__version__", ""))
     return tuple(map(int, re.findall(r"\d+", text)[:2]))
 
@@ -92,7 +92,7 @@ def source_of(module: str) -> bytes | None:
 
 
 def has_word(source: bytes, word: bytes) -> bool:
-    """A regular expression for each name would slow the start."""
+    """Whether the source has this whole identifier. A regular expression for each name would slow the start."""
     at = -1
     while (at := source.find(word, at + 1)) >= 0:
         neighbours = source[at - 1 : at], source[at + len(word) : at + len(word) + 1]

@@ -47,7 +47,7 @@ class FirstUse:
 
     @cached_property
     def names(self) -> tuple[str, ...]:
-        """They include all that the module defines."""
+        """All names that the module's top-level code uses, including those that it defines. It does not run."""
         loader: Any = self.module.__loader__
         return tuple(loader.get_code(self.module.__name__).co_names)
 

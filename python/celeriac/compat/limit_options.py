@@ -6,7 +6,7 @@ from typing import Any
 
 from .own_settings import own_setting
 
-#: Each limit, and the options that need it.
+#: Each limit, and the further options that have an effect only with it.
 LIMITS = {
     "concurrency_limit": ("concurrency_key",),
     "global_rate_limit": ("global_rate_key",),
@@ -16,7 +16,7 @@ OPTIONS = tuple(name for limit, others in LIMITS.items() for name in (limit, *ot
 
 
 def are_disowned(app: Any) -> bool:
-    """Whether the app says that these options are not celeriac's. A variable holds text."""
+    """Whether the app turns limits off by `celeriac_limits_url = False`, which is text in an environment variable."""
     return str(own_setting(app, "celeriac_limits_url")).lower() == "false"
 
 
@@ -30,7 +30,10 @@ def has_store(app: Any) -> bool:
 
 
 def limits_of(task: Any) -> dict[str, Any]:
-    """The options that celeriac acts on. Those that a class of the app defines count only if the app names a store."""
+    """The options that celeriac acts on.
+
+    A task class of the app may implement such an option itself, so its options count only if the app names a store.
+    """
     given = given_limits(task)
     if given and not names_store(task.app):
         given = {limit: values for limit, values in given.items() if not is_of_class(task, limit)}
@@ -38,7 +41,7 @@ def limits_of(task: Any) -> dict[str, Any]:
 
 
 def given_limits(task: Any) -> dict[str, dict[str, Any]]:
-    """Each limit that is on, with its options. An annotation of all tasks does not reach Celery's own."""
+    """Each limit that is on, with its options. Celery's built-in tasks have none, even if an annotation covers all."""
     if task.name.startswith("celery.") and task.__module__.startswith("celery."):
         return {}
     given = {
@@ -50,7 +53,7 @@ def given_limits(task: Any) -> dict[str, dict[str, Any]]:
 
 
 def is_on(limit: str, value: Any) -> bool:
-    """A `concurrency_limit` of 0 is an error, which the worker has to report."""
+    """A `concurrency_limit` of 0 counts as on, so that the worker reports it as an error."""
     return value is not None if limit == "concurrency_limit" else bool(value)
 
 
@@ -61,6 +64,6 @@ def is_of_class(task: Any, limit: str) -> bool:
     names = {limit, *LIMITS[limit]}
     own, *bases = type(task).__mro__
     annotated = {name for options in resolve_all(task.app.annotations, task) for name in options}
-    # The decorator makes a class that has `__wrapped__`. It and annotations put their options into the task's class.
+    # The decorator and annotations also write to the task's own class. Only the decorator's class has `__wrapped__`.
     is_in_own = "__wrapped__" not in vars(own) and not (names - annotated).isdisjoint(vars(own))
     return is_in_own or any(not names.isdisjoint(vars(base)) for base in bases)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Any
 
-#: Each with its kind, if the messenger reads it. `crates/worker/src/settings/page.rs` generates this.
+#: Each setting, with its kind if the messenger reads it. `crates/worker/src/settings/page.rs` generates this.
 ALL = {
     "celeriac_awaited_by": None,
     "celeriac_beat_catch_up": None,
@@ -48,7 +48,7 @@ ALL = {
 
 
 def with_type(argument: str) -> str:
-    """Celery refuses `name=value` for a setting that it does not know, unless the value names its type."""
+    """Adds `(string)` to a command line's `name=value` for one of `ALL`. Celery refuses unknown, untyped names."""
     name, equals, value = argument.partition("=")
     is_own = name.lower().replace(".", "_") in ALL
     return f"{name}=(string){value}" if is_own and equals and not value.startswith("(") else argument

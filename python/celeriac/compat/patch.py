@@ -7,9 +7,9 @@ from functools import wraps
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
 from typing import Any
 
-#: The packages whose functions are no patch. `contextlib` wraps some of the others'.
+#: The packages whose functions count as stock. `contextlib` is here because it wraps functions of the others.
 STOCK = frozenset(("amqp", "celeriac", "celery", "contextlib", "kombu", "logging", "redis"))
-#: Its wrappers call what they have replaced.
+#: Sentry's wrappers call what they have replaced, so they count as stock too.
 SENTRY = "sentry_sdk"
 #: The packages whose frames a traceback does not show.
 HIDDEN = ("celeriac.compat", "celeriac.fast", "celeriac.guards")
@@ -18,13 +18,13 @@ _originals: dict[Any, Any] = {}
 
 
 class Unavailable(Exception):
-    """A fast path or a guard does not apply to this app. The text says why."""
+    """A patch for speed (a *fast path*) or for safety (a *guard*) does not apply to this app. The text says why."""
 
 
 def replace(cls: type, function: Any) -> Any:
-    """Replaces the method of that name where it is defined, so that a later patch of any class in between is called.
+    """Replaces the method with `function`'s name in the base class that defines it, and returns the original.
 
-    Returns the original.
+    So a later patch of any class in between is still called. Tracebacks do not show the replacement.
     """
 
     def method(*args: Any, **kwargs: Any) -> Any:
@@ -39,7 +39,7 @@ def replace(cls: type, function: Any) -> Any:
 
 
 def replace_directly(cls: type, function: Any) -> Any:
-    """`replace` without a further call. It suits a function that raises nothing, or hides its own frames."""
+    """`replace` without the wrapper that hides frames. It suits a function that raises nothing, or hides its own."""
     name = function.__name__
     owner = owner_of(cls, name)
     original = getattr(owner, name)
@@ -48,20 +48,20 @@ def replace_directly(cls: type, function: Any) -> Any:
 
 
 def hide_frames(error: BaseException) -> None:
-    """A stored traceback has Celery's frames only. Before Python 3.11, `raise` restores the others."""
+    """Drops celeriac's leading frames, so a stored traceback is Celery's. Before Python 3.11, `raise` restores them."""
     while error.__traceback__ and error.__traceback__.tb_frame.f_globals.get("__package__") in HIDDEN:
         error.__traceback__ = error.__traceback__.tb_next
 
 
 def replace_once(cls: type, function: Any) -> Any:
-    """`replace` for a method that is replaced again by a child, or by the next worker of a test."""
+    """`replace` that does nothing the second time, as in a forked child or in the next worker of a test."""
     if (key := (owner_of(cls, function.__name__), function.__name__, function.__code__)) not in _originals:
         _originals[key] = replace(cls, function)
     return _originals[key]
 
 
 def wrap(owner: Any, name: str, around: Callable[..., Any]) -> None:
-    """`around` gets the original before the arguments. A missing function must not fail the import of its module."""
+    """Makes calls of `owner.name` go to `around(original, ...)`. It skips a missing name, so that no import fails."""
     if original := getattr(owner, name, None):
         setattr(owner, name, wraps(original)(lambda *args, **kwargs: around(original, *args, **kwargs)))
 
@@ -84,8 +84,9 @@ def require_stock(owner: Any, *names: str) -> None:
     """Refuses a module, class or instance whose functions the app has replaced: the named ones, or all of its own."""
     members = {name: getattr(owner, name) for name in names} or vars(owner)
     for name, member in members.items():
-        is_of_registry = type(member) is MethodType and type(owner) is ModuleType  # as kombu's `dumps`
-        if is_patch(member.__func__ if is_of_registry else member):
+        # A module may export a bound method, as kombu's `dumps` is one of its registry.
+        is_bound_method = type(member) is MethodType and type(owner) is ModuleType
+        if is_patch(member.__func__ if is_bound_method else member):
             raise Unavailable(patched(owner, name))
 
 

@@ -1,4 +1,4 @@
-"""Loads the modules that Celery's worker has loaded, each at the same stage of the start (`logs.py`).
+"""Imports the modules that Celery's worker would, at the same stage of the start, since that affects loggers.
 
 Apps rely on them: after a plain `import celery`, a task can use `celery.app.control`.
 """
@@ -12,7 +12,7 @@ COMMANDS = (
     "beat", "call", "control", "events", "graph", "list", "logtool", "migrate", "multi", "purge", "result", "shell",
     "upgrade", "worker",
 )  # fmt: skip
-#: They load an interactive shell and all plugins, which take 10 MiB and more.
+#: These commands load an interactive shell and all plugins, which take 10 MiB and more, so they load at first use.
 ON_DEMAND = ("amqp", "celery")
 
 
@@ -23,7 +23,7 @@ def before_app() -> None:
 
 
 def add_on_demand() -> None:
-    """Settings look for `celery.bin.celery` in `sys.modules` to see whether they are in a worker."""
+    """Adds lazy modules, since some apps look for `celery.bin.celery` in `sys.modules` to detect a worker."""
     from . import lazy  # it imports `threading`, which must wait for the patches of a green pool
 
     for name in ON_DEMAND:

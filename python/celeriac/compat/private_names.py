@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 
 class Feature(NamedTuple):
-    #: What a message calls it.
+    #: Its name in errors and warnings.
     title: str
     #: The files that may use its names, by the starts of their paths.
     files: tuple[str, ...]
@@ -140,7 +140,7 @@ SHARED_CONNECTIONS = Feature("shared connections to the result store", ("pools/g
 })  # fmt: skip
 TITLES = Feature("process titles", ("system/titles.py",), {"celery.platforms": "_setproctitle"})
 
-# It goes on without a fast path too. A path is also off if one of its packages is too new, even if it has all names.
+# Fast paths replace slow functions. A worker goes without one if a name is missing, or one of its packages is too new.
 
 FAST_PATHS = {
     "repr": Feature("the fast path repr", ("fast/reprs.py",), {"celery.utils.saferepr": "_saferepr"}),

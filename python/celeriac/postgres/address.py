@@ -41,7 +41,7 @@ LIST = "it takes no list of URLs; name the hosts in one, as in postgresql://one,
 
 @dataclass(frozen=True)
 class Hidden:
-    """Stands in for the password of a kombu connection, whose `info()` is shown and makes its clones."""
+    """Holds a URL's secrets and its error as a kombu connection's `password`, so clones get them but logs do not."""
 
     secrets: tuple[tuple[str, str], ...] = field(repr=False)
     problem: str | None = field(repr=False)
@@ -51,7 +51,7 @@ class Address:
     """Where a broker is. An invalid one can still be shown, and `check` raises its error."""
 
     def __init__(self, client: Any) -> None:
-        """Also moves the secrets out of the client's URL."""
+        """Reads a kombu connection, and rewrites its URL without the secrets. `given` gets all parameters by name."""
         self.problem: str | None = None
         try:
             self.given = read_client(client)
@@ -76,7 +76,7 @@ class Address:
         return self.url()
 
     def url(self, mask: str | None = "**") -> str:
-        """With every part escaped. An empty mask leaves the secrets out, and `None` shows them."""
+        """The URL with every part escaped. An empty mask leaves the secrets out, and `None` shows them."""
         rest = {name: quote(value, safe="/,:") for name, value in self.given.items()}
         login, password, path = (quote(self.given.get(name, ""), safe="") for name in ("user", "password", "dbname"))
         for name in SECRETS:
@@ -85,7 +85,7 @@ class Address:
         if password and mask != "":
             login += f":{mask or password}"
         hosts, ports = self.given.get("host", "").split(","), self.given.get("port", "").split(",")
-        ports *= len(hosts) if len(ports) == 1 else 1
+        ports *= len(hosts) if len(ports) == 1 else 1  # a single port applies to all hosts
         written = ["user", "password", "dbname"]
         authority = ""
         # A socket or an address of IPv6 stays a parameter, where every parser of URLs takes it.
@@ -111,7 +111,7 @@ class Address:
     def require_valid(self) -> None:
         if self.problem:
             raise Refused(f"The PostgreSQL broker is invalid: {self.problem}")
-        # During a move, the app's other broker needs the setting.
+        # With `sslmode` the setting is tolerated, because the app's old broker needs it during a migration.
         if self.has_ssl_setting and "sslmode" not in self.given:
             raise Refused("broker_use_ssl: it does not apply to PostgreSQL; put sslmode=verify-full into the URL")
         if not re.fullmatch(r"(?!pg_)[A-Za-z0-9_-]{1,63}", self.schema):
@@ -129,16 +129,17 @@ class Address:
 
     @property
     def place(self) -> tuple[str, str]:
+        """Identifies the broker: its URL without secrets, and its schema."""
         return self.url(mask=""), self.schema
 
     @property
     def connect_timeout(self) -> float:
-        """In libpq, 0 means no limit, but nothing may hang."""
+        """In seconds, and at least 2. For 0, which is no limit in libpq, kombu's timeout applies."""
         return max(2, int(self.given.get("connect_timeout", 0)) or math.ceil(self.default_timeout or 10))
 
     @property
     def parameters(self) -> dict[str, str]:
-        """Those of libpq."""
+        """The given parameters that are for libpq."""
         return {name: value for name, value in self.given.items() if name not in DEFAULTS}
 
 
@@ -165,7 +166,7 @@ def read_client(client: Any) -> dict[str, str]:
 
 
 def read_url(url: str) -> dict[str, str]:
-    """No error shows a part of the URL, in which a password may have slipped to any place."""
+    """The URL's parts by libpq's names. No error quotes the URL, since an unescaped password may be anywhere."""
     parts = URL.fullmatch(url)
     pairs = [pair.partition("=") for pair in (parts and parts["query"] or "").split("&") if pair]
     if not parts or not all(re.fullmatch(r"\w+", name) and sign for name, sign, _ in pairs) or "%00" in url:

@@ -33,14 +33,14 @@ NO_PRIORITIES = (
 #: How long an ending process tries to return its messages.
 EXIT_TIMEOUT = 5.0
 
-#: The `transactions.call.Call` that takes the tasks which this context sends.
+#: Set during a send in the app's own transaction: the `transactions.call.Call` that collects the messages for it.
 COLLECTOR: ContextVar[Any] = ContextVar("collector", default=None)
 
 brokers: dict[tuple[Any, ...], Broker] = {}
 
 
 def is_collecting() -> bool:
-    """Whether this context makes a call in a transaction, which must not wait for another connection."""
+    """Whether this context sends in the app's transaction. It must then not wait for the broker's own connection."""
     return (call := COLLECTOR.get()) is not None and bool(call.is_own())
 
 
@@ -54,14 +54,14 @@ class Broker:
     def __init__(self, address: Address) -> None:
         self.pid = os.getpid()
         self.server = Server(address)
-        self.chores = Chores(self.server)
+        self.chores = Chores(self.server)  # the server calls that such senders postpone
         self.topology = Topology(self.server, self.chores)
-        self.owner = Owner(self.server, self.topology)
+        self.owner = Owner(self.server, self.topology)  # the subscriptions, the claimed messages and their lease
         self.poller = Poller(self.owner)
-        self.commits = Commits(self.server, self.chores, self.send)
-        #: The start of the server and the name of the database, once a caller's transaction has needed them.
+        self.commits = Commits(self.server, self.chores, self.send)  # wakes workers after the app's commits
+        #: The server's start time and the database's name, to check that the app's transaction is in this database.
         self.identity: tuple[Any, ...] = ()
-        #: The queues that have got a task with a priority.
+        #: The queues that `check_priorities` has checked.
         self.prioritized: set[str] = set()
 
     def send(self, message: Outgoing, timeout: float | None = None) -> int:
@@ -73,7 +73,7 @@ class Broker:
         (copies,), reached = self.server.call("CALL @schema@.send_all($1, $2)", *batch([message]), deadline=deadline)
         if copies < 0:
             raise NotFound(f"no exchange {message.facts['exchange']}")
-        for queue in reached:
+        for queue in reached:  # consumers in this process poll at once; an empty name stands for all queues
             if self.owner.wake(queue):
                 self.poller.hurry()
             if message.facts.get("priority") and "task_id" in message.facts and queue:
@@ -86,7 +86,7 @@ class Broker:
             self.chores.run()
 
     def check_priorities(self, queue: str, deadline: float = math.inf) -> None:
-        """Warns once if priorities have no effect on a queue. A worker declares that, so only the server knows."""
+        """Warns once if a queue has no `max_priority`. Its workers declare that, so only the server knows."""
         needs_maximum = self.server.address.priority_order == HIGHEST_FIRST
         if needs_maximum and queue not in self.prioritized and len(self.prioritized) < REMEMBERED:
             self.prioritized.add(queue)
@@ -96,11 +96,11 @@ class Broker:
                     logger.warning(NO_PRIORITIES, queue)
 
     def end(self, deliveries: list[Delivery], end: End) -> None:
-        """Settles deliveries: stored ones at the next poll. A transient one is deleted, so a requeue sends it again."""
+        """Settles deliveries at the next poll. One without an id was deleted on delivery, so a requeue resends it."""
         for delivery in deliveries:
             if delivery.id is not None:
                 self.owner.end(delivery, end)
-        gone = set()
+        gone = set()  # the queues that no longer exist
         for delivery in deliveries:
             is_due = delivery.id is None and end is not End.ACKNOWLEDGED and delivery.queue not in gone
             address = {"exchange": "", "routing_key": delivery.queue}
@@ -110,6 +110,7 @@ class Broker:
     def detach(self, user: Any) -> None:
         """A kombu connection has closed. The last one ends the lease and the connection to the server."""
         self.server.users.discard(user)
+        # With `needs_heir` there is no lease, or a call has failed and the lease stays for a client that reconnects.
         if not self.server.users and self.owner.is_idle and not self.owner.needs_heir:
             with suppress(Lost, Refused), self.poller.turn():
                 if self.owner.is_idle:
@@ -140,7 +141,7 @@ def retire(database: str) -> None:
 
 @atexit.register
 def leave_all() -> None:
-    """Returns the messages of connections that nobody has closed, and announces those that have just committed."""
+    """At exit, wakes workers for tasks that have just been committed, and requeues what this process still holds."""
     for broker in list(brokers.values()):
         if broker.pid == os.getpid() and broker.commits.is_running.locked():
             broker.commits.look()

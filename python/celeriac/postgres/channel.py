@@ -1,4 +1,9 @@
-"""kombu's channel for PostgreSQL, with the methods of AMQP's. The server routes, so this is no virtual transport."""
+"""kombu's channel for PostgreSQL, with the methods of AMQP's. The server routes, so this is no virtual transport.
+
+All channels of a process share a `Broker`. Its `owner` holds the subscriptions and the claimed messages, and its
+`poller` is the thread that fetches and settles them. While `is_collecting`, a task is being sent in the app's own
+transaction, and declarations are postponed.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,7 @@ class Channel(base.StdChannel):
 
     def begin(self) -> None:
         self.own_broker = broker_at(self.address)
-        self.window = Window()
+        self.window = Window()  # the prefetch count, and the unsettled deliveries
         self.subscriptions: dict[str, Subscription] = {}
 
     @property
@@ -132,7 +137,7 @@ class Channel(base.StdChannel):
         broker = self.broker
         if self.closed or not self.connection.is_open:
             raise Lost("The channel is closed")
-        broker.catch_up()
+        broker.catch_up()  # makes the declarations that senders in transactions have postponed
         if declaration := broker.topology.queues.get(queue):
             declaration.warn_of_ignored()
             broker.topology.declare_queue(declaration, replaces=True)
@@ -142,7 +147,7 @@ class Channel(base.StdChannel):
 
         subscription = Subscription(queue, declaration, bool(no_ack), self.window, self.connection.inbox, receive)
         if subscription.gets_commands and declaration and declaration.auto_delete:
-            # The queue outlasts a killed worker, whose successor must not obey an old `shutdown`.
+            # This queue of remote control outlasts a killed worker, whose successor must not obey an old `shutdown`.
             broker.topology.purge(queue)
         consumer_tag = consumer_tag or f"consumer-{subscription.session}"
         with broker.poller.turn():
@@ -164,13 +169,13 @@ class Channel(base.StdChannel):
             with suppress(Lost, Refused):
                 broker.owner.unsubscribe(subscription)
             with suppress(Lost, Refused):
-                broker.end(unseen, End.FRESH)
+                broker.end(unseen, End.FRESH)  # no callback has seen them, so they do not count as redelivered
                 broker.poller.settle(self.window)
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
         broker = self.broker
         with broker.poller.turn():
-            if (delivery := twice(lambda: broker.owner.get(queue))) is None:
+            if (delivery := twice(lambda: broker.owner.get(queue))) is None:  # `twice` retries after a lost lease
                 return None
             if not no_ack:
                 self.window.unsettled[delivery.tag] = delivery
@@ -190,7 +195,7 @@ class Channel(base.StdChannel):
         raise NotImplementedError("PostgreSQL has no flow control")
 
     def close(self) -> None:
-        """Requeues its deliveries. They stay in the window, since a task may end before the server is back."""
+        """Requeues its deliveries. They stay in `window`, so a task can settle one that an outage has kept here."""
         broker = self.broker
         if self.closed:
             return
@@ -210,7 +215,7 @@ class Channel(base.StdChannel):
         return [tag for tag in list(self.window.unsettled) if tag not in unseen]
 
     def settle(self, tags: list[int], end: End) -> None:
-        """Returns when the end is on disk. The same call claims messages for the room that it makes."""
+        """Returns when the server has stored the settlement. The same poll claims messages for the freed places."""
         broker = self.broker
         deliveries = [delivery for tag in tags if (delivery := self.window.unsettled.pop(tag, None))]
         if self.closed and not all(map(broker.owner.holds, deliveries)):
@@ -225,6 +230,7 @@ class Channel(base.StdChannel):
             self.broker.end([delivery], End.ACKNOWLEDGED)
         fields = row.read(delivery.envelope, delivery.added_headers, delivery.is_redelivered)
         headers = fields["headers"]
+        # The server marks a revoked task by an added header. Celery's worker discards it if its id is in `revoked`.
         is_flagged = headers.pop(REVOKED_HEADER, None) and delivery.added_headers
         if is_flagged and "celery.worker.consumer" in sys.modules:
             task_id = headers.get("id") or fields.get("properties", {}).get("correlation_id")

@@ -1,4 +1,4 @@
-"""*Chores* are calls that a sender in a transaction leaves for later. Such senders may hold a pooler's connections."""
+"""*Chores* are server calls that a sender in a transaction postpones, since a pooler may have no second connection."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .server import Server
 
 logger = getLogger(__package__)
 
-#: During an outage, a process forgets further ones.
+#: The most chores that wait. Further ones are dropped, which takes an outage.
 MOST = 10_000
 
 
@@ -26,7 +26,7 @@ class Chores:
             self.waiting[key] = chore
 
     def run(self) -> None:
-        """In their order. One that meets an outage stays, and raises that."""
+        """Runs the chores in order. After an outage or a timeout it raises, and the chore stays for the next run."""
         with self.server.turn():
             for key, chore in list(self.waiting.items()):
                 try:

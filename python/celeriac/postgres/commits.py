@@ -1,7 +1,8 @@
 """A thread that watches the transactions in which callers have sent tasks, and wakes the workers after each commit.
 
-Not every caller has a hook for that, and a notification within the transaction would keep commits from sharing a flush.
-Workers poll too, so a failure only logs. The same thread runs the `Chores`, and sends the callers' events.
+Not every driver has a hook for commits, and a NOTIFY in the transaction would keep commits from sharing a disk flush.
+Workers poll too, so a failure only logs. The thread also sends the callers' `task-sent` events, and runs the `Chores`:
+the server calls, such as declarations, that they have postponed.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ WATCH_TIMEOUT = 30.0
 MOST = 4096
 #: The longest wait for the server.
 TIMEOUT = 5.0
-#: With so many queues, `wakeup_names` wakes all.
+#: From this many queues on, the server wakes the workers of all queues, so no further names are collected.
 MANY_QUEUES = 9
 
 
@@ -38,6 +39,7 @@ class Commits:
     def __init__(self, server: Server, chores: Chores, send: Callable[[Outgoing], int]) -> None:
         self.server, self.chores, self.send = server, chores, send
         self.pid = os.getpid()
+        #: The transaction ids and queues that `watch` has got, until the thread moves them to `open`.
         self.arrivals: deque[tuple[str, set[str]]] = deque(maxlen=MOST)
         self.events: deque[Outgoing] = deque(maxlen=MOST)
         #: The queues of each open transaction, and when it is given up. The latest is last.
@@ -56,7 +58,7 @@ class Commits:
         self.start()
 
     def start(self) -> None:
-        starts = self.is_running.acquire(blocking=False)
+        starts = self.is_running.acquire(blocking=False)  # false if the thread runs; the bell then ends its pause
         try:
             self.bell.ring()
             if starts:
@@ -84,7 +86,7 @@ class Commits:
                 return
 
     def look(self) -> None:
-        """One query for all transactions. An ending process makes a last one."""
+        """Does one round of the thread's work, within `TIMEOUT`. A process that exits calls it a last time."""
         token = LIMIT.set(monotonic() + TIMEOUT)
         try:
             with self.server.turn():
@@ -109,6 +111,7 @@ class Commits:
             self.events.clear()
 
     def announce(self) -> None:
+        """Has the server wake the workers for the transactions that have committed, and keeps those still open."""
         self.update()
         pairs = [(one, queue) for one, (queues, _) in self.open.items() for queue in queues]
         still_open = self.server.call("CALL @schema@.announce($1, $2)", *map(list, zip(*pairs)))[0] if pairs else ()

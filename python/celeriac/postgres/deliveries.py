@@ -1,6 +1,6 @@
 """The buffers between the thread that polls PostgreSQL and the callbacks of a process's kombu consumers.
 
-Connections read it without the server's lock, so that a slow call delays no delivery. Each change is one operation.
+Connections read them without the lock of server calls, so that a slow call delays no delivery. Each change is atomic.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from .waiting import Bell
 
 #: The most messages that wait for the callback of one consumer.
 MAX_CLAIMED = 512
-#: A consumer that nobody has drained for so long stops listening. With `rpc://`, every client that has waited has one.
+#: A consumer needs no NOTIFY after so many seconds without `drain_events`. With `rpc://`, idle clients have consumers.
 LISTENS_FOR = 30.0
-#: A client waits only a second for replies to its command, which is too short to begin listening. So it polls.
+#: The pause between polls for replies to remote control. A client waits only a second, too short to set up LISTEN.
 REPLY_PAUSE = 0.05
 
 numbers = count(1)
@@ -31,17 +31,17 @@ numbers = count(1)
 class End(Enum):
     ACKNOWLEDGED = auto()
     REQUEUED = auto()
-    #: It returns as if it had not been delivered.
+    #: Requeued without counting as a redelivery.
     FRESH = auto()
 
 
 @dataclass(eq=False)
 class Delivery:
     queue: str
-    #: A transient message has none: its delivery has deleted it.
+    #: The id of its row. A transient message, such as an event, has none: the server deletes it on delivery.
     id: int | None
     is_redelivered: bool
-    added_headers: str | None
+    added_headers: str | None  # JSON with the headers that the server adds to those in the envelope
     envelope: bytes
     body: bytes
     tag: int = field(default_factory=lambda: next(numbers))
@@ -49,7 +49,7 @@ class Delivery:
 
 
 class Window:
-    """The prefetch count of a channel, and its deliveries without an end, by their tags."""
+    """The prefetch count of a channel, and its unsettled deliveries by their tags."""
 
     def __init__(self) -> None:
         self.prefetch_count = 0
@@ -62,21 +62,21 @@ class Inbox:
     def __init__(self) -> None:
         #: The subscription of each delivery that has arrived.
         self.arrivals: deque[Subscription] = deque()
-        #: A connection that nobody drains claims nothing, as on Redis.
+        #: Until when polls claim messages for it. `drain_events` extends this, so an idle connection claims nothing.
         self.wanted_until = -math.inf
         self.error: Exception | None = None
         self.own_bell: Bell | None = None
 
     @property
     def bell(self) -> Bell:
-        """A connection that only sends needs no descriptors."""
+        """It is created at first use, because a connection that only sends needs no sockets for it."""
         if self.own_bell is None:
             self.own_bell = Bell()
             self.own_bell.ring()
         return self.own_bell
 
     def raise_error(self) -> None:
-        """Each is raised once, because the subscriptions go on when the server is back."""
+        """Raises the poller's last error only once, because the subscriptions go on when the server is back."""
         error, self.error = self.error, None
         if error:
             raise error
@@ -94,12 +94,12 @@ class Subscription:
     window: Window
     inbox: Inbox
     receive: Callable[[Delivery], Any]
-    session: int = field(default_factory=lambda: next(numbers))
+    session: int = field(default_factory=lambda: next(numbers))  # its id on the server
     waiting: deque[Delivery] = field(default_factory=deque)
 
     def __post_init__(self) -> None:
         is_control = self.queue.endswith(".pidbox")
-        self.pace = Pace()
+        self.pace = Pace()  # when its queue is polled next
         self.awaits_replies = is_control and ".reply." in self.queue
         self.gets_commands = is_control and not self.awaits_replies
         self.began = monotonic()

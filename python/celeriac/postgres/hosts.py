@@ -1,4 +1,4 @@
-"""libpq's parameters for each IP address of a broker. libpq would block on DNS, and leave a name at a standby."""
+"""libpq's parameters for each IP address. libpq would block on DNS, and give up a name whose address is a standby."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DEFAULTS = {
 
 
 def attempts(address: Address, reasons: list[str]) -> Iterator[dict[str, str]]:
-    """In the order in which to try them. A name without an address adds a reason."""
+    """The parameters of each attempt to connect, in order. An unresolvable host adds its error to `reasons`."""
     parameters = {**DEFAULTS, **address.parameters, "client_encoding": "UTF8"}
     if "service" in parameters or "PGSERVICE" in os.environ:  # only libpq knows its hosts
         yield {"target_session_attrs": "read-write", **parameters}
@@ -32,6 +32,7 @@ def attempts(address: Address, reasons: list[str]) -> Iterator[dict[str, str]]:
         random.shuffle(servers)
     for server in servers:
         host = server.get("host", "")
+        # There is nothing to resolve for a given address, the default host, a Unix socket, or an invalid list.
         if "hostaddr" in server or not host or host.startswith(("/", "@")) or "," in host:
             yield {**parameters, "host": "", "hostaddr": "", "port": "", **server}
             continue
@@ -47,7 +48,7 @@ def attempts(address: Address, reasons: list[str]) -> Iterator[dict[str, str]]:
 def servers_of(parameters: dict[str, str]) -> list[dict[str, str]]:
     lists = {name: given(parameters, name, f"PG{name.upper()}").split(",") for name in ("host", "hostaddr", "port")}
     count = max(len(lists["host"]), len(lists["hostaddr"]))
-    if any(len(values) not in (1, count) for values in lists.values()):  # libpq names the mistake
+    if any(len(values) not in (1, count) for values in lists.values()):  # libpq gets these lists, and reports them
         return [{name: ",".join(values) for name, values in lists.items()}]
     servers = ({name: values[place % len(values)] for name, values in lists.items()} for place in range(count))
     return [{name: value for name, value in server.items() if value} for server in servers]

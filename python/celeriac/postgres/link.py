@@ -22,11 +22,12 @@ from .waiting import LIMIT, wait
 #: While a call gets no answer, a second connection probes the server. The pause before each probe doubles.
 FIRST_PAUSE = 10.0
 LONGEST_PAUSE = 30.0
-#: How long a server that has just resumed may take to answer this connection too.
+#: How long a call still waits after the probe got an answer, because the server may just have resumed from a freeze.
 HEAD_START = 2.0
-#: The server has become a standby, or the schema is gone. A new connection looks for a primary that has it.
+#: The SQLSTATEs that end the link: a standby (25006), a missing schema (3F, 42), a lost connection (08) or a shutdown
+#: (57P). A new connection then looks for a primary that has the schema.
 ENDS = ("25006", "3F000", "42P01", "42P10", "42883", "08", "57P")
-#: An exceeded limit in these files of the server is about its own state, and not about the data.
+#: An exceeded limit (class 54) from these source files of the server concerns its own state, and not the message.
 SERVER_LIMITS = ("varsup.c", "multixact.c", "md.c", "bufmgr.c")
 MIGRATE = "`celeriac postgres migrate --sql` prints what an administrator has to run"
 #: Without this beginning, Pgpool-II may send a query to a standby.
@@ -42,7 +43,7 @@ class Link:
         #: The server's process, unless a pooler hides it.
         self.process: int | None = None
         self.server_started = 0.0
-        #: Says whether a server answers others, and is not at work for this link.
+        #: The probe, which `primary.connect` sets: whether the server answers others, but runs no call of this link.
         self.is_forgotten: Callable[[Link], bool] = lambda _: False
         try:
             self.log_in(parameters, monotonic() + address.connect_timeout)
@@ -89,6 +90,7 @@ class Link:
             pause = min(2 * pause, LONGEST_PAUSE)
 
     def wait(self, timeout: float, writes: bool) -> bool:
+        """Whether the socket is ready in time. Raises `Overdue` at `LIMIT`, the deadline of the calling context."""
         left, fds = LIMIT.get() - monotonic(), [self.driver.socket()]
         is_ready = wait(fds, min(timeout, left), fds if writes else [])
         if not is_ready and left < timeout:
@@ -104,15 +106,15 @@ class Link:
             self.close()
         if not code:
             return Lost(f"Lost the broker {self.address}: {failure}")
-        if code == "42501":
+        if code == "42501":  # insufficient privilege
             return self.address.refusal(f"{failure}; {MIGRATE}")
         if code.startswith("22") or (code.startswith("54") and failure.file not in SERVER_LIMITS):
             return ChannelError(f"The broker {self.address} does not accept this: {failure}")  # type: ignore[no-any-return]
         return Lost(f"The broker {self.address} has failed: {failure}")
 
     def is_open(self) -> bool:
-        """Between two calls, a server or a pooler speaks only to end a connection that does not listen."""
-        # A signal's exception can strike before `call` has closed it.
+        """Whether it can take a call. If an idle connection without LISTEN is readable, the server is closing it."""
+        # It is not idle if a signal's exception has ended a call before `call` could close it.
         return self.driver.is_idle() and not wait([self.driver.socket()], 0)
 
     def notifications(self) -> list[str]:

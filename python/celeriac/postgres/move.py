@@ -37,7 +37,7 @@ def fetched(queue: Any) -> Iterator[tuple[Any, Callable[[], Any]]]:
 
 
 def on_redis(queue: Any) -> Iterator[tuple[Any, Callable[[], Any]]]:
-    """kombu takes a message from its list before it notes that, so these stay in their lists."""
+    """Each message with a function that removes it. kombu's `get` would pop it first, so a kill could lose it."""
     from redis import Redis
 
     channel = queue.channel

@@ -2,7 +2,7 @@
 
 One call of `poll` renews the lease, settles messages and claims new ones. After a failed poll, or when the lease has
 lapsed, the server may disagree with this process. A new owner, the *heir*, then subscribes anew and ends its
-*predecessors*. It keeps the rows that the process knows, and the others return to their queues.
+*predecessors*. It keeps the stored messages (*rows*) in `held`, and the server returns the others to their queues.
 
 All methods need the server's lock, except `end`, `due` and `wake`.
 """
@@ -23,14 +23,14 @@ from .pace import Found
 from .server import Server
 from .topology import Topology, in_exclusive_use
 
-#: After this silence, others end the consumers and the temporary queues of an owner.
+#: After this many seconds without a poll, the lease lapses: others end its consumers and its temporary queues.
 LAPSES_AFTER = 60.0
 SHORTEST_LEASE = 7.5
-#: An empty poll that takes longer shows a server in trouble, as behind an old snapshot.
+#: A longer empty poll shows a server in trouble, as behind an old snapshot. The next waits four times as long.
 SLOW = 0.1
 LONGEST_REST = 1.6
 
-#: A queue, and how many messages it may give. `None` stands for what the queue before it leaves.
+#: A queue, and the most messages to claim from it. `None` means as many as the previous request has left unused.
 Request = tuple[str, "int | None"]
 
 
@@ -44,7 +44,7 @@ class Owner:
         self.predecessors: list[int] = []
         #: Whether the server's state is in doubt. It is also set during each call, so that an exception leaves it set.
         self.needs_heir = True
-        #: A queue was deleted, or a subscription has ended in the middle of a poll. An heir mends both.
+        #: Whether the server's subscriptions differ from ours, as after a queue's deletion. An heir then renews them.
         self.has_changed = False
         self.subscriptions: list[Subscription] = []
         self.held: dict[int, Delivery] = {}
@@ -59,7 +59,7 @@ class Owner:
         return not (self.subscriptions or self.held)
 
     def is_outdated(self) -> bool:
-        """Whether an heir is due. Only a new owner can take one of the places for listeners, or give it back."""
+        """Whether an heir is due. The server limits its listeners, and grants or ends that right only for an heir."""
         wishes = [one.wants_notifications for one in self.subscriptions]
         return self.needs_heir or (bool(wishes) and any(wishes) != self.wants_notifications)
 
@@ -76,7 +76,7 @@ class Owner:
             subscription.inbox.raise_error()
 
     def unsubscribe(self, subscription: Subscription) -> None:
-        """The caller has removed it from the list."""
+        """Ends a subscription on the server. The caller has removed it from `subscriptions`."""
         if self.needs_heir:
             self.has_changed = True
         else:
@@ -94,7 +94,7 @@ class Owner:
         return delivery.id is not None and self.held.get(delivery.id) is delivery
 
     def wake(self, queue: str, quiet: float = 0) -> bool:
-        """See `Pace.wake`. An empty name stands for all queues. Returns whether any is consumed here."""
+        """Makes a poll of the queue due, or of all for "", and again after `quiet` seconds. True if one is consumed."""
         woken = [one for one in list(self.subscriptions) if queue in ("", one.queue)]
         for subscription in woken:
             subscription.pace.wake(monotonic(), quiet)
@@ -109,7 +109,7 @@ class Owner:
         return max(min([self.polled_at + self.lapses_after / 4, *dues]), self.rests_until)
 
     def poll(self, only: Window | None = None) -> None:
-        """Settles what has ended, and claims what there is room for, or `only` for one channel."""
+        """Settles what has ended, and claims messages for all subscriptions, or `only` for those of one channel."""
         asked = monotonic()
         takers, requests = self.wanted(asked, only)
         had_ends = bool(self.ended)
@@ -134,7 +134,7 @@ class Owner:
             self.rests_until = asked + min(4 * took, LONGEST_REST)
 
     def get(self, queue: str) -> Delivery | None:
-        """What waits for a consumer of this process comes first, or `ready()` might never see its result."""
+        """One message for `basic_get`. One that waits for a consumer here comes first, or `ready()` might miss it."""
         for subscription in self.subscriptions:
             if subscription.queue == queue and (delivery := subscription.take()):
                 subscription.window.unsettled.pop(delivery.tag, None)
@@ -152,7 +152,10 @@ class Owner:
         self.ended.clear()
 
     def wanted(self, now: float, only: Window | None) -> tuple[list[Subscription], list[Request]]:
-        """What to poll. Subscriptions with one prefetch count are adjacent, ordered by `queue_order_strategy`."""
+        """The subscriptions that are nearly due and have room, and a request for each, in `queue_order_strategy`.
+
+        Those that share a channel's prefetch count are adjacent, and only the first of them names the room.
+        """
         takers = [one for one in self.subscriptions if only in (None, one.window) and one.pace.goes_along(now)]
         is_sorted = self.server.address.queue_order == "sorted"
         takers.sort(key=lambda one: (id(one.window), one.shares_window, one.queue if is_sorted else ""))
@@ -166,12 +169,16 @@ class Owner:
         return list(rooms), requests
 
     def exchange(self, requests: list[Request]) -> list[tuple[list[Delivery], float | None]]:
-        """One call of `poll`. Until the caller has noted the deliveries, an exception calls for an heir."""
+        """Calls the server's `poll`. Returns each request's deliveries, and the seconds until more are expected.
+
+        It leaves `needs_heir` set. The caller resets that when it has recorded the deliveries.
+        """
         if self.is_outdated():
             self.succeed()
         ended = list(self.ended)
         ends: dict[Any, Any] = {delivery.id: delivery.end for delivery in ended if self.holds(delivery)}
         acknowledged = [row for row, end in ends.items() if end is End.ACKNOWLEDGED]
+        # "{}" requeues a row as undelivered, with no added headers. `None` marks it as redelivered.
         returned = {row: "{}" if end is End.FRESH else None for row, end in ends.items() if end is not End.ACKNOWLEDGED}
         settled = (acknowledged, list(returned), list(returned.values()))
         wanted = ([queue for queue, _ in requests], [room for _, room in requests])
@@ -184,7 +191,7 @@ class Owner:
             del self.held[row]
         for _ in ended:
             self.ended.popleft()
-        if consumed is not None:
+        if consumed is not None:  # a poll that renews the lease lists the queues that are still subscribed
             self.has_changed |= any(one.queue not in consumed for one in self.subscriptions)
         rows = zip(*(column or () for column in columns))
         return [
@@ -207,7 +214,7 @@ class Owner:
 
     def succeed(self) -> None:
         """Registers an heir. It subscribes before its predecessor ends, or a queue with `auto_delete` would go."""
-        is_direct = self.server.open()
+        is_direct = self.server.open()  # LISTEN does not work through a pooler
         self.retire()
         self.id = secrets.randbits(63)
         self.wants_notifications = any(one.wants_notifications for one in self.subscriptions)

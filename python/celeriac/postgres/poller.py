@@ -1,4 +1,9 @@
-"""The thread that polls PostgreSQL, listens and renews the lease (`owner.py`), also while a task blocks Celery."""
+"""The thread that polls PostgreSQL and listens for NOTIFY, also while a task blocks Celery.
+
+It drives the `Owner`, which holds the process's subscriptions and claimed messages under a lease that polls renew.
+`Owner.needs_heir` means that there is no valid lease, so the next poll takes a new one. Each subscription's `inbox`
+belongs to its kombu connection, and passes messages and errors to it.
+"""
 
 from __future__ import annotations
 
@@ -45,6 +50,7 @@ class Poller:
         self.failures = 0
         #: The time at which the thread wakes by itself.
         self.sleeps_until = -math.inf
+        #: When a caller last used the owner, and the earliest times for the next LISTEN and for a poll after a failure.
         self.used_at = self.listens_at = self.retries_at = -math.inf
 
     @contextmanager
@@ -62,7 +68,7 @@ class Poller:
                 self.start()
 
     def settle(self, window: Window) -> None:
-        """Returns when the server has confirmed all ends so far. After an error, the thread goes on trying."""
+        """Sends the pending settlements, and refills this channel's prefetch. After an error, the thread retries."""
         if monotonic() < self.retries_at:
             raise Lost(f"The broker {self.server.address} is away; this is settled when it is back")
         with self.server.turn():
@@ -95,7 +101,7 @@ class Poller:
                     return self.stop()
                 if monotonic() >= max(self.owner.due(), self.retries_at):
                     self.poll()
-            # In this order, a change either counts here or rings the bell.
+            # While this is infinite, `hurry` always rings, so no change is missed while `due` is computed.
             self.sleeps_until = math.inf
             due = max(self.owner.due(), self.retries_at)
             self.sleeps_until = min(due, monotonic() + LINGER)
@@ -119,14 +125,14 @@ class Poller:
             self.is_inside = False
 
     def forget_outage(self) -> None:
-        """Drops the unread error of a past outage for clients. A green worker needs it, to restart its mailbox."""
-        workers = {one.inbox for one in self.owner.subscriptions if not one.no_ack}
+        """Drops clients' unread errors of a past outage. A green worker needs its own to restart its mailbox."""
+        workers = {one.inbox for one in self.owner.subscriptions if not one.no_ack}  # only workers acknowledge
         for inbox in {one.inbox for one in self.owner.subscriptions} - workers:
             if isinstance(inbox.error, Lost):
                 inbox.error = None
 
     def stop(self) -> None:
-        """After a failure the owner stays, so that its temporary queues await a client that connects again."""
+        """Ends the thread and the lease. After a failure the lease stays, to keep a reconnecting client's queues."""
         self.thread, self.failures = None, 0
         self.drop_listener()
         if not self.owner.needs_heir:
@@ -135,7 +141,7 @@ class Poller:
         self.server.close_if_unused()
 
     def listen(self) -> None:
-        """Passes on the notifications of `sql/broker/waking.sql`. Polling alone is right, so errors only log."""
+        """Starts or stops listening, and wakes the notified queues. Polling alone suffices, so errors only log."""
         had_listened = self.owner.listens
         try:
             if not self.owner.may_listen:
@@ -148,7 +154,7 @@ class Poller:
                 self.owner.wake("")
             for payload in self.listener.notifications() if self.listener else ():
                 quiet, _, queue = payload.partition(" ")
-                # Any session of the database can notify.
+                # A payload is the milliseconds until the next one, and a queue. Any other, from a stranger, wakes all.
                 self.owner.wake(*((queue, float(quiet) / 1000) if quiet.isdecimal() else ("", 0.1)))
         except (Lost, Refused) as error:
             logger.info("Polling without notifications: %s", error)
@@ -161,7 +167,7 @@ class Poller:
         self.listener, self.owner.listens = None, False
 
     def renew_while_blocked(self, thread: threading.Thread) -> None:
-        """With gevent or eventlet the thread is a greenlet, which a task can keep from running."""
+        """Renews the lease from a native thread. With gevent or eventlet, a task can keep the poller from running."""
         while self.thread is thread:
             sleep(self.owner.lapses_after / 4)
             if self.owner.id is not None and monotonic() - self.owner.polled_at > self.owner.lapses_after / 3:

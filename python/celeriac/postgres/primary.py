@@ -20,21 +20,21 @@ SCHEMA_TIMEOUT = 60.0
 
 FACTS = """SELECT current_setting('transaction_read_only') = 'on', current_setting('server_version_num')::integer,
     pg_backend_pid(), extract(epoch FROM pg_postmaster_start_time())::float8"""
-#: A time limit can strike while a commit waits for the disk. The message is then stored, and sent again.
+#: Turns the session's timeouts off. One could fail a commit that then succeeds, and the message would be sent twice.
 NO_LIMITS = """SELECT set_config(name, '0', false)
     FROM unnest('{statement_timeout, transaction_timeout}'::text[]) AS name WHERE current_setting(name, true) <> '0'"""
-#: libpq gives no code for a failed login. In another language, these count as an outage.
+#: The texts of a refused login, for which libpq gives no code. A refusal in another language counts as an outage.
 REFUSALS = re.compile(
     r'authentication failed|no password supplied|" does not exist|no such (database|user)|unsupported startup parameter'
     r"|invalid (\w+ value|connection option)|could not match \d+ "
 )
 
-#: The brokers whose schemas this process or its parent has seen. If one is gone, a restore may be about to create it.
+#: The brokers whose schemas this process or its parent has seen. They are not reinstalled: a restore may be running.
 seen: set[tuple[str, str]] = set()
 
 
 def connect(address: Address, has_logged_in: bool) -> Link:
-    """After a first login, a refused one may be a password that is being changed."""
+    """Connects to the primary. With `has_logged_in`, a refused login is retried: the password may be changing."""
     link = find(address, has_logged_in)
     try:
         install(link)
@@ -69,7 +69,7 @@ def examine(link: Link) -> Link:
     if version < OLDEST_SERVER * 10_000:
         link.close()
         raise link.address.refusal(f"celeriac needs PostgreSQL {OLDEST_SERVER} or newer")
-    link.process = process if process == link.driver.process() else None
+    link.process = process if process == link.driver.process() else None  # the ids differ behind a pooler
     if link.process:  # behind a pooler, it would change the sessions of others
         link.call(NO_LIMITS, deadline=deadline)
     return link
@@ -84,7 +84,7 @@ def install(link: Link) -> None:
     if step == "wait":
         raise Lost(f"Cannot use the broker {address} yet: {reason}")
     if step == "install":
-        token = LIMIT.set(math.inf)  # it would begin anew with each call
+        token = LIMIT.set(math.inf)  # under the caller's short deadline, each attempt would be cut off and start over
         try:
             link.call(schema.script("install.sql"), deadline=monotonic() + SCHEMA_TIMEOUT)
         finally:
@@ -93,7 +93,7 @@ def install(link: Link) -> None:
 
 
 def is_of_running_task(address: Address) -> bool:
-    """Its worker has seen the schema, though perhaps in another process."""
+    """Whether this is the broker of the running task. Its worker has seen the schema, perhaps in another process."""
     celery = sys.modules.get("celery")
     task = celery and celery.current_app.current_worker_task
     if not task or task.request.is_eager:
@@ -103,7 +103,7 @@ def is_of_running_task(address: Address) -> bool:
 
 
 def is_forgotten(link: Link) -> bool:
-    """Whether a primary answers, and does not say that it is at work for this link."""
+    """Whether a silent link's call is lost: a primary answers, but has restarted or runs nothing for that link."""
     try:
         other = find(link.address, has_logged_in=True)
         try:

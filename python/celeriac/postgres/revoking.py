@@ -1,4 +1,4 @@
-"""Stores a revoke before its broadcast, so that it needs no running worker and reaches countdowns in their rows."""
+"""Stores a revoke in PostgreSQL, so that it needs no running worker, and reaches tasks whose countdowns wait there."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ REVOKE = "CALL @schema@.revoke(@schema@.id_keys($1) || @schema@.stamp_keys($2), 
 
 
 def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str], always: bool) -> None:
-    """The note is a ledger and a text. Without `always`, it is left only if workers read that ledger."""
+    """Stores the revoked ids or stamps. It leaves `note`, a ledger and a text, if workers read there or `always`."""
     ids, stamps = targets_of(request)
     stored = json.dumps(list(filter(None, stamps)), ensure_ascii=False)
     lifetime = float(os.environ.get("CELERY_WORKER_REVOKE_EXPIRES") or LIFETIME)
@@ -38,7 +38,7 @@ def store(connection: Any, request: Mapping[str, Any], note: tuple[str, str], al
 
 def targets_of(request: Mapping[str, Any]) -> tuple[list[str], list[tuple[str, str | int] | None]]:
     """The ids and the stamps. It reads the arguments as `celery/worker/control.py` does."""
-    # A row holds for all workers.
+    # A stored revoke applies to all workers, so one for certain workers has no targets.
     if request["destination"] or request["pattern"]:
         return [], []
     arguments = request["arguments"]

@@ -22,7 +22,7 @@ MAX_SIZE = 512 << 20
 
 
 class Outgoing(NamedTuple):
-    #: `sql/broker/sending.sql` describes them.
+    #: What the server routes and orders by, such as `exchange`, `priority` and `due` (`sql/broker/sending.sql`).
     facts: dict[str, Any]
     envelope: bytes
     body: bytes
@@ -32,13 +32,14 @@ class Outgoing(NamedTuple):
 
 
 def batch(messages: Sequence[Outgoing]) -> tuple[str, bytes]:
-    """Escapes beyond ASCII would fail in a database with the encoding SQL_ASCII."""
+    """The parameters of a send: JSON with each message's facts and lengths, and all envelopes and bodies in a row."""
     facts = [{**one.facts, "envelope": len(one.envelope), "body": len(one.body)} for one in messages]
+    # A JSON escape beyond ASCII would fail in a database with the encoding SQL_ASCII.
     return json.dumps(facts, ensure_ascii=False), b"".join(part for one in messages for part in one[1:])
 
 
 def write(message: Mapping[str, Any], exchange: str, routing_key: str, priority_order: str) -> Outgoing:
-    """The message is from `Channel.prepare_message`, and the order is that of the `Address`."""
+    """Encodes a message from `Channel.prepare_message`. Its *envelope* is kombu's JSON without the body."""
     body, headers = message["body"], message["headers"]
     body = body.encode() if isinstance(body, str) else bytes(body or b"")
     properties = {
@@ -60,7 +61,7 @@ def write(message: Mapping[str, Any], exchange: str, routing_key: str, priority_
 def kind_of(properties: Mapping[str, Any], headers: Mapping[str, Any]) -> dict[str, Any]:
     """The facts of a task or of a result."""
     correlation_id = properties.get("correlation_id")
-    # Protocol 1 has no headers. Its properties have the id, and unlike those of a result they name a queue for that.
+    # A task of protocol 1 has no headers, and its id is the `correlation_id`. Unlike a result, it has a `reply_to`.
     is_of_protocol_1 = properties.get("reply_to") is not None
     task_id = headers.get("id") if "task" in headers else correlation_id if is_of_protocol_1 else None
     if task_id is None:
@@ -74,7 +75,7 @@ def kind_of(properties: Mapping[str, Any], headers: Mapping[str, Any]) -> dict[s
 
 
 def due_of(eta: Any) -> float | None:
-    """Celery reads a time without a zone as UTC. The worker waits for one that this cannot read."""
+    """The ETA as a timestamp, in UTC if it has no zone. With `None`, the message is due now and the worker holds it."""
     try:
         time = datetime.fromisoformat(eta.replace("Z", "+00:00"))
         return (time if time.tzinfo else time.replace(tzinfo=timezone.utc)).timestamp()

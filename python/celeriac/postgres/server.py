@@ -24,7 +24,7 @@ class Server:
         #: The only lock of this package. A signal's handler may send or cancel in the middle of a call, and with two
         #: locks it could wait for a thread that waits for it.
         self.lock = threading.RLock()
-        self.link: Link | None = None
+        self.link: Link | None = None  # the shared connection
         #: The open kombu connections.
         self.users: WeakSet[Any] = WeakSet()
         self.is_calling = False
@@ -36,7 +36,10 @@ class Server:
 
     @contextmanager
     def turn(self, deadline: float = math.inf) -> Iterator[None]:
-        """Takes the lock by the deadline or `LIMIT`. Whoever has waited behind a failed connect fails with it."""
+        """Holds the lock. Raises `Lost` at `deadline`, and `Overdue` at `LIMIT`, the deadline of the calling context.
+
+        If an attempt to connect has failed during the wait, it raises that error, and does not try again.
+        """
         asked, end = monotonic(), min(deadline, LIMIT.get())
         if asked >= LIMIT.get():
             raise Overdue
@@ -50,7 +53,7 @@ class Server:
             yield
 
     def call(self, sql: str, *values: Any, deadline: float = math.inf) -> Row:
-        """See `Link.call`. A connection that has ended while it was idle is replaced first."""
+        """Runs a statement, and returns its first row. A connection that has ended while idle is replaced first."""
         with self.turn(deadline):
             if self.is_calling:  # a signal's handler has interrupted this thread
                 with closing(self.connect()) as link:
@@ -86,7 +89,7 @@ class Server:
         return self.link
 
     def connect(self) -> Link:
-        """A further connection, which the caller closes."""
+        """Opens a new connection, which the caller closes."""
         if self.is_retired:
             raise self.address.refusal("the tests have left its database")
         link = connect(self.address, self.has_logged_in)

@@ -18,7 +18,7 @@ from .server import Server
 KINDS = ("direct", "topic", "fanout")
 #: Each thread that waits for replies has a queue of its own, so a process forgets the oldest declarations.
 REMEMBERED = 4096
-#: Within this time, sweeps end the exclusive queues of a Rust worker that has died.
+#: How long a declaration waits for the server's cleanup (`sweep_if_due`) to end a dead Rust worker's exclusive queue.
 EXCLUSIVE_WAIT = 12.0
 #: The arguments of a queue that have no effect.
 MISSING_FEATURES = {
@@ -31,7 +31,7 @@ MISSING_FEATURES = {
 
 @dataclass
 class Queue:
-    """As on Redis, none is exclusive: that would keep a killed worker from starting again under its name."""
+    """A queue's declaration. None is exclusive, as on Redis, or a killed worker could not restart under its name."""
 
     name: str
     durable: bool
@@ -55,7 +55,10 @@ class Queue:
 
 
 class Topology:
-    """With `later`, a declaration waits in `Chores`. Until it is made, messages carry what they need of it."""
+    """A sender in a transaction passes `later`, since it must not wait for the broker's own connection.
+
+    Its declaration then waits in `chores`. Until that is made, its messages carry what routing needs (`facts_of`).
+    """
 
     def __init__(self, server: Server, chores: Chores) -> None:
         self.server, self.chores = server, chores
@@ -85,6 +88,7 @@ class Topology:
         self.remember(self.queues, queue.name, queue)
 
     def store_queue(self, queue: Queue, replaces: bool, compares: bool) -> None:
+        """With `compares`, it first warns if the existing queue has another `priority_order` than this process."""
         order = self.server.address.priority_order
         if compares and (conflict := self.server.call("SELECT @schema@.order_conflict($1, $2)", queue.name, order)[0]):
             warn_once(conflict)
@@ -108,7 +112,10 @@ class Topology:
             known.bindings.add((exchange, routing_key))
 
     def facts_of(self, exchange: str, has_snapshot: bool) -> dict[str, Any]:
-        """The exchange's declarations that a transaction may not see: those that wait, and under a snapshot all."""
+        """The exchange's type and bindings, for a message in a transaction that may not see them in the database.
+
+        It cannot see postponed declarations. With `has_snapshot` (repeatable read or serializable) it may miss any.
+        """
 
         def may_lack(*key: str) -> bool:
             return has_snapshot or key in self.chores.waiting
@@ -121,7 +128,7 @@ class Topology:
         return {"kind": known[0], "bindings": bindings} if bindings or may_lack("exchange", exchange) else {}
 
     def store_binding(self, queue: str, exchange: str, routing_key: str) -> None:
-        """The queue or the exchange may have ended with its last user since it was declared."""
+        """Binds, and declares the queue or the exchange again if `auto_delete` has removed it meanwhile."""
         arguments = ("CALL @schema@.bind($1, $2, $3)", queue, exchange, routing_key)
         for _ in range(3):
             (outcome,) = self.server.call(*arguments)
@@ -151,14 +158,14 @@ class Topology:
         self.queues.pop(queue, None)
 
     def purge(self, queue: str) -> int:
-        total, deleted = 0, 10_000
+        total, deleted = 0, 10_000  # one call deletes at most 10,000 messages
         while deleted >= 10_000:
             deleted = self.server.call("CALL @schema@.purge($1)", queue)[0] or 0
             total += deleted
         return total
 
     def remember(self, declared: dict[str, Any], name: str, declaration: Any) -> None:
-        """It takes no lock, since a caller in a transaction must not wait."""
+        """Keeps the latest `REMEMBERED` declarations. It takes no lock: a sender in a transaction must not wait."""
         declared[name] = declaration
         if len(declared) > REMEMBERED:
             with suppress(KeyError, RuntimeError):  # another thread has changed them
@@ -166,14 +173,14 @@ class Topology:
 
 
 class Load:
-    """AMQP's answer to a declaration. Few callers read it, so a long queue is only counted for them."""
+    """The tuple that `queue_declare` returns: name, messages, consumers. It counts only when a number is read."""
 
     def __init__(self, server: Server, queue: str) -> None:
         self.server, self.queue = server, queue
 
     @cached_property
     def counts(self) -> tuple[int, ...]:
-        """It is empty if the queue does not exist."""
+        """The numbers of messages, up to a million, and of consumers. It is empty if the queue does not exist."""
         return self.server.call("SELECT * FROM @schema@.queue_load($1, 1000000)", self.queue)
 
     @property

@@ -1,4 +1,8 @@
-"""kombu's transport. Its connections are light: those of a process share one `Broker`."""
+"""kombu's transport for PostgreSQL. Its connections are light: those of a process share one `Broker`.
+
+The broker's `poller` thread fetches messages, and `hurry` wakes it. It puts them into a connection's `inbox`, until
+the time `inbox.wanted_until`, and rings the inbox's `bell`, a socket that the connection waits on.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ class Connection:
         self.inbox = Inbox()
         self.hub: Any = None
         self.is_closed = False
-        if not is_collecting():
+        if not is_collecting():  # a send in the app's own transaction must not wait for a second connection
             self.broker.server.open()
         self.broker.server.users.add(self)
 

@@ -50,7 +50,7 @@ class Bell:
 
 
 def close_own(ends: Sequence[socket.socket], pid: int) -> None:
-    """A child may have closed what it has inherited, and use the numbers for something else."""
+    """Closes the sockets, except in a forked child, which may have closed them and reused their descriptors."""
     for end in ends:
         if os.getpid() == pid:
             end.close()

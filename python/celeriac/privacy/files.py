@@ -1,6 +1,6 @@
-"""Creates the files that have arguments before Celery does, without rights for other users.
+"""Creates the files that hold task arguments or results before Celery does, so that other users cannot read them.
 
-`crates/broker/src/private_file.rs` does the same. Whoever opens a file next reports why it cannot be created.
+`crates/broker/src/private_file.rs` does the same. Errors are ignored, because Celery meets and reports them next.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def create_database(path: str) -> None:
     """SQLite gives its journals the mode of this file."""
     if os.path.exists(path):
         return
-    # Closing a descriptor ends the locks that any thread has on the file, so it gets its name afterwards.
+    # Closing a descriptor ends all locks of this process on the file, so it is created under another name and linked.
     draft = f"{path}.{os.urandom(8).hex()}"
     with suppress(OSError):
         os.close(os.open(draft, os.O_CREAT | os.O_EXCL, MODE))
@@ -39,7 +39,7 @@ def create_database(path: str) -> None:
 
 
 def make_engine(original: Any, /, *args: Any, **kwargs: Any) -> Any:
-    """An engine of SQLAlchemy connects at its first use."""
+    """Creates an SQLite engine's file, which is in time because the engine connects only at its first use."""
     engine = original(*args, **kwargs)
     url = engine.url
     if url.get_backend_name() == "sqlite" and url.database not in (None, "", ":memory:") and "uri" not in url.query:

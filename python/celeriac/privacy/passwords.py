@@ -12,7 +12,7 @@ from typing import Any
 from ..compat.patch import wrap
 
 MASK = "********"
-#: A password may have any character unescaped. After a name, digits before a path or a query are a port.
+#: A URL's `://user:password@`, whose password may have any character. `host:123` before a path or query is no login.
 LOGIN = r"(://:|://[^\s:/\[]+:(?!\d+[/?]))(?:(?!://).)*?@(?![^\s/]*@)"
 PARAMETER = r"(?i)([?&;](?:[\w.-]*(?:odbc_connect|pass|prox|pwd|secret|token)[\w.-]*|[\w.-]*key)=)[^&\n]*"
 SECRET_NAME = "(?i)pass|secret|token"
@@ -25,7 +25,7 @@ def hide(text: str) -> str:
 
 
 def hidden(value: Any, name: Any = None) -> Any:
-    """A copy for display. An object whose repr has a password becomes text."""
+    """A copy without secrets. `name` is the value's key, if any. An object whose repr has a password becomes text."""
     from kombu.utils.encoding import safe_repr
 
     if isinstance(value, str):

@@ -27,7 +27,7 @@ NO_CLUSTER = (
 
 
 class HostOfUrl(str):
-    """A name that the app has not set. A copy of a connection inherits it, and must replace it at a failover."""
+    """A `server_hostname` from the URL, not from the app. Copies inherit it, so a failover must replace it."""
 
 
 def for_amqp(given: Mapping[str, Any], host: str) -> dict[str, Any]:
@@ -40,7 +40,7 @@ def for_amqp(given: Mapping[str, Any], host: str) -> dict[str, Any]:
             options["cert_reqs"] = REQUIRED
         checks_name = options["cert_reqs"] not in UNVERIFIED
     name = options.get("server_hostname", HostOfUrl())
-    # kombu replaces localhost by its address when it connects.
+    # kombu replaces localhost by 127.0.0.1 when it connects. That is no failover, so the name stays.
     if checks_name and isinstance(name, HostOfUrl) and (name, host) != ("localhost", "127.0.0.1"):
         options["server_hostname"] = HostOfUrl(host)
     return options
@@ -56,7 +56,7 @@ def for_redis(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def verifying(ssl: Any, transport: Any, host: str | None) -> Any:
-    """The parameter `ssl` of a connection."""
+    """A kombu connection's parameter `ssl`, with verification turned on where the app has not decided."""
     from kombu.transport import get_transport_cls
 
     # A host that is a URL is a Unix socket, or belongs to another transport.
@@ -94,6 +94,7 @@ def set_up_result_store(original: Any, backend: Any, /, *args: Any, **kwargs: An
 
 
 def misses_cluster(connection: Any) -> bool:
+    """Whether the URL is `redis+cluster://`, which kombu's own transport would misread."""
     is_stock = type(connection.transport).__module__ == "kombu.transport.redis"
     return is_stock and str(connection.hostname).lower().startswith("cluster://")
 

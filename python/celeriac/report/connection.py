@@ -1,4 +1,4 @@
-"""Describes the broker's connection to the messenger (Rust), as kombu resolves it from the URL and the settings."""
+"""Describes the broker's connection to the messenger (Rust), as kombu resolves it. `notes` collects warnings."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def alternate(connect: Connect, url: str) -> Connection:
 
 
 def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
-    """The URL, and what is no part of a URL."""
+    """One address: its URL and its other options. `refusal` is the reason why the worker cannot use it, if any."""
     if conn.transport.driver_type == "amqp":
         apply_overrides(conn)
     refusal = resolve_transport(conn) or postgres_refusal(conn) or (NO_CLUSTER if misses_cluster(conn) else None)
@@ -70,7 +70,7 @@ def address_facts(conn: Connection, notes: Notes) -> dict[str, Any]:
 
 
 def postgres_refusal(conn: Connection) -> str | None:
-    """What the tasks' own sends would refuse. The messenger would see only what is left of an invalid URL."""
+    """Why tasks could not send to this PostgreSQL broker. The messenger cannot tell, as it gets a cleaned-up URL."""
     if conn.transport.driver_type == "postgresql":
         try:
             conn.transport.address.require_valid()
@@ -82,12 +82,12 @@ def postgres_refusal(conn: Connection) -> str | None:
 
 
 def apply_overrides(conn: Connection) -> None:
-    """Moves these options to where they have their effect. Celery gives each connection a dict of its own."""
+    """Moves `AMQP_OVERRIDES` from the transport options, which each connection has a copy of, to its attributes."""
     for name in AMQP_OVERRIDES:
         if name in conn.transport_options:
             setattr(conn, name, conn.transport_options.pop(name))
     if conn.connect_timeout is None:
-        conn.connect_timeout = LONGEST
+        conn.connect_timeout = LONGEST  # ten years, which stands for no limit
 
 
 def tls_facts(conn: Connection, notes: Notes) -> Parameters | bool:
@@ -110,7 +110,7 @@ def tls_facts(conn: Connection, notes: Notes) -> Parameters | bool:
 def url_of(conn: Connection) -> str:
     """The URL with every part escaped."""
     if conn.transport.driver_type == "redis":
-        with suppress(ValueError):  # the messenger reports it
+        with suppress(ValueError):  # the messenger reports a database that is no number
             conn.virtual_host = str(int(str(conn.virtual_host).lstrip("/")))
     url: str = conn.as_uri(include_password=True)
     if url.lower().startswith("sqs:") and conn.hostname is None:

@@ -1,4 +1,7 @@
-"""Redis's `credential_provider`, or a function for RabbitMQ's password. The messenger asks by its reported name."""
+"""Fetches changing credentials for the messenger: from Redis's `credential_provider`, or RabbitMQ's password function.
+
+The report has the `provider_name` of each, and the messenger passes that name to `ask_provider` when it logs in.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ def provider_name(conn: Connection) -> str | None:
         of_socket.get("credential_provider")
         or of_tls.get("credential_provider")
         or getattr(conn, "credential_provider", None)  # since kombu 5.6.1
-        or added_provider(conn)
+        or added_provider(conn)  # by the app's subclass or patch of kombu's channel
     )
     if not provider:
         return None

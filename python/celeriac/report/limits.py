@@ -40,11 +40,12 @@ def without_effect(task: Any, values: dict[str, Any]) -> Iterator[str]:
 
 @cache
 def resembles(name: str) -> str | None:
-    """Celery accepts any option, so a misspelt limit would pass silently."""
+    """The limit option that this name is a misspelling of. Celery accepts any option, so it would pass silently."""
     return None if name in OPTIONS else next(iter(get_close_matches(name, OPTIONS, 1, 0.9)), None)
 
 
 def parameters_of(task: Any) -> dict[str, Any]:
+    """The task's parameters, by which the messenger finds the arguments that a limit's key names."""
     try:
         parameters = list(inspect.signature(task.run).parameters.values())
     except (TypeError, ValueError):

@@ -14,18 +14,18 @@ from typing import Any
 
 from .. import logs
 
-#: Any other code may treat each line differently, or send it somewhere.
+#: The packages that may handle a record. Any other code may treat each line differently, or send it somewhere.
 KNOWN = (
     "abc", "billiard", "celeriac", "celery", "collections", "eventlet", "genericpath", "gevent", "kombu", "logging",
     "multiprocessing", "os", "posixpath", "threading",
 )  # fmt: skip
-#: With one line in each season, daylight saving time shows.
+#: The samples are this many seconds apart, so that their times show daylight saving time.
 SEASON = 91 * 86_400
 LEVELS = (logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR, logging.CRITICAL)
 
 
 class UnknownCode(BaseException):
-    """Ends a probe before that code sees the record."""
+    """Ends a probe before a function outside of `KNOWN` sees the record. Logging's handlers do not catch it."""
 
 
 def samples(worker: Any) -> list[tuple[int, float, str, str]] | None:
@@ -46,13 +46,14 @@ def samples(worker: Any) -> list[tuple[int, float, str, str]] | None:
 def written() -> Iterator[tuple[int, float, str, str]]:
     for name in ("celery.worker.strategy", "celery.worker", "multiprocessing"):
         for index, level in enumerate(LEVELS):
-            created = int(time.time()) + index * SEASON + 1 / 32
+            created = int(time.time()) + index * SEASON + 1 / 32  # a fraction that is exact as a float
             data = {"name": "größe", "id": "1"} if name.endswith("strategy") else {}
-            text = "Task größe[1] received"
+            text = "Task größe[1] received"  # its letters show the stream's encoding
             yield level, created, text, line_of(logging.getLogger(name), level, text, data, created)
 
 
 def line_of(logger: logging.Logger, level: int, text: str, data: Any, created: float) -> str:
+    """What the logger would write for this record. A profile hook watches which code handles it."""
     handler: Any = (logging.getLogger() if logger.propagate else logger).handlers[0]
     with handler.lock:
         stream, output, was_raising = handler.stream, io.StringIO(), logging.raiseExceptions

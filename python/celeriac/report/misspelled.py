@@ -12,9 +12,9 @@ from celery.utils.text import match_case
 from ..compat.own_settings import ALL
 from .typos import typos
 
-#: The variables of celeriac's options.
+#: celeriac's command-line options that have an environment variable, but are no settings.
 OPTIONS = ("celeriac_http", "celeriac_ignore_unsupported", "celeriac_liveness_file", "celeriac_liveness_timeout")
-#: The least similarity of a typing error, and of a guess at a name that is certainly wrong.
+#: The least similarity for a suggestion: `CLOSE` for any name, `REMOTE` for one that is certainly meant for celeriac.
 CLOSE, REMOTE = 0.8, 0.5
 
 
@@ -31,10 +31,10 @@ def misspelled(app: Any) -> Iterator[str]:
 
 
 def about_setting(key: str, prefix: str) -> str | None:
-    """`prefix` is the app's namespace. Without one, `CELERY_` is a mistake."""
+    """The warning for a key of the configuration, if any. `prefix` is the app's namespace; else `CELERY_` is wrong."""
     name = key.lower().removeprefix(prefix.lower() or "celery_")
     has_prefix = name != key.lower()
-    # Like variables, Django's settings may have names of the project's own, such as `CELERIAC_ENABLED`.
+    # An upper-case key without the prefix may be the project's own Django setting, such as `CELERIAC_ENABLED`.
     is_ours = name.startswith("celeriac_") and (has_prefix or key.islower())
     if is_ours and name in OPTIONS:
         return f"{key} has no effect; set the variable {name.upper()}"
@@ -48,7 +48,7 @@ def about_setting(key: str, prefix: str) -> str | None:
 
 
 def nearest(name: str, names: Iterable[str], similarity: float) -> str | None:
-    """The first word is compared on its own, since it makes all names similar."""
+    """The most similar of `names`. The first word is compared on its own, since `celeriac_` makes all names similar."""
     first, _, rest = name.partition("_")
     if not get_close_matches(first, ["celeriac"], 1, CLOSE):
         return None

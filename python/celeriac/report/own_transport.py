@@ -1,4 +1,4 @@
-"""What an app has changed in kombu's transport. The messenger does not use kombu, and can take over only a login."""
+"""Examines an app's own kombu transport. The messenger uses no kombu, so it supports only added Redis credentials."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ REFUSAL = (
     "For a login by tokens on Redis, add ?credential_provider=module.Class to the URL (kombu 5.6.1 or newer)."
 )
 
-#: One for each address. With two, the brokers for reading and for writing would count as different.
+#: The provider of each address. A second instance would make the brokers for reading and writing look different.
 added_providers: dict[tuple[Any, ...], Any] = {}
 
 
 def resolve_transport(conn: Connection) -> str | None:
-    """Names the transport by its scheme, as `broker_transport` may be a class or its path. Returns why it cannot."""
+    """Sets `transport_cls` to a scheme, since it may be a class or its path. Returns a refusal if it is unsupported."""
     if conn.transport_cls in TRANSPORT_ALIASES:
         return None
     own = type(conn.transport)
@@ -46,7 +46,7 @@ def added_provider(conn: Connection) -> Any:
 
 
 def only_adds_provider(conn: Connection, stock: Any) -> bool:
-    """Any other change of a subclass may move the messages to where the messenger does not look."""
+    """Whether a Redis subclass only adds a credential provider. Other changes may hide messages from the messenger."""
     if stock.driver_type != "redis":
         return False
     own = type(conn.transport)
@@ -58,7 +58,7 @@ def only_adds_provider(conn: Connection, stock: Any) -> bool:
 
 
 def overrides(own: type, stock: type) -> set[str]:
-    """Python adds special names to every class, so of these only the constructor counts."""
+    """The names that the subclass defines. Every class has special names, so of those only `__init__` counts."""
     names = (name for cls in own.__mro__ if cls not in stock.__mro__ for name in vars(cls))
     return {name for name in names if name == "__init__" or not name.startswith("__")}
 
@@ -72,5 +72,5 @@ def parameters(conn: Connection, channel_class: Any) -> dict[str, Any]:
             if name in conn.transport_options:
                 setattr(channel, name, conn.transport_options[name])
         return dict(channel._connparams())
-    except Exception:  # If the login is refused for this, that error names the way out.
+    except Exception:  # a provider is then missed, and the error of the refused login says what to do
         return {}

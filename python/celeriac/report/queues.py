@@ -14,11 +14,12 @@ LENGTH = Quantity(2**63 - 1, is_whole=True)
 
 
 def lifetime(name: str, value: Any, notes: Notes) -> Any:
-    """Seconds, cut to milliseconds as kombu does it. The broker refuses a declaration that differs by one."""
+    """Seconds, cut to milliseconds as kombu does it. The broker refuses a declaration that differs by a millisecond."""
     seconds = TIME_LIMIT(name, value, notes)
     return int(seconds * 1000) / 1000 if isinstance(seconds, float) else seconds
 
 
+#: The function that converts each attribute to the form that the messenger reads.
 READERS: dict[str, Reader] = {
     "name": text,
     "routing_key": text,

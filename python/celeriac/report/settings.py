@@ -28,15 +28,16 @@ from .values import (
     timeout,
 )
 
-#: AMQP has 16 bits for it, and the broker may choose a shorter one.
+#: A `Quantity` reads a number up to its first argument. A larger one becomes `above`, and a negative one `below`, with
+#: a warning that names it as `negative`. AMQP has 16 bits for the heartbeat, and the broker may choose a shorter one.
 HEARTBEAT = Quantity(2**16 - 1, is_whole=True, above=2**16 - 1, negative="no heartbeats")
 SECONDS = Quantity(LONGEST, is_whole=False, above=LONGEST, negative="not set")
-#: The store of failed tasks always has limits.
+#: Reads a limit of the store of failed tasks. That store is never unlimited, so a huge number becomes `LARGEST`.
 KEPT = Quantity(LARGEST, is_whole=True, above=LARGEST, negative="not set")
 
 
 def in_name(name: str, value: Any, notes: Notes) -> str:
-    """kombu formats this into the name of an exchange, even if it is empty or `None` (`kombu/pidbox.py`)."""
+    """Reads a part of an exchange's name. kombu formats it as text, even if empty or `None` (`kombu/pidbox.py`)."""
     return "%s" % (value,)  # noqa: UP031, since `format` treats enums differently
 
 
@@ -93,7 +94,7 @@ READERS: dict[str, Reader] = {
 
 
 def fetch_policy(app: Any, link: Any) -> None:
-    """Has the messenger resolve the `policy`. Call it just before the report, so that both have the same settings."""
+    """Asks the messenger which cures and modes the settings turn on. Call it just before the report, so both agree."""
     link.send(("settings", plain(normalised({name: own_setting(app, name) for name in REPORTED}, READERS, []))))
     (_, rules), _ = link.receive()
     policy.adopt(app, rules)

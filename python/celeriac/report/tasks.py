@@ -35,12 +35,12 @@ INHERITED = {
 def task_facts(task: Any, notes: Notes) -> dict[str, Any]:
     """The options of a task, as Celery has resolved them from its class, annotations and settings."""
     facts = {name: getattr(task, name, None) for name in (*READERS, *SHOWN, "serializer")}
-    if versions.IS_5_7:  # what follows a timeout is decided with it
+    if versions.IS_5_7:  # it splits this option, and the part for failures counts for timeouts too
         facts["acks_on_failure_or_timeout"] = task.acks_on_failure
     facts["resumable"] = getattr(task, "celeriac_resumable", False)
     if getattr(task, "resumable", False) is True and not facts["resumable"]:
         notes.append(f"task {task.name}: resumable has no effect without `from celeriac import each, step`")
-    # A setting has one note, and not one for each task.
+    # A value that comes from a setting is converted here without warnings, since the setting has its own.
     inherited = {name: READERS[name] for name, setting in INHERITED.items() if facts[name] is task.app.conf[setting]}
     facts = normalised(facts, {**SHOWN, **inherited}, [])
     return {**normalised(facts, READERS, notes, f"task {task.name}: "), "limits": limit_facts(task, notes)}

@@ -1,6 +1,7 @@
 """The options of TLS as py-amqp and redis-py apply them, in the parameters that `crates/tls` reads.
 
-What an app leaves out is taken from an `SSLContext`, because the defaults differ between builds of Python.
+What an app leaves out is taken from an `SSLContext`, because the defaults differ between builds of Python. An
+*authority* is a trusted CA certificate. `notes` collects warnings about ignored or weak options.
 """
 
 from __future__ import annotations
@@ -42,15 +43,15 @@ UNVERIFIED = "the certificate is not verified"
 
 
 def amqp_parameters(given: Any, host: str | None, notes: Notes) -> Parameters:
-    """As `SSLTransport` in `amqp/transport.py`. The host name is checked only if the options have one."""
+    """Reads `broker_use_ssl` as py-amqp's `SSLTransport` does, which checks a host name only if one is given."""
     options = known(given if isinstance(given, Mapping) else {}, AMQP_TLS, "broker_use_ssl", notes)
     name = options.get("server_hostname")
     if name is None and "server_hostname" in options:
         # As `establish_connection` in `kombu/transport/pyamqp.py`.
         name = host if host and host != "localhost" else "127.0.0.1"
-    # An exported URL may get another host, which is then the name to check.
+    # A name that only repeats the URL's host is left out, because a URL from `export-config` may get another host.
     named = None if isinstance(name, HostOfUrl) else name
-    if own := options.get("context"):
+    if own := options.get("context"):  # the arguments of `ssl.create_default_context`, which replace all other options
         found = authorities(own.get("cafile"), own.get("capath"), own.get("cadata")) or default_authorities()
         checks = {"ssl_check_hostname": bool(own.get("check_hostname")), "ssl_server_hostname": named}
         if not own.get("check_hostname"):
@@ -118,7 +119,7 @@ def redis_gaps(context: ssl.SSLContext, options: Mapping[str, Any]) -> Iterator[
         yield UNVERIFIED, "ssl_cert_reqs=ssl.CERT_REQUIRED"
     if context.verify_mode != ssl.CERT_NONE and not context.check_hostname:
         yield ANY_HOST, "ssl_check_hostname=True"
-    if version(options.get("ssl_min_version") or context.minimum_version) in range(TLS_1_2):
+    if version(options.get("ssl_min_version") or context.minimum_version) in range(TLS_1_2):  # it may be no number
         yield "versions before TLS 1.2 are allowed", "ssl_min_version=ssl.TLSVersion.TLSv1_2"
 
 
@@ -147,11 +148,11 @@ def set_verify_mode(context: ssl.SSLContext, cert_reqs: Any) -> None:
 
 
 def authorities(file: Any, folder: Any = None, data: Any = None) -> Parameters:
-    """The arguments of `load_verify_locations`."""
+    """The parameters for these arguments of `load_verify_locations`. Certificates in DER become PEM."""
     if data and not isinstance(data, str):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.load_verify_locations(cadata=data)
-        # A server's own certificate is not listed as an authority.
+        # `get_ca_certs` omits a certificate that is no CA, such as a server's own, so the data is then taken whole.
         data = "".join(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True) or [bytes(data)]))
     paths = {"ssl_ca_certs": file, "ssl_ca_path": folder}
     found: Parameters = {name: [text(name, path, [])] for name, path in paths.items() if path}
@@ -176,11 +177,11 @@ def is_loadable(file: str) -> bool:
 
 
 def parameters(context: ssl.SSLContext, given: Parameters) -> Parameters:
-    """What is given, completed by the context."""
+    """The given parameters, with the context's values for verification, ciphers and versions where they lack."""
     usual = ":".join(cipher["name"] for cipher in context.get_ciphers() if cipher["protocol"] != "TLSv1.3")
-    # Python 3.9 does not tell, and leaves OpenSSL's level as it is.
+    # Python 3.9 has no `security_level`, and keeps OpenSSL's default.
     level = getattr(context, "security_level", 1)
-    # OpenSSL understands the word DEFAULT only at the start of a list.
+    # The level goes after the ciphers, because OpenSSL understands the word DEFAULT only at the start of a list.
     ciphers = str(given.get("ssl_ciphers") or usual)
     complete = {
         **given,

@@ -1,4 +1,7 @@
-"""Reports `broker_transport_options` to the messenger (Rust), as kombu reads them for each kind of broker."""
+"""Reports `broker_transport_options` to the messenger (Rust), as kombu reads them for each kind of broker.
+
+A *reader* converts one option to the form that Rust reads, and adds warnings to `notes`.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ def transport_options(conn: Connection, scheme: str, notes: Notes) -> dict[str, 
     options = dict(conn.transport_options)
     if scheme == "sentinel" and isinstance(options.get("sentinel_kwargs"), Mapping):
         options["sentinel_kwargs"] = sentinel_kwargs(options["sentinel_kwargs"], options, notes)
-    options.pop(TRUST_DEFAULTS, None)  # the parameters of TLS have its effect
+    options.pop(TRUST_DEFAULTS, None)  # `tls.py` has already applied it to the list of trusted CAs
     readers: dict[str, Any] = REDIS if scheme.startswith(("redis", "sentinel")) else {"heartbeat": HEARTBEAT}
     if scheme.startswith("postgres"):
         readers = {**readers, "queue_order_strategy": queue_order}
@@ -45,7 +48,7 @@ def sentinel_kwargs(given: Mapping[str, Any], transport: Mapping[str, Any], note
 
 
 def priority_steps(name: str, value: Any, notes: Notes) -> Any:
-    """Rising steps. They name the same lists in any order, so the worker finds every message."""
+    """Sorts the steps. Each names a Redis list whatever their order, so the worker still finds every message."""
     if not isinstance(value, list) or not all(isinstance(step, int) for step in value):
         return value
     if value != sorted(value):
@@ -108,6 +111,7 @@ def pubsub_options(conn: Connection) -> dict[str, Any]:
         "ssl_roots_file": "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH",
     }
     for name, variable in variables.items():
+        # Only the variable counts. A given option is renamed, so the messenger's warning of it names the variable.
         options[f"{name} (use {variable})"] = options.get(name)
         options[name] = os.environ.get(variable) or None
     # gRPC reads the first of these variables that is set.
@@ -122,7 +126,7 @@ def sqs_options(conn: Connection) -> dict[str, Any]:
     import boto3
 
     options = dict(simple(conn.transport_options))
-    # kombu ignores these, and clients and workers have to agree. The messenger logs them as unknown by their new names.
+    # kombu ignores these options, so the messenger must too. It warns of unknown ones, so the new names advise.
     for name in ("ca_bundle", "endpoint_url", "profile", "access_key_id", "secret_access_key", "session_token"):
         options[f"{name} (use AWS_{name.upper()})"] = options.pop(name, None)
     s3_endpoint = os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")

@@ -13,7 +13,7 @@ from celery.utils.text import match_case
 OLD_NAMES = {
     name: sorted(old.format(name).upper() for old in option.old or [name]) for name, option in flatten(NAMESPACES)
 }
-#: Projects pass these on themselves, or use them for their own routes.
+#: Keys that resemble settings, but that projects commonly read themselves.
 COMMON = frozenset({
     "celery_broker_url", "celery_broker_read_url", "celery_broker_write_url", "celery_broker_urls", "broker_urls",
     "celery_queue", "celery_task_queue", "task_queue",
@@ -26,6 +26,7 @@ def typos(conf: Any) -> Iterator[tuple[str, str]]:
     """Each key that has no effect, with the key that would."""
     prefix = conf.prefix or ""
     keys = {key for key in conf.without_defaults() if isinstance(key, str)}
+    # The spellings of each setting that Celery reads, and the setting for each spelling that an app may have meant.
     working = {name: {name, match_case(prefix + name, prefix), *old} for name, old in OLD_NAMES.items()}
     names = {
         spelling.lower(): name
@@ -52,13 +53,13 @@ def in_style_of(key: str, name: str, prefix: str) -> str:
 
 
 def may_be_celerys(key: str, prefix: str) -> bool:
-    """The configuration includes all settings of Django or Flask, which are in upper case."""
+    """Whether the key may be meant for Celery. The configuration also has Django's or Flask's upper-case settings."""
     if key.lower() in COMMON:
         return False
-    if not key.isupper() or prefix and key.startswith(prefix.upper()):
+    if not key.isupper() or (prefix and key.startswith(prefix.upper())):
         return True
     is_old = key.startswith(("CELERY_", "CELERYD_", "CELERYBEAT_")) or key.startswith("BROKER_") and key.count("_") > 1
-    # With another namespace, they may belong to a second app.
+    # Names from before Celery 4 may belong to a second app if this one has another namespace.
     return is_old and prefix.upper() in ("", "CELERY_")
 
 
@@ -68,7 +69,7 @@ def nearest(key: str, spellings: Iterable[str]) -> str | None:
 
 
 def is_near_miss(key: str, spelling: str) -> bool:
-    """Whether one letter is wrong, or two in a `LONG_WORD`. The words that both have at their ends do not count."""
+    """Whether at most one letter is wrong, or two if the words that differ are together as long as `LONG_WORD`."""
     typed, right = key.split("_"), spelling.split("_")
     for end in (0, -1):
         while typed and right and typed[end] == right[end]:

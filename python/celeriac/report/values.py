@@ -1,4 +1,4 @@
-"""Values as apps spell them, in the few forms that the messenger reads.
+"""Converts the values of settings, however an app spells them, to the few forms that the messenger reads.
 
 A value that has no such form is left as it is. If the messenger needs it, it refuses to start and names the setting.
 """
@@ -51,10 +51,10 @@ class Quantity:
     most: int
     #: Whether fractions are rounded up.
     is_whole: bool
-    #: What stands for a number above `most`, and for a negative one.
+    #: The results for a number above `most`, and for a negative one.
     above: int | None = None
     below: int | None = None
-    #: What a negative number is treated as, in words.
+    #: How the warning describes the effect of a negative number.
     negative: str = "no limit"
 
     def __call__(self, name: str, value: Any, notes: Notes) -> Any:
@@ -72,14 +72,14 @@ class Quantity:
         return math.ceil(read) if self.is_whole else read
 
 
-#: Limits that are `None` where there is none.
+#: Readers of limits. They return `None` for no limit.
 LIMIT = Quantity(LARGEST, is_whole=True)
 TIME_LIMIT = Quantity(LONGEST, is_whole=False)
 PRIORITY = Quantity(255, is_whole=True, above=255, negative="not set")
 
 
 def timeout(name: str, value: Any, notes: Notes) -> Any:
-    """A time for which `None` is the default, and within which something has to be possible."""
+    """Reads a timeout. Nothing could succeed within zero seconds, so that becomes `None`, which means the default."""
     read = Quantity(LONGEST, is_whole=False, above=LONGEST, negative="not set")(name, value, notes)
     if read == 0:
         notes.append(f"{name}: {value!r} is treated as not set")

@@ -1,4 +1,4 @@
-"""What the installed packages cannot run of this app. A feature that it needs stops it, and any other gets a note."""
+"""Checks that the installed packages support the features that this app uses (`compat/private_names.py`)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ IMPORTED = {
 
 
 def check_features(worker: Any) -> Iterator[str]:
-    """Exits, or yields a note for each reason why features are off."""
+    """Exits if a needed feature is unsupported. For optional features, it yields one warning for each reason."""
     for module, needed in IMPORTED.items():
         for feature in needed if module in sys.modules else ():
             installed.require(feature)

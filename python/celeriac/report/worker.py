@@ -26,7 +26,7 @@ MESSAGE_HANDLERS = ("create_task_handler", "on_decode_error", "on_invalid_task",
 
 
 def listened(worker: Any) -> list[str]:
-    """The signals that have receivers. A strategy sends `task_received` by itself."""
+    """The signals that the messenger must trigger. With one of Celery's pool classes, Celery sends `task_received`."""
     names = {name for name, one in vars(signals).items() if isinstance(one, signals.Signal) and one.receivers}
     return sorted(names - {"task_received"} if worker.runner.uses_celery_pool else names)
 
@@ -35,7 +35,7 @@ def step_features(worker: Any) -> list[str]:
     """Which blueprints have steps, and whether something adds to `inspect stats`."""
     has_info = any(overrides(step, "info") for step in worker.steps + worker.consumer.steps)
     found = {
-        # `steps` lacks a plain `Step`.
+        # `order` has all bootsteps, while `steps` lacks those that are a plain `Step`.
         "worker": worker.blueprint.order,
         "consumer": worker.consumer.blueprint.order,
         "info": has_info or worker.runner.uses_celery_pool,
@@ -76,7 +76,7 @@ def own_content_type(serializer: Any) -> str | None:
 
 
 def reads_json() -> bool:
-    """An app may register its own functions for JSON: with further types, which is still JSON, or with encryption."""
+    """Whether kombu still decodes plain JSON. An app's own decoder may only add types, or may expect encryption."""
     try:
         return bool(registry._decoders["application/json"]('{"id": 1}') == {"id": 1})
     except Exception:
@@ -99,8 +99,9 @@ def worker_facts(worker: Any) -> dict[str, Any]:
     )  # fmt: skip
     facts: dict[str, Any] = {name: getattr(worker, name, None) for name in names}
     facts["pool"] = worker.runner.name
-    facts["processes"], facts["jobs"] = worker.runner.shape()
+    facts["processes"], facts["jobs"] = worker.runner.shape()  # `jobs` is how many tasks each process runs at once
     facts["prefetch_is_open"] = prefetch_is_open(worker)
+    # With sample lines to imitate, the messenger writes its log itself. Otherwise it passes Python this level and up.
     facts["log_samples"] = log_probe.samples(worker)
     facts["log_through_app"] = None if facts["log_samples"] else logs.level()
     facts["identity"] = process.identity()
@@ -113,11 +114,11 @@ def worker_facts(worker: Any) -> dict[str, Any]:
 
 
 def prefetch_is_open(worker: Any) -> bool:
-    """Whether nobody has said how many messages are prefetched for each process: command line, settings, signals."""
+    """Whether no option, setting or signal sets the prefetch multiplier, so that adaptive delivery may choose it."""
     conf, name = worker.app.conf, "worker_prefetch_multiplier"
     if worker.has_prefetch_option or worker.prefetch_multiplier != conf[name]:
         return False
-    # The app may have set the same number under any name. So the default is marked, and Celery's look-up finds one.
+    # The app may have set the default's value, under any name. So this marks the default, and looks for the mark.
     defaults = conf.maps[-1]
     key = name if name in defaults else "CELERYD_PREFETCH_MULTIPLIER"
     usual = defaults[key]

@@ -35,8 +35,8 @@ HEALTH = {
 
 def prepare(program: str, *arguments: str) -> Callable[[], None]:
     set_program(program)
-    hook.change_loader(celery.loaders.base)
-    preloaded.before_app()
+    hook.change_loader(celery.loaders.base)  # lets the command line have celeriac's settings
+    preloaded.before_app()  # the modules that Celery's own command would have loaded
     return partial(main, *arguments)
 
 
@@ -77,9 +77,9 @@ def run_client(app: Any, words: list[str]) -> None:
 def run_beat(app: Any, given: dict[str, Any], words: tuple[str, ...]) -> None:
     import celery.apps.beat  # creates the logger `celery.beat`, which comes after the app (`logs.py`)
 
-    # The whole hook would import modules later, after `--detach` has closed the package's descriptor.
+    # Only this patch, now: `hook.install` would import modules after `--detach` has closed the zip of this package.
     hook.change_beat(celery.apps.beat)
-    celery.apps.beat.Beat.Service.workers_variables = ()
+    celery.apps.beat.Beat.Service.workers_variables = ()  # the variables of health checks are this scheduler's own
     titles.install()
     for name, (value, text) in HEALTH.items():
         shown = {"metavar": value, "help": text, "help_group": "Options of celeriac only"}
@@ -92,7 +92,7 @@ def run_beat(app: Any, given: dict[str, Any], words: tuple[str, ...]) -> None:
 
 
 def to_environment(_: Any, option: Any, value: str | None) -> None:
-    """The messenger reads these options from there."""
+    """Passes an option of `HEALTH` to the messenger, as an environment variable."""
     if value is not None:
         os.environ[f"CELERIAC_{option.name.upper()}"] = value
 

@@ -34,7 +34,7 @@ class Fallback:
         self.folder, self.environment = os.getcwd(), dict(os.environ)
 
     def run(self, reason: str = "") -> None:
-        """Warns with the reason, if there is one. Returns if the command line does not allow it."""
+        """Replaces this process, after a warning with the reason. Returns only if `program` is empty."""
         if self.program:
             if last_line := reason.strip().rpartition("\n")[2]:
                 print(f"celeriac: continuing without the app's settings: {last_line}", file=sys.stderr, flush=True)
@@ -43,9 +43,12 @@ class Fallback:
 
 
 def prepare(own: str, program: str) -> Callable[[], None]:
-    """`own` is the path of celeriac. `program` is the same for the fallback, or empty if the command needs the app."""
+    """Patches Celery's command to fall back, and returns its main function.
+
+    `own` is the path of celeriac. `program` is the same for the fallback, or empty if the command needs the app.
+    """
     fallback = Fallback(program, tuple(sys.argv[1:]))
-    # Last for now: it may have plugins, and must hide none of Celery's modules.
+    # The current folder may have plugins. During these imports it comes last, so it hides none of Celery's modules.
     current = [] if getattr(sys.flags, "safe_path", False) else [os.getcwd()]
     sys.path.extend(current)
     try:
@@ -57,7 +60,7 @@ def prepare(own: str, program: str) -> Callable[[], None]:
         fallback.run(f"{sys.executable} has no Celery ({error}).")
         raise
     set_program(own)
-    # Celery 5.3 lists the known commands during the next import.
+    # Stubs make Celery accept celeriac's remote control commands. Celery 5.3 lists them during the next import.
     inspect_command(name="cluster", help="Show the leader, the watchers and the members.")(lambda _: None)
     stacks = {"variadic": "ids", "signature": "[id1 [id2 [... [idN]]]]", "help": "Show where the running tasks are."}
     inspect_command(name="stacks", **stacks)(lambda _: None)
@@ -97,6 +100,7 @@ def find_or_fall_back(find: Callable[[str], Any], fallback: Fallback, name: str)
 
 
 def create_context(create: Callable[..., Any], fallback: Fallback, /, *args: Any, **kwargs: Any) -> Any:
+    """Wraps `CLIContext`, where the app is first known: adapts the command, or falls back if the broker is unusable."""
     import click
 
     context, command = create(*args, **kwargs), click.get_current_context().invoked_subcommand
@@ -153,16 +157,16 @@ def try_redis_rights(app: Any) -> None:
 
 
 def prefers_own_client(app: Any) -> bool:
-    """On Pub/Sub, kombu's client leaves subscriptions behind, and its topics have no prefix. `-b` sets the variable."""
+    """Whether to fall back for Pub/Sub, where kombu's client leaves subscriptions behind and prefixes no topics."""
     return (
-        os.environ.get("CELERY_BROKER_URL", "").startswith("gcpubsub:")
+        os.environ.get("CELERY_BROKER_URL", "").startswith("gcpubsub:")  # `-b` sets it
         and not own_setting(app, "celeriac_control_url")
         and all(app.conf[name] == value for name, value in OWN_CLIENT.items())
     )
 
 
 def configure_broadcasts(app: Any) -> None:
-    # RabbitMQ may refuse queues that are neither durable nor exclusive. Celery 5.7 does the same.
+    # RabbitMQ may refuse queues that are neither durable nor exclusive, so these become exclusive, as in Celery 5.7.
     for kind in ("control_queue", "event_queue"):
         app.conf[f"{kind}_exclusive"] = not app.conf.get(f"{kind}_durable")
     if url := own_setting(app, "celeriac_control_url"):

@@ -15,7 +15,7 @@ from . import launch
 
 
 def prepare(descriptor: str) -> Callable[[], None]:
-    """Starts as a worker does, but reports a failure to the command."""
+    """Starts as a worker does, but reports a failure to the Rust command, on the socket with this descriptor."""
     try:
         return partial(main, launch.prepare(descriptor))
     except ModuleNotFoundError as error:
@@ -36,7 +36,7 @@ def main(run_command: Callable[[], None]) -> None:
 
 
 def run_with(app: Any, words: list[str]) -> NoReturn:
-    """Checks an app that is loaded. A child keeps the app, and this process becomes the command."""
+    """Checks an app that a program has already loaded. A forked child keeps it, and this process becomes `celeriac`."""
     from .. import application
 
     program, (ours, theirs) = find_program(), socketpair()
@@ -53,7 +53,7 @@ def run_with(app: Any, words: list[str]) -> NoReturn:
         nowhere = os.open(os.devnull, os.O_RDWR)
         for fd in range(3):
             os.dup2(nowhere, fd)
-        application.of = partial(application.configured, app)
+        application.of = partial(application.configured, app)  # the start uses this app, and imports none
         prepare(str(ours.detach()))()
     finally:
         os._exit(1)

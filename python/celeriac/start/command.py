@@ -21,7 +21,7 @@ AS_SETTINGS = ("disable_prefetch", "pool_start_method")
 
 
 def run(given: dict[str, Any]) -> None:
-    """Runs the worker, and exits with its code. `options.py` describes `given`."""
+    """Runs the worker, and exits with its code. `given` has the options that the Rust command has parsed, by name."""
     try:
         with parse(application.of(given), given) as context:
             command.invoke(context)
@@ -52,7 +52,7 @@ def parse(app: Any, given: dict[str, Any]) -> Any:
 
 
 def words_of(option: Any, given: dict[str, Any]) -> list[str]:
-    """An option of the start message as it would stand on Celery's command line."""
+    """An option's value in `given`, as words of Celery's command line."""
     value = given.get(option.name)
     if value is None or value is False or option.name in AS_SETTINGS:
         return []
@@ -67,12 +67,12 @@ def adjust(values: dict[str, Any], conf: Any, given: dict[str, Any]) -> None:
         values[name] = values[name] or conf.get(f"worker_{name}")
     for name in ("logfile", "pidfile", "statedb"):
         values[name] = path(name, values[name], [])
-    # Celery's command expands these names, and so does the worker.
+    # Celery's command expands `%` in these paths, and the worker does so again, so an escaped one is doubled.
     for name in ("pidfile", "statedb") if versions.IS_5_7 else ():
         values[name] = values[name] and values[name].replace("%%", "%%%%")
-    # The command `celeriac` has detached already. It applies the umask in the foreground, too.
+    # The command `celeriac` has detached already, so user, group and umask change here, also in the foreground.
     process.become(values["uid"], values["gid"], values["umask"])
     values.update(detach=False, uid=None, gid=None)
-    # Celery's command replaces 0, and fixes the setting before receivers of `celeryd_init` can change it.
+    # Only a given value counts. Celery would replace 0, and read the setting before `celeryd_init` can change it.
     multiplier = given.get("prefetch_multiplier")
     values["prefetch_multiplier"] = None if multiplier is None else int(multiplier)

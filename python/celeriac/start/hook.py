@@ -43,8 +43,8 @@ def detach(original: Callable[..., Any], path: str, argv: list[str], **options: 
     from ..messenger.program import find_program
     from ..system.marks import mark_as_module
 
-    mark_as_module(options.pop("executable", None) or path)
-    return original(find_program(), argv[2:], **options)
+    mark_as_module(options.pop("executable", None) or path)  # tells celeriac which Python to use
+    return original(find_program(), argv[2:], **options)  # without `-m celery`
 
 
 def change_beat(module: Any) -> None:
@@ -65,6 +65,7 @@ def change_service(module: Any) -> None:
 
 
 def change_loader(module: Any) -> None:
+    """Lets Celery accept celeriac's own settings as `name=value` on the command line."""
     from ..compat.own_settings import with_type
 
     def cmdline_config_parser(loader: Any, args: Any, *others: Any, **options: Any) -> Any:

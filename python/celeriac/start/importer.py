@@ -14,7 +14,7 @@ from importlib.machinery import ModuleSpec
 from typing import Any
 from zipimport import ZipImportError, zipimporter
 
-#: A descriptor of each zip of `celeriac run`, and what it referred to: a program may close it, and reuse its number.
+#: An open descriptor of each zip file, for `restore`, with its `stat`: a program may close it, and reuse its number.
 _kept: dict[str, tuple[int, os.stat_result]] = {}
 
 
@@ -30,7 +30,7 @@ class Importer(zipimporter):
         return super().get_source(fullname)
 
     def invalidate_caches(self) -> None:
-        """The zip never changes, and it would count as empty if it were missing now."""
+        """Does nothing. The zip never changes, and Python would take it for empty if it had just been deleted."""
 
     def find_spec(self, fullname: str, target: Any = None) -> ModuleSpec | None:
         try:
@@ -56,7 +56,7 @@ class Importer(zipimporter):
 
 
 def code_of(source: bytes, name: str, module: str) -> Any:
-    """Compiles a module, unless the cache has it. Its checksum covers the source, the interpreter and the code."""
+    """Compiles a module, unless it is cached. A cache file has a checksum of 8 bytes, and then the marshalled code."""
     file, folder = f"{module}.{sys.implementation.cache_tag}.{sys.flags.optimize}", open_cache()
     if folder is None:
         return compile(source, name, "exec", dont_inherit=True)
@@ -103,7 +103,7 @@ def restore(archive: str) -> None:
         return
     (kept, original), folder = _kept[archive], os.path.dirname(archive)
     try:
-        # The owner's next `celeriac run` would refuse a folder of another user.
+        # Only the zip's owner restores it, since their next `celeriac run` would refuse a folder of another user.
         if not os.path.samestat(os.fstat(kept), original) or original.st_uid != os.geteuid():
             return
         os.makedirs(folder, 0o755, exist_ok=True)
@@ -120,6 +120,7 @@ def restore(archive: str) -> None:
 
 
 def install(archive: str) -> None:
+    """Makes `Importer` load all that is in this zip. A path without `.zip` is a file in memory, which stays."""
     if archive.endswith(".zip"):
         kept = os.open(archive, os.O_RDONLY)
         _kept[archive] = kept, os.fstat(kept)

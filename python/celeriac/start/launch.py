@@ -1,4 +1,4 @@
-"""The start of an interpreter of the command `celeriac`. A green pool patches Python before Celery loads."""
+"""Starts a worker's Python process. gevent or eventlet must patch Python before Celery loads, so imports are late."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from . import hook
 
 def prepare(*descriptors: str) -> Callable[[], None]:
     """Imports Celery and the package. Returns the main function of the main process, or of a spawned child."""
-    fd, *known = map(int, descriptors)
+    fd, *known = map(int, descriptors)  # the socket to the messenger; only a spawned child gets further descriptors
     if known:
         titles.setproctitle("[celeryd]")
         hook.check_celery()
@@ -25,11 +25,11 @@ def prepare(*descriptors: str) -> Callable[[], None]:
 
         titles.install()
         return partial(spawn.main, fd, *known)
-    given = link.adopt(fd).options
+    given = link.adopt(fd).options  # the command line, as the Rust command has parsed it
     patch(given.get("pool"))
     hook.install(hook.CHANGES)
-    # Before the current folder is in the module path, where an app's `celery.py` would hide Celery.
-    # `celery.apps.worker` follows after the app, because of its logger (`logs.py`).
+    # Celery is imported before the current folder is in the module path, where an app's `celery.py` would hide it.
+    # `celery.apps.worker` is imported only after the app, whose logging setup could disable its logger (`logs.py`).
     hook.check_celery()
     from ..main import state, worker  # noqa: F401
 

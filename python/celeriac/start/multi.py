@@ -42,7 +42,7 @@ class Node(nodes.Node):
         command = re.fullmatch(r"(?:-m )?(?:celery|celeriac) (.+)", cmd or "celery worker --detach")
         if not command:
             raise ValueError(f"--cmd must start with 'celery' or '-m celery', got {cmd!r}")
-        # Celery inserts the global options after this word.
+        # Celery inserts the global options after the word `celery`. `_prepare_argv` then removes that word.
         super().__init__(name, f"celery {command[1]}", *others)
 
     @property
@@ -63,7 +63,7 @@ class Node(nodes.Node):
         return super().start(*args, **kwargs)
 
     def _setdefaultopt(self, options: dict[str, str], names: list[str], default: str) -> None:
-        """Celery creates the folders here, so even `stop` and `names` need the right to write to /var."""
+        """Sets a default path. Celery's method also creates its folder, so even `stop` would need to write to /var."""
         if not any(name in options for name in names):
             options[names[0]] = shlex.quote(default)
 
@@ -76,7 +76,7 @@ class Parser(nodes.MultiParser):
     """Refuses ranges that are too long."""
 
     def parse(self, p: Any) -> Any:
-        ranges = [*p.values, *p.namespaces] if len(p.values) == 1 else []
+        ranges = [*p.values, *p.namespaces] if len(p.values) == 1 else []  # Celery expands them only beside one value
         for part in ",".join(ranges).split(","):
             end = re.fullmatch(r"(?:\d+-)?(\d+)", part)
             if end and int(end[1]) > MAX_NODES:

@@ -1,4 +1,4 @@
-"""`celeriac.install()`: the hook, and celeriac's commands within Celery's."""
+"""`celeriac.install()`: takes over Celery's worker and scheduler, and adds celeriac's commands to Celery's."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Installs the hook in every interpreter that `celeriac run` starts. `PYTHONPATH` has this file under two names.
+"""Calls `celeriac.install()` in every interpreter that `celeriac run` starts. `PYTHONPATH` has it under two names.
 
 Python imports it as `sitecustomize`, unless a launcher has put its own module of that name first. In that case the
 program imports it as `celery`, from the folder `fallback` of the zip.

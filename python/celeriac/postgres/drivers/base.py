@@ -1,4 +1,4 @@
-"""What a link needs of a driver. A cursor cannot give up a silent server, so no driver waits by itself."""
+"""The interface of a driver. It never blocks, but calls a `Wait`, so that its caller can give up on a silent server."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Driver(ABC):
 
     @abstractmethod
     def process(self) -> int:
-        """The id that the login has named."""
+        """The id of the server's process, as the login has reported it. A pooler reports a made-up one."""
 
     @abstractmethod
     def is_idle(self) -> bool: ...

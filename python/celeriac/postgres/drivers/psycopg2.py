@@ -12,7 +12,7 @@ from psycopg2 import extensions
 
 from .base import Driver, Failure, Row, Wait, log_notice
 
-#: The app may have registered its own readers for the whole process.
+#: The standard type casters, set for each connection because the app may have replaced them for the whole process.
 READERS = (extensions.UNICODE, extensions.UNICODEARRAY, extensions.FLOAT, extensions.FLOATARRAY)
 
 

@@ -35,13 +35,14 @@ class Psycopg3(Driver):
 
     def call(self, statement: str, values: Sequence[bytes | str | None], wait: Wait) -> Row:
         encoded = [value.encode() if isinstance(value, str) else value for value in values]
-        formats = [int(isinstance(value, bytes)) for value in values]
+        formats = [int(isinstance(value, bytes)) for value in values]  # 1 is binary, and 0 is text
         results: list[Any] = []
         try:
             self.pgconn.send_query_params(statement.encode(), encoded, None, formats, pq.Format.BINARY)
             self.receive(results, wait)
         except psycopg.Error as error:
             self.close()
+            # If the server has sent an error before the connection broke, the loop below raises that instead.
             if not results or results[0].status != pq.ExecStatus.FATAL_ERROR:
                 raise Failure(str(error)) from None
         for result in results:

@@ -1,4 +1,4 @@
-"""The asynchronous connections of SQLAlchemy and psycopg."""
+"""Adapts asynchronous connections of SQLAlchemy and psycopg for `send_in`, as `callers.py` does the others."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .callers import Alchemy, Psycopg
 class AsyncAlchemy:
     def __init__(self, connection: Any, session: Any = None) -> None:
         self.connection = connection
-        #: It answers what needs no query.
+        #: The synchronous adapter, for the checks that need no query.
         self.plain = Alchemy(connection.sync_connection, session)
 
     async def fetch(self, sql: str, *values: str) -> Any:
@@ -37,7 +37,7 @@ class AsyncPsycopg:
             return await cursor.fetchone()
 
     async def after_commit(self, action: Callable[[], Awaitable[Any]]) -> None:
-        await action()
+        await action()  # only tests call this, and psycopg has no hook for commits
 
 
 async def async_caller_of(given: Any) -> AsyncAlchemy | AsyncPsycopg:

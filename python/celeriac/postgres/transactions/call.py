@@ -27,17 +27,17 @@ from .callers import Caller
 from .destination import Destination
 from .error import TransactionError
 
-#: All drivers pass Base64 alike, in any encoding. `resumable/orm_hooks.py` knows the comment.
+#: Base64 passes all drivers and encodings unchanged. By the SQL comment, resumable tasks recognize this as a write.
 INSERT = """/* celeriac sends tasks */ SELECT encode(convert_to(@schema@.send_in(
     convert_from(decode(CAST(%s AS text), 'base64'), 'UTF8'), decode(CAST(%s AS text), 'base64')), 'UTF8'), 'base64')"""
 
 
 class Call:
     def __init__(self, app: Any, task: Any = None, is_optional: bool = False) -> None:
-        """`task` is that whose `delay_on_commit` makes the call. An optional call can leave it to Celery."""
+        """`task` is set if its `delay_on_commit` makes the call. With `is_optional`, Celery can send it later."""
         self.task, self.is_optional = task, is_optional
         self.broker = broker_of(app.pool.connection)
-        self.destination = Destination(self.broker)
+        self.destination = Destination(self.broker)  # checks that the transaction can write to this broker
         self.parent_id = running_task_id()
         #: How many calls of `send_task` are under way. Signal receivers and routers run within the first.
         self.depth = 0
@@ -45,7 +45,7 @@ class Call:
         self.rows: list[Outgoing] = []
         self.size = 0
         self.events: list[Outgoing] = []
-        #: It is set if the tasks have to wait for callbacks of the commit.
+        #: Set by `setting.join` if the tasks must wait for Django's earlier `on_commit` callbacks, by an UPDATE.
         self.delay: Delay | None = None
 
     def run(self, caller: Caller, send: Callable[[], Any]) -> Any:
@@ -68,7 +68,7 @@ class Call:
 
     @contextmanager
     def collecting(self) -> Iterator[None]:
-        """After an exception it goes on collecting, because the thread of a cancelled coroutine still sends."""
+        """Sets `COLLECTOR`. An exception does not set `has_ended`, since a cancelled coroutine's thread still sends."""
         token = COLLECTOR.set(self)
         try:
             yield
@@ -94,6 +94,7 @@ class Call:
         self.size += len(message.envelope) + len(message.body)
         if self.size > MAX_SIZE:
             raise TransactionError(f"The messages of one call can have {MAX_SIZE} bytes in all")
+        # The message carries the exchange's type and bindings if the transaction may not see them in the database.
         declared = broker.topology.facts_of(message.facts["exchange"], self.destination.has_snapshot)
         self.rows.append(message.but(**declared))
         return True
@@ -108,6 +109,7 @@ class Call:
         return self.destination.in_schema(INSERT), b64encode(facts.encode()).decode(), b64encode(content).decode()
 
     def conclude(self, row: Any) -> None:
+        """Reads the insert's answer. A thread then checks priorities, and wakes workers after the commit."""
         answer = json.loads(b64decode(row[0]))
         if "missing" in answer:
             raise TransactionError(f"The broker has no exchange {answer['missing']}")
@@ -140,7 +142,7 @@ def running_task_id() -> Any:
 
 
 def is_sending(task: Any) -> bool:
-    """Whether the task's `delay_on_commit` is in one of its methods that send."""
+    """Whether this task's `delay_on_commit` is calling its `delay` or `apply_async`, which may call it again."""
     call = COLLECTOR.get()
     return isinstance(call, Call) and call.task is task and not call.depth and call.is_own()
 
@@ -150,7 +152,7 @@ def send_task(app: Any, /, *args: Any, **options: Any) -> Any:
         return celerys_send_task(app, *args, **options)
     call.depth += 1
     try:
-        # Another kind of broker would take the task at once.
+        # It checks the broker before the send, because one of another kind would deliver the task at once.
         if call.is_own():
             producer = options.get("producer") or options.get("publisher") or app.pool
             call.require_own(broker_of(options.get("connection") or producer.connection))
@@ -163,7 +165,7 @@ def send_task(app: Any, /, *args: Any, **options: Any) -> Any:
 
 
 def free_connection(app: Any) -> Any:
-    """Waits for a connection of the pool until `LIMIT`. kombu has no such limit, and the holders may wait for us."""
+    """Waits for kombu's pool only until the deadline `LIMIT`, because its holders may wait for this transaction."""
     while monotonic() < LIMIT.get():
         try:
             return app.pool.acquire(block=False)

@@ -1,7 +1,7 @@
 """Delays a task until Django's earlier `on_commit` callbacks have run, which may clear a cache that it reads.
 
-Its row waits as for a countdown, and one more callback ends that. If the process dies first, the countdown does.
-The transaction may go on for long, so its last statement starts the countdown again.
+The task is inserted with a short countdown, and one more callback removes that. If the process dies first, the task
+starts when the countdown ends. A transaction may be long, so the countdown is restarted just before its commit.
 """
 
 from __future__ import annotations
@@ -34,17 +34,18 @@ SELECT ARRAY(SELECT DISTINCT queue FROM released), set_config('synchronous_commi
 
 
 class Delay:
-    """It is itself the callback that ends the wait."""
+    """The countdown of one call's tasks. The object is also the `on_commit` callback that removes it."""
 
     def __init__(self, server: Server, destination: Destination) -> None:
         self.server, self.destination = server, destination
         #: When `due` was set, by this process's clock.
         self.start = 0.0
         self.task_ids: list[str] = []
-        #: By the server's clock. It tells these rows from others with their ids.
+        #: The end of the countdown, by the server's clock. It distinguishes these messages from others with their ids.
         self.due: float | None = None
 
     def apply(self, message: Outgoing, now: float) -> Outgoing:
+        """Adds the countdown, unless the task has its own. `now` is the server's time."""
         if message.facts.get("due", 0) > now:
             return message
         self.task_ids.append(message.facts["task_id"])
@@ -59,7 +60,7 @@ class Delay:
             self.due, self.start = due, now
 
     def __call__(self) -> None:
-        """It raises nothing, because Django would skip the later callbacks."""
+        """Makes the tasks due, and wakes the workers. It raises nothing, because Django would skip later callbacks."""
         deadline = monotonic() + TIMEOUT
         try:
             if self.task_ids:
@@ -71,7 +72,7 @@ class Delay:
 
 @cache
 def restart_at_commits() -> None:
-    """Django has no hook before a commit. Its list has lost the callbacks of savepoints that were rolled back."""
+    """Patches Django's `commit` to restart the countdowns. Django has dropped those of rolled-back savepoints."""
     from django.db.backends.base.base import BaseDatabaseWrapper
 
     original = BaseDatabaseWrapper.commit

@@ -1,4 +1,4 @@
-"""The connections of Django, SQLAlchemy and psycopg. It imports none of them that the app has not imported."""
+"""One interface to the connection of a caller of `send_in`. It imports no library that the app has not imported."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Caller:
         raise NotImplementedError
 
     def after_commit(self, action: Callable[[], Any]) -> None:
-        """Only for tests. psycopg has no such hook."""
+        """Runs the action after the commit, for tests that imitate the send. psycopg has no hook, so it runs now."""
         action()
 
     def require_postgres(self) -> None:
@@ -63,7 +63,7 @@ class Alchemy(Caller):
         return str(self.connection.dialect.name)
 
     def is_in_transaction(self) -> bool:
-        # Before version 2, a connection begins no transaction by itself. SQLite's driver has -1 for a default.
+        # SQLAlchemy 2 begins a transaction by itself. `is True`, because SQLite's default for `autocommit` is -1.
         begins = not sys.modules["sqlalchemy"].__version__.startswith("1.")
         is_autocommit = getattr(self.connection.connection.dbapi_connection, "autocommit", False) is True
         return bool(begins or self.connection.in_transaction()) and not is_autocommit
@@ -84,7 +84,7 @@ class Psycopg(Caller):
         return not self.connection.autocommit or self.connection.info.transaction_status.name != "IDLE"
 
     def fetch(self, sql: str, *values: str) -> Any:
-        """The app's kinds of cursors and rows do not apply, and a pooler may not know a prepared statement."""
+        """It uses a plain cursor, whatever the app's factories, and prepares nothing, because of poolers."""
         from psycopg import Cursor, rows
 
         with Cursor(self.connection, row_factory=rows.tuple_row) as cursor:

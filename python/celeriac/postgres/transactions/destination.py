@@ -1,4 +1,8 @@
-"""Checks that the caller's transaction can write to the broker. The query cannot fail, so that stays usable."""
+"""Checks that the caller's transaction can write to the broker's database.
+
+The caller runs `question` on its own connection, and `check` compares the answer with the *identity* of the database
+that the broker's connection reaches. The query cannot fail, so the transaction stays usable after a refusal.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from .error import TransactionError
 
 #: How long a call waits for the broker's own connection. Open transactions may have all connections of a pooler.
 MAX_WAIT = 1.0
-#: Clones and replicas share their system identifier, but not the microsecond of their start.
+#: The server's start time and the database's name. Its system identifier would not do, since clones share that.
 IDENTITY = "CAST(extract(epoch FROM pg_postmaster_start_time()) * 1000000 AS bigint), CAST(current_database() AS text)"
 QUESTION = f"""{ON_PRIMARY}SELECT {IDENTITY}, pg_is_in_recovery(), current_setting('transaction_read_only') = 'on',
     current_setting('transaction_isolation') IN ('repeatable read', 'serializable'), CAST(current_user AS text),
@@ -43,12 +47,12 @@ class Destination:
         return sql.replace("@schema@", f'"{self.address.schema}"')
 
     def prepare(self) -> None:
-        """The broker's first connection installs the schema, so it comes before the question."""
+        """Call it before `question`, because the broker's first connection installs the schema."""
         if not self.broker.identity:
             self.ask_broker()
 
     def ask_broker(self) -> None:
-        """Without an answer in time, it forgets the last one, and leaves the question to the chores."""
+        """Fetches the broker's identity. After `MAX_WAIT` it clears that, and leaves the query to a thread."""
         broker = self.broker
         if "identity" in broker.chores.waiting:
             return broker.commits.start()
@@ -77,7 +81,7 @@ class Destination:
             raise self.refusal("its connection leads to a replica")
         if (started, database) != self.broker.identity:
             self.ask_broker()  # the server may have restarted
-        # Until the broker answers, a database with its name and its schema passes for it.
+        # While the broker's identity is unknown, any database with the same name and a usable schema is accepted.
         known = self.broker.identity or (started, self.address.given.get("dbname", database))
         if (started, database) != known:
             where = "" if started == known[0] else " of another server"

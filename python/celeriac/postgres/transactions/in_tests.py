@@ -11,12 +11,12 @@ from ...compat.brokers import described
 
 Action = Callable[[], Any]
 
-#: Those of SQLAlchemy's sessions and connections.
+#: The actions that wait for the commit of each session or connection of SQLAlchemy.
 pendings: WeakKeyDictionary[Any, Pending] = WeakKeyDictionary()
 
 
 class Followed(str):
-    """The URL that stands for the app's own in Django's tests (`django_tests.py`)."""
+    """Marks a broker URL that `django_tests.py` has redirected, to Django's test database or to `memory://`."""
 
     __slots__ = ()
 
@@ -36,7 +36,7 @@ def is_test(app: Any, connection: Any = None) -> bool:
 
 
 def frozen(signature: Any, options: dict[str, Any]) -> tuple[Any, Any]:
-    """A copy that has its ids, and its result."""
+    """A copy of the signature with fixed task ids, and its `AsyncResult`, which the caller gets before the send."""
     signature = signature.clone()
     if options.get("task_id"):
         signature.set(task_id=options["task_id"])
@@ -81,7 +81,7 @@ def of_session(session: Any) -> Pending:
     def on_commit(_: Any) -> None:
         pending.has_committed = True
 
-    # Only now can an eager task use the session.
+    # The actions run here and not in `on_commit`, where an eager task could not yet use the session.
     def on_end(_: Any, transaction: Any) -> None:
         is_kept, pending.has_committed = pending.has_committed, False
         if transaction.nested:
@@ -104,7 +104,7 @@ def of_connection(connection: Any) -> Pending:
         return pendings[connection]
     pending = pendings[connection] = Pending()
 
-    # The event comes before the commit, and the tasks need their rows.
+    # SQLAlchemy calls this before it commits. The tasks must see the transaction's data, so this commits first.
     def on_commit(connection: Any) -> None:
         if any(pending.levels):
             connection.connection.commit()

@@ -19,7 +19,7 @@ from .error import TransactionError
 
 SETTING = "celeriac_send_in_transaction"
 DJANGO_TASK = "celery.contrib.django.task"
-#: They take a lock when they send, and drop further calls until the task has run.
+#: These task classes take a lock when they send, and drop further calls until the task has run.
 LOCKING_CLASSES = ("celery_once.QueueOnce", "celery_singleton.Singleton")
 #: For so many seconds a call without the setting waits for the broker's own connection. Open transactions, this one
 #: among them, may have all connections of a pooler.
@@ -50,7 +50,7 @@ def joining(name: str, original: Any) -> Any:
 
 
 def applies(app: Any) -> bool:
-    """Whether the app demands it. Raises `TransactionError` if the app then has another broker."""
+    """Whether `SETTING` is true, outside of tests. Raises `TransactionError` if the broker is then not PostgreSQL."""
     if not own_flag(app, SETTING, False):
         return False
     from .call import require_postgres
@@ -69,7 +69,7 @@ def counts_from_send(task: Any, options: dict[str, Any]) -> bool:
 
 
 def join_if_possible(task: Any, send: Any) -> bool:
-    """Whatever has gone wrong here, Celery's method meets it again after the commit, and raises it there."""
+    """Joins, or returns false after an error. Celery's method then sends after the commit, and raises what persists."""
     from logging import getLogger
 
     from celery.exceptions import SoftTimeLimitExceeded
@@ -101,7 +101,7 @@ def has_own_send(task: Any) -> bool:
 
 
 def join(task: Any, send: Any, is_optional: bool = False) -> bool:
-    """Returns false if the call is left to Celery's method."""
+    """Calls `send` so that its tasks are inserted in Django's transaction. False leaves the call to Celery's method."""
     from django.db import transaction
 
     from ..address import warn_once
@@ -119,10 +119,11 @@ def join(task: Any, send: Any, is_optional: bool = False) -> bool:
     if is_test(task.app, connection) or not may_join(task):
         return False
     call, callbacks = Call(task.app, task, is_optional), len(connection.run_on_commit)
+    # Earlier `on_commit` callbacks may prepare what the task reads, so a `Delay` holds the task until they have run.
     call.delay = Delay(call.broker.server, call.destination) if callbacks else None
     try:
         call.run(Django(connection), send)
-    except Overdue:
+    except Overdue:  # `MAX_WAIT` has passed
         if not call.is_stored:
             raise
     if call.rows and call.delay:
@@ -160,7 +161,7 @@ def start_beat(original: Any, service: Any, /, *args: Any, **kwargs: Any) -> Any
 
 
 def check(app: Any) -> bool:
-    """Like `applies`, for a process that starts."""
+    """`applies` for a starting worker or scheduler, which exits on a wrong setting."""
     from celery.exceptions import ImproperlyConfigured
 
     try:
