@@ -9,7 +9,7 @@ use std::ptr::null_mut;
 
 use mimalloc::MiMalloc;
 
-/// Smaller blocks are reused, which saves the page faults.
+/// Blocks of this size or more are mapped from the kernel. mimalloc reuses smaller ones, which saves page faults.
 const LARGE: usize = 4 << 20;
 /// The alignment that each mapping has.
 const PAGE: usize = 4096;

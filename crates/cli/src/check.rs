@@ -8,9 +8,10 @@
 //! | `health` | the address and the file of health checks |
 //! | `uses` | what the worker would do on a broker |
 //! | `broker`, `tls`, `rights`, `rabbitmq`, `limits`, `postgres`, `requests` | whether the brokers allow that |
-//! | `cluster_limits` | the limit store, and workers that do not obey them |
+//! | `eviction` | whether a full Redis deletes queues |
+//! | `cluster_limits` | the limit store, and running workers that ignore the tasks' limits |
 //! | `store` | the result store and the fast paths |
-//! | `defaults` | the mode of delivery, and its prices |
+//! | `defaults` | the mode of delivery and the cures, with their trade-offs |
 //! | `findings`, `output` | the result, as text or as JSON |
 
 mod app;
@@ -43,7 +44,7 @@ use self::options::Options;
 use self::process::{AppProcess, NotLoaded, Source};
 use crate::python::{self, Stop, inherited, plugin};
 
-/// The name that an app's own command `check` does not hide.
+/// A second name of this command. If the app adds its own `check` to Celery, that one runs under the name `check`.
 pub const OTHER_NAME: &str = "check-worker";
 
 /// Runs a command line, whose command is at this position.
@@ -55,7 +56,8 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     check(words, at, Source::CommandLine { may_be_hidden })
 }
 
-/// `check-loaded FD PID check ...`, which a program runs after it has forked (`python/celeriac/start/check.py`).
+/// `check-loaded FD PID check ...`: checks an app that a Python program has already loaded. That program has forked
+/// (`python/celeriac/start/check.py`): its child `PID` has the app, and `FD` is the socket to that child.
 pub fn run_loaded(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let source = || {
         let [fd, pid, _, ..] = &words[at + 1..] else { return None };

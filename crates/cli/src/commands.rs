@@ -18,7 +18,7 @@ type Run = fn(&[String], usize) -> Result<ExitCode, Stop>;
 enum Runner {
     /// This function, which may load a Python app.
     Python(Run),
-    /// The app's own Celery or `celeriac::cli`, as [`client`] chooses.
+    /// The app's own Celery, or `celeriac::cli` (the command line of Rust programs), as [`client`] chooses.
     Client,
     /// This function if the command line names an app, else `celeriac::cli`.
     AppOrBroker(Run),
@@ -30,8 +30,8 @@ enum Runner {
 
 const CELERY: Runner = Python(python::celery::run);
 
-/// The name of each command, its runner, and its line in `--help` unless clap has it or it is not shown. With an app,
-/// its own Celery runs any other command.
+/// The name of each command, its runner, and its line in `--help`. That line is empty for a hidden command, and for one
+/// that clap describes. With an app, its own Celery runs any other command.
 #[rustfmt::skip]
 const COMMANDS: &[(&str, Runner, &str)] = &[
     ("worker", Python(python::worker::run), "Run the tasks of a Python Celery app"),
@@ -101,14 +101,14 @@ pub fn run(args: &[OsString], words: &[String]) -> Option<ExitCode> {
 /// Chooses who runs a client's command. The app's own Celery is preferred, because only that knows its signing, key prefix,
 /// routes and serializers. `None` leaves it to `celeriac::cli`: there is no app, or Celery cannot run it on SQLite.
 fn client(globals: &Globals, name: &str) -> Option<Run> {
-    let is_own_url = |url: &Option<String>| url.as_ref().is_some_and(|url| url.starts_with("sqlite:"));
+    let is_sqlite = |url: &Option<String>| url.as_ref().is_some_and(|url| url.starts_with("sqlite:"));
     if !(globals.has_app || globals.has_config)
-        || is_own_url(&globals.broker)
-        || (name == "result" && is_own_url(&globals.result_backend))
+        || is_sqlite(&globals.broker)
+        || (name == "result" && is_sqlite(&globals.result_backend))
     {
         return None;
     }
-    // A guessed queue or key prefix would lose the task, or erase those of another app.
+    // These never fall back to the URL alone: a guessed queue or key prefix would lose the task, or purge another app.
     if matches!(name, "call" | "purge") {
         return Some(python::celery::run);
     }
@@ -122,7 +122,7 @@ fn client(globals: &Globals, name: &str) -> Option<Run> {
     Some(if url_may_suffice || !globals.has_app { with_app_if_possible } else { python::celery::run })
 }
 
-/// An operator's machine may have the broker's URL, but neither Python nor the app.
+/// Runs the app's Celery, or else `celeriac::cli`: an operator's machine may have neither Python nor the app.
 fn with_app_if_possible(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     match python::celery::try_run(words, at) {
         Err(Stop::Other(error)) => {

@@ -72,6 +72,7 @@ pub fn run(folder: &Path, monitor: Option<u16>) -> Result<ExitCode> {
     Ok(ExitCode::from(INTERRUPTED))
 }
 
+/// Runs the whole demo. `folder` has the files to hash, and `dir` is the temporary folder for the SQLite files.
 async fn play(folder: &Path, dir: &Path, cluster: &mut Cluster, monitor: Option<u16>) -> Result<()> {
     let app = app(dir, monitor.is_some())?;
     let url = match monitor {
@@ -97,7 +98,7 @@ async fn play(folder: &Path, dir: &Path, cluster: &mut Cluster, monitor: Option<
     Ok(())
 }
 
-/// Returns its address.
+/// Starts the monitor, and returns its URL.
 async fn start_monitor(app: &App, dir: &Path, port: u16) -> Result<String> {
     let (port, history) = (port.to_string(), dir.join("monitor.db"));
     let line = ["--port", &port, "--db", &history.to_string_lossy()].map(str::to_owned);

@@ -36,7 +36,7 @@ pub struct Options {
     check: bool,
 }
 
-/// What Python reports beside the facts that a monitor gets.
+/// The field `export` of Python's first message. The rest of that message is what a monitor gets, a [`MonitorStart`].
 #[derive(Deserialize)]
 struct Facts {
     settings: Map,
@@ -45,10 +45,11 @@ struct Facts {
     any_result_url: String,
     routes: Vec<Value>,
     tasks: BTreeMap<String, String>,
-    /// The options of the tasks, as JSON.
+    /// The options of each Python task as JSON, for a Rust task that takes over its name.
     twins: BTreeMap<String, String>,
-    /// As the app's workers have it.
+    /// The setting exactly as the app's workers have it. Recovery compares it to tell that workers share a store.
     result_backend: Value,
+    /// A line for each setting that a Rust program cannot have, with the reason.
     not_exported: Vec<String>,
 }
 
@@ -74,12 +75,14 @@ async fn serve(link: Arc<AppLink>, start: Value) {
     link.finish("exit", i64::from(code).into()).await;
 }
 
+/// Builds the file's content from Python's first message, and writes it or compares it with the existing file.
 fn export(start: &Value) -> Result<()> {
     let app = MonitorStart::read(start)?;
     let mut start = start.as_map().cloned().unwrap_or_default();
     let facts: Facts = from_value(start.remove("export").unwrap_or(Value::Null))?;
     let mut conf = facts.settings;
     let Options { output, check } = Options::try_parse_from(&app.words)?;
+    // Reading the message again with the placeholder's connection turns that into a URL.
     start.insert("connection", facts.any_connection);
     let any_broker_url = MonitorStart::read(&start.into())?.broker.url;
 
@@ -93,7 +96,7 @@ fn export(start: &Value) -> Result<()> {
     exported.settings = settings::changed(&conf, &mut secrets, &mut exported.not_exported);
     exported.url_options = settings::url_options([&any_broker_url, &facts.any_result_url], &mut secrets);
     exported.task_options = facts.twins;
-    // A worker must be able to read the recovery log that it may come to keep.
+    // Rust and Python workers share a recovery log only if it is in plain JSON, since any of them may become the judge.
     let is_json = |setting| conf.get(setting).and_then(Value::as_str) == Some("json");
     if is_json("event_serializer")
         && app.settings.control.accept.allows("application/json")

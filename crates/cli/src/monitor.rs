@@ -28,6 +28,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
         Err(error) => error.exit(),
     };
     if globals.has_app {
+        // The scheduler's entry point loads the app for these commands too.
         return python::beat::run(words, at);
     }
     let app = App::builder("celeriac").without_environment().build().map_err(parts::Error::from)?;
@@ -44,7 +45,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     Ok(ExitCode::from(code))
 }
 
-/// A relative path in the wrong folder would look like a broker on which nothing has happened.
+/// Warns if an SQLite broker's file is missing: a relative path in the wrong folder would look like an idle broker.
 fn warn_of_missing_file(broker: &dyn Transport) {
     if broker.quirks().is_file
         && let Ok(url) = BrokerUrl::parse(&broker.display_url())

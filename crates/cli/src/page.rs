@@ -161,6 +161,7 @@ fn rows(arguments: &[&Arg], name: &str, shown: &mut Shown) -> String {
         let row = format!("| `{usage}` | {meaning} |\n");
         (first(&row), format!("`{usage}`"), row)
     });
+    // Each tuple has the first command with this row, the argument's usage, and the row.
     let text = |rows: &[(String, String, String)]| match rows {
         [(earlier, ..), _, ..] if earlier != name => {
             let usages = Vec::from_iter(rows.iter().map(|(_, usage, _)| usage.as_str())).join(", ");

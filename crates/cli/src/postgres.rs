@@ -63,9 +63,9 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The words end with the command.
+/// The broker's URL: the app's if there is an app, and else the `given` one. `words` end with `postgres`.
 fn broker_url(words: &[String], globals: Globals, given: Option<String>) -> Result<String, Stop> {
-    // The app's transport options may name the schema, so they apply to another URL too.
+    // The app's transport options may name the schema, so a `given` URL goes through the app too, as its option `-b`.
     let (before, command) = words.split_at(words.len() - 1);
     let own = given.iter().flat_map(|url| ["-b".to_owned(), url.clone()]);
     let of_app: Vec<_> = before.iter().cloned().chain(own).chain(command.iter().cloned()).collect();

@@ -43,7 +43,7 @@ pub use error::Stop;
 pub use options::usage;
 pub use parse::command;
 
-/// What the options before the command and the environment name.
+/// The app and the servers that the global options (those before the command) or Celery's variables name.
 pub struct Globals {
     pub has_app: bool,
     /// Whether Celery's default app gets settings from a module or a loader.
@@ -57,7 +57,7 @@ impl Globals {
         let given = parse::parse(globals).unwrap_or_default();
         let option = |key| given.app.get(key)?.as_str().map(str::to_owned);
         let text = |key, name| option(key).or_else(|| variable(name));
-        // A file that happens to be here must not overrule `-b`, as its `broker_write_url` would.
+        // With `-b`, a `celeryconfig.py` in the folder is ignored, since its `broker_write_url` would overrule `-b`.
         let has_file = given.app.get("broker").is_none()
             && Path::new(given.text("workdir").unwrap_or(".")).join("celeryconfig.py").exists();
         Globals {
@@ -69,7 +69,7 @@ impl Globals {
         }
     }
 
-    /// Celery reads `APP` too, which other programs may have set.
+    /// Like `has_app`, but also counts the variable `APP`. Celery reads it, but it may be meant for another program.
     pub fn may_have_app(&self) -> bool {
         self.has_app || variable("APP").is_some()
     }

@@ -72,6 +72,7 @@ fn show(report: &Report, fix: bool, done: &[String]) {
         [vec![queue.name.clone()], lengths, vec![queue.consumers.to_string()]].concat()
     });
     table(&head, rows);
+    // A holder is a connection of celeriac, or all Python workers together, with unacknowledged messages.
     let head = ["Held by", "State", "Messages", "Oldest"].map(str::to_owned);
     let rows = report.holders.iter().map(|holder| {
         let owner = holder.owner.clone().unwrap_or_else(|| "Python's workers".to_owned());
@@ -79,6 +80,7 @@ fn show(report: &Report, fix: bool, done: &[String]) {
         vec![owner, life(holder.life).to_owned(), holder.held.to_string(), oldest]
     });
     table(&head, rows);
+    // The last column counts the bindings of the transient queues of Python workers and clients.
     let head = ["Exchange", "Bindings", "Python's transient"].map(str::to_owned);
     let rows = report
         .bindings

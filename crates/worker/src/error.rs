@@ -29,6 +29,7 @@ impl SendError {
     }
 }
 
+/// Tells the outbox, which retries the writes at the end of a task, what blocks this one. `None` means no retry.
 impl WriteError for SendError {
     fn obstacle(&self) -> Option<Obstacle> {
         match self {
@@ -39,7 +40,7 @@ impl WriteError for SendError {
     }
 }
 
-/// Steps that cannot be ordered.
+/// Why the worker's steps (Celery's bootsteps) cannot be ordered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GraphError {
     /// Two steps have the same label.

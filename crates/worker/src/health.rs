@@ -51,7 +51,8 @@ pub enum Probe {
     Ready,
 }
 
-/// The health and the metrics of one worker. It answers before the worker exists, and after its end.
+/// Answers the health checks and scrapes of one worker, also before the worker exists and after its end. It is
+/// unrelated to the command `celeriac monitor`.
 #[derive(Default)]
 pub struct Monitor {
     pub(crate) measures_tasks: bool,
@@ -94,7 +95,8 @@ impl Monitor {
                     Err("messages wait for the broker".to_owned())
                 }
                 _ if self.dropping_results().is_some() => Err(DROPPING.to_owned()),
-                // The standby of a single active consumer is stalled, and must not block a rolling update.
+                // `consumes` is also true if no message arrives. That is normal for the standby of a queue with a
+                // single active consumer, which must not block a rolling update.
                 state if state.consumes() => self.pool_check.verdict().and(self.broker_check.verdict()),
                 state => Err(state.to_string()),
             },
@@ -133,8 +135,8 @@ impl Monitor {
         self.children.get()?.dropping_results()
     }
 
-    /// Whether the store has refused results for the timeout. A restart may repair that, as by reading a changed password.
-    /// Celery's worker would go on, so that restart must kill no long task.
+    /// Whether the store has refused results for the liveness timeout. A restart may repair that, as by reading a
+    /// changed password. It is false while a long task runs, because Celery's worker would let that task finish.
     fn needs_restart(&self, consumer: &Consumer) -> bool {
         let has_long_task = || {
             let running = consumer.requests.at(Stage::Active);
@@ -144,7 +146,7 @@ impl Monitor {
             && !has_long_task()
     }
 
-    /// Stays true while children are replaced.
+    /// Whether the pool has ever been able to run a task. It stays true while children are replaced.
     fn has_started(&self) -> bool {
         let has_pool = self.consumer().is_some_and(|consumer| {
             // A pool that scales from zero has no child until a task arrives.

@@ -23,7 +23,7 @@
 //! | `publish` | what follows it is sent: callbacks, the rest of its chain, the body of its chord |
 //! | `failed` | if it has failed for good, its message may be kept for a retry |
 //! | `observe` | events and spans report it |
-//! | `request` | the [`Request`], as which the worker has held it, ends |
+//! | `request` | its [`Request`], the worker's record of the task, ends |
 //! | `acks` | its message is settled; with early acknowledgement, before it runs |
 //! | `dispatch` | its slot goes to the next task. This state machine has no I/O, and `consume` drives it. |
 //!

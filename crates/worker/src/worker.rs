@@ -1,7 +1,8 @@
 //! The worker: its configuration by a program, and its life from the start to the end. No other folder uses this one.
 //!
-//! `assemble.rs` builds the parts that the steps share. `run.rs` runs the steps of `builtin_steps.rs` in the order of
-//! `blueprint.rs`, through the states of `shared/lifecycle.rs`. `statedb.rs` keeps what outlasts a restart.
+//! A *step* is what Celery calls a bootstep, and a *native* task is written in Rust. `assemble.rs` builds the state
+//! that the steps share, the [`Consumer`]. `run.rs` runs the steps of `builtin_steps.rs` in the order of `blueprint.rs`,
+//! through the states of `shared/lifecycle.rs`. `statedb.rs` keeps the *state file* of `--statedb`.
 
 mod assemble;
 mod blueprint;
@@ -49,7 +50,7 @@ pub struct Worker {
     revoked: Vec<String>,
     /// Answers the health checks of the command line.
     monitor: Option<Arc<Monitor>>,
-    /// Answers those of the program, once it has asked for it.
+    /// Answers the program's own health checks, once it has called [`health`](Self::health).
     health: OnceLock<Health>,
 }
 
@@ -110,7 +111,7 @@ impl Worker {
         self
     }
 
-    /// Revokes these ids. Those that the state file has as well keep their time there.
+    /// Revokes these ids at the start. An id that the state file has too keeps the time of its revoke from that file.
     #[must_use]
     pub fn revoked(mut self, ids: Vec<String>) -> Self {
         self.revoked = ids;
@@ -140,7 +141,7 @@ impl Worker {
         self
     }
 
-    /// Says that commands of the program's own change nothing, so that no other one waits for them.
+    /// Marks these remote control commands of the program as read-only, so that no other command waits for them.
     #[doc(hidden)]
     #[must_use]
     pub fn reading_commands(mut self, names: impl IntoIterator<Item = String>) -> Self {
@@ -270,6 +271,7 @@ impl Worker {
         let health = health.into_inner().map(|health| health.0);
         assembly.measures_tasks |= health.is_some();
         let mut blueprint = Blueprint::new(builtin_steps::all(steps, commands, handlers))?;
+        // `acknowledged` has the messages that the previous process finished, in case the broker delivers them again.
         let (file, acknowledged) = statedb::open(settings.statedb.as_deref()).await?.unzip();
         let consumer = Arc::new(assembly.assemble(parts, acknowledged.unwrap_or_default()));
         let mut statedb = None;
@@ -289,6 +291,7 @@ impl Worker {
         }
         let running = async {
             let running = with_recovery(&consumer, run::run(&consumer, &mut blueprint));
+            // `keep_during` talks to the limit store meanwhile, and `keeper` deletes the oldest kept failed tasks.
             let running = Box::pin(keep_during(&consumer, running));
             let Some(keeper) = &consumer.keeper else { return running.await };
             tokio::select! {
@@ -313,7 +316,8 @@ impl Worker {
     }
 }
 
-/// Runs the worker's life beside its part in recovery.
+/// Runs `life`. Meanwhile the worker reports its tasks to the recovery log, becomes the judge when one is needed, and
+/// carries out the verdicts that another judge has referred to it.
 async fn with_recovery<T>(consumer: &Arc<Consumer>, life: impl Future<Output = T>) -> T {
     let Some(log) = &consumer.recovery else { return life.await };
     let judging = async {

@@ -1,4 +1,5 @@
-//! What the worker's start says about an app. It takes the steps of `python/messenger/worker.rs` that open nothing.
+//! Finds the errors and warnings that the worker would report at its start. It repeats those steps of
+//! `python/messenger/worker.rs` that open no connection and no file.
 
 use std::sync::mpsc;
 
@@ -39,19 +40,22 @@ pub struct Facts {
     pub has_beat: bool,
     /// The signals whose receivers `python/celeriac/check/main.py` has left out.
     skipped_signals: Vec<String>,
+    /// `worker` and `consumer` if these blueprints have bootsteps, and `info` if something adds to `inspect stats`.
     steps: Vec<String>,
     /// The subject, message and advice of each error that `python/celeriac/check/prerequisites.py` has found.
     problems: Vec<(String, String, String)>,
     /// The names of the tasks that only celeriac awaits.
     coroutines: Vec<String>,
-    /// Those with a coroutine and a synchronous `__call__`, but without the option `awaited_by`.
+    /// The `async def` tasks that have a synchronous `__call__`, and do not say by the option `awaited_by` who awaits.
     undeclared: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct MainFacts {
+    /// Set if only Python has the serializer of events.
     pub event_content_type: Option<String>,
+    /// Whether the app has replaced kombu's JSON decoder.
     pub replaces_json: bool,
 }
 
@@ -71,7 +75,7 @@ pub fn examine(process: &AppProcess, given: &Given, findings: &mut Findings) -> 
     let worker = report.map_err(|error| error.to_string()).and_then(|mut report| {
         let facts = from_value(process.report.clone()).map_err(|error| error.to_string())?;
         describe(&report, &facts, &mut about);
-        refuse(std::mem::take(&mut report.unsupported), given, &mut about);
+        report_unsupported(std::mem::take(&mut report.unsupported), given, &mut about);
         for note in notes(&report) {
             about.warning("settings", note);
         }
@@ -121,7 +125,7 @@ fn describe(report: &Report, facts: &Facts, about: &mut About<'_>) {
     }
 }
 
-/// This is no warning: the worker runs as it is configured, so `--strict` has to pass.
+/// Lists what cannot be checked about `async def` tasks. These are no warnings, so that `--strict` passes.
 fn coroutines(tasks: &[String], pool: &str, about: &mut About<'_>) {
     let Some(names) = first_names(tasks) else { return };
     let message = format!("whether each Celery worker imports celeriac for these async def tasks: {names}");
@@ -144,7 +148,7 @@ fn first_names(tasks: &[String]) -> Option<String> {
     }
 }
 
-fn refuse(unsupported: Vec<String>, given: &Given, about: &mut About<'_>) {
+fn report_unsupported(unsupported: Vec<String>, given: &Given, about: &mut About<'_>) {
     for what in unsupported {
         if given.flag("ignore_unsupported") {
             about.warning("unsupported", what).advise("--ignore-unsupported leaves it out.");

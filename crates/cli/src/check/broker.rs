@@ -1,5 +1,5 @@
-//! Connects to each address of the brokers, once, and looks at the queues. No session is opened: it would consume, and
-//! register this process as a worker.
+//! Connects to each address of the brokers, once, and looks at the queues and the user's rights. It opens no consuming
+//! session, which would take tasks and register this process as a worker.
 //!
 //! An app has up to three brokers: one to read tasks from, one to write them to, and one for events and remote control.
 
@@ -31,6 +31,7 @@ struct Role {
     /// Each URL with its transport, in the order of the failover.
     addresses: Vec<(String, Arc<dyn Transport>)>,
     queues: Vec<TaskQueue>,
+    /// The activities that need rights on this broker, such as consuming a queue or sending events.
     uses: Vec<Use>,
 }
 
@@ -51,8 +52,9 @@ impl Role {
     }
 }
 
-/// An address that has answered, or that has no server.
+/// An address that the worker could use.
 enum Opened {
+    /// A file or memory, so there is no server to connect to.
     Local,
     Connected(Arc<dyn Connection>),
     Postgres(Box<postgres::Server>),
@@ -63,6 +65,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
         let opened =
             join_all(role.addresses.iter().map(|(url, transport)| open(url, &**transport, &role, process)))
                 .await;
+        // The worker would use the first address that answers, so only that one is examined in depth.
         let used = opened.iter().position(Result::is_ok);
         for (index, ((url, transport), opened)) in role.addresses.iter().zip(opened).enumerate() {
             let mut about = findings.about(role.area, Some(&transport.display_url()));
@@ -105,17 +108,19 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
 fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<Role> {
     let report = &worker.report;
     let Some(mut read) = Role::new(Area::Broker, report.read.urls(), process) else { return Vec::new() };
-    let is_apart = !report.read.urls().eq(report.write.urls());
-    let mut write = Role::new(Area::WriteBroker, report.write.urls().filter(|_| is_apart), process);
+    let writes_elsewhere = !report.read.urls().eq(report.write.urls());
+    let mut write = Role::new(Area::WriteBroker, report.write.urls().filter(|_| writes_elsewhere), process);
     let mut control = Role::new(Area::ControlBroker, worker.control_url.as_deref(), process);
     let transport = read.transport();
     let mut about = findings.about(Area::Broker, Some(&transport.display_url()));
     (read.queues, read.uses) = (uses::queues(worker), uses::consuming(worker, &*transport));
     write.as_mut().unwrap_or(&mut read).uses.extend(uses::sending(worker));
 
+    // Failed tasks are kept on the control broker if the tasks' broker has no ledgers, and else where tasks are sent.
     let keeper = control.as_mut().filter(|_| !transport.capabilities().ledgers).or(write.as_mut());
     keeper.unwrap_or(&mut read).uses.extend(uses::keeping(worker));
 
+    // The recovery log is on the first broker that can have it.
     if let Some(recovering) = uses::recovering(worker, &*transport) {
         read.uses.push(recovering);
     } else if let Some(control) = &mut control
@@ -147,6 +152,7 @@ fn roles(worker: &Worker, process: &AppProcess, findings: &mut Findings) -> Vec<
     [Some(read), write, control].into_iter().flatten().collect()
 }
 
+/// The way in which this kind of broker is examined.
 fn check_of(transport: &dyn Transport) -> Check {
     transport.description().map_or(Check::Queues, |broker| broker.check)
 }
@@ -201,13 +207,14 @@ async fn examine_use(
             Err(Error::NotFound(_)) if check_of(transport) == Check::RedisAcl => {
                 about.ok(&subject, "no messages waiting")
             }
+            // The worker creates no queue on SQS if the app has `predefined_queues`.
             Err(Error::NotFound(reason)) if queue.no_declare || reason.contains("predefined_queues") => {
                 about
                     .error(&subject, reason)
                     .advise("The worker does not create this queue. Create it, or leave it out with -X.");
             }
             Err(Error::NotFound(_)) => about.ok(&subject, "not found; the worker creates missing queues"),
-            // The probe of the rights names all that is missing.
+            // This is no error here, because `rights::on_rabbitmq` reports the missing rights below.
             Err(error @ Error::AccessRefused { .. }) if check_of(transport) == Check::AmqpRights => {
                 about.not_checked(&subject, reason(error))
             }

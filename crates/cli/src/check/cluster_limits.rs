@@ -30,6 +30,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
     let Ok(Some(store)) = limit_store(&worker.report) else { return };
     let lacks_schema = findings.lacks_schema;
     let mut about = findings.about(Area::LimitStore, Some(store.display_url()));
+    // The running workers that use the store, and so obey the limits.
     let obeying = match within(process, store.list(Query::default())).await {
         Ok(listing) => listing.workers,
         Err(error) => {
@@ -50,7 +51,7 @@ pub async fn examine(worker: &Worker, process: &AppProcess, findings: &mut Findi
         return about.not_checked("other workers", "the broker's schema is not ready");
     }
     if obeying.is_empty() {
-        // The question would leave its exchanges on a broker that may not have them yet.
+        // Asking by remote control would create its exchanges, and a check must not change a new broker.
         return about.not_checked("other workers", "no worker uses the store yet; the first one asks them");
     }
     match within(process, others(worker, process, &obeying)).await {

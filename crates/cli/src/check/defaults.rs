@@ -1,7 +1,7 @@
 //! The parts of `docs/reference/guarantees.md` that apply to an app. None is a warning, so `--strict` passes.
 //!
-//! A cure is a rule by which the worker avoids a known defect of Celery. Each has a switch. A finding names its gain, and a
-//! price is what the app pays for a cure or for adaptive delivery.
+//! A finding with the subject `gain` names a cure that is on. One with the subject `price` names a drawback of a cure
+//! or of adaptive delivery.
 
 use celeriac_broker::description::Check;
 use celeriac_broker::{QueueKind, Transport};
@@ -22,6 +22,7 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     };
     let mut about = findings.about(Area::Defaults, None);
     let can_adapt = can_adapt(worker, &*broker);
+    // `prefetch_is_open` means that neither the app nor the command line sets the prefetch multiplier.
     let adapts = policy.is_adaptive && can_adapt && report.worker.prefetch_is_open;
     if adapts {
         about.ok("delivery", "adaptive; the prefetch count follows the duration of the tasks");
@@ -45,8 +46,9 @@ pub fn list(worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     about.ok("known defects", "the manual's page on guarantees lists them");
 }
 
-/// Whether adaptive delivery would change the prefetch count, if the app left the multiplier open.
+/// Whether adaptive delivery would change the prefetch count, if the app did not set the prefetch multiplier.
 fn can_adapt(worker: &Worker, broker: &dyn Transport) -> bool {
+    // The type of a queue with `no_declare` is unknown.
     let may_have_quorum_queue = broker.capabilities().quorum_queues
         && uses::queues(worker).iter().any(|queue| queue.queue.kind == QueueKind::Quorum || queue.no_declare);
     !may_have_quorum_queue && !worker.report.uses_celery_pool()
@@ -62,7 +64,7 @@ fn fixed_delivery(policy: &Policy) -> &'static str {
     }
 }
 
-/// Those of `docs/reference/prefetching.md` that a fixed count does not have.
+/// The drawbacks that an adaptive prefetch count has on this broker (`docs/reference/prefetching.md`).
 fn adaptive_prices(broker: &dyn Transport) -> Vec<&'static str> {
     let mut prices = Vec::new();
     let quirks = broker.quirks();
@@ -78,11 +80,11 @@ fn adaptive_prices(broker: &dyn Transport) -> Vec<&'static str> {
     prices
 }
 
-/// A broker can only put an urgent task before those that it still has.
+/// Advises an app with priorities to prefetch less: a broker cannot put an urgent task before prefetched ones.
 fn priorities(worker: &Worker, broker: &dyn Transport, can_adapt: bool, about: &mut About<'_>) {
     let Worker { report, settings, .. } = worker;
     let has_priorities = if broker.quirks().has_priority_steps {
-        // A task inherits `task_default_priority`.
+        // Every queue has priorities here, so only the tasks matter. They inherit `task_default_priority`.
         report.tasks.values().any(|task| task.priority.is_some())
     } else {
         broker.capabilities().priorities

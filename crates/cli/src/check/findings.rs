@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use celeriac_broker::url::sanitize;
 use serde::{Deserialize, Serialize};
 
-/// kombu quotes the start of a password that has an unescaped `/`, `?` or `#` after these words.
+/// If a password has an unescaped `/`, `?` or `#`, kombu's error has these words and then the start of the password.
 const BAD_PORT: &str = "Port could not be cast to integer value";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -45,11 +45,11 @@ pub struct Finding {
 pub struct Findings {
     pub versions: BTreeMap<String, String>,
     pub findings: Vec<Finding>,
-    /// `on`, or `off: ` and the reason, as in `inspect stats`.
+    /// The state of each replacement for a slow function of Celery: `on`, or `off: ` and the reason.
     pub fast_paths: BTreeMap<String, String>,
     #[serde(skip)]
     pub has_results_in_redis: bool,
-    /// A connection to one of the brokers would install its schema, or fail.
+    /// A PostgreSQL broker's schema is not ready. Later checks must not connect, since that would install it or fail.
     #[serde(skip)]
     pub lacks_schema: bool,
 }
@@ -62,7 +62,7 @@ pub struct About<'a> {
 }
 
 impl Findings {
-    /// The parameters of the server's URL are left out.
+    /// Starts adding findings about an area. The server's URL is shown without its password and its parameters.
     pub fn about(&mut self, area: Area, server: Option<&str>) -> About<'_> {
         let server = server.and_then(|url| sanitize(url, "**").split('?').next().map(str::to_owned));
         About { findings: &mut self.findings, area, server }

@@ -1,4 +1,4 @@
-//! Whether the worker could serve its health checks. A running worker keeps its port and its file.
+//! Checks that the worker could serve `--http` and `--liveness-file`, without disturbing a worker that already does.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ const SUBJECT: &str = "health checks";
 
 /// Reads the options and tries the address. Returns the name of the liveness file.
 ///
-/// The worker does this before it adopts the variables that the app sets, so call it before that too.
+/// Call it before `surroundings::adopt`: the worker reads these options before it takes over the app's environment.
 pub fn examine_options(given: &Given, findings: &mut Findings) -> Option<String> {
     let mut about = findings.about(Area::App, None);
     let options = match HealthOptions::read(|name| given.health_option(name)) {
@@ -41,7 +41,7 @@ pub fn examine_options(given: &Given, findings: &mut Findings) -> Option<String>
     options.file
 }
 
-/// Asks the app's process, because only that has changed to the user of `--uid`.
+/// Checks that the liveness file can be written. The app's process tests that, since only it runs as the `--uid` user.
 pub async fn examine_file(name: &str, worker: &Worker, process: &AppProcess, findings: &mut Findings) {
     let obstacle = match parts::file_name(name, &worker.settings.hostname) {
         Ok(path) => process.ask("liveness_file", Map::from_iter([("name", path.as_str().into())])).await,
@@ -57,7 +57,7 @@ pub async fn examine_file(name: &str, worker: &Worker, process: &AppProcess, fin
     }
 }
 
-/// A socket that does not listen takes no probe, and does not keep a starting worker from the port.
+/// Binds the address without listening, so that it takes no health probe and keeps no starting worker from the port.
 fn try_address(address: SocketAddr) -> io::Result<()> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;

@@ -10,12 +10,12 @@ use uuid::Uuid;
 use super::findings::About;
 use super::uses::Use;
 
-/// The queue that lists the apps with a scheduler. It always has a message, unless a process reads that.
+/// The queue that lists the apps with a scheduler. It is empty only while a process reads it, or if a policy clears it.
 const APPS: &str = "celeriac.ledger.beat.apps";
-/// How often it is found empty before that counts, and the pause in between. A reader takes milliseconds.
+/// How often that queue must be found empty to blame a policy, and the pause in between. A reader takes milliseconds.
 const LOOKS: (usize, Duration) = (10, Duration::from_millis(200));
 
-/// Warns only of what it can see within `limit`.
+/// Warns if no further queue can be created, or if a policy drops celeriac's messages. Each probe may take `limit`.
 pub async fn on_rabbitmq(connection: &dyn Connection, uses: &[Use], limit: Duration, about: &mut About<'_>) {
     if uses.iter().flat_map(|usage| &usage.sends).any(|to| to.routing_key == failed::QUEUE) {
         let risk =
@@ -37,7 +37,8 @@ pub async fn on_rabbitmq(connection: &dyn Connection, uses: &[Use], limit: Durat
     }
 }
 
-/// RabbitMQ checks its limits before it refuses an exclusive quorum queue.
+/// RabbitMQ's reason if it has reached its limit of queues. The probe declares an exclusive quorum queue, which is
+/// always refused and so creates nothing. RabbitMQ checks its limits first.
 async fn queue_limit(connection: &dyn Connection) -> Option<String> {
     let name = format!("celeriac.{}", Uuid::new_v4());
     let queues = vec![Queue { kind: QueueKind::Quorum, exclusive: true, ..Queue::new(name) }];

@@ -44,7 +44,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// `None` after the help or the version was printed.
+    /// Divides the words between `check`, which is at `at`, and the worker. Returns `None` after printing the version.
+    /// `is_loaded` says that a program has already loaded the app, so that the words need not name it.
     pub fn parse(words: &[String], at: usize, is_loaded: bool) -> Result<Option<Self>, String> {
         let (mut own, mut worker) = (vec!["check"], words[..at].to_vec());
         worker.push("worker".to_owned());

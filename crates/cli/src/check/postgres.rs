@@ -18,7 +18,7 @@ use super::uses;
 
 /// The connections of a worker, without those of its pool and its scheduler.
 const OWN_CONNECTIONS: usize = 2;
-/// A snapshot is old after so many transactions, or after this time.
+/// A snapshot, which keeps VACUUM from removing dead rows, gets a warning after so many transactions or this time.
 const OLD: (i32, Duration) = (10_000, Duration::from_secs(300));
 /// The most permissions that a finding names.
 const MAX_NAMES: usize = 3;
@@ -92,7 +92,7 @@ impl Server {
     }
 }
 
-/// Tasks send through kombu, so they may fail where the worker itself connects.
+/// Checks that tasks can send. They connect through kombu and Python's driver, which may fail although Rust connects.
 pub async fn examine_sending(process: &AppProcess, about: &mut About<'_>) {
     match process.ask::<Option<()>>("postgres_login", Map::new()).await {
         Ok(_) => about.ok(uses::SENDING, "Python connects too"),
@@ -157,7 +157,7 @@ fn length(queue: &TaskQueue, lengths: Result<(Option<i64>, i64), Error>, about: 
     }
 }
 
-/// A call may have a priority that no task shows.
+/// Says how priorities are ordered, even if no task has one: a single call may still have a priority.
 fn priorities(worker: &Worker, queues: &[TaskQueue], quirks: Quirks, about: &mut About<'_>) {
     const NONE: &str = "they have no effect, because no queue has a max_priority";
     let is_asked_for = worker.report.tasks.values().any(|task| task.priority.is_some());
@@ -172,7 +172,7 @@ fn priorities(worker: &Worker, queues: &[TaskQueue], quirks: Quirks, about: &mut
 
 fn connections(limit: &ConnectionLimit, worker: &Worker, is_pooled: bool, about: &mut About<'_>) {
     let (ConnectionLimit { name, most, used, reserved }, pool) = (limit, &worker.report.worker);
-    // The threads of a process share one connection.
+    // Each process that runs tasks may open a connection to send. The threads of a process share one.
     let senders = match pool.pool.as_str() {
         "prefork" | "spawn" => pool.autoscale.map_or(pool.concurrency, |(highest, _)| highest),
         _ => pool.processes,
@@ -194,6 +194,7 @@ fn connections(limit: &ConnectionLimit, worker: &Worker, is_pooled: bool, about:
     }
 }
 
+/// Warns if the oldest snapshot is old. Its `holder` is a transaction, a replication slot or a standby.
 fn dead_rows(holder: Option<Holder>, about: &mut About<'_>) {
     let is_old = |holder: &Holder| holder.transactions >= OLD.0 || holder.age >= Some(OLD.1);
     let Some(Holder { name, transactions, age }) = holder.filter(is_old) else {

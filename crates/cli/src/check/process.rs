@@ -27,7 +27,7 @@ use crate::python::system;
 
 /// How long the import of the app may take.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(300);
-/// The time for a question besides that for its servers: it may import libraries.
+/// The time that Python gets for a question on top of the timeouts of its servers, since it may import libraries.
 const ALLOWANCE: Duration = Duration::from_secs(10);
 
 /// The exit codes of `main.py`.
@@ -36,9 +36,9 @@ const OWN_COMMAND: i32 = 42;
 
 /// Where the app comes from.
 pub enum Source {
-    /// A new interpreter imports it. With `may_be_hidden`, an own command `check` of the app comes first.
+    /// A new interpreter imports it. With `may_be_hidden`, a command `check` that the app adds to Celery runs instead.
     CommandLine { may_be_hidden: bool },
-    /// This child has it, and the other end of this link.
+    /// The child process with this id has already loaded it, and answers on this socket.
     Loaded(Pid, UnixStream),
 }
 
@@ -135,7 +135,7 @@ impl AppProcess {
     }
 }
 
-/// A child that is killed when this is dropped. It may be older than this program, so tokio cannot own it.
+/// A child that is killed when this is dropped. It may predate this program's `exec`, so tokio cannot own it.
 struct Child(Pid);
 
 impl Child {
@@ -157,7 +157,7 @@ impl Drop for Child {
     }
 }
 
-/// The app's output is dropped: it may contain passwords, and must not mix with JSON.
+/// Starts Python with the app. Its output is dropped: it may contain passwords, and must not mix with JSON.
 fn spawn(options: &Options) -> anyhow::Result<(Pid, UnixStream)> {
     system::check()?;
     let python = find_python(options.given.text("executable").map(Path::new))?;
@@ -168,7 +168,7 @@ fn spawn(options: &Options) -> anyhow::Result<(Pid, UnixStream)> {
     let spawn = || {
         let (ours, theirs) = UnixStream::pair()?;
         fcntl_setfd(&theirs, FdFlags::empty())?;
-        // With `check` among its words, no search for `celery.*worker` finds the process.
+        // Python gets the words of `check`, not of `worker`, so that a search for `celery.*worker` does not find it.
         let (link, words) = (theirs.as_raw_fd().to_string(), env::args_os().skip(1).collect::<Vec<_>>());
         let mut command = python_as_celery(&python, &["start.check".as_ref(), link.as_ref()], &words)?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -29,7 +29,7 @@ enum Right {
     Read,
 }
 
-/// Asks one connection.
+/// Tries rights on one connection, and remembers the answers.
 pub struct Probe<'a> {
     connection: &'a dyn Connection,
     timeout: Duration,
@@ -39,7 +39,7 @@ pub struct Probe<'a> {
 }
 
 impl<'a> Probe<'a> {
-    /// All errors of a probe are those of its connection.
+    /// Looks for a name that can serve as `no_queue`. A probe fails only if its connection does.
     pub async fn new(connection: &'a dyn Connection, timeout: Duration, uses: &[Use]) -> Result<Self, Error> {
         let mut probe = Probe { connection, timeout, no_queue: None, known: BTreeMap::new() };
         let queues: BTreeSet<_> =
@@ -59,7 +59,7 @@ impl<'a> Probe<'a> {
         Ok(probe)
     }
 
-    /// The rights that are missing for a use, and whether all rights could be tried.
+    /// The rights that a use (one activity of the worker) lacks, and whether all rights could be tried.
     pub async fn missing(&mut self, usage: &Use) -> Result<(Vec<String>, bool), Error> {
         let (mut missing, mut is_complete) = (BTreeMap::<_, Vec<_>>::new(), true);
         for (right, name) in rights(usage) {
@@ -83,7 +83,7 @@ impl<'a> Probe<'a> {
     pub async fn conflict(&self, usage: &Use) -> Result<Option<String>, Error> {
         let mut existing = Topology::default();
         let stays = |queue: &&Queue| queue.durable && !queue.auto_delete && !queue.exclusive;
-        // Only the uses that send nothing have the arguments of their queues.
+        // A use that sends may list its queues without their real arguments, which would cause a false conflict.
         for queue in usage.declares.queues.iter().filter(stays).filter(|_| usage.sends.is_empty()) {
             if self.answer(self.connection.queue_len(&queue.name)).await?.is_none() {
                 existing.queues.push(queue.clone());
@@ -109,12 +109,12 @@ impl<'a> Probe<'a> {
         Ok(matches!(refusal, Some(Error::NotFound(reason)) if reason.starts_with("NOT_FOUND - no queue '")))
     }
 
-    /// `None` if that cannot be found out.
+    /// Whether the user has a right to a name, by the requests in the table above. `None` if that cannot be found out.
     async fn has(&mut self, right: Right, name: &str) -> Result<Option<bool>, Error> {
         if let Some(known) = self.known.get(&(right, name.to_owned())) {
             return Ok(Some(*known));
         }
-        let (refusal, kind) = match (right, &self.no_queue) {
+        let (refusal, denial_text) = match (right, &self.no_queue) {
             (Right::Configure, _) => {
                 // A broker that accepted it would delete it with the connection.
                 let arguments = Map::from_iter([("x-expires", Value::Int(-1))]);
@@ -127,7 +127,8 @@ impl<'a> Probe<'a> {
             (Right::Read, None) => return Ok(None),
         };
         let has = match refusal {
-            Some(Error::AccessRefused { reason, .. }) => !reason.contains(kind),
+            // A binding needs rights to two names, and the refusal may be about the other one.
+            Some(Error::AccessRefused { reason, .. }) => !reason.contains(denial_text),
             // RabbitMQ comes to these only after it has checked the right.
             None | Some(Error::Precondition(_) | Error::NotFound(_)) => true,
             Some(_) => return Ok(None),

@@ -1,4 +1,4 @@
-//! Whether the user of a broker may do what the worker would. Each [`Use`] of the broker gets a finding.
+//! Checks the rights of the broker's user. Each [`Use`], an activity such as consuming a queue, gets a finding.
 
 use celeriac_broker::{BrokerUrl, Connection, Error, ExchangeKind};
 use celeriac_protocol::{Map, Value};
@@ -18,10 +18,11 @@ struct Denied {
     user: String,
     /// The server's `maxmemory-policy`.
     eviction: Option<String>,
-    /// What every worker needs.
+    /// The missing ACL rules that every worker needs, such as `+eval`.
     basics: Vec<String>,
     has_tracking: bool,
     may_block: bool,
+    /// The missing permissions of each use, in the order of the question.
     uses: Vec<Vec<String>>,
 }
 
@@ -54,7 +55,7 @@ pub async fn on_rabbitmq(
     limits::on_rabbitmq(connection, uses, process.timeout, about).await;
 }
 
-/// Python asks, since it has kombu's names of keys and channels, and needs the same means for the result store.
+/// Has Python test the user's ACL: it knows kombu's names of keys and channels, and tests the result store likewise.
 /// `role` is `read`, `write` or `control`.
 pub async fn on_redis(
     role: &str,
@@ -103,7 +104,8 @@ pub async fn on_redis(
 
 /// The steps that Python tries for a use, each as an action, a name and a routing key.
 ///
-/// A fanout exchange is a channel, any other one a table of bindings. Only the queues of the latter are lists.
+/// On Redis, a fanout exchange is a pub/sub channel (`subscribe`, `publish`). Any other exchange is a set of bindings
+/// (`table`), and each of its queues is a list for each priority (`lists`). The name "" is the default exchange.
 fn for_redis(usage: &Use) -> Value {
     let exchanges = &usage.declares.exchanges;
     let is_fanout =

@@ -1,4 +1,5 @@
-//! The result store and the fast paths. Both are Python's: the app's own backend stores its results.
+//! Checks the result store, and the *fast paths*: celeriac's replacements for slow functions of Celery. Python examines
+//! both, because the app's own backend stores its results.
 
 use celeriac_protocol::Map;
 use serde::Deserialize;
@@ -15,6 +16,7 @@ struct Store {
     tls: Option<Tls>,
     /// The status, subject, message and advice of each.
     findings: Vec<(Status, String, String, String)>,
+    /// Redis refuses Lua scripts, which the fast path `redis_results` needs.
     refuses_scripts: bool,
 }
 

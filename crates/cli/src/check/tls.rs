@@ -34,6 +34,7 @@ impl Tls {
         };
         let options =
             ["ssl_cert_reqs", "ssl_ca_certs", "ssl_ca_data", "ssl_ca_path", "ssl_certfile", "ssl_keyfile"];
+        // Sentinel has no scheme for TLS. Its parameter `ssl` decides, and without that any TLS option turns TLS on.
         let has_options =
             url.parameter("ssl").is_none() && options.iter().any(|name| url.parameter(name).is_some());
         let is_on = match url.scheme.as_str() {

@@ -1,4 +1,4 @@
-//! What the worker would do on its brokers. The names are those of `celeriac_worker`'s own topologies.
+//! Lists what the worker would declare, consume and send on its brokers, so `rights.rs` can test the user's rights.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub const RANDOM: &str = "c4ec4c4e-c4ec-4c4e-8c4e-c4ec4c4ec4ec";
 #[derive(Clone)]
 pub struct Use {
     pub subject: String,
-    /// What a missing right means.
+    /// Whether a missing right is an error or a warning.
     pub severity: Status,
     /// What to do about a missing right.
     pub advice: &'static str,
@@ -46,7 +46,7 @@ impl Use {
         self
     }
 
-    /// Sends to the first exchange of a topology.
+    /// Adds messages with these routing keys to the first exchange of a topology.
     fn sending(mut self, topology: Topology, keys: &[&str]) -> Self {
         let exchange = topology.exchanges.first().map_or("", |exchange| &exchange.name);
         self.sends.extend(keys.iter().map(|key| Address::exchange(exchange, *key)));
@@ -91,7 +91,7 @@ pub fn consuming(worker: &Worker, transport: &dyn Transport) -> Vec<Use> {
             Status::Warning,
             "Grant them, or RabbitMQ cannot hold tasks until their time.",
         );
-        // The names of the levels in between differ only in their number.
+        // Celery's delayed delivery has a queue for each level. The first and the last stand for all of them.
         for name in [delayed::EXCHANGE.to_owned(), delayed::level(0), delayed::level(delayed::LEVELS - 1)] {
             delay = delay.listening(Topology { queues: vec![Queue::new(&name)], ..Topology::default() });
             delay.sends.push(Address::exchange(name, ""));
@@ -157,7 +157,7 @@ pub fn broadcasts(worker: &Worker, transport: &dyn Transport) -> Vec<Use> {
             answer.listening(control.mailbox(&settings.hostname)).sending(control.replies(), &[RANDOM]),
         );
     }
-    // A worker that has not been asked to keep them goes on without these rights.
+    // Missing rights for the kept revokes are an error only if the app sets `celeriac_keep_revokes` explicitly.
     let keeps_revokes = worker.report.config().is_ok_and(|config| config.celeriac_keep_revokes == Some(true));
     if keeps_revokes && settings.enable_remote_control && transport.quirks().speaks_amqp {
         let keep = Use::new("kept revokes", Status::Error, "Grant them, or turn celeriac_keep_revokes off.");
@@ -182,6 +182,7 @@ pub fn broadcasts(worker: &Worker, transport: &dyn Transport) -> Vec<Use> {
     }
     let gossip = Use::new("gossip", Status::Error, "Grant them, or start the worker with --without-gossip.");
     uses.push(gossip.listening(events.listener(RANDOM, "worker.#")));
+    // Gossip by watchers has an exchange of its own, and needs a broker that returns unroutable messages.
     if settings.gossip_mode != GossipMode::Classic && transport.supports(StandardFeature::Returns) {
         let codec = |setting| OwnSerializer {
             name: worker.report.text(setting).unwrap_or_default().to_owned(),
@@ -194,6 +195,7 @@ pub fn broadcasts(worker: &Worker, transport: &dyn Transport) -> Vec<Use> {
             Some(Arc::new(codec("task_serializer"))),
             of_events.as_ref().map(|codec| codec as &dyn Codec),
         );
+        // The routing keys address all workers, one worker, the leader and the watchers.
         let mut cluster =
             Use::new("cluster", Status::Warning, "Grant them, or the worker uses Celery's gossip.")
                 .listening(exchange.mailbox(RANDOM, &["all.*", "node.0", "lead", "watchers"]))
@@ -206,7 +208,7 @@ pub fn broadcasts(worker: &Worker, transport: &dyn Transport) -> Vec<Use> {
     uses
 }
 
-/// A serializer of the app, as far as the name of the cluster's exchange depends on it.
+/// A stand-in for a serializer of the app. It only supplies what the name of the cluster's exchange is derived from.
 struct OwnSerializer {
     name: String,
     replaces_json: bool,

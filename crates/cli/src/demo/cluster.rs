@@ -25,11 +25,12 @@ pub struct Cluster {
     dir: PathBuf,
     is_monitored: bool,
     workers: Vec<Child>,
-    /// A worker's name, and a line of its log with its time. `None` is its end.
+    /// The channel that collects the log lines of all workers.
     log: (mpsc::UnboundedSender<Line>, mpsc::UnboundedReceiver<Line>),
     killed: Option<Instant>,
 }
 
+/// A worker's name, and a line of its log with its time. `None` means that the worker has ended.
 type Line = (String, Option<(String, Instant)>);
 
 impl Cluster {
@@ -43,7 +44,7 @@ impl Cluster {
         for _ in 0..COUNT {
             self.add().await?;
         }
-        // Nobody would miss a worker that is not a member yet.
+        // The others would not report the victim's death before they know it as a member.
         let deadline = Instant::now() + TIMEOUT;
         let is_complete = |roster: Roster| roster.members.len() == COUNT;
         while !app.cluster().members().await.ok().flatten().is_some_and(is_complete) {

@@ -8,7 +8,7 @@ use celeriac::App;
 use celeriac::exported::Exported;
 use serde_json::Value;
 
-/// The beginnings of the notes after which no call of a moved task works.
+/// The beginnings of those lines of `not_exported` that make the file useless to a Rust program.
 const FATAL: [&str; 5] = [
     "broker_url:",
     "result_backend: a Rust program has no",

@@ -25,7 +25,8 @@ const URLS: [(&str, &str); 4] = [
     ("celeriac_limits_url", "CELERIAC_LIMITS"),
 ];
 
-/// Those that differ from their defaults, without secrets. `not_exported` gets a line for each that Rust refuses.
+/// The settings that differ from their defaults. `secrets` replaces their passwords by the names of variables.
+/// `not_exported` gets a line for each setting that a Rust program refuses.
 pub fn changed(
     conf: &Map,
     secrets: &mut Secrets,
@@ -52,11 +53,12 @@ pub fn changed(
     changed
 }
 
-/// The schemes and parameters of the URLs that the settings make of any address of the broker and of the result store.
+/// The scheme and the parameters that the app's settings add to a URL, such as `rediss://?ssl_cert_reqs=required`.
+/// `urls` are those of the broker and of the result store for [`ANY_HOST`], in the order of [`URLS`].
 pub fn url_options(urls: [&str; 2], secrets: &mut Secrets) -> BTreeMap<String, String> {
     let options = |((setting, prefix), url): ((&str, &str), &str)| {
         let (scheme, query) = (url.split_once(':')?.0, url.split_once('?').unwrap_or_default().1);
-        // Celery sets this one to the host.
+        // A parameter that Celery derives from the host would not fit the real address.
         let own = query.split('&').filter(|option| !option.ends_with(&format!("={ANY_HOST}")));
         let options = format!("{scheme}://?{}", own.collect::<Vec<_>>().join("&"));
         Some((setting.to_owned(), secrets.hide(options.trim_end_matches('?'), prefix)))

@@ -1,5 +1,5 @@
 //! The process that runs `monitor`, `failed`, `limits` or `show` for a Python app. It is a child of the app's process,
-//! which answers its questions over the link.
+//! which answers its questions over a socket, the *link*.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::command::Command;
 use super::python_app::PythonApp;
 use crate::python::{Stop, control_url, failover, link};
 
-/// Runs until the command ends, or the app's process stops it or has ended.
+/// Runs until the command ends, or the app's process stops it or has ended. The next word is the link's descriptor.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     link::run(words.get(at + 1), "monitor", serve)
 }
@@ -33,6 +33,8 @@ async fn serve(link: Arc<AppLink>, start: Value) {
     link.finish("exit", i64::from(code).into()).await;
 }
 
+/// Builds the command and its client from `start`, the message in which Python describes the app. The client's actions
+/// are confined to the tasks and queues of that app.
 fn prepare(link: &Arc<AppLink>, start: Value) -> Result<(Command, Client)> {
     let start = MonitorStart::read(&start)?;
     let transport = failover::transport(&start.broker, &link::credentials(link))?;

@@ -1,4 +1,5 @@
-//! What only the app's own process can do (`python/celeriac/client/answers.py`).
+//! Passes to the app's Python process what the monitor cannot do itself: use the app's serializers, read its results,
+//! and send its tasks. `python/celeriac/client/answers.py` answers, over the socket `link`.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ pub struct PythonApp {
     pub link: Arc<AppLink>,
     pub tasks: HashSet<String>,
     pub has_results: bool,
+    /// Whether the app has replaced kombu's JSON decoder, so that Python must decode JSON too.
     pub replaces_json: bool,
 }
 
@@ -84,6 +86,7 @@ impl TaskApp for PythonApp {
     }
 
     async fn resend(&self, resend: Resend<'_>) -> Result<(), String> {
+        // `reprs` are the original `argsrepr` and `kwargsrepr`, by which a resumable task recognizes its checkpoints.
         let Resend { id, new_id, root_id, queue, reprs, .. } = resend;
         let texts =
             [id, new_id, root_id, queue].into_iter().chain(reprs.into_iter().flat_map(<[_; 2]>::from));

@@ -24,12 +24,14 @@ use super::parse::parse;
 use super::start_message::start_message;
 use super::{celery, plugin, system};
 
-/// Replaces this process by one that loads the app, for `beat` and celeriac's clients. `at` is the position of the command.
+/// Replaces this process by Python, which loads the app and runs the command at `at`. That is `beat`, or a command such
+/// as `schedule`, `monitor` or `export-config`.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     let given = parse(&words[..at]).map_err(Stop::Usage)?;
     if given.flag("help") || given.flag("version") {
         return celery::run(words, at);
     }
+    // `user` has the options that celeriac does not know.
     if let Some(unknown) = given.user.first() {
         return Err(Stop::Usage(format!("No such option: {unknown}")));
     }

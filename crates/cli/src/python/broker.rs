@@ -19,7 +19,7 @@ pub struct Urls {
     pub limits: anyhow::Result<Option<String>>,
 }
 
-/// Those of a worker with these options. This imports the app and stops its process again.
+/// The URLs of a worker with these global options. This imports the app and stops its process again.
 ///
 /// # Errors
 /// When the command line is invalid, or the app cannot be loaded.

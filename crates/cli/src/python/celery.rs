@@ -21,6 +21,7 @@ pub fn try_run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     exec(words, at, &env::current_exe().context("cannot find this program")?)
 }
 
+/// `fallback` is the program that Python runs if it cannot run Celery. An empty path means none.
 fn exec(words: &[String], at: usize, fallback: &Path) -> Result<ExitCode, Stop> {
     let (globals, rest) = words.split_at(at);
     let given = parse::parse(globals).map_err(Stop::Usage)?;

@@ -67,8 +67,8 @@ impl<T: Clone + Send + Sync + 'static> Provider<T> {
         }
     }
 
-    /// Asks in a task of its own. That ends the question even if nobody waits, so no later connection takes an old answer
-    /// for a fresh one.
+    /// Asks the app in a spawned task, which clears `pending` even if no connection waits any more. Otherwise a later
+    /// connection would take the old answer for a fresh one.
     fn ask(self: Arc<Self>) -> Answer<T> {
         let asking = tokio::spawn(async move {
             let answer = (self.app)(self.name.clone()).await;

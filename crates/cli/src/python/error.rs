@@ -14,7 +14,7 @@ pub enum Stop {
     Reported(u8),
     /// The command line is invalid.
     Usage(String),
-    /// An error that the command line of Rust programs has, too.
+    /// An error of `celeriac::cli::parts`, the code that this command shares with the command line of Rust programs.
     Parts(parts::Error),
     /// Any other error.
     Other(anyhow::Error),

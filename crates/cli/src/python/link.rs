@@ -25,7 +25,7 @@ pub fn run<F: Future<Output = ()>>(
     let socket = fd.and_then(|fd| inherited::socket(fd));
     let socket = socket.ok_or_else(|| anyhow!("this command is internal; use `celeriac {command}`"))?;
     parts::on_one_thread(|| async move {
-        // A terminal or a service manager signals all processes, and Python decides.
+        // A terminal or a service manager signals all processes. This one ignores that, and ends when Python says so.
         for kind in
             [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()]
         {

@@ -1,6 +1,7 @@
 //! The messenger: the process that talks to the broker for the main process of a Python app, whose child it is.
 //!
-//! `celeriac messenger FD [WORD]...` gets its end of the link, and the command line if `celeriac worker` has started it.
+//! In `celeriac messenger FD [WORD]...`, `FD` is the *link*, the socket to the main process. The words are the worker's
+//! command line. They are missing if a Python program, not `celeriac worker`, has started the messenger.
 //!
 //! | file | purpose |
 //! |---|---|
@@ -65,6 +66,7 @@ async fn serve(link: UnixStream, words: &[String]) -> Result<(), Stop> {
         Ok(prepared) => prepared,
         Err(stop) => return Ok(MainProcess::refuse(link, stop.print()).await.context("the main process")?),
     };
+    // The scheduler of `worker -B` offers its metrics on this socket.
     let beat_metrics = metrics::socket_name();
     options.insert("beat_metrics", beat_metrics.as_str());
     let started = tokio::select! {
@@ -110,7 +112,8 @@ async fn prepare(words: &[String]) -> Result<(Given, Map, Health), Stop> {
     Ok((given, options, health))
 }
 
-/// How the main process starts the worker anew. Relative paths in the command line refer to the first folder.
+/// The command and the folder with which the main process restarts the worker. That folder is the one before
+/// `--workdir`, because relative paths in the command line refer to it.
 fn restart(words: &[String]) -> std::io::Result<Map> {
     let bytes = |path: std::path::PathBuf| Value::Bytes(path.into_os_string().into_encoded_bytes());
     let command =

@@ -127,7 +127,7 @@ impl Given {
                 let name = format!("{prefix}{}", option.key().to_uppercase());
                 let text = variable(&name).filter(|text| !text.is_empty());
                 let Some(text) = text.filter(|_| !self.has(&option.key())) else { continue };
-                // The messages about Celery's variables stay those of click.
+                // An error names the variable only if it is celeriac's. For Celery's, the message stays that of click.
                 let named =
                     |error| if prefix == "CELERIAC_" { format!("{error} (from {name})") } else { error };
                 match option.takes {
@@ -149,7 +149,7 @@ impl Given {
         [&self.app, &self.own].iter().any(|map| map.get(key).is_some_and(Value::is_true))
     }
 
-    /// The text of one of the own options.
+    /// The value of an option in `own`.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.own.get(key).and_then(Value::as_str)
     }
@@ -208,7 +208,8 @@ fn float(text: &str) -> Option<Value> {
     finite.map(Value::Float).or_else(|| left_to_python::<f64>(text))
 }
 
-/// Text in the shape of a number. Python reads integers of any size, infinity, and the digits of all scripts.
+/// Passes text on unparsed if it looks like a number once all its digits are 0. Python may still accept it, since it
+/// reads integers of any size, infinity, and the digits of all scripts.
 fn left_to_python<T: FromStr>(text: &str) -> Option<Value> {
     number::<T>(&text.replace(char::is_numeric, "0")).ok().map(|_| text.into())
 }

@@ -1,7 +1,7 @@
 //! Adopts what the app has changed in its process during its import (`python/celeriac/report/process.py`).
 //!
-//! Celery's worker is that process. So its clients find the credentials that `load_dotenv` has set, its log has Django's
-//! time zone, and its relative paths follow a `chdir`.
+//! Celery's worker runs in that process, so it sees the credentials that `load_dotenv` has set, Django's time zone, and
+//! a `chdir`. The messenger is another process, and has to copy the environment, the folder and the resource limits.
 
 use std::collections::HashMap;
 use std::env;
@@ -11,10 +11,10 @@ use std::os::unix::ffi::OsStrExt;
 use celeriac_protocol::Value;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Health checks answer while the app loads.
+/// The variables that are read before the app loads, because health checks already answer then.
 const READ_EARLIER: [&str; 3] = ["CELERIAC_HTTP", "CELERIAC_LIVENESS_FILE", "CELERIAC_LIVENESS_TIMEOUT"];
 
-/// Call it before any connection opens.
+/// Applies the field `process` of the report to this process. Call it before any connection opens.
 pub fn adopt(report: &Value) {
     let Some(process) = report.as_map().and_then(|report| report.get("process")?.as_map()) else { return };
     if let Some(variables) = process.get("variables").and_then(Value::as_list) {
@@ -38,7 +38,7 @@ pub fn adopt(report: &Value) {
         let Some(limit) = process.get(name).and_then(Value::as_i64) else { continue };
         let (current, maximum) = (u64::try_from(limit).ok(), getrlimit(resource).maximum);
         let maximum = maximum.zip(current).map(|(maximum, current)| maximum.max(current));
-        // What the app was allowed, this process is too.
+        // A failure is not expected, since the app could set this limit with the same privileges.
         let _ = setrlimit(resource, Rlimit { current, maximum });
     }
 }
@@ -51,6 +51,7 @@ fn variable(entry: &Value) -> Option<(&OsStr, &OsStr)> {
 
 #[expect(unsafe_code, reason = "OpenSSL and the clients of clouds read the real environment")]
 fn set_environment(wanted: &HashMap<&OsStr, &OsStr>) {
+    // `remove_var` may panic for a name with `=`.
     let is_removed = |name: &OsStr| !wanted.contains_key(name) && !name.as_bytes().contains(&b'=');
     // SAFETY: Rust's own functions lock the environment. C code reads it to resolve names and for TLS, and no thread does
     // either before the first connection.

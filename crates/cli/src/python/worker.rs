@@ -58,10 +58,10 @@ fn become_main_process(given: &Given, words: &[String]) -> Result<ExitCode, Stop
     Err(StartError::Spawn(python, error).into())
 }
 
-/// Returns the other end of its link. It ends when that is closed.
+/// Starts the messenger in `folder`, and returns the socket to it. The messenger ends when that socket is closed.
 fn start_messenger(words: &[String], folder: &Path) -> std::io::Result<UnixStream> {
     let (ours, theirs) = UnixStream::pair()?;
-    fcntl_setfd(&theirs, FdFlags::empty())?;
+    fcntl_setfd(&theirs, FdFlags::empty())?; // clears close-on-exec
     let mut command = Command::new(env::current_exe()?);
     command.args(["messenger", &theirs.as_raw_fd().to_string()]).args(words).current_dir(folder).spawn()?;
     Ok(ours)

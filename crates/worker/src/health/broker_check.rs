@@ -2,7 +2,7 @@
 //! quorum queue without a majority, is as silent as an empty queue.
 //!
 //! RabbitMQ reports the length of a quorum queue even without a majority. Only starting a consumer needs one, and that
-//! would take a task. The check therefore consumes an empty quorum queue that has a member on each node.
+//! would take a task. The check therefore consumes the *canary*, an empty quorum queue with a member on each node.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 const CONNECT_PAUSE: Duration = Duration::from_secs(60);
 /// The empty quorum queue, which all workers of a virtual host share.
 const CANARY: &str = "celeriac.majority";
-/// Its members, if the cluster has so many nodes. RabbitMQ advises against more.
+/// The number of its replicas, if the cluster has so many nodes. RabbitMQ advises against more.
 const MEMBERS: i64 = 7;
 /// How long it outlives the last check.
 const EXPIRES: Duration = Duration::from_secs(600);
@@ -71,11 +71,12 @@ impl BrokerCheck {
         }
     }
 
+    /// Runs while the broker has quorum queues. It gives up for good if the broker refuses the canary.
     async fn check_majority(&self, consumer: &Consumer) {
         let mut canary: Option<Canary> = None;
         while consumer.broker.transport.capabilities().quorum_queues {
             sleep(INTERVAL).await;
-            // The worker may have moved to another node.
+            // After a reconnect, the worker may be on another node, so the canary's connection is replaced too.
             let kept = canary.take().filter(|canary| canary.reconnects == consumer.broker.reconnects());
             if !consumer.queues.lock().iter().any(|queue| queue.queue.kind == QueueKind::Quorum) {
                 self.majority.forget();
@@ -142,7 +143,7 @@ impl Question {
         *lock(&self.0) = None;
     }
 
-    /// A refusal is an answer too.
+    /// Sends a request and times it. A permanent refusal counts as an answer, since it shows that the broker responds.
     async fn ask<T>(&self, asking: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         lock(&self.0).get_or_insert_with(Instant::now);
         let answer =

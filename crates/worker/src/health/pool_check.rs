@@ -85,6 +85,7 @@ impl PoolCheck {
         }
     }
 
+    /// Records the outcome of one check, where `None` means healthy, and logs when the verdict changes.
     fn note(&self, reason: Option<String>) {
         let mut fault = lock(&self.fault);
         let (since, was_confirmed) =
@@ -101,6 +102,7 @@ impl PoolCheck {
     }
 }
 
+/// Why the children run no tasks although the ping was answered. `taken_before` is [`taken`] of one interval ago.
 fn find_fault(
     consumer: &Consumer,
     pool: &dyn ChildProcesses,
@@ -117,7 +119,8 @@ fn find_fault(
         && consumer.pool.executor.load() > 0
         && taken(consumer) == taken_before
         && consumer.requests.count(Stage::Active) == 0;
-    // A coroutine that retries or stores its state blocks its loop while the server is away. A restart would not help.
+    // The pool's own fault is ignored while the broker or the store is away. A coroutine that retries or stores its
+    // state blocks its event loop then, and a restart would not help.
     let has_servers = consumer.lifecycle.state().consumes()
         && broker.verdict().is_ok()
         && !consumer.pool.backend.has_outage();

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct QueueLengths(Arc<Mutex<()>>);
 
 impl QueueLengths {
-    /// An unknown length is left out: an autoscaler would take zero for an empty queue.
+    /// Writes the gauge of each queue. An unknown length is left out: an autoscaler would take zero for an empty queue.
     pub(super) async fn write(&self, out: &mut Exposition, consumer: &Consumer) {
         let lengths = tokio::time::timeout(TIMEOUT, self.ask(consumer)).await;
         out.gauge(
@@ -37,7 +37,7 @@ impl QueueLengths {
         let connection = consumer.connection().ok()?;
         let names: BTreeSet<_> =
             consumer.queues.lock().iter().take(MAX_QUEUES).map(|queue| queue.name().to_owned()).collect();
-        // A task of its own keeps the turn after the scrape has given up.
+        // A spawned task holds the lock until the broker answers, even after the scrape has timed out.
         let asking = tokio::spawn(async move {
             let _turn = turn;
             let mut lengths = Vec::new();

@@ -22,7 +22,7 @@ fn tasks(out: &mut Exposition, consumer: &Consumer) {
     out.gauge("celeriac_tasks_running", "Running tasks.").value(requests.count(Stage::Active));
     out.gauge("celeriac_tasks_prefetched", "Tasks waiting for a free slot or for their rate limit.")
         .value(requests.count(Stage::Reserved));
-    // The delivery loop also counts the tasks beyond `worker_eta_task_limit`, but only while it runs.
+    // The delivery loop's count includes the tasks beyond `worker_eta_task_limit`. It is valid only while consuming.
     let scheduled =
         if consumer.lifecycle.state().consumes() { consumer.queues.prefetching().scheduled } else { 0 };
     out.gauge("celeriac_tasks_scheduled", "Tasks waiting for their ETA.").value(scheduled);

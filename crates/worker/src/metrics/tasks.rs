@@ -73,7 +73,8 @@ impl TaskMetrics {
 }
 
 impl Measurement {
-    /// Counts a state. `arrived` is an earlier arrival and `started` the start of the task, in seconds since 1970.
+    /// Counts a state, and records the wait at the start or the runtime at the end. `arrived` is the task's first
+    /// arrival at a worker, if it has waited in the limit store since. Both times are in seconds since 1970.
     pub(crate) fn count(&self, state: TaskState, arrived: Option<f64>, started: Option<f64>) {
         match (state, started) {
             (TaskState::Started, Some(started)) => {
@@ -85,7 +86,7 @@ impl Measurement {
         self.series.states[state as usize].count();
     }
 
-    /// Only the first call counts.
+    /// Records how long the task has run. Only the first call counts.
     pub(crate) fn record_runtime(&self, seconds: f64) {
         if !self.has_runtime.swap(true, Ordering::Relaxed) {
             self.series.runtime.observe(seconds);

@@ -25,7 +25,7 @@ impl AppSettings {
     }
 }
 
-/// For a worker without an app. Nothing could turn its wait for unknown tasks off, so it has none.
+/// For a worker without an app. It does not let unknown tasks wait, because it has no setting to turn that off.
 impl Default for AppSettings {
     fn default() -> Self {
         let policy = Policy { wait_for_unknown: Duration::ZERO, ..Policy::default() };

@@ -1,13 +1,13 @@
-//! Where a worker follows the Celery of a Python app.
+//! Facts about a Python app and its installed Celery that change the worker's behaviour.
 
 use std::collections::{HashMap, HashSet};
 
-/// What depends on the Celery that a Python app has. A Rust program has the default.
+/// A Rust program has the default of these facts.
 #[derive(Debug, Clone, Default)]
 pub struct InstalledCelery {
     /// Whether the worker runs a Python app.
     pub exists: bool,
-    /// Whether it is 5.7 or newer.
+    /// Whether its Celery is 5.7 or newer.
     pub is_5_7: bool,
     /// Whether its kombu is older than 5.7.
     pub has_old_kombu: bool,

@@ -1,4 +1,4 @@
-//! The rules that a worker follows. [`Policy::new`] resolves them once, for the messenger and for Python.
+//! Turns the settings into the flags of the cures and their options, once for both the messenger and Python.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ const WAIT_FOR_UNKNOWN: Duration = Duration::from_secs(600);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Policy {
-    /// The delivery is `celery`, so a cure is on only if the app asks for it.
+    /// `celeriac_delivery` is `celery` (the *preset*), so a cure is on only if the app asks for it.
     #[serde(skip)]
     pub has_preset: bool,
-    /// The worker may hold other messages than Celery's would.
+    /// Adaptive delivery is on, so the worker may prefetch more or fewer messages than Celery's would.
     pub is_adaptive: bool,
     /// Workers record their long tasks, and others fail or recover these after a death.
     pub recovers: bool,
@@ -29,12 +29,12 @@ pub struct Policy {
     /// How long an unknown task waits for a worker that has it.
     #[serde(skip)]
     pub wait_for_unknown: Duration,
-    /// A dead worker's task fails although no stored result would show that it has ended, and although its queue may hold another
-    /// call with the same id.
+    /// A dead worker's task fails even if its outcome is unknown: it stores no result and so may have ended, or its
+    /// queue may hold another call with the same id.
     pub fails_unknown_outcomes: bool,
     /// A redelivered task waits for a silent worker until that counts as dead, instead of a few seconds.
     pub waits_for_first_run: bool,
-    /// The app has asked for protection from tasks that kill workers.
+    /// The app has set `celeriac_max_deliveries`, so recovery stops tasks that keep killing their workers.
     pub guards_against_poison: bool,
     /// The messages of a dead worker return before the visibility timeout.
     pub returns_early: bool,
@@ -54,7 +54,7 @@ pub struct Policy {
     pub has_fast_paths: bool,
     /// The app's connections to a master that Sentinel has replaced are closed.
     pub follows_sentinel: bool,
-    /// The revokes of random ids last, and the broker keeps them and the pauses of queues.
+    /// The revoke of a random UUID never expires. The broker stores these revokes, and which queues are paused.
     #[serde(skip)]
     pub keeps_revokes: bool,
 }
@@ -84,7 +84,7 @@ impl Policy {
         let has_preset = config.celeriac_delivery == Some(DeliveryMode::Celery);
         let is_on = |switch: Option<bool>| switch.unwrap_or(!has_preset);
         let recovers = is_on(config.celeriac_recovery);
-        // Recovery needs it, because the log's records are among the messages of a dead worker.
+        // Recovery implies the early return, since a dead judge holds the recovery log as unacknowledged messages.
         let returns_early = config.celeriac_early_return.unwrap_or(!has_preset || recovers);
         let detects_deaths = !has_preset || recovers || returns_early;
         let wait_for_unknown = if has_preset { Duration::ZERO } else { WAIT_FOR_UNKNOWN };
@@ -120,8 +120,8 @@ impl Policy {
         Policy { guards_against_poison: self.recovers && limit.is_some(), ..self }
     }
 
-    /// Whether a redelivered task waits for its first run even if it cannot be skipped afterwards. By default it does not, because
-    /// it would miss the lock that the first run holds, and do the work again.
+    /// Whether a redelivered task waits for its first run even if it must run afterwards. By default it starts at once,
+    /// so that a lock which the task's own code holds in the first run can still stop it from doing the work again.
     pub fn always_waits(&self) -> bool {
         self.waits_for_first_run || self.guards_against_poison
     }

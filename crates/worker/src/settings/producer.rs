@@ -18,9 +18,9 @@ pub struct ProducerSettings {
     pub max_retries: u32,
     /// `task_default_priority`.
     pub priority: Option<u8>,
-    /// Whether the broker drops every task that expires, as with Celery.
+    /// Whether the broker drops every expired task, as with Celery. If not, a worker stores an awaited one as revoked.
     pub drops_expired: bool,
-    /// Whether `celeriac_keep_revokes` is true, so that it stores each revoke.
+    /// Whether `celeriac_keep_revokes` is true, so that the producer stores each revoke in the broker.
     pub keeps_all_revokes: bool,
     /// The configuration of the events `task-sent`, if they are sent (`task_send_sent_event`).
     pub sent_events: Option<EventSettings>,

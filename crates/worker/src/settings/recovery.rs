@@ -19,21 +19,21 @@ const UNSHARED: [&str; 5] = ["", "disabled", "rpc", "memory", "cache+memory"];
 pub struct RecoverySettings {
     /// The id of the app.
     pub(crate) app: String,
-    /// The name of the log.
+    /// The name of the queue that is the recovery log.
     pub(crate) queue: String,
-    /// The silence after which a worker counts as dead.
+    /// The silence after which a worker counts as dead. With `None`, only a certain death counts.
     pub(crate) lost_after: Option<Duration>,
-    /// The delay of a task's second recovery.
+    /// How long a late task waits after a second worker has died with it.
     pub(crate) backoff: Duration,
     /// A hash of the result store's URL, without its password.
     pub(crate) store: String,
     /// Whether a worker can read the results that another has stored.
     pub(crate) shares_results: bool,
-    /// Whether results are messages to their callers.
+    /// Whether the result backend is `rpc://`, whose results are messages to their callers.
     pub(crate) replies: bool,
     /// Whether a send by a task returns only when the broker has the message.
     pub(crate) confirms_sends: bool,
-    /// Whether tasks send their retries without telling the worker.
+    /// Whether tasks send their retries without telling the worker, so that a dead worker's task may still be queued.
     pub(crate) hides_retries: bool,
     pub(crate) policy: Policy,
 }
@@ -58,35 +58,36 @@ impl RecoverySettings {
         }
     }
 
-    /// What tells workers that they have the same `result_backend`.
+    /// Hashes a `result_backend`. Workers compare these hashes to tell whether they have the same store.
     pub fn hash_store(url: &str) -> String {
         format!("{:016x}", xxh3_64(sanitize(url, "").as_bytes()))
     }
 
-    /// For a program that reaches the store with this hash by another URL.
+    /// Replaces the hash of the store, for a Rust program that reaches a Python app's store by another URL.
     #[must_use]
     pub fn with_store(self, hash: String) -> Self {
         RecoverySettings { store: hash, ..self }
     }
 
-    /// For a Python app. Without confirms, a run that sends a message cannot replace a second one.
+    /// Says whether the broker confirms what a Python app's tasks send. If not, a redelivery is usually not skipped,
+    /// because the messages of the first run may be lost.
     #[must_use]
     pub fn confirming_sends(self, confirms_sends: bool) -> Self {
         RecoverySettings { confirms_sends, ..self }
     }
 
-    /// For a Python app that runs in Celery's own pools.
+    /// Sets `hides_retries`, which is true for a Python app that runs in Celery's own pools.
     #[must_use]
     pub fn hiding_retries(self, hides_retries: bool) -> Self {
         RecoverySettings { hides_retries, ..self }
     }
 
-    /// Whether the log is on, and a broker can have it: it has exclusive consumers, and outlasts a worker.
+    /// Whether recovery is on and this broker can keep the log. That takes exclusive consumers and durable queues.
     pub fn suits(&self, transport: &dyn Transport) -> bool {
         self.policy.recovers && transport.capabilities().ledgers && transport.capabilities().durable
     }
 
-    /// The log and the queue of referrals.
+    /// The log, and the queue of *referrals*: verdicts that the judge cannot carry out and leaves to other workers.
     pub fn queues(&self, transport: &dyn Transport) -> Topology {
         let queues = [&self.queue, &self.referrals()].map(|name| declaration(name, transport));
         Topology { queues: queues.into(), ..Topology::default() }
@@ -102,6 +103,7 @@ impl RecoverySettings {
     }
 }
 
+/// Declares one of these queues. `harmless` adds arguments that protect it from the operator's RabbitMQ policies.
 pub(crate) fn declaration(name: &str, transport: &dyn Transport) -> Queue {
     let mut queue = harmless(Queue { expires: Some(UNUSED), ..Queue::new(name) });
     if transport.capabilities().quorum_queues {

@@ -32,8 +32,8 @@ pub struct Settings {
     pub delayed_queue_kind: QueueKind,
     /// The queues to consume (`-Q`); empty for all known ones, or the default one.
     pub consume_from: Vec<String>,
-    /// Queues that are not consumed (`-X`), even if `consume_from` lists them. None may be left: remote control can add
-    /// some.
+    /// Queues that are not consumed (`-X`), even if `consume_from` lists them. Excluding all queues is allowed, since
+    /// remote control can add some later.
     pub exclude_queues: Vec<String>,
     /// `accept_content`: serializers of the tasks that are accepted.
     pub accept: Accept,

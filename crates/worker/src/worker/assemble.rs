@@ -36,30 +36,35 @@ use crate::task::NativeTask;
 pub(super) struct Assembly {
     pub(super) counters: Arc<Counters>,
     pub(super) shutdown: ShutdownHandle,
+    /// The program's serializer for remote control messages that Rust cannot read.
     pub(super) codec: Option<Arc<dyn Codec>>,
     /// Set if only the program has the serializer of events.
     pub(super) event_codec: Option<Arc<dyn Codec>>,
     pub(super) executor: Option<ExecutorFactory>,
     pub(super) observer: Option<Arc<dyn Observer>>,
-    /// Whether native tasks run on separate threads.
+    /// Whether native tasks, those written in Rust, run on separate threads.
     pub(super) tasks_apart: bool,
     /// Whether tasks have metrics.
     pub(super) measures_tasks: bool,
 }
 
 impl Assembly {
-    /// Creates all components. The executor starts now.
+    /// Creates the state that all steps share, and starts the executor. `acknowledged` has the messages that the
+    /// previous process has finished, from the state file.
     pub(super) fn assemble(mut self, mut parts: Parts, acknowledged: AckHistory) -> Consumer {
         Self::log_missing_features(&parts);
         parts.registry.unshared_unique_keys().iter().for_each(|warning| tracing::warn!("{warning}"));
-        let names = celeriac_limits::Broker::new(&**parts.producer.publisher().transport());
+        // The names under which the limit store knows this broker.
+        let broker_names = celeriac_limits::Broker::new(&**parts.producer.publisher().transport());
         Self::suit_control_broker(&mut parts);
         let settings = Arc::new(parts.settings.clone());
         let mut app = Arc::unwrap_or_clone(parts.app.clone());
         app.policy = app.policy.with_max_deliveries(settings.max_deliveries);
         let app = Arc::new(app);
+        // The keeper saves the messages of failed tasks for a later retry.
         let keeper = parts.producer.failed_store().ok().map(|store| Arc::new(Keeper::new(store, &app)));
         let traffic = Arc::<ClusterTraffic>::default();
+        // PostgreSQL has a row for each revoked id, which the worker must delete if the app takes a revoke back.
         let rows = (parts.transport.quirks().flags_revoked)
             .then(|| Rows::start(parts.producer.publisher().clone(), settings.revoke_expires));
         let requests = HeldRequests::new(acknowledged);
@@ -84,6 +89,7 @@ impl Assembly {
             warned: std::sync::Mutex::default(),
         });
         let outbox = Arc::new(Outbox::new(app.policy.holds_results, settings.result_retry));
+        // `Unrun` ends messages that cannot run here. With `is_final`, it saves them and calls their errbacks.
         let unrun = Arc::new(Unrun {
             producer: parts.producer.clone(),
             keeper: keeper.clone().filter(|_| !parts.producer.is_for_tests()),
@@ -151,7 +157,7 @@ impl Assembly {
             store: parts.store,
             cluster,
             recovery,
-            limiter: parts.limits.map(|store| Limiter::new(store, names)),
+            limiter: parts.limits.map(|store| Limiter::new(store, broker_names)),
             events,
             observer: self.observer,
             counters: self.counters,
@@ -174,7 +180,7 @@ impl Assembly {
     /// Adapts the settings to the broker that carries events, remote control and gossip.
     fn suit_control_broker(parts: &mut Parts) {
         let transport = parts.producer.control_transport().unwrap_or(&parts.transport);
-        // Watchers learn from a returned message that nobody leads.
+        // Gossip by watchers needs the broker to return unroutable messages, which shows that there is no leader.
         if !transport.supports(StandardFeature::Returns) {
             parts.settings.gossip_mode = GossipMode::Classic;
         }
@@ -222,6 +228,7 @@ impl Assembly {
             outbox: outbox.clone(),
             join_timeout: settings.result_chord_join_timeout,
         };
+        // These are Celery's built-in tasks, such as `celery.map`, `celery.accumulate` and `celery.chord_unlock`.
         parts.registry.add_maps();
         if parts.registry.task(Accumulate.name()).is_none() {
             parts.registry.add(Accumulate);

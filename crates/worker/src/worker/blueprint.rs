@@ -51,8 +51,8 @@ impl Blueprint {
         });
     }
 
-    /// Replaces the steps with these labels by one step, at the place of the first. `group` creates it from a
-    /// blueprint of `first` and these steps. Nothing changes if there are none.
+    /// Moves the steps with these labels, if any, into a nested blueprint that starts with the new step `first`.
+    /// `group` wraps that blueprint in one step, which takes the position of the earliest moved step.
     pub(super) fn group(
         &mut self,
         labels: &[&str],
@@ -92,7 +92,7 @@ impl Blueprint {
             let step = &mut self.0[index];
             let state = match step.label() {
                 Connect::LABEL => State::Connecting,
-                // Otherwise each attempt to connect would reset the duration of that state.
+                // A step before the connection counts as connecting, or each retry would reset that state's timer.
                 _ if step.precedes() == Some(Connect::LABEL) => State::Connecting,
                 label => State::Starting(label),
             };

@@ -11,7 +11,8 @@ use crate::broker::connection::BrokerConnection;
 use crate::execute::Blocking;
 use crate::shared::{Consumer, Step};
 
-/// After this silence, Celery's worker has given up both its connection and a second attempt at the same address.
+/// If a connection was silent for so long when it closed, a failover tries the other addresses first. By then, Celery's
+/// worker has given up both its connection and a second attempt at the same address.
 const DEAD: Duration = Duration::from_secs(5);
 
 /// Opens a connection, by default to the broker of the tasks, and reports its loss.
@@ -48,7 +49,7 @@ impl Step for Connect {
             true => broker.transport.connect().await?,
             false => broker.transport.connect_for_tasks(lease_terms(consumer)).await?,
         };
-        // A task must not start before it is known that it can send.
+        // Tasks in Rust send through the worker's producer, so none may start before that has connected too.
         if !self.is_for_control
             && consumer.pool.is_native
             && let Err(error) = consumer.producer.publisher().connection().await
@@ -59,6 +60,7 @@ impl Step for Connect {
         let address = broker.transport.display_url();
         tracing::info!("Connected to {address}");
         if !self.is_for_control {
+            // The broker may have lost earlier acknowledgements, and deliver their messages again.
             consumer.requests.acknowledged.reconnected();
         }
         broker.replace(connection.clone());
@@ -85,6 +87,7 @@ impl Step for Connect {
     }
 }
 
+/// Tells a broker with a visibility timeout how long this worker keeps its messages, and when a dead worker's return.
 fn lease_terms(consumer: &Consumer) -> LeaseTerms {
     let policy = consumer.app.policy;
     let lost_after = match &consumer.app.recovery {
@@ -96,6 +99,8 @@ fn lease_terms(consumer: &Consumer) -> LeaseTerms {
     terms.restarts_early = policy.restarts_late_tasks;
     terms.renews = policy.renews_leases;
     terms.keeps_rejected = consumer.keeps_rejected;
+    // With so many messages, Celery's pool would block its worker, which then requeues no overdue ones. Redis's
+    // transport imitates that.
     terms.blocks_at = match consumer.pool.executor.blocking() {
         Blocking::Never => None,
         Blocking::WhenFull => Some(consumer.pool.max_concurrency() as u64 + 1),

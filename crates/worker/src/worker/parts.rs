@@ -31,10 +31,10 @@ pub struct Parts {
     pub host: Host,
 }
 
-/// How the worker follows the Celery of a Python app.
+/// The facts about a Python app that change the worker's behaviour.
 #[derive(Default)]
 pub struct Host {
-    /// That Celery.
+    /// The app's Celery and kombu.
     pub installed: InstalledCelery,
     /// `broker_connection_retry` is off, so the worker ends when it loses the broker, after its running tasks.
     pub ends_without_broker: bool,

@@ -24,7 +24,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a warm shutdown waits for each batch of revoked tasks. A busy store takes seconds for one, but Docker
 /// and supervisord kill a worker after 10 s.
 const WARM_STORE_TIMEOUT: Duration = Duration::from_secs(8);
-/// The silence of a broker that a cold shutdown waits for.
+/// How long a cold shutdown waits for a silent broker.
 const COLD_SILENCE: Duration = Duration::from_secs(30);
 /// The same for any shutdown that has only messages left to return. Kubernetes kills a worker after 30 s.
 const HOLDING_SILENCE: Duration = Duration::from_secs(25);
@@ -33,8 +33,8 @@ const IDLE_SILENCE: Duration = Duration::from_secs(5);
 /// Celery's pauses between attempts to connect grow by this step, up to this limit (`ensure_connection` in kombu).
 const RETRY_STEP: Duration = Duration::from_secs(2);
 const RETRY_LIMIT: Duration = Duration::from_secs(32);
-/// For so long RabbitMQ may refuse the login of a Python app, as a node does that has not imported its users yet.
-/// Celery's worker exits at once, and its restart reads a password that has changed.
+/// How long a Python app's worker retries a login that RabbitMQ refuses: a new node may not have imported its users
+/// yet. Then it exits, as Celery's does at once, so that a restart can read a changed password.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Consumes until a shutdown is requested or an error makes a retry useless, then drains and stops. Logs
@@ -43,8 +43,9 @@ pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> 
     let running = async {
         let outcome = consume(consumer, blueprint).await;
         if let Err(error) = &outcome {
-            // Native tasks that wait for the broker would wait forever. Those of a Python app finish, as in Celery.
-            let may_finish = consumer.installed.exists || !consumer.reconnects;
+            // Rust tasks that wait for the broker would wait forever. Those of a Python app finish, as in Celery.
+            let is_python_app = consumer.installed.exists;
+            let may_finish = is_python_app || !consumer.reconnects;
             consumer.shutdown.request(if may_finish { Shutdown::Warm } else { Shutdown::Cold });
             if may_finish && consumer.requests.count(Stage::Active) > 0 {
                 tracing::error!("The worker exits when its running tasks have ended: {error}");
@@ -65,7 +66,8 @@ pub(super) async fn run(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> 
     }
 }
 
-/// A warm shutdown waits for a silent broker only while a task could be lost or repeated without it.
+/// Aborts silent connections during a shutdown. A warm shutdown waits without limit only while tasks run, or while the
+/// worker owes the broker acknowledgements or has unsent writes, since a task could then be lost or repeated.
 async fn leave_silent_brokers(consumer: &Consumer) -> ! {
     consumer.shutdown.reached(Shutdown::Warm).await;
     let (pool, mut has_given_up) = (&consumer.pool, false);
@@ -113,7 +115,7 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
         };
         consumer.requests.disconnected(&error);
         consumer.lifecycle.enter(State::Connecting);
-        // Celery does not notice that Redis is flushed.
+        // After Redis has lost its data, the worker always reconnects: Celery's would not even notice the loss.
         let reconnects = consumer.reconnects || error.is_data_loss();
         if reconnects {
             tracing::warn!(
@@ -126,7 +128,7 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
             );
         }
         blueprint.stop().await;
-        // Nothing would deliver a cancelled task again.
+        // After a loss of data, the worker keeps its tasks, because the broker cannot deliver them again.
         if !error.is_data_loss() {
             discard_undelivered(consumer);
         }
@@ -205,6 +207,7 @@ async fn drain_and_stop(
 ) {
     let executor: &dyn Executor = &*consumer.pool.executor;
     let (returned, outbox) = (&consumer.requests.returned, &consumer.pool.outbox);
+    // `returned` collects the tasks that go back to their queues, for the log. `outbox` has the unsent writes.
     returned.begin();
     blueprint.quiet().await;
     executor.discard_waiting();
@@ -223,17 +226,19 @@ async fn drain_and_stop(
         never = outbox.give_up_when_stuck(retries, || executor.load(), || end_stuck_tasks(consumer)) => never,
     }
     outbox.last_chance().await;
+    // What still runs or waits now is cancelled.
     if executor.load() > 0 || !outbox.is_empty() {
         executor.poll_started();
         abandon_early(consumer);
     }
     consumer.pool.cancel().await;
     if let Some(log) = &consumer.recovery {
-        // The judge needs the connection to finish its verdicts.
+        // If this worker is the judge, the write lock waits for its current verdicts, which need the connection.
         drop(tokio::time::timeout(STORE_TIMEOUT, log.judging.write()).await);
     }
     let is_connected = was_connected && consumer.broker.lost().now_or_never().is_none();
     blueprint.stop().await;
+    // After a clean close the broker has all acknowledgements, so the state file need not remember them.
     if is_connected && consumer.settings.statedb.is_some() {
         let requests = consumer.requests.clone();
         offload::blocking(move || requests.acknowledged.confirm()).await;
@@ -244,7 +249,7 @@ async fn drain_and_stop(
 
 /// Ends the early tasks whose writes a shutdown is about to give up.
 async fn end_stuck_tasks(consumer: &Consumer) {
-    // Without a connection, no other worker learns of them. They fail here, as Celery's do at their first attempt.
+    // Without a connection, no other worker learns of these tasks. So their sends fail here, as they would in Celery.
     if !consumer.broker.current().is_ok_and(|connection| connection.closed().now_or_never().is_none()) {
         let ids = early_tasks(consumer).map(|info| info.headers.id.clone());
         consumer.pool.outbox.fail_messages(ids.collect()).await;

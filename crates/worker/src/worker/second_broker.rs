@@ -14,7 +14,7 @@ use super::connect::Connect;
 use crate::base::reconnect::{self, Reconnect};
 use crate::shared::{Consumer, Step};
 
-/// The steps that use the second broker.
+/// The labels of the steps (Celery's bootsteps) that use the second broker.
 const STEPS: &[&str] = &["Events", "EarlierRevokes", "Mingle", "Control", "KeptRevokes", "Gossip", "Heart"];
 /// How long tasks wait for the first attempt to start these steps, in which mingle fetches the revoked ids.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -48,7 +48,7 @@ impl Step for SecondBroker {
             steps.stop().await;
         });
         self.running = Some((stop, running));
-        // A new worker ends for a mistake in its settings. One that has run tasks goes on.
+        // Only at the worker's first start does a permanent error end it, since that shows a mistake in its settings.
         let is_new = !std::mem::replace(&mut self.has_started, true);
         let may_retry =
             |error: &Error| error.is_recoverable() && consumer.settings.connection_retry_on_startup;
@@ -106,7 +106,7 @@ async fn start(
         reconnect::spread().await;
     }
     loop {
-        // The state of the worker is about its tasks.
+        // The worker's lifecycle state describes only the broker of the tasks, so these steps do not change it.
         let started = steps.start(consumer, |_state| ()).await;
         if let Some(report) = report.take() {
             let _ = report.send(started.clone()); // nobody waits after the timeout

@@ -1,4 +1,6 @@
-//! The process that talks to the broker for the scheduler of a Python app. Python chooses its [`Mode`].
+//! The process that talks to the broker for the scheduler of a Python app. Python chooses its [`Mode`]: this process
+//! decides when entries are due (`Shared`), only holds the leader's lease for the app's own scheduler class (`Leased`),
+//! or runs `celeriac schedule` (`Command`). The *link* is the socket to Python.
 //!
 //! If the broker cannot elect a leader, Celery's own scheduler runs standalone, and this process only serves health checks.
 
@@ -21,7 +23,7 @@ use super::metrics;
 use crate::python::error::Stop;
 use crate::python::{control_url, failover, link};
 
-/// When Python is first told the last runs, and how often then. Celery writes its file at the same interval.
+/// The delay of the first report of the last runs to Python, and the interval of later ones, which is Celery's too.
 const FIRST_REPORT: Duration = Duration::from_secs(2);
 const REPORT: Duration = Duration::from_secs(180);
 
@@ -41,12 +43,12 @@ async fn serve(link: Arc<AppLink>, start: Value) {
 struct Brokers {
     /// The broker that elects the leader and keeps the last runs.
     ledger: Arc<dyn Transport>,
-    /// Whether Python publishes the tasks itself, because they go to another broker.
+    /// Whether `ledger` is the broker of `celeriac_control_url`. Python then publishes the tasks to the other one.
     is_second: bool,
     publishing: Publishing,
 }
 
-/// Returns the last runs that this instance knows.
+/// Runs the mode that Python has chosen until Python stops it. Returns the last runs that this instance knows.
 async fn work(link: &Arc<AppLink>, start: Value) -> Result<Value, Stop> {
     let start = Start::read(&{ start }).map_err(|error| anyhow!(error))?;
     let brokers = brokers(link, &start);
@@ -94,11 +96,11 @@ fn brokers(link: &Arc<AppLink>, start: &Start) -> Result<Brokers, String> {
     let ask = link::credentials(link);
     let second = control_url(start.control_url.clone()).map(|url| celeriac::connect::control_transport(&url));
     let second = second.transpose().map_err(|error| error.to_string())?;
-    // The second broker still elects a leader where only kombu can reach the first.
+    // An unusable broker of the tasks is no error yet: kombu may reach it, while the second broker elects the leader.
     let broker = start.broker.as_ref().map_err(String::clone);
     let tasks =
         broker.and_then(|broker| failover::transport(broker, &ask).map_err(|error| error.to_string()));
-    // The memory of this process is not that of Python.
+    // A broker in this process's memory is useless, because Python does not see it.
     let tasks = tasks.and_then(|tasks| {
         let reason = || format!("the {} transport is not shared between processes", tasks.name());
         if tasks.capabilities().durable { Ok(tasks) } else { Err(reason()) }
@@ -156,7 +158,7 @@ impl App<'_> {
         ended.map(|()| Value::List(last_runs))
     }
 
-    /// Python writes them to Celery's schedule file, whose age and content health checks read.
+    /// Sends the last runs to Python regularly. It writes them to Celery's schedule file, which health checks may read.
     async fn report_last_runs(&self) -> ! {
         let mut pause = FIRST_REPORT;
         loop {
@@ -167,7 +169,7 @@ impl App<'_> {
         }
     }
 
-    /// Lets the app's own scheduler class run whenever this instance is the leader.
+    /// Lets the app's own scheduler run whenever this instance is the leader. `scheduler` is its class and version.
     async fn lease(&self, brokers: Brokers, scheduler: (&str, &str)) -> Result<Value, Error> {
         self.link.tell("publishes", brokers.is_second.into()).await;
         let instance = Instance::new(brokers.ledger, self.id.clone(), self.status.clone());

@@ -24,6 +24,7 @@ pub fn add_commands(mut worker: Worker, report: &Report, main: &Arc<MainProcess>
     if report.uses_celery_pool() {
         worker = add(worker, "time_limit", main, time_limit);
     }
+    // The app's `inspect` commands change nothing, so other commands need not wait for them.
     let reading = report.controls.iter().filter(|(_, command)| command.inspects);
     let reading = reading.flat_map(|(name, command)| std::iter::once(name).chain(&command.alias));
     worker = worker.reading_commands(reading.cloned());
@@ -52,7 +53,7 @@ fn add<F: Future<Output = Answer> + Send + 'static>(
     })
 }
 
-/// With a pool of Celery, both processes know the time limits. The messenger gives the answer.
+/// Changes a time limit in both processes, since a pool of Celery has its own copy. The reply is the messenger's.
 async fn time_limit(main: Arc<MainProcess>, consumer: Arc<Consumer>, arguments: Map) -> Answer {
     let answer = call_builtin(&consumer, "time_limit", arguments.clone()).await?;
     main.control("time_limit", &arguments).await.map(|_| answer).map_err(failed)
@@ -60,7 +61,7 @@ async fn time_limit(main: Arc<MainProcess>, consumer: Arc<Consumer>, arguments: 
 
 /// Adds the app's own keys to the settings that the worker uses, unless the main process is blocked.
 async fn conf(main: Arc<MainProcess>, consumer: Arc<Consumer>, arguments: Map) -> Answer {
-    // A task may block the main process, and clients wait for a second.
+    // If a task may block the main process, the reply must still arrive within the client's default timeout of 1 s.
     let max_wait = Duration::from_millis(if main.is_occupied() { 500 } else { 5000 });
     let in_use = call_builtin(&consumer, "conf", arguments.clone()).await?;
     match (tokio::time::timeout(max_wait, main.control("conf", &arguments)).await, in_use) {

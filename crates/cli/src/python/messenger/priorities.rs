@@ -20,7 +20,8 @@ pub fn check(report: &Report, settings: &Settings, broker: &dyn Transport) -> Re
     ensure!(!(quirks.lacks_priority_order && has_priorities()), UNSTATED);
     let stated =
         report.value("broker_transport_options").and_then(|options| options.as_map()?.get(OPTION)?.as_str());
-    // PostgreSQL follows its URL first, and the broker of tests only stands in for the real one.
+    // The stated order is not checked on PostgreSQL, whose URL may override it, nor in a test worker, whose broker
+    // only stands in for the real one.
     let is_fixed = broker.name() != "postgresql" && !report.is_embedded();
     match stated.filter(|_| is_fixed && (quirks.has_priority_steps || has_priority_queues(settings))) {
         Some(stated) => priority_order::check(stated, broker).map_err(anyhow::Error::msg),

@@ -15,8 +15,8 @@ pub(super) struct Purge {
 }
 
 impl Purge {
-    /// Purges before the pool starts, whose processes may send tasks at once. If the broker is away, this returns a step,
-    /// which waits for it as long as the worker would.
+    /// Purges before the pool starts, whose processes may send tasks at once. If the broker is unreachable, this
+    /// returns a bootstep that purges before the worker connects, and that the worker retries like its connection.
     pub(super) async fn now_or_later(
         transport: Arc<dyn Transport>,
         queues: Vec<String>,

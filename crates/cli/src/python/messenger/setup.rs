@@ -18,7 +18,7 @@ use crate::python::error::Stop;
 use crate::python::failover;
 use crate::python::parse::Given;
 
-/// The configuration of a worker.
+/// The configuration of a worker, from its parsed command line ([`Given`]) and the app's report.
 pub struct Setup {
     /// The settings of the worker.
     pub settings: Settings,
@@ -89,7 +89,7 @@ impl Setup {
     }
 }
 
-/// Since Celery 5.7, `%%` stands for a percent sign (`celery/utils/text.py`, `simple_format`).
+/// Expands `%n` and the like. Since Celery 5.7, `%%` is a percent sign (`celery/utils/text.py`, `simple_format`).
 fn file_name(name: &str, node: &str, report: &Report) -> Result<String, String> {
     let pieces = if report.is_celery_5_7() { name.split("%%").collect() } else { vec![name] };
     let pieces = pieces.into_iter().map(|piece| parts::file_name(piece, node));
@@ -151,12 +151,12 @@ pub fn limit_store(report: &Report) -> anyhow::Result<Option<celeriac_limits::St
     Ok(store)
 }
 
-/// What sends the worker's own messages. It connects when it first sends.
+/// The producer that sends the worker's own messages. It connects when it first sends.
 pub fn producer(report: &Report, credentials: &failover::AskApp) -> anyhow::Result<Producer> {
     producer_on(failover::transport(&report.write, credentials)?, report)
 }
 
-/// The same for a worker that reads by this transport. On PostgreSQL, one transport has two connections for all its users.
+/// Like [`producer`], but on PostgreSQL it reuses the worker's `reading` transport, and so shares its two connections.
 pub fn producer_beside(
     reading: &Arc<dyn Transport>,
     report: &Report,
@@ -180,7 +180,8 @@ fn producer_on(transport: Arc<dyn Transport>, report: &Report) -> anyhow::Result
     Ok(producer)
 }
 
-/// What all workers of the app share. Its tasks send by this transport.
+/// The settings that all workers of the app share. Recovery must know whether the broker confirms what tasks send by
+/// the `sending` transport, and that Celery's own pools send retries without telling the messenger.
 pub fn app_settings(report: &Report, sending: &dyn Transport) -> anyhow::Result<AppSettings> {
     let (id, config, policy) = (report.app_id(), report.config()?, report.policy()?);
     let recovery = RecoverySettings::new(&id, report.text("result_backend"), &config, policy)

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 /// How long the main process may take for one request in a cold shutdown.
 const HANG_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits for a shutdown, then lets the app begin nothing new.
+/// Waits for a shutdown, then tells the main process to begin no new work.
 pub async fn quiet_app(main: &MainProcess, shutdown: &ShutdownHandle) {
     shutdown.reached(Shutdown::Warm).await;
     main.quiet().await;
@@ -31,7 +31,7 @@ pub async fn notify_app(
     app_signals.settled().await;
 }
 
-/// Kills a main process that hangs in a cold shutdown, after the time that tasks have to finish. A warm one waits.
+/// Kills a main process that hangs in a cold shutdown, once `soft_timeout` is over. A warm shutdown never kills it.
 pub async fn kill_if_hung(main: &MainProcess, shutdown: &ShutdownHandle, soft_timeout: Duration) -> ! {
     shutdown.reached(Shutdown::Cold).await;
     let _ = timeout(soft_timeout, shutdown.reached(Shutdown::Now)).await;

@@ -72,18 +72,18 @@ struct State {
     progress: ShutdownProgress,
     /// When the main process has last reported each signal.
     reported: HashMap<&'static str, Instant>,
-    /// The signals that are applied, and that the main process has yet to report.
+    /// The signals that the messenger has applied and passed on, and that the main process has yet to report.
     unreported: HashMap<&'static str, Effect>,
-    /// When the main process has reported such a signal. It reports it twice if it had a copy of its own, and began to
-    /// handle that just before the messenger passed the other one on. A second signal within that time is lost, which
-    /// is safer than a cold shutdown that nobody has asked for.
+    /// When the main process has reported a signal that the messenger had passed on to it. If the main process had its
+    /// own copy too, it reports the signal twice, so the next report within a second is ignored. That may lose a real
+    /// second signal, which is safer than a cold shutdown that nobody has asked for.
     passed_on: HashMap<&'static str, Instant>,
     /// The signals whose handlers the app has replaced. They mean nothing to the worker.
     app_handles: Vec<Value>,
 }
 
 impl State {
-    /// What a report means to the app; `None` for a second copy. `react` applies a signal that is new.
+    /// Returns the effect of a signal that the main process reports; `None` for a duplicate. `react` applies a new one.
     fn report(
         &mut self,
         name: &'static str,
@@ -113,14 +113,15 @@ impl Signals {
                 arguments.get("names").and_then(Value::as_list).unwrap_or_default().to_vec();
             Ok(Value::Null)
         });
-        let (shared, of) = (signals.clone(), Arc::downgrade(main));
+        let (shared, weak_main) = (signals.clone(), Arc::downgrade(main));
         main.on_call("signal", move |arguments| {
             let name = arguments.get("name").and_then(Value::as_str);
             if let Some((_, name, meaning)) = ENDING.into_iter().find(|(_, known, _)| Some(*known) == name) {
                 return Ok(shared.reported(name, meaning).map(answer).unwrap_or_default().into());
             }
+            // The remaining signal is SIGUSR1, which prints the counters and the stacks.
             parts::report(&counters);
-            of.upgrade().map(|main| tokio::spawn(show_stacks(main)));
+            weak_main.upgrade().map(|main| tokio::spawn(show_stacks(main)));
             Ok(Map::new().into())
         });
         signals

@@ -42,7 +42,7 @@ pub async fn run(
     report: Value,
     given: &Given,
     mut health: Health,
-    own: OwnSignals,
+    own_signals: OwnSignals,
 ) -> Result<ShutdownProgress, Stop> {
     let report = Report::read(&{ report }).map_err(anyhow::Error::from)?;
     let setup = Setup::new(given, &report)?;
@@ -74,6 +74,7 @@ pub async fn run(
         producer: producer.clone(),
         registry: report.registry(),
         limits,
+        // This is for tasks in Rust. The pool has its own flag, in `pool_settings`.
         prefetches_by_time: false,
         host,
     });
@@ -91,7 +92,7 @@ pub async fn run(
     let signals = Signals::attach(&main, handle.clone(), worker.counters());
 
     let mut work = pin!(async {
-        // Unlike `run`, this reaches the shutdown also if the worker fails before it starts.
+        // Unlike `run`, `run_until` requests a shutdown even if the worker fails to start, which ends `quiet_app`.
         let running = worker.run_until(std::future::pending::<()>());
         let ended = tokio::join!(running, shutdown::quiet_app(&main, &handle)).0;
         producer.close().await;
@@ -109,9 +110,10 @@ pub async fn run(
         ended.is_ok()
     };
     // The worker ends by itself, unless a signal forces the end, or the main process ends or hangs first.
+    // An embedded worker runs inside the process of the app's tests, which must never be killed.
     let has_ended_cleanly = tokio::select! {
         biased;
-        () = signals.until_forced(own, &main), if !report.is_embedded() => false,
+        () = signals.until_forced(own_signals, &main), if !report.is_embedded() => false,
         () = main.ended() => {
             // Another worker may start at once. It finds the port free and the pidfile stale, as after Celery's death.
             drop(health);
@@ -176,6 +178,7 @@ pub fn pool_settings(report: &Report) -> Result<PoolSettings, Stop> {
             && report.flag("worker_disable_prefetch") != Some(true),
         reads_json: report.worker.json_is_kombus,
         floats: report.floats.clone(),
+        // Since Celery 5.7, a revoke stores no result for a task that is running.
         spares_running: report.is_celery_5_7(),
     })
 }

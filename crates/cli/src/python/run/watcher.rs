@@ -1,4 +1,5 @@
-//! Warns if the command of `run` starts an interpreter that cannot find the package.
+//! Warns if the command of `celeriac run` starts a Python that cannot find celeriac's package, which `run` has put into
+//! `PYTHONPATH`. A worker in that interpreter would silently be Celery's own.
 //!
 //! No code of celeriac runs in such an interpreter, so a separate process looks at the command's processes in `/proc`.
 //! It ends with the first messenger, with the first warning, or with the command.
@@ -19,9 +20,9 @@ pub const COMMAND: &str = "run-watcher";
 
 /// Short enough to see an interpreter before Celery writes a title over its command line.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// A launcher or a helper script has ended by then, or has replaced itself with another interpreter.
+/// How long an interpreter may lack the package. A launcher or a helper script has ended or called `exec` by then.
 const GRACE: Duration = Duration::from_secs(3);
-/// An entry point may wait for a database and migrate it before it starts the worker.
+/// How long the watcher runs at most. An entry point may wait for a database and migrate it before the worker starts.
 const LONGEST: Duration = Duration::from_secs(900);
 const MAX_PROCESSES: usize = 256;
 
@@ -34,8 +35,8 @@ pub fn start(program: &Path, package: &Path) {
 
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     match &words[at + 1..] {
-        // The watcher is started by a process that ends at once. The command would never reap a child that it does not
-        // know, or would wait for it.
+        // This process starts the real watcher and ends at once, so that the watcher is no child of the command. The
+        // command would never reap a child that it does not know, or would wait for it.
         [pid, package, _detach] => {
             let spawn = |program| Command::new(program).args([COMMAND, pid, package]).spawn();
             env::current_exe().and_then(spawn).context("cannot watch the command")?;
@@ -91,6 +92,7 @@ fn is_messenger(words: &[String]) -> bool {
 /// Whether an interpreter imports the package; the error says what to do. `None` if that cannot be seen.
 fn diagnose(pid: &str, words: &[String], package: &str) -> Option<Result<(), &'static str>> {
     let (program, arguments) = words.split_first()?;
+    // This strips the version from names such as `python3.14t`.
     let name = program.rsplit('/').next()?.trim_end_matches(|letter: char| "0123456789.t".contains(letter));
     if !["python", "pypy"].contains(&name) {
         return None;
@@ -110,6 +112,7 @@ fn diagnose(pid: &str, words: &[String], package: &str) -> Option<Result<(), &'s
 fn ignores_environment(arguments: &[String]) -> bool {
     let mut arguments = arguments.iter();
     while let Some(letters) = arguments.next().and_then(|word| word.strip_prefix('-')) {
+        // `-c` and `-m` end the interpreter's options. `-W` and `-X` take a value, which may be the next word.
         match letters.trim_start_matches(|letter| !"IEcmWX".contains(letter)).as_bytes() {
             [b'I' | b'E', ..] => return true,
             [b'c' | b'm', ..] => break,
@@ -125,7 +128,7 @@ fn is_running(pid: &str) -> bool {
     state.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with('Z'))
 }
 
-/// It changes when a launcher replaces itself. The command line also changes with a title.
+/// The program of a process. Unlike its command line, this changes only by `exec`, not by a new process title.
 fn executable(pid: &str) -> Option<PathBuf> {
     fs::read_link(format!("/proc/{pid}/exe")).ok()
 }

@@ -31,14 +31,14 @@ const LAST_TIMEOUT: Duration = Duration::from_secs(2);
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 /// The most messages that wait for their confirms.
 const UNCONFIRMED: usize = 64;
-/// The pause after a message that empties the queue, so that the next one has more events. Each costs the broker as much
-/// as a task.
+/// The pause after the last waiting event was sent, in which new events collect for the next message. Each message
+/// costs the broker as much as a task.
 const COLLECT: Duration = Duration::from_millis(5);
 /// The most characters of a warning.
 const MAX_WARNING: usize = 1000;
 
-/// Sends events. Those of tasks are collected and sent together. The first word of a kind is its group, and
-/// groups can be switched off.
+/// Sends events. Those of tasks are collected and sent together. An event's *kind* is its type, such as `task-started`.
+/// The first word of the kind is its *group*, and groups can be switched off.
 pub struct Dispatcher {
     hostname: Arc<str>,
     clock: Arc<LamportClock>,
@@ -147,7 +147,7 @@ impl Dispatcher {
         self.push(self.event(Cow::Borrowed(kind), None, fields));
     }
 
-    /// Sends a resumable task's warning. Celery and Flower would take a kind of the group `task` for the task's state.
+    /// Sends a resumable task's warning. Its kind is not `task-*`, which Celery and Flower would take for a state.
     pub(crate) fn warning(&self, info: &RequestInfo, text: &str) {
         self.task("celeriac-warning", info, |fields| {
             fields.insert("text", text.chars().take(MAX_WARNING).collect::<String>());
@@ -196,7 +196,8 @@ impl Dispatcher {
         self.transmit(&self.hostname, &routing_key, event.into_value(), mandatory).await
     }
 
-    /// Declares the exchange, once for each connection. Returns false if an event would have to wait for the broker.
+    /// Declares the exchange, once for each connection, unless worker events are off. Returns false if an event would
+    /// have to wait, because the broker is stalled or the declaration has failed.
     pub(crate) async fn prepare(&self) -> bool {
         !self.sends("worker")
             || !self.publisher.is_stalled().await && self.publisher.declare(&self.exchange).await.is_ok()
@@ -264,7 +265,7 @@ impl Dispatcher {
         loop {
             let batch = (unconfirmed.len() < UNCONFIRMED).then(|| self.unsent.take());
             let batch = batch.filter(|batch| !batch.events.is_empty());
-            let next = (batch.is_some() && self.unsent.is_empty()).then(|| Instant::now() + COLLECT);
+            let collect_until = (batch.is_some() && self.unsent.is_empty()).then(|| Instant::now() + COLLECT);
             unconfirmed.extend(batch.map(|batch| self.send_batch(batch)));
             match tokio::time::timeout(CONFIRM_TIMEOUT, unconfirmed.next()).await {
                 Ok(None) => return Ok(()),
@@ -274,13 +275,13 @@ impl Dispatcher {
             while let Some(sent) = unconfirmed.next().now_or_never().flatten() {
                 sent?;
             }
-            if let Some(next) = next {
-                tokio::time::sleep_until(next).await;
+            if let Some(collect_until) = collect_until {
+                tokio::time::sleep_until(collect_until).await;
             }
         }
     }
 
-    /// Only events of tasks are sent together: Celery's gossip cannot read lists.
+    /// Sends one message. Only events of tasks go as a list: Celery's gossip cannot read lists.
     async fn send_batch(&self, batch: Batch<'_>) -> Result<(), Error> {
         let (routing_key, body) = match &batch.events[..] {
             [event] if event.group() != TASKS => (event.routing_key(), event.clone().into_value()),

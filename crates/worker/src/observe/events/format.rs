@@ -8,11 +8,12 @@ use celeriac_protocol::{Message, Value};
 use crate::broker::topology::{Codec, accepts_json, decode, encode};
 use crate::settings::Settings;
 
-/// Encodes events with the program's own serializer, and decodes those of others.
+/// Encodes and decodes events. A [`Codec`] is a serializer that only the program has, such as a Python app's pickle.
 #[derive(Default)]
 pub(crate) struct EventFormat {
     /// Set if only the program has the serializer of events.
     encoder: Option<Arc<dyn Codec>>,
+    /// The encoder, or else the codec of remote control, unless that would take over plain JSON too.
     decoder: Option<Arc<dyn Codec>>,
     accept: Accept,
     /// Celery always accepts events in JSON. Here, `event_serializer` or `accept_content` has to name it:

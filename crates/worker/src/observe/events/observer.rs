@@ -15,7 +15,7 @@ pub trait Observer: Send + Sync {
     /// A task was received and is not revoked.
     async fn received(&self, info: &RequestInfo);
 
-    /// Whether [`received`](Self::received) does anything. Tasks then do not wait in the executor, from where they may return.
+    /// Whether [`received`](Self::received) does anything. If so, the executor gets no task that may still be requeued.
     fn minds_received(&self) -> bool {
         true
     }

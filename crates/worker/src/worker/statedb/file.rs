@@ -1,4 +1,6 @@
-//! The state file, an SQLite database.
+//! The file of `--statedb`, an SQLite database with the logical clock, the revokes, and each task's number of runs.
+//!
+//! The column `stamp` is the time of a revoke. *Stamps* are the header values of `revoke_by_stamped_headers`.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -43,7 +45,7 @@ pub(super) struct Loaded {
     pub(super) runs: Vec<(String, u64)>,
 }
 
-/// The state that was saved last.
+/// What the file held after the last save, so that the next one writes only the changes.
 #[derive(Default, Clone)]
 pub(super) struct Saved {
     clock: u64,
@@ -141,8 +143,8 @@ impl File {
     }
 }
 
-/// Deletes the oldest ids and inserts the newest ones. The others are only compared by their number, and
-/// written again if it differs.
+/// Saves the revoked ids. It deletes the rows that are older than the oldest id, and inserts the ids since the last
+/// save. If the number of rows then differs from that of the ids, something in between has changed, so it rewrites all.
 fn save_ids(transaction: &Transaction<'_>, revokes: &Revokes, saved: &mut Saved) -> rusqlite::Result<()> {
     let changes = revokes.id_changes.load(Ordering::Acquire);
     if saved.id_changes.replace(changes) == Some(changes) {

@@ -76,7 +76,7 @@ async fn blocking<T: Send + 'static>(
 /// Applies the content of the file.
 fn load(consumer: &Consumer, file: &File) -> Result<(), String> {
     let loaded = file.load().map_err(|error| error.to_string())?;
-    // As in Celery, a restart counts as an event.
+    // As in Celery, the logical clock continues one tick after its saved value.
     consumer.clock().adjust(loaded.clock);
     let now = now();
     if !loaded.ids.is_empty() {
@@ -104,13 +104,13 @@ fn load(consumer: &Consumer, file: &File) -> Result<(), String> {
     Ok(())
 }
 
-/// Saves changes until the channel is closed. It drops the consumer before the worker learns of its end.
+/// Saves changes until the channel is closed. It owns the consumer, so that is dropped before `close` returns.
 fn keep(consumer: Arc<Consumer>, mut file: File, is_over: &Receiver<()>) {
     let mut saved = Saved::default();
     let mut failed = false;
     loop {
         let waited = is_over.recv_timeout(INTERVAL);
-        consumer.requests.acknowledged.trim();
+        consumer.requests.acknowledged.trim(); // compacts the file of acknowledgements
         match file.save(&consumer, &mut saved) {
             Ok(()) => failed = false,
             // It is tried again, but only logged once.
