@@ -14,6 +14,7 @@ from .privacy import install as _keep_secrets
 __version__ = "0.7.0"
 __all__ = ["CheckpointError", "each", "idempotency_key", "install", "is_handover", "lifespan", "start_over", "step"]
 
+# Each of these patches Celery, kombu or Django, now or when that library is imported.
 _add_postgres()
 _await_coroutines()
 _confirm_calls()
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> object:
-        """These import Celery or asyncio, which have to wait for the patches of gevent or eventlet."""
+        """Imports the public names on first use: they load Celery or asyncio, which must come after monkey patching."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         if name == "lifespan":
@@ -42,7 +43,7 @@ else:
 
 
 def install() -> None:
-    """Says that the workers of this process are Celery's. It imports nothing of Celery."""
+    """Prints that this process keeps Celery's worker. In the full package, this function switches to celeriac's."""
     from .notice import announce
 
     announce("Celery's worker", may_schedule=True)

@@ -9,7 +9,7 @@ OWN_COMMANDS = (
     "check", "check-worker", "demo", "export-config", "failed", "limits", "monitor", "postgres", "probe", "redis",
     "schedule", "show",
 )  # fmt: skip
-#: Options that a task does not depend on, and whether they take a value. Celery runs without them.
+#: celeriac's own options, and whether each takes a value. They do not affect tasks, so Celery runs without them.
 OWN_OPTIONS = {
     "--gossip": True,
     "--http": True,
@@ -28,6 +28,7 @@ def split(words: list[str]) -> tuple[list[str], str, list[str]]:
     """The global options, the command and its arguments. The command is empty if there is none."""
     at = 0
     while at < len(words) and words[at].startswith("-"):
+        # The pattern matches combined short options whose last one has a value, such as `-qA proj`.
         takes_value = words[at] in GLOBAL_OPTIONS or re.fullmatch("-[qC]+[Ab]", words[at])
         at += 2 if takes_value else 1
     return words[:at], "".join(words[at : at + 1]), words[at + 1 :]
@@ -49,10 +50,11 @@ def without_own_options(arguments: list[str]) -> tuple[list[str], list[str]]:
 
 
 def unavailable(arguments: list[str]) -> str | None:
-    """What the arguments ask for that Celery lacks, and that tasks would run differently without."""
+    """Names an option or pool that only celeriac has, and that cannot be dropped because it affects tasks."""
     for word, following in zip(arguments, [*arguments[1:], ""]):
         if option_name(word) == "--python":
             return "the option --python"
+        # Matches `-P name`, `-Pname` and `--pool=name`, also with the `:nodes` of `multi` after the option.
         if pool := re.fullmatch(r"(?:-P|--pool)(?::[^=]+)?=?(.*)", word):
             name = pool[1] or following
             if name in OWN_POOLS:
@@ -62,6 +64,7 @@ def unavailable(arguments: list[str]) -> str | None:
 
 def may_schedule(command: str, arguments: list[str]) -> bool:
     """Whether the command line starts a scheduler."""
+    # A worker embeds one with `--beat` or `-B`, which may follow other short flags, as in `-EB`.
     embeds = any(re.match("-[DE]*B|--beat(:|$)", word) for word in arguments) or "CELERY_WORKER_BEAT" in os.environ
     return command == "beat" or (command in SERVICES and embeds)
 

@@ -1,4 +1,4 @@
-"""The command `celeriac`, which becomes the command `celery`."""
+"""The command `celeriac` on systems without a Rust build. It runs the command `celery` in its place."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from .notice import REASON, announce
 
 def main() -> None:
     """Runs Celery's command in this process, so that signals and the exit code are Celery's on every system."""
+    # `before` has the global options, and `after` the arguments of the subcommand.
     before, command, after = arguments.split(sys.argv[1:])
     if "--version" in before or "-V" in before:
         print(f"celeriac {__version__} (pure Python; hands over to Celery)")
@@ -32,6 +33,7 @@ def main() -> None:
 
     successor = "Celery's worker" if command in ("multi", "worker") else "Celery"
     announce(successor, arguments.may_schedule(command, after), removed)
+    # Celery has neither `help COMMAND` nor `-h`, so both become `--help`.
     if command == "help" or "-h" in before:
         sys.argv[1:] = [*after[:1], "--help"]
     elif command:
@@ -42,7 +44,7 @@ def main() -> None:
 
 
 def run(command: list[str]) -> NoReturn:
-    """`celeriac run COMMAND`, which leaves the workers of the command as they are."""
+    """`celeriac run COMMAND`. The full build makes the command's workers celeriac's; here it runs unchanged."""
     if not command or command[0].startswith("-"):
         fail("usage: celeriac run COMMAND [ARGUMENT]...", 2)
     announce("Celery's worker", may_schedule=True)
@@ -62,7 +64,7 @@ def become(command: list[str]) -> NoReturn:
         for number in (signal.SIGINT, signal.SIGBREAK):
             signal.signal(number, lambda *_: None)
         sys.exit(subprocess.call([shutil.which(command[0]) or command[0], *command[1:]]))
-    # Python ignores these, and the command would inherit that.
+    # Python ignores these two signals, and the command would inherit that, so they get their default action back.
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(number, signal.SIG_DFL)
     os.execvp(command[0], command)

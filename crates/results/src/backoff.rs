@@ -6,7 +6,7 @@ use celeriac_broker::backoff::random;
 
 /// The maximum number of retries.
 pub(crate) const MAX_RETRIES: u32 = 20;
-/// The same for the writes of workers, which have their own retries. One attempt may meet a connection that is dead.
+/// The maximum for the writes of workers, which retry by themselves. One retry gets past a dead connection.
 pub(crate) const WORKER_RETRIES: u32 = 1;
 
 /// The delay before a retry, counted from 0: none before the first, then about a second, ± 25 %.

@@ -11,6 +11,8 @@ use crate::Error;
 
 /// How long a worker's claim to call the body of a chord lasts, unless the worker renews it.
 pub const CHORD_CLAIM: Duration = Duration::from_secs(10);
+/// The claimant of callers that name none. They all share one claim, so they do not wait for each other.
+pub(crate) const ANONYMOUS: &str = "";
 /// The delay between two checks whether another worker has called the body of a chord.
 const CLAIM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -41,7 +43,7 @@ pub struct ChordHeader {
     pub saved: Option<Value>,
 }
 
-/// The answer of a store to a worker that wants to call the body of a chord.
+/// The answer of a store to a worker that wants to call the body of a chord. `Granted` has what the call needs.
 #[derive(Debug, Clone)]
 pub(crate) enum Claim<T> {
     Granted(T),
@@ -52,7 +54,8 @@ pub(crate) enum Claim<T> {
 }
 
 impl<T> Claim<T> {
-    /// Asks until no other worker has the claim. That worker may have died, and only this one can notice it.
+    /// Repeats `ask` while another worker has the claim, so that this worker takes over if the other one has died.
+    /// Returns the content of `Granted`, or `None` if there is no body to call.
     pub(crate) async fn wait<F>(mut ask: impl FnMut() -> F) -> Result<Option<T>, Error>
     where
         F: Future<Output = Result<Self, Error>>,

@@ -17,20 +17,20 @@ pub struct ReplyTo {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Report<'a> {
-    /// Those of the task's message.
+    /// The headers of the task's message.
     pub headers: &'a TaskHeaders,
     /// The address of its caller.
     pub reply_to: &'a ReplyTo,
-    /// Whether the state has waited, so that another worker may have ended the task. It then replaces a final state only
-    /// if it is final itself.
+    /// Whether the write was delayed, for example by an outage of the store. Another worker may have ended the task
+    /// meanwhile, so a delayed state replaces a final state only if it is final itself.
     pub is_delayed: bool,
-    /// When the run began, if it is that of the message's first delivery. An older success is that of an earlier call with
-    /// the same id.
+    /// When the run began; `None` if the message was redelivered. A success that was stored before this time belongs to
+    /// an earlier call with the same id, so PostgreSQL's store may replace it.
     pub first_run: Option<Instant>,
 }
 
 impl<'a> Report<'a> {
-    /// The report of a state that has not waited.
+    /// The report of a state that is written without delay.
     pub fn new(headers: &'a TaskHeaders, reply_to: &'a ReplyTo) -> Self {
         Report { headers, reply_to, is_delayed: false, first_run: None }
     }

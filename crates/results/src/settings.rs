@@ -27,7 +27,7 @@ pub struct Settings {
     /// ended (`result_chord_ordered` in `result_backend_transport_options`); Redis only. All workers must
     /// agree on it.
     pub chord_ordered: bool,
-    /// The retry policy while the store is unavailable; Redis only.
+    /// The retry policy while the store is unavailable. Reads use it on Redis and PostgreSQL only.
     pub retry: Retry,
 }
 
@@ -52,8 +52,8 @@ impl Settings {
         self.expires.filter(|expires| !expires.is_zero())
     }
 
-    /// How long a store remembers that the body of a chord was called. A worker that was cut off with the claim to call it
-    /// must learn that.
+    /// How long a store remembers that the body of a chord was called. A worker that lost its connection while it was
+    /// about to call the body must find that mark when it returns, or it would call the body a second time.
     pub(crate) fn chord_done_expires(&self) -> Duration {
         const DAY: Duration = Duration::from_hours(24);
         self.expires().unwrap_or(DAY).clamp(Duration::from_mins(5), DAY)
@@ -81,7 +81,8 @@ impl Settings {
         self.decode_body(id, &self.body(data.into()))
     }
 
-    /// The settings for reading the parts of a chord. A worker only passes them on, so they keep what only Python has.
+    /// The settings for reading the parts of a chord. A worker only passes those results on to the body, so values that
+    /// Rust cannot represent, such as the app's own JSON types, stay JSON text instead of causing an error.
     #[cfg_attr(not(any(feature = "redis", feature = "sqlite", feature = "postgres")), expect(dead_code))]
     pub(crate) fn for_parts(&self) -> Self {
         Settings { accept: self.accept.with_foreign(Foreign::Keep), ..self.clone() }

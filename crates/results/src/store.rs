@@ -66,8 +66,8 @@ pub trait ResultStore: Send + Sync {
     /// [`Error::Encode`], [`Error::Unavailable`].
     async fn store(&self, meta: &TaskMeta, reply_to: Option<&ReplyTo>) -> Result<(), Error>;
 
-    /// Stores a state for a worker, which retries by itself. A store with the tables of another program may need all that
-    /// the worker knows.
+    /// Like [`store`](Self::store), but for workers, which retry by themselves. `report` adds facts that some stores
+    /// need, such as the task's headers for the columns of django-celery-results.
     #[doc(hidden)]
     fn report<'a>(
         &'a self,
@@ -92,7 +92,8 @@ pub trait ResultStore: Send + Sync {
     /// [`Error::Unavailable`], [`Error::Invalid`].
     async fn fetch(&self, id: &str) -> Result<TaskMeta, Error>;
 
-    /// Like [`fetch`](Self::fetch), for `celery.chord_unlock`. The result keeps the values that only Python has.
+    /// Like [`fetch`](Self::fetch), for `celery.chord_unlock`, which only passes the result on to a chord's body.
+    /// Values that Rust cannot represent stay JSON text instead of causing an error.
     #[doc(hidden)]
     async fn fetch_part(&self, id: &str) -> Result<TaskMeta, Error> {
         self.fetch(id).await
@@ -134,10 +135,10 @@ pub trait ResultStore: Send + Sync {
         Err(Error::Unsupported { store: self.name(), what: "count the parts of a chord" })
     }
 
-    /// Counts a part like [`chord_part`](Self::chord_part). With all parts, `claimant` gets the claim to call the
-    /// body, which lasts for [`CHORD_CLAIM`](crate::CHORD_CLAIM). While another claimant has it, this waits.
+    /// Counts a part like [`chord_part`](Self::chord_part). Once all parts are counted, `claimant` gets the *claim*: a
+    /// lease on calling the body, for [`CHORD_CLAIM`](crate::CHORD_CLAIM). While another claimant has it, this waits.
     ///
-    /// The default has no claims: a part that is delivered again while the body is being sent sends it too.
+    /// The default has no claims, so a part that is redelivered while the body is being sent sends the body again.
     ///
     /// # Errors
     /// Those of `chord_part`.
@@ -169,8 +170,8 @@ pub trait ResultStore: Send + Sync {
         false
     }
 
-    /// Sets the ids of the tasks with which a chord's members end, before the first of them is sent. Returns false if
-    /// the store cannot count the parts of Python's workers, so that `celery.chord_unlock` must call the body.
+    /// Starts a chord before its header is sent. `ids` has the last task of each member of the header, which may be a
+    /// chain. Returns false if Python's workers count no parts here, so `celery.chord_unlock` must call the body.
     ///
     /// # Errors
     /// [`Error::Unsupported`], [`Error::Unavailable`].

@@ -65,7 +65,7 @@ const STORES: &[Entry] = &[
             #[cfg(feature = "postgres")]
             "db+postgresql://",
         ],
-        // SQLAlchemy's URLs may name Python's driver.
+        // SQLAlchemy's URLs may name Python's driver as a third word, as in `db+postgresql+psycopg`.
         accepts: |url| {
             let scheme = scheme(url);
             matches!(
@@ -82,6 +82,7 @@ const STORES: &[Entry] = &[
         #[cfg(not(feature = "postgres"))]
         open: |source| source.refuse("results in PostgreSQL need the feature `postgres` of celeriac"),
     },
+    // Plain `django-db` is accepted only to explain which URL to use instead.
     Entry {
         urls: &[],
         accepts: |url| scheme(url) == "django-db",

@@ -31,7 +31,7 @@ pub(crate) enum Notice {
     Failed(Error),
 }
 
-/// Whether a task has got its first waiter, or has lost its last one.
+/// A task has got its first waiter (`Added`), or has lost its last one (`Removed`).
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     Added(String),
@@ -41,7 +41,9 @@ pub(crate) enum Change {
 /// The tasks that have waiters. Waiters only see the latest notice of their task.
 pub(crate) struct Waiters {
     by_id: Mutex<HashMap<String, watch::Sender<Notice>>>,
+    /// The notice with which the first waiter of a task starts.
     first: Notice,
+    /// Tells the Redis store which tasks' channels to subscribe to and unsubscribe from.
     changes: Option<mpsc::UnboundedSender<Change>>,
 }
 

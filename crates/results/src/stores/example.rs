@@ -24,7 +24,7 @@ pub(super) struct ExampleStore {
 type Table = HashMap<String, Row>;
 
 struct Row {
-    /// The name of the state. It is kept beside the data, which may be in a serializer that this handle refuses.
+    /// The name of the state, for `can_replace`. `data` has it too, but `accept_content` may forbid decoding that.
     state: String,
     data: Vec<u8>,
     expires: Option<SystemTime>,

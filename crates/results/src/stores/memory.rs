@@ -11,7 +11,7 @@ use celeriac_protocol::{State, TaskMeta};
 use tokio::time::Instant;
 
 use self::chords::Chords;
-use crate::chord::Claim;
+use crate::chord::{ANONYMOUS, Claim};
 use crate::waiters::{Notice, Waiters};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings, can_replace};
 
@@ -34,7 +34,7 @@ struct Results {
     by_id: HashMap<String, Stored>,
     /// The ids by expiry time. The number distinguishes results that expire at the same time.
     by_expiry: BTreeMap<(Instant, u64), String>,
-    /// The number of results that were ever stored.
+    /// The number of results that were ever stored, which provides the numbers in `by_expiry`.
     count: u64,
 }
 
@@ -134,12 +134,13 @@ impl ResultStore for MemoryStore {
     }
 
     async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
-        self.claim_chord(part, "").await
+        self.claim_chord(part, ANONYMOUS).await
     }
 
     async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
         let (mut again, expires) = (part.again, self.settings.expires());
         Claim::wait(|| {
+            // The first attempt counts the part, so all later ones say that it may be counted already.
             let part = ChordPart { again: std::mem::replace(&mut again, true), ..*part };
             ready(Ok(lock(&self.shared.chords).count(&part, claimant, expires)))
         })

@@ -7,10 +7,10 @@
 //! | `tables`, `rows`, `results` | find the tables, and read and write their rows |
 //! | `django`, `celery`, `pickle` | the content of the columns |
 //! | `poller` | one query for all callers that wait |
-//! | `chords` | counts parts, and grants the claim to call a body |
+//! | `chords` | counts the parts of chords, and grants the *claim*: a lease on calling the body |
 //!
-//! PgBouncer may give each transaction another server. So no statement has a name, and no setting or lock outlasts
-//! its transaction.
+//! PgBouncer may run each transaction on another server connection. So the store uses no named prepared statements, and
+//! no setting or lock outlasts its transaction.
 
 mod celery;
 mod chords;
@@ -38,7 +38,7 @@ use self::poller::Poller;
 use self::pool::Pool;
 use self::results::Results;
 use self::tables::Layout;
-use crate::chord::Claim;
+use crate::chord::{ANONYMOUS, Claim};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, Report, ResultStore, Settings};
 
 pub(super) struct PostgresStore {
@@ -59,7 +59,7 @@ impl PostgresStore {
         Ok(PostgresStore { results, poller, chords })
     }
 
-    /// Runs a read. If the settings say so, it is retried until the store is closed.
+    /// Runs a read. With `result_backend_always_retry`, an outage makes it retry, unless the store is closed meanwhile.
     async fn read<T, F>(&self, id: &str, mut operation: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -114,7 +114,7 @@ impl ResultStore for PostgresStore {
     }
 
     async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
-        self.claim_chord(part, "").await
+        self.claim_chord(part, ANONYMOUS).await
     }
 
     async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
@@ -136,7 +136,7 @@ impl ResultStore for PostgresStore {
     async fn set_chord_members(&self, group: &str, ids: &[String]) -> Result<bool, Error> {
         match self.results.pool.options.layout {
             Layout::Django => self.chords.set_members(group, ids).await.map(|()| true),
-            // Python's workers count nothing in these tables.
+            // Python's workers count no parts in these tables. False tells the caller to use `celery.chord_unlock`.
             Layout::Celery { .. } => Ok(false),
         }
     }

@@ -16,7 +16,7 @@
 //! | `subscriber` | receives notifications for the callers that wait |
 //! | `chords`, `chord_part`, the other files in `lua` | count the parts of chords, and say who calls the body |
 //! | `transaction` | writes large values, which would be slow in a script |
-//! | `denial` | names the key or command that the user may not use |
+//! | `denial` | adds the key or command to an error of Redis's access control (ACL) |
 //! | `groups` | the results that belong to a saved group |
 //! | `keys`, `script` | the names of keys; Lua scripts by their hash |
 //!
@@ -87,6 +87,7 @@ impl RedisStore {
         let urls = &Urls::parse(urls).map_err(bad_url)?;
         let prefix = settings.global_keyprefix.as_deref();
         let target = Target::read(urls, Dialect::Celery, prefix).map_err(bad_url)?;
+        // Warns of URL parameters that have no effect. The two listed ones do have one in this store.
         target.warn_of_unread(urls, &["health_check_interval", "socket_timeout"]);
         let keys = Arc::new(Keys::new(target.prefix()));
         let settings = Arc::new(settings);
@@ -163,6 +164,7 @@ impl ResultStore for RedisStore {
     ) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send + 'a>> {
         Box::pin(async move {
             let mut state = EncodedState::new(meta, &self.settings)?;
+            // Another worker may have ended the task while this write was delayed. Its final state must stay.
             state.may_be_outdated |= report.is_delayed && !meta.state.is_ready();
             state.retries = backoff::WORKER_RETRIES;
             self.writer.write(&state).await
@@ -203,6 +205,7 @@ impl ResultStore for RedisStore {
 
     async fn save_group(&self, id: &str, results: &Value) -> Result<(), Error> {
         let data = groups::encode(&self.settings, id, results)?;
+        // A saved group has the plain key. The keys with a suffix belong to chords.
         let set = keys::set(&self.keys.group(id, ""), data.as_ref(), &self.settings);
         denial::run(&self.connection, &set).await.map(drop)
     }

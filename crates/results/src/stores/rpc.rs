@@ -54,18 +54,20 @@ impl RpcStore {
 
     /// Sends a reply, and retries after a lost connection. It is not an error if the caller is gone.
     async fn reply(&self, meta: &TaskMeta, reply_to: &ReplyTo) -> Result<(), Error> {
-        // As in Celery 5.7, a reply has all that the other stores keep.
+        // As in Celery 5.7, a reply has all the fields that other stores keep for a result.
         let body = meta.encode(self.settings.serializer).map_err(|error| Error::encode(&meta.id, error))?;
         let correlation_id =
             if reply_to.correlation_id.is_empty() { &meta.id } else { &reply_to.correlation_id };
         let mut message = Message::transient(Map::new(), body);
         message.properties.correlation_id = Some(correlation_id.clone());
         if self.settings.persistent {
+            // In AMQP, 2 means persistent.
             message.properties.delivery_mode = Some(2);
         }
         let address = Address::queue(reply_to.queue.as_str());
         let mut retry = 0;
         while let Err(error) = self.publisher.publish(&address, message.clone()).await {
+            // A reply that can never be sent counts as one that cannot be encoded, so `store` sends the reason instead.
             if !error.is_recoverable() {
                 return Err(Error::encode(&meta.id, error));
             }

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use self::chords::{Answer, Operation};
 use self::database::{Database, Reply, Request, Write};
-use crate::chord::Claim;
+use crate::chord::{ANONYMOUS, Claim};
 use crate::waiters::{Notice, Waiters};
 use crate::{ChordHeader, ChordPart, Error, ReplyTo, ResultStore, Settings};
 
@@ -62,6 +62,8 @@ impl SqliteStore {
         Ok(SqliteStore { settings, display_url: url.to_string(), requests, waiters })
     }
 
+    /// Has the thread run an operation on a chord. The answer says whether the caller has the *claim*, a lease on
+    /// calling the body. Each operation renews the chord's expiry time, and a finished chord gets a time of its own.
     async fn chord(&self, group: &str, operation: Operation) -> Result<Answer, Error> {
         let expires = if matches!(operation, Operation::Finish) {
             Some(self.settings.chord_done_expires())
@@ -117,13 +119,14 @@ impl ResultStore for SqliteStore {
     }
 
     async fn chord_part(&self, part: &ChordPart<'_>) -> Result<Option<ChordHeader>, Error> {
-        self.claim_chord(part, "").await
+        self.claim_chord(part, ANONYMOUS).await
     }
 
     async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
         let (mut again, meta) = (part.again, self.settings.encode(&part.meta())?);
         let count = || {
             let (id, claimant) = (part.id.to_owned(), claimant.to_owned());
+            // The first attempt counts the part, so all later ones say that it may be counted already.
             let again = std::mem::replace(&mut again, true);
             self.chord(
                 part.group,

@@ -34,6 +34,7 @@ impl Chords {
         self.open(group, expires).size = Some(size);
     }
 
+    /// Counts a part. If all parts are counted then, `claimant` gets the claim, unless another worker has it.
     pub(super) fn count(
         &mut self,
         part: &ChordPart<'_>,
@@ -73,7 +74,7 @@ impl Chords {
         self.by_id.get(group).is_some_and(|chord| chord.is_done)
     }
 
-    /// The chord with a new expiry time. One that is done starts again: it was sent a second time.
+    /// Finds or creates a chord, and renews its expiry time. If the chord is done, it was sent again and starts anew.
     fn open(&mut self, group: &str, expires: Option<Duration>) -> &mut Chord {
         let now = Instant::now();
         if self.by_id.len() >= self.sweep_at {

@@ -12,7 +12,7 @@ use super::rows::{Cell, Cells, column};
 use super::tables::Tables;
 use crate::Settings;
 
-/// The columns that are read, of both tables.
+/// The columns to read from the tables of tasks and of groups. Those that a table lacks are skipped.
 pub(super) const COLUMNS: &[&str] = &[
     "status",
     "result",
@@ -26,10 +26,13 @@ pub(super) const COLUMNS: &[&str] = &[
     "queue",
     "stamps",
 ];
+/// The length of the columns `name`, `worker` and `queue`.
 const MAX_LABEL: usize = 155;
 
+/// The row for a task's state, as pairs of a column's name and its new content.
 pub(super) fn task_cells(meta: &TaskMeta, tables: &Tables, settings: &Settings) -> Result<Cells, String> {
     let result = if is_5_7(tables) { encode(&meta.result, settings)? } else { pickle::write(&meta.result)? };
+    // Encodes a value only if the table has its column.
     let optional = |name, value: Option<&Value>| {
         let value = value.filter(|_| tables.tasks.has(name));
         Ok::<_, String>((name, Cell::Bytes(value.map(|value| encode(value, settings)).transpose()?)))
@@ -60,7 +63,7 @@ pub(super) fn group_cells(group: &Value, tables: &Tables, settings: &Settings) -
     Ok(vec![("result", Cell::Bytes(Some(result))), ("date_done", Cell::Now)])
 }
 
-/// The fields that only this layout has, and the result.
+/// Decodes a task's row. The caller adds the id, state, traceback and date, which Django's tables store alike.
 pub(super) fn read_task(row: &Row, settings: &Settings) -> Result<TaskMeta, String> {
     let extended = Extended {
         name: column(row, "name")?,
@@ -71,6 +74,7 @@ pub(super) fn read_task(row: &Row, settings: &Settings) -> Result<TaskMeta, Stri
         queue: column(row, "queue")?,
     };
     let children = decode(row, "children", settings)?.as_list().unwrap_or_default().to_vec();
+    // Reverses `stamps`: the stamps become fields of the result again, beside `stamped_headers`.
     let mut other = Map::new();
     if let Value::Map(mut stored) = decode(row, "stamps", settings)?
         && let Some(Value::Map(stamps)) = stored.remove("stamps")
@@ -85,11 +89,12 @@ pub(super) fn read_result(row: &Row, settings: &Settings) -> Result<Value, Strin
     decode(row, "result", settings)
 }
 
-/// Celery 5.7 adds this column when it starts.
+/// Whether Celery 5.7 uses the tables. It adds the column `children` when it starts.
 pub(super) fn is_5_7(tables: &Tables) -> bool {
     tables.tasks.has("children")
 }
 
+/// Packs the stamps among a result's extra fields into `{"stamped_headers": [name], "stamps": {name: value}}`.
 fn stamps(other: &Map) -> Option<Value> {
     let headers = other.get("stamped_headers")?;
     let names = headers.as_list()?.iter().filter_map(Value::as_str);

@@ -30,10 +30,11 @@ use super::tables::Layout;
 use crate::chord::Claim;
 use crate::{ChordHeader, ChordPart, Error, Saved};
 
-/// The limits free the locks of a worker that is cut off, and end a statement whose worker has given up.
+/// The timeouts end the wait of a worker that has given up, and free the locks of one that has lost its connection.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '10s'; \
                      SET LOCAL idle_in_transaction_session_timeout = '20s'";
-/// The bounds for the life of a record. Nobody deletes it if Python calls the body, so it expires even if results do not.
+/// A record lives as long as results do, but at least `MIN_LIFE`. Nobody deletes it if a Python worker calls the body,
+/// so it expires even if results never do.
 const MIN_LIFE: Duration = Duration::from_mins(5);
 const LIFE_WITHOUT_EXPIRY: Duration = Duration::from_hours(30 * 24);
 
@@ -46,7 +47,7 @@ pub(super) struct Chords {
 enum Complete {
     /// The encoded parts, in their order.
     Parts(Vec<Vec<u8>>),
-    /// The members in the format of [`Saved`], and their rows.
+    /// For a chord with Django's counter: the header's members in the format of [`Saved`], and their result rows.
     Members(Value, Vec<Row>),
 }
 
@@ -71,7 +72,7 @@ impl Chords {
     pub(super) async fn set_members(&self, group: &str, ids: &[String]) -> Result<(), Error> {
         let set = |session: Arc<Session>| async move {
             let record = self.begin(&session, group).await?;
-            // While the body is being sent, a second start must not take the chord from the worker that sends it.
+            // The record has members only while a worker sends the body. A new counter would restart the chord then.
             if record.members.is_none() {
                 Counter::create(session.client(), group, ids).await?;
             }
@@ -80,6 +81,7 @@ impl Chords {
         self.results.pool.run(group, set).await
     }
 
+    /// Counts a part. If the chord is complete then, `claimant` gets the claim, unless another worker has it.
     pub(super) async fn count(
         &self,
         part: &ChordPart<'_>,
@@ -127,7 +129,7 @@ impl Chords {
         self.results.pool.run(group, finish).await
     }
 
-    /// Begins a transaction that has the chord to itself.
+    /// Begins a transaction, and locks the chord's record in it. Now and then, it deletes expired records first.
     async fn begin<'a>(&self, session: &'a Session, group: &'a str) -> Result<Record<'a>, Fault> {
         let tables = session.tables.chords(session.client()).await?;
         self.sweep.run(session, &[&tables.chords], "stored.expires < now()").await;
@@ -147,7 +149,7 @@ impl Chords {
             Layout::Django => Counter::lock(session.client(), part.group).await?,
             Layout::Celery { .. } => None,
         };
-        // Another counter of the same group belongs to a chord that was sent again.
+        // The record does not know this counter: the chord is new, or was sent again. Its count starts from zero.
         if let Some(counter) = counter.as_ref().filter(|counter| record.counter != Some(counter.id)) {
             record.restart(Some(counter.id)).await?;
         }
@@ -157,17 +159,18 @@ impl Chords {
         let meta = part.meta();
         // Python and `celery.chord_unlock` read the parts from the results, so even an ignored result must be there.
         self.results.write(session, &meta, None, Protected::Final).await?;
+        // The record keeps its own copy of the result, except with Django's counter, where the result rows serve.
         let encoded = match (record.counter, record.size) {
             (Some(_), _) => None,
             (None, Some(_)) => {
                 Some(self.results.settings.encode(&meta).map_err(|error| Fault::Unfit(error.to_string()))?)
             }
-            // The size may follow. If not, nobody reads this copy, and a pickle holds more than some serializers do.
+            // The size may still be set. If it never is, `celery.chord_unlock` reads the result rows instead of this
+            // copy. Those may be pickles, which hold more types than the serializer, so an error is ignored.
             (None, None) => self.results.settings.encode(&meta).ok(),
         };
-        if record.add(part, encoded.as_deref()).await?
-            && let Some(counter) = counter
-        {
+        let is_new = record.add(part, encoded.as_deref()).await?;
+        if is_new && let Some(counter) = counter {
             self.count_down(session, record, &counter, part.group).await?;
         }
         Ok(record.is_complete())
@@ -184,7 +187,8 @@ impl Chords {
         if counter.count > 1 {
             return counter.set(counter.count - 1).await;
         }
-        // Python counts a part again when it is delivered again. The chord then waits for the parts that still run.
+        // Python's workers count a redelivered part twice, so the counter may be too low. If some members have no final
+        // result yet, the counter is set to their number.
         let members = counter.members().await?;
         let saved = counter::read_members(group, &members)?;
         let mut ids = Saved::ids(&saved);
@@ -220,6 +224,7 @@ impl Chords {
             }
             Complete::Members(saved, rows) => (saved, rows),
         };
+        // The first column of a row is the task's id.
         let by_id: HashMap<&str, _> =
             rows.iter().filter_map(|row| Some((row.try_get(0).ok()?, row))).collect();
         let ids = Saved::ids(&saved);
@@ -228,6 +233,7 @@ impl Chords {
         let is_result = |member| matches!(Saved::read(member), Some(Saved::Result(_)));
         let is_flat =
             matches!(Saved::read(&saved), Some(Saved::Group(members)) if members.iter().all(is_result));
+        // A plain list of parts shows neither nested groups nor the members whose rows are gone.
         let needs_structure = !is_flat || parts.len() < ids.len();
         Ok(ChordHeader { parts, saved: needs_structure.then_some(saved) })
     }

@@ -10,7 +10,7 @@ use tokio_postgres::Row;
 use super::rows::{Cell, Cells, column};
 use crate::Settings;
 
-/// The columns that are read, of both tables.
+/// The columns to read from the tables of tasks and of groups. Those that a table lacks are skipped.
 pub(super) const COLUMNS: &[&str] = &[
     "status",
     "content_type",
@@ -27,6 +27,8 @@ pub(super) const COLUMNS: &[&str] = &[
 /// The column `meta` must not have these keys, because Python would let them override the result's own fields.
 const FIELDS: &[&str] = &["task_id", "task_name", "status", "date_done", "traceback", "worker"];
 
+/// The row for a task's state, as pairs of a column's name and its new content. `Cell::label` cuts a text to the
+/// `max_length` of its column in Django's model.
 pub(super) fn task_cells(
     meta: &TaskMeta,
     headers: Option<&TaskHeaders>,
@@ -36,8 +38,9 @@ pub(super) fn task_cells(
     FIELDS.iter().for_each(|name| drop(further.remove(name)));
     further.insert("children", meta.children.clone());
     let extended = meta.extended.as_ref();
+    // The columns that come from the headers are filled only with `result_extended`.
     let headers = headers.filter(|_| extended.is_some());
-    // The admin shows the caller's `argsrepr`, which may hide a password.
+    // Django's admin shows these columns, so the caller's `argsrepr` goes first: it may hide a password.
     let arguments = |shown: Option<&str>, arguments: Option<&Value>| match (shown, arguments) {
         (Some(shown), _) => encode(&shown.into(), settings),
         (_, None | Some(Value::Null)) => Ok(Cell::Null),
@@ -66,7 +69,7 @@ pub(super) fn task_cells(
     Ok(cells)
 }
 
-/// All columns of a group, which a task has too.
+/// The row of a saved group. The row of a task has these columns too.
 pub(super) fn result_cells(result: &Value, settings: &Settings) -> Result<Cells, String> {
     Ok(vec![
         ("content_type", Cell::Text(Some(settings.serializer.content_type().to_owned()))),
@@ -77,7 +80,7 @@ pub(super) fn result_cells(result: &Value, settings: &Settings) -> Result<Cells,
     ])
 }
 
-/// The fields that only this layout has, and the result.
+/// Decodes a task's row. The caller adds the id, state, traceback and date, which Celery's tables store alike.
 pub(super) fn read_task(row: &Row, settings: &Settings) -> Result<TaskMeta, String> {
     let mut other = match decode(row, "meta", settings)? {
         Value::Map(further) => further,
@@ -111,7 +114,7 @@ fn encode(value: &Value, settings: &Settings) -> Result<Cell, String> {
         "binary" => STANDARD.encode(&body.data),
         _ => String::from_utf8(body.data.into()).map_err(|error| error.to_string())?,
     };
-    // The encoding of the database may lack other characters.
+    // JSON is stored as ASCII with escapes, because the database's encoding may lack other characters.
     let needs_escapes = settings.serializer == Serializer::Json && !text.is_ascii();
     Ok(Cell::Text(Some(if needs_escapes { codec::ascii_json(&text) } else { text })))
 }

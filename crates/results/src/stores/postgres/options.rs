@@ -7,8 +7,9 @@ use celeriac_postgres_client::Address;
 
 use super::tables::{Layout, Name};
 
+/// The URL parameters that the store accepts beside libpq's.
 const OWN: [&str; 3] = ["query_timeout", "pool_size", "cleanup"];
-/// `database_table_names` and `database_table_schemas`.
+/// Further parameters, for Celery's tables only. They stand for `database_table_names` and `database_table_schemas`.
 const TABLES: [&str; 4] = ["task_table", "task_schema", "group_table", "group_schema"];
 
 /// All that a URL says.
@@ -17,8 +18,8 @@ pub(super) struct Options {
     pub(super) layout: Layout,
     pub(super) query_timeout: Duration,
     pub(super) pool_size: usize,
-    /// Whether the store deletes expired results. They are the app's, which may keep them by not running
-    /// `celery.backend_cleanup`.
+    /// Whether the store deletes expired results. It is off by default, because an app may keep old results on purpose,
+    /// by not running `celery.backend_cleanup`.
     pub(super) cleanup: bool,
 }
 

@@ -17,8 +17,8 @@ use celeriac_protocol::codec::Accept;
 
 pub(super) use self::write::{write, write_group};
 
-/// Whether data is a pickle of protocol 2 or later. No serializer's output looks like one: in msgpack, this byte is an
-/// empty dict, which nothing follows.
+/// Whether data is a pickle of protocol 2 or later, which begins with `PROTO` and a version. No serializer's output
+/// looks like that: in msgpack, the byte `PROTO` is an empty dict, so no second byte follows it.
 pub(super) fn is_pickle(data: &[u8]) -> bool {
     matches!(data, [opcode::PROTO, _, ..])
 }

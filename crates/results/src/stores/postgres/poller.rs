@@ -26,7 +26,8 @@ pub(super) struct Poller {
     results: Arc<Results>,
     waiters: Arc<Waiters>,
     new_waiter: Notify,
-    /// Closed when the task that polls has ended: nobody was waiting, or its runtime is gone.
+    /// The polling task holds the sender of this channel, and never sends. So the channel closes when that task ends,
+    /// because nobody waits any more or its tokio runtime is gone.
     running: Mutex<Option<watch::Receiver<()>>>,
 }
 
@@ -36,6 +37,7 @@ impl Poller {
         Arc::new(Poller { results, waiters, new_waiter, running: Mutex::default() })
     }
 
+    /// Waits for the final state of a task. If the polling task ends meanwhile, this starts it again.
     pub(super) async fn wait(self: &Arc<Self>, id: &str, store: &dyn ResultStore) -> Result<TaskMeta, Error> {
         let mut ready = pin!(self.waiters.watch(id).ready(store));
         self.new_waiter.notify_one();
@@ -77,7 +79,7 @@ impl Poller {
                     sleep(MAX_DELAY).await;
                 }
             }
-            // A pause as long as the poll leaves the server idle for half of the time, however many callers come.
+            // New callers cannot shorten this pause. It is as long as the poll, so the server rests half the time.
             sleep(start.elapsed().min(MAX_DELAY)).await;
             delay = tokio::select! {
                 () = sleep(delay) => (delay * 2).min(MAX_DELAY),
@@ -91,6 +93,7 @@ impl Poller {
         for ids in ids.chunks(IDS_PER_QUERY) {
             let ids = &ids.iter().map(String::as_str).collect::<Vec<_>>();
             let select = |session: Arc<Session>| async move { results.select(&session, ids, READY).await };
+            // The pool uses the id only in errors, and this query has no single id. Column 0 of a row is its task's id.
             for row in results.pool.run("", select).await? {
                 let notice = results
                     .read(&row, &results.settings)

@@ -14,10 +14,11 @@ use crate::Error;
 pub(super) struct Pool {
     pub(super) options: Options,
     pub(super) display_url: String,
-    slots: Semaphore,
+    /// Limits the connections in use to `pool_size`.
+    capacity: Semaphore,
     idle: Mutex<Vec<Arc<Session>>>,
-    /// The reason of the last outage. All operations that wait for a slot fail with it; otherwise each would wait for its
-    /// own time limit in turn.
+    /// The reason of the last outage. All operations that wait for a connection fail with it; otherwise each would wait
+    /// for its own time limit in turn.
     outage: watch::Sender<String>,
     is_closed: watch::Sender<bool>,
 }
@@ -25,7 +26,7 @@ pub(super) struct Pool {
 impl Pool {
     pub(super) fn new(options: Options, display_url: String) -> Self {
         Pool {
-            slots: Semaphore::new(options.pool_size),
+            capacity: Semaphore::new(options.pool_size),
             options,
             display_url,
             idle: Mutex::default(),
@@ -34,8 +35,8 @@ impl Pool {
         }
     }
 
-    /// Runs an operation on the task or group `id`. It may run twice: a connection that was idle may be dead, or know
-    /// tables that have changed.
+    /// Runs an operation. Errors name the task or group `id`. If it fails on a connection that was idle, it runs again
+    /// on a new one: the old one may be dead, or its cached list of columns may be outdated.
     ///
     /// A connection is only used again after a success, so an operation that fails or is dropped needs no rollback.
     pub(super) async fn run<T, F>(&self, id: &str, operation: impl Fn(Arc<Session>) -> F) -> Result<T, Error>
@@ -43,10 +44,10 @@ impl Pool {
         F: Future<Output = Result<T, Fault>>,
     {
         let mut outage = self.outage.subscribe();
-        let _slot = tokio::select! {
+        let _turn = tokio::select! {
             biased;
             _ = outage.changed() => return Err(Error::unavailable(&self.display_url, &*outage.borrow())),
-            slot = self.slots.acquire() => slot.map_err(|_| Error::closed(&self.display_url))?,
+            turn = self.capacity.acquire() => turn.map_err(|_| Error::closed(&self.display_url))?,
         };
         let mut idle = self.take_idle();
         loop {
@@ -64,6 +65,7 @@ impl Pool {
                     self.put_back(session);
                     return Ok(answer);
                 }
+                // Data that cannot be stored or read would fail on a new connection too.
                 Err(Fault::Unfit(reason)) => return Err(Error::Encode { id: id.to_owned(), reason }),
                 Err(Fault::Invalid(reason)) => return Err(Error::Invalid { id: id.to_owned(), reason }),
                 Err(_) if was_idle => {}
@@ -74,7 +76,7 @@ impl Pool {
 
     /// Operations that have a connection finish, and all others fail.
     pub(super) fn close(&self) {
-        self.slots.close();
+        self.capacity.close();
         self.is_closed.send_replace(true);
         lock(&self.idle).clear();
     }
@@ -106,7 +108,7 @@ impl Pool {
 
     fn put_back(&self, session: Arc<Session>) {
         let mut idle = lock(&self.idle);
-        if !self.slots.is_closed() {
+        if !self.capacity.is_closed() {
             idle.push(session);
         }
     }

@@ -22,8 +22,9 @@ use crate::{Error, Report, Settings};
 pub(super) enum Protected {
     Final,
     Success,
-    /// A success that was stored within this time, by another delivery. An older one belongs to an earlier call with the same
-    /// id, and Python replaces it too. In the tables of Celery 5.7, every success stays.
+    /// A success that was stored within this time, which means by another delivery of the same call. An older success
+    /// belongs to an earlier call with the same id, and is replaced as in Python. Celery 5.7 never replaces a success,
+    /// so in its tables this equals `Success`.
     SuccessWithin(Duration),
 }
 
@@ -41,13 +42,17 @@ impl Results {
         Results { pool, settings, expired, sweep: Sweep::default() }
     }
 
+    /// Stores a state. `report` is given if a worker stores the state of a task that it runs.
     pub(super) async fn store(&self, meta: &TaskMeta, report: Option<Report<'_>>) -> Result<(), Error> {
         let is_delayed = report.is_some_and(|report| report.is_delayed);
-        // Another worker may have ended the task since this state arose.
-        let may_be_outdated = meta.state == State::Retry || is_delayed && !meta.state.is_ready();
+        // A retry's message is sent before its state is stored, and a delayed write has waited for the store. In both
+        // cases, another worker may have ended the task meanwhile.
+        let may_be_outdated = meta.state == State::Retry || (is_delayed && !meta.state.is_ready());
         let protected = || match report {
             _ if may_be_outdated => Protected::Final,
+            // A worker's success replaces any earlier one.
             Some(_) if meta.state == State::Success => Protected::SuccessWithin(Duration::ZERO),
+            // The message was not redelivered, so a success from before this run belongs to an earlier call.
             Some(Report { first_run: Some(begun), .. }) => Protected::SuccessWithin(begun.elapsed()),
             _ => Protected::Success,
         };
@@ -100,6 +105,7 @@ impl Results {
         Ok(Some(group).filter(|group| !group.is_null()))
     }
 
+    /// Writes the row of a task, unless the stored row is `protected` and has not expired.
     pub(super) async fn write(
         &self,
         session: &Session,

@@ -27,15 +27,15 @@ pub(super) enum Cell {
 pub(super) type Cells = Vec<(&'static str, Cell)>;
 
 impl Cell {
-    /// Text for people. It must not keep a result from being stored, so it is cut to the length of its column, and loses
-    /// the one character that PostgreSQL refuses.
+    /// A text that only people read, such as a name or a traceback. It must never make the write fail, so it is cut to
+    /// the length of its column, and NUL, which PostgreSQL refuses, becomes U+FFFD.
     pub(super) fn label(text: Option<&str>, max_length: usize) -> Self {
         let printable = |character| if character == '\0' { char::REPLACEMENT_CHARACTER } else { character };
         Cell::Text(text.map(|text| text.chars().take(max_length).map(printable).collect()))
     }
 }
 
-/// Inserts a row, or replaces one that meets `condition`. In that, the old row is called `stored`.
+/// Inserts a row, or replaces the existing one if that meets `condition`: SQL in which the old row is called `stored`.
 pub(super) async fn upsert(
     client: &Client,
     table: &Table,
@@ -47,6 +47,7 @@ pub(super) async fn upsert(
     let sequence = table.sequence.as_ref().map(ToString::to_string);
     let mut parameters: Vec<(&(dyn ToSql + Sync), Type)> = vec![(&id, Type::TEXT)];
     let (mut columns, mut values, mut changes) = (vec![*key], vec!["$1".to_owned()], Vec::new());
+    // In Celery's tables, the numeric primary key `id` has no default, and comes from a sequence.
     if let Some(sequence) = &sequence {
         parameters.push((sequence, Type::TEXT));
         columns.push("id");
@@ -71,7 +72,8 @@ pub(super) async fn upsert(
         values.push(value);
     }
     let (columns, values, changes) = (columns.join(", "), values.join(", "), changes.join(", "));
-    // An insert alone would use up a primary key each time, and those have 32 bits.
+    // `INSERT ... ON CONFLICT` alone would use up one of the 32-bit primary keys even for an existing row. So this
+    // updates first, and inserts only if no row exists. `ON CONFLICT` covers a concurrent insert.
     let statement = format!(
         "WITH replaced AS (UPDATE {name} AS stored SET {changes} WHERE {key} = $1 AND ({condition}) RETURNING 1)
          INSERT INTO {name} AS stored ({columns}) SELECT {values} WHERE NOT EXISTS (SELECT FROM replaced)
@@ -93,12 +95,12 @@ pub(super) async fn select(
     let Table { name, key, .. } = table;
     let columns = columns.iter().filter(|column| table.has(column));
     let columns: String = columns.map(|column| format!(", {column}")).collect();
-    // Celery's column has no time zone: the server has converted the time to that of the session.
+    // Celery's `date_done` has no time zone. The server wrote it in the session's zone, and the cast reverses that.
     let query = format!(
         "SELECT {key}, date_done::timestamptz{columns} FROM {name} AS stored
          WHERE {key} = ANY($1) AND {condition}"
     );
-    // No row has such an id, and it would fail the query for all others.
+    // PostgreSQL refuses NUL in text, so no row has such an id, and it would fail the query for all other ids.
     let ids: Vec<_> = ids.iter().copied().filter(|id| !id.contains('\0')).collect();
     Ok(client.query_typed(&query, &[(&ids, Type::TEXT_ARRAY)]).await?)
 }

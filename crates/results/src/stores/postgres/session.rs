@@ -14,7 +14,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Connects to the first server that will do. The error says why none does.
+    /// Connects to the URL's first suitable server that has the tables or can create them, or says why none does.
     pub(super) async fn connect(options: &Options) -> Result<Self, Fault> {
         let prepare = |connection: client::Session| async move {
             let tables = Tables::find(&connection.client, &options.layout).await?;

@@ -17,8 +17,8 @@ const BATCH: u64 = 1000;
 pub(super) struct Sweep(Mutex<Option<Instant>>);
 
 impl Sweep {
-    /// If it is time, deletes rows that meet `condition`. In that, the row is called `stored`. It must run outside of a
-    /// transaction: a failure is only logged.
+    /// If a sweep is due, deletes rows that meet `condition`: SQL in which the row is called `stored`. Call it outside
+    /// of a transaction, because a failure is only logged, but would abort the transaction.
     pub(super) async fn run(&self, session: &Session, tables: &[&Name], condition: &str) {
         if !self.begin() {
             return;

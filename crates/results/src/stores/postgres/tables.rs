@@ -9,10 +9,11 @@ use tokio::sync::OnceCell;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-/// Two sessions that create a table at once would collide despite `IF NOT EXISTS`. The key spells `celeriac`.
+/// Without this lock, two sessions that create a table at once would collide despite `IF NOT EXISTS`. The number is the
+/// ASCII bytes of `celeriac`.
 const CREATION_LOCK: &str = "SELECT pg_advisory_xact_lock(7162249965369647459)";
 
-/// Whose tables the store uses.
+/// Whose tables the store uses: those of django-celery-results, or those of Celery's database backend.
 pub(super) enum Layout {
     Django,
     Celery { tasks: Name, groups: Name },
@@ -67,7 +68,7 @@ pub(super) struct Tables {
     chords: OnceCell<ChordTables>,
 }
 
-/// celeriac's own tables.
+/// The tables in which celeriac counts chords: one row for each chord, and one for each part that has ended.
 pub(super) struct ChordTables {
     pub(super) chords: Name,
     pub(super) parts: Name,
@@ -80,7 +81,8 @@ impl Tables {
                 django_table(client, "django_celery_results_taskresult", "task_id").await?,
                 django_table(client, "django_celery_results_groupresult", "group_id").await?,
             ),
-            // `celery/backends/database/models.py`. Python ignores the columns of `result_extended` if that is off.
+            // The columns are those of `celery/backends/database/models.py`. Those from `name` on serve
+            // `result_extended`. They are always created, since Python ignores them if that setting is off.
             Layout::Celery { tasks, groups } => {
                 let of_tasks = "status varchar(50), result bytea, date_done timestamp, traceback text, \
                                 name varchar(155), args bytea, kwargs bytea, worker varchar(155), \
@@ -95,7 +97,7 @@ impl Tables {
         Ok(Tables { tasks, groups, chords: OnceCell::new() })
     }
 
-    /// The first chord creates them, so that an app without chords needs no right to do so.
+    /// Finds or creates the tables of chords on first use, so that an app without chords needs no right to create them.
     pub(super) async fn chords(&self, client: &Client) -> Result<&ChordTables, Fault> {
         let find = || async {
             let [chords, parts] =
@@ -137,13 +139,14 @@ async fn celery_table(client: &Client, name: &Name, key: &'static str, others: &
     Ok(Table { name: name.clone(), key, sequence: Some(sequence), columns })
 }
 
-/// Looks first, because `IF NOT EXISTS` needs the right to create even if the table exists.
+/// Returns the columns of a table, and runs `definition` if it is missing. It looks first, because `IF NOT EXISTS`
+/// needs the right to create even if the table exists.
 async fn find_or_create(client: &Client, name: &Name, definition: &str) -> Result<HashSet<String>, Fault> {
     let found = columns(client, name).await?;
     if !found.is_empty() {
         return Ok(found);
     }
-    // The statements of one message are one transaction.
+    // Statements that are sent together form one transaction, so the lock lasts until the table is committed.
     let created = client.batch_execute(&format!("{CREATION_LOCK}; {definition}")).await;
     created.map_err(|error| Fault::Unavailable(format!("cannot create {name}: {}", Fault::from(error))))?;
     columns(client, name).await

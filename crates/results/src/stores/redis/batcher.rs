@@ -1,7 +1,7 @@
 //! Combines concurrent requests into batches.
 //!
-//! The first caller spawns a task, and others add their requests until it begins. If the runtime of the task
-//! ends before they have their answers, the callers notice it.
+//! The first caller spawns a tokio task, and later callers add their requests until that task takes them all. If its
+//! runtime ends before the answers arrive, [`Batcher::ask`] returns `None`, and each caller tries again by itself.
 
 use std::sync::{Arc, Mutex};
 
@@ -47,7 +47,8 @@ impl<B: Batch> Batcher<B> {
         answer.await.ok()
     }
 
-    /// Yields as long as other callers add requests. A caller with many requests may be interrupted by the runtime.
+    /// Lets the batch grow: yields until a turn of the runtime adds no request, or the batch is full. One yield is not
+    /// enough, because tokio may interrupt a caller that has many requests.
     async fn gather(&self) {
         let mut previous = 0;
         loop {
@@ -61,9 +62,10 @@ impl<B: Batch> Batcher<B> {
     }
 }
 
-/// Until this task takes the requests, callers add theirs.
+/// The task that sends the waiting requests, and hands out the answers.
 struct BatchTask<B: Batch> {
     batcher: Arc<Batcher<B>>,
+    /// True until this task takes the waiting requests. Those that wait after that belong to the next task.
     has_requests: bool,
 }
 
@@ -72,7 +74,7 @@ impl<B: Batch> BatchTask<B> {
         self.batcher.gather().await;
         let mut waiting = self.take_requests().into_iter();
         loop {
-            // A write that its caller has given up must not follow a later one.
+            // Requests whose callers have given up are skipped, since such a write could overwrite a later one.
             let wanted = waiting.by_ref().filter(|(_, sender)| !sender.is_closed());
             let (requests, senders): (Vec<_>, Vec<_>) = wanted.take(B::SIZE).unzip();
             if requests.is_empty() {

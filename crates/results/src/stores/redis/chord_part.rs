@@ -1,4 +1,4 @@
-//! The format of the counted parts of a chord: `[1, id, state, result]`.
+//! The format in which Celery keeps the counted parts of a chord in Redis: `[1, id, state, result]`. The 1 is constant.
 
 use bytes::Bytes;
 use celeriac_protocol::codec::{self, Serializer};
@@ -24,11 +24,11 @@ pub(super) fn decode(settings: &Settings, group: &str, data: Vec<u8>) -> Result<
     Ok(TaskMeta { id, state: State::from_name(&state), result, ..TaskMeta::default() })
 }
 
-/// How the data of a task's part begins, up to the end of its id: in our own format, and in Python's where
-/// that differs. `count_part.lua` finds an earlier run of the part by these prefixes.
+/// The prefixes with which the encoded part of the task `id` may begin, up to the end of the id: in celeriac's
+/// spelling, and in Python's where that differs. `count_part.lua` finds an earlier run of the part by these prefixes.
 pub(super) fn beginnings(settings: &Settings, id: &str) -> Result<Vec<Vec<u8>>, Error> {
     let mut list = settings.encode_value(id, &Value::List(vec![1.into(), id.into()]))?.to_vec();
-    // The list goes on after the id.
+    // Turns `[1,"id"]` into `[1,"id",`, because a real part goes on after the id.
     let open_ended = |mut list: Vec<u8>| {
         list.truncate(list.iter().rposition(|byte| *byte == b']').unwrap_or_default());
         list.push(b',');
@@ -39,11 +39,12 @@ pub(super) fn beginnings(settings: &Settings, id: &str) -> Result<Vec<Vec<u8>>, 
             vec![open_ended(list), format!("[1, {},", codec::ascii_json_text(id)).into_bytes()]
         }
         Serializer::Yaml => {
+            // celeriac writes YAML lists in brackets. Python writes one item a line, and may quote the id.
             let python = ["", "'"].map(|quote| format!("- 1\n- {quote}{id}{quote}\n").into_bytes());
             [open_ended(list)].into_iter().chain(python).collect()
         }
         Serializer::Msgpack => {
-            // The first byte contains the length, which is 4 for a part.
+            // The first byte of a list has its length. 0x94 is a list of four items, as in a real part.
             list.iter_mut().take(1).for_each(|length| *length = 0x94);
             vec![list]
         }

@@ -1,7 +1,8 @@
 //! Counts the parts of chords with Celery's keys (`celery/backends/redis.py`, `on_chord_part_return`).
 //!
-//! The worker that counts the last part gets the *claim*, a lease on calling the body. `lua/count_part.lua` decides that,
-//! and explains the suffixes of the keys.
+//! The worker that counts the last part gets the *claim*, a lease on calling the body. `lua/count_part.lua` decides
+//! that. The keys of a chord end in `.j` (the parts), `.s` (the size), `.t` (the number of additional parts), `.d` (the
+//! counted ids), `.c` (the claim) and `.b` (a backup of the parts). The key without a suffix is the saved group.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -27,8 +28,8 @@ const FINISH_CHORD: &str = include_str!("lua/finish_chord.lua");
 const RENEW_CLAIM: &str = include_str!("lua/renew_claim.lua");
 const SHORTEN_CLAIM: &str = include_str!("lua/shorten_claim.lua");
 
-/// The claim of a Python run lasts for all the retries of `task_publish_retry_policy`, which may be hours, even if that run
-/// is dead. A part that has waited this long shortens it, as `python/celeriac/guards/chords.py` does.
+/// A Python worker's claim lasts for all the retries of `task_publish_retry_policy`, which may be hours, even if that
+/// worker is dead. A part that has waited this long shortens the claim, as `python/celeriac/guards/chords.py` does.
 const MAX_CLAIM_WAIT: Duration = Duration::from_secs(20);
 
 pub(super) struct Chords {
@@ -61,11 +62,13 @@ impl Chords {
         Ok(if let Claim::Granted(header) = self.count(*part, &claimant).await? { Some(header) } else { None })
     }
 
+    /// Counts a part, and waits while another worker has the claim. Returns the header if `claimant` gets it.
     pub(super) async fn claim(
         &self,
         part: &ChordPart<'_>,
         claimant: &str,
     ) -> Result<Option<ChordHeader>, Error> {
+        // The first attempt counts the part, so all later ones say that it may be counted already.
         let mut again = part.again;
         let claimed = Claim::wait(|| {
             self.count(ChordPart { again: std::mem::replace(&mut again, true), ..*part }, claimant)
@@ -90,6 +93,7 @@ impl Chords {
         match self.add(part, claimant).await? {
             Value::Nil => Ok(Claim::Needless),
             Value::Int(_) => Ok(Claim::Taken),
+            // The claim is granted. The script returns the saved group, which may be empty, and the number of parts.
             Value::Array(answer) => match <[Value; 2]>::try_from(answer) {
                 Ok([Value::BulkString(saved), Value::Int(count)]) => {
                     self.header(part.group, saved, count.try_into().unwrap_or_default()).await
@@ -100,20 +104,24 @@ impl Chords {
         }
     }
 
-    /// Adds a part, and returns the answer of `count_part.lua`. A large part stays out of the script: a transaction adds it
-    /// between the script's steps `before` and `after`. If Redis refuses that, the script does it `all`.
+    /// Adds a part, and returns the answer of `count_part.lua`. Usually the script does everything, as its step `all`.
+    ///
+    /// A large part would be slow in a script, so a transaction adds it between the script's steps `before` and
+    /// `after`. If the part must not be added, `before` moves the parts to the backup key, and the `RENAME` after the
+    /// addition restores them. If Redis refuses the transaction, the step `all` takes over.
     async fn add(&self, part: ChordPart<'_>, claimant: &str) -> Result<Value, Error> {
         let data = chord_part::encode(&self.settings, &part)?;
         let beginnings = chord_part::beginnings(&self.settings, part.id)?;
         let index = part.index.map_or_else(|| "+inf".to_owned(), |index| index.to_string());
-        let member = format!("{}:{index}", part.id);
+        let counted_id = format!("{}:{index}", part.id);
         let keys = [".j", ".t", ".s", "", ".d", ".c", ".b"].map(|suffix| self.keys.group(part.group, suffix));
         let (ordered, may_be_counted) = (self.settings.chord_ordered, AtomicBool::new(part.again));
         let add_arguments = |call: &mut Cmd, step: &str, data: &[u8], may_have_run: bool| {
             call.arg(keys.len()).arg(&keys[..]).arg(step).arg(data).arg(&index).arg(u8::from(ordered));
-            call.arg(self.settings.seconds().unwrap_or_default()).arg(&member);
+            call.arg(self.settings.seconds().unwrap_or_default()).arg(&counted_id);
             call.arg(claimant).arg(CHORD_CLAIM.as_secs()).arg(u8::from(part.again));
-            // Once an attempt may have counted the part, all later ones look for it.
+            // Once an attempt may have counted the part, all later ones pass the prefixes of its encoded form. By
+            // these, the script finds and replaces the earlier copy.
             if may_be_counted.fetch_or(may_have_run, Relaxed) || may_have_run {
                 call.arg(&beginnings);
             }
@@ -160,7 +168,8 @@ impl Chords {
         Ok(Claim::wait(ask).await?.is_some())
     }
 
-    /// Reads the parts after `count` of them have granted the claim. Together they may be too large for a script.
+    /// Reads the parts once the script has counted `count` of them and granted the claim. It is a separate command,
+    /// because all parts together may be too large for a script.
     async fn header(&self, group: &str, saved: Vec<u8>, count: usize) -> Result<Claim<ChordHeader>, Error> {
         let mut read = redis::cmd(if self.settings.chord_ordered { "ZRANGE" } else { "LRANGE" });
         read.arg(self.keys.group(group, ".j")).arg(0).arg(-1);

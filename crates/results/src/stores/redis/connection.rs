@@ -25,7 +25,7 @@ const FAILURE_VALIDITY: Duration = Duration::from_millis(200);
 pub(super) struct Connection {
     target: Target,
     state: Mutex<State>,
-    /// Locked after `state`.
+    /// The attempt to connect, which continues even if its caller gives up. To avoid deadlocks, lock `state` first.
     attempt: Mutex<Attempt>,
     has_connected: AtomicBool,
     /// Held during a transaction: any `EXEC` on the connection ends its `WATCH`.
@@ -34,7 +34,7 @@ pub(super) struct Connection {
 
 enum State {
     Disconnected,
-    /// The number identifies the connection.
+    /// The number identifies the connection, so that a caller with an old error does not discard a newer connection.
     Connected(Socket, u64),
     Failed(RedisError, Instant),
     Closed,
@@ -119,6 +119,7 @@ impl Connection {
             }
             let delay = backoff::delay(retry);
             retry += 1;
+            // Writes of workers are not logged here. The worker retries them by itself.
             if retries > backoff::WORKER_RETRIES {
                 let seconds = delay.as_secs_f64();
                 tracing::warn!(
@@ -204,9 +205,10 @@ fn is_busy(error: &RedisError) -> bool {
         || matches!(code(error), Some("OOM" | "MISCONF" | "NOREPLICAS" | "BUSY"))
 }
 
-/// Whether another attempt may succeed: the server is unavailable or busy. A refused password or certificate is
-/// wrong, unless it has worked before.
+/// Whether another attempt may succeed: the server is unavailable, is busy, or does not have the keys. A refused
+/// password or certificate counts as a lasting error, unless this store has connected before.
 pub(super) fn may_recover(error: &RedisError, has_connected: bool) -> bool {
+    // A rejected certificate arrives as the I/O error `InvalidData`, which the crate `redis` wraps in an `Arc`.
     let source = error.source().and_then(|source| source.downcast_ref::<Arc<dyn StdError + Send + Sync>>());
     let io_error = source.and_then(|source| source.downcast_ref::<io::Error>());
     let is_refused = error.kind() == ErrorKind::AuthenticationFailed

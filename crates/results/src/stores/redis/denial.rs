@@ -1,11 +1,12 @@
-//! Names what Redis denies to the user. Redis itself names no key or channel, and before 7.2 no command of a script.
+//! Adds the command and the keys to a *denial*: an error by which Redis's access control (ACL) refuses a command.
+//! Redis's own text names no key or channel, and before 7.2 not the command within a script either.
 
 use redis::{Arg, Cmd, Value};
 
 use super::connection::Connection;
 use crate::Error;
 
-/// Sends a command whose first argument is its key.
+/// Sends a command whose first argument is its key. If Redis denies it, the error names both.
 pub(super) async fn run(connection: &Connection, command: &Cmd) -> Result<Value, Error> {
     connection.run(command).await.map_err(|error| of_command(error, command))
 }
@@ -22,7 +23,8 @@ pub(super) fn of_script(error: Error, code: &str, call: &Cmd) -> Error {
         let mut words = words(call).skip(2);
         let count = words.next().and_then(|count| count.parse().ok()).unwrap_or(0);
         let keys = words.take(count).collect::<Vec<_>>().join(", ");
-        // The quoted words in the first argument of each `redis.call(...)` in that line.
+        // The commands are the quoted words in the first argument of each `redis.call(...)` in the failed line. After a
+        // split at the quotes, every second piece is such a word.
         let calls = failed_line(code, reason).unwrap_or_default().split("call(").skip(1);
         let quoted = calls
             .flat_map(|call| call.split(',').take(1))
@@ -34,7 +36,7 @@ pub(super) fn of_script(error: Error, code: &str, call: &Cmd) -> Error {
     })
 }
 
-/// Adds `subject`, which is given the reason, to an error that is a denial.
+/// If the error is a denial, adds what was denied. `subject` returns that, given the text of Redis's error.
 pub(super) fn name(error: Error, subject: impl FnOnce(&str) -> String) -> Error {
     let signs = ["NOPERM", "NoPerm", "The user executing the script", "ACL failure in script"];
     match error {

@@ -34,12 +34,13 @@ impl Batch for Fetcher {
     const SIZE: usize = 1_000;
 
     async fn answer(&self, ids: &[String]) -> Vec<Result<TaskMeta, Error>> {
-        // Only GET reports a key of another type.
+        // A single id uses GET, which reports a key that is no string as `WRONGTYPE`. MGET treats it as missing.
         let mut get = Cmd::new();
         get.arg(if ids.len() == 1 { "GET" } else { "MGET" });
         for id in ids {
             get.arg(self.keys.result(id));
         }
+        // The inner error is an error reply of Redis. The outer one means that Redis is unavailable.
         match self.connection.query(&get).await {
             Ok(Ok(Value::Array(all))) if all.len() == ids.len() && ids.len() > 1 => {
                 all.into_iter().zip(ids).map(|(value, id)| self.decode(id, value)).collect()

@@ -11,7 +11,7 @@ pub(super) struct Keys {
 impl Keys {
     pub(super) fn new(global_prefix: &str) -> Self {
         let mut prefix = global_prefix.to_owned();
-        // Celery separates the global prefix, too (`_add_global_keyprefix`).
+        // As in Celery (`_add_global_keyprefix`), a prefix gets an underscore unless it ends with a separator.
         if prefix.chars().last().is_some_and(|last| !":_-.".contains(last)) {
             prefix.push('_');
         }

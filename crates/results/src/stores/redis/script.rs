@@ -47,7 +47,7 @@ impl Script {
             call("EVALSHA", &self.hash, is_retry)
         };
         match connection.query_with(retries, by_hash).await? {
-            // Redis may have run the script before it forgot it in a restart.
+            // An earlier attempt may have run the script before Redis restarted and forgot it, hence `may_have_run`.
             Err(error) if error.code() == Some("NOSCRIPT") => {
                 let by_code = |is_retry| call("EVAL", self.code, is_retry || may_have_run.load(Relaxed));
                 connection.query_with(retries, by_code).await?

@@ -55,6 +55,7 @@ pub(super) struct Listen {
     pub(super) keys: Arc<Keys>,
     pub(super) settings: Arc<Settings>,
     pub(super) waiters: Arc<Waiters>,
+    /// Reports the Celery tasks that get their first waiting caller or lose their last one.
     pub(super) changes: mpsc::UnboundedReceiver<Change>,
 }
 
@@ -142,7 +143,7 @@ impl Listen {
                 Err(error) => error,
             };
             if retry >= backoff::MAX_RETRIES || !may_recover(&error, has_connected) {
-                // The current waiters get the error. For later ones, the attempts go on.
+                // The callers that wait now get the error. The loop keeps reconnecting for those that come later.
                 tracing::error!(
                     "Cannot reach the Redis result store at {}: {error}",
                     self.target.display_url()
@@ -185,6 +186,7 @@ impl Listen {
                 let mut batch = Vec::new();
                 tokio::select! {
                     count = changes.recv_many(&mut batch, BATCH_SIZE) => {
+                        // The channel of changes is closed. This branch then rests, instead of spinning.
                         if count == 0 {
                             std::future::pending::<()>().await;
                         }

@@ -1,5 +1,5 @@
-//! Writes large values in transactions. Redis copies and hashes whatever a script touches, beyond `maxmemory`, and
-//! serves nobody else meanwhile.
+//! Writes large values in transactions instead of scripts. Redis copies and hashes every value that a script touches.
+//! That takes memory which `maxmemory` does not limit, and Redis serves no other client meanwhile.
 
 use celeriac_redis_client::Connection as Socket;
 use redis::{Cmd, RedisResult, Value};
@@ -10,7 +10,8 @@ use crate::Error;
 /// A value of more bytes stays out of scripts.
 pub(super) const LARGE: usize = 1 << 20;
 
-/// Makes attempts while no other transaction uses the connection, like [`Connection::exchange`].
+/// Runs and retries `attempt` as [`Connection::exchange`] does, while no other transaction uses the connection. The
+/// flag that `attempt` gets says whether an earlier attempt may have run.
 ///
 /// Returns `None` if Redis refuses a command. The caller then uses its script, which needs fewer rights.
 pub(super) async fn run<T, F: Future<Output = RedisResult<T>>>(
@@ -21,7 +22,8 @@ pub(super) async fn run<T, F: Future<Output = RedisResult<T>>>(
     let _alone = connection.transaction.lock().await;
     let attempt = &attempt;
     let checked = |mut socket, may_have_run| async move {
-        // After a refused `MULTI`, Redis would run the commands one by one. This also ends an earlier `WATCH`.
+        // An empty transaction tests the right to use `MULTI`. Without that right, Redis would run the real commands
+        // one by one. It also ends an earlier `WATCH`.
         commit(&mut socket, []).await?;
         attempt(socket, may_have_run).await
     };
@@ -34,12 +36,14 @@ pub(super) async fn commit<const N: usize>(
     socket: &mut Socket,
     commands: [Cmd; N],
 ) -> RedisResult<Option<Vec<Value>>> {
-    // An atomic pipeline would report `EXECABORT`, which does not say whether a retry may succeed.
+    // `MULTI` and `EXEC` are added by hand, because `Pipeline::atomic` would only report `EXECABORT`. That hides the
+    // refused command's own error, which says whether a retry may succeed.
     let mut pipeline = redis::pipe();
     pipeline.cmd("MULTI");
     for command in commands {
         pipeline.add_command(command);
     }
+    // There is one reply for `MULTI`, one for each queued command, and one for `EXEC`. Only the last can be an array.
     for answer in socket.send_packed_commands(pipeline.cmd("EXEC"), 0, N + 2).await? {
         if let Value::Array(answers) = answer {
             return Ok(Some(answers));

@@ -34,7 +34,7 @@ const SMALL: usize = 16 << 10;
 pub(super) struct EncodedState {
     pub(super) id: String,
     pub(super) data: Bytes,
-    /// Whether another worker may have written a later state already.
+    /// Whether another worker may have ended the task already. If so, this state replaces no final state.
     pub(super) may_be_outdated: bool,
     /// How often it is sent again while Redis is unavailable.
     pub(super) retries: u32,
@@ -43,7 +43,7 @@ pub(super) struct EncodedState {
 impl EncodedState {
     pub(super) fn new(meta: &TaskMeta, settings: &Settings) -> Result<Self, Error> {
         let (id, mut data, is_final) = (meta.id.clone(), settings.encode(meta)?, meta.state.is_ready());
-        // Other states are short, and Redis must read them to decide what may replace them.
+        // Only final states are compressed. The others are short, and the script cannot read compressed states.
         if let Some(algorithm) = settings.compression.filter(|_| is_final) {
             data = compression::compress(&data, algorithm).map_err(|error| Error::encode(&id, error))?;
         }
@@ -78,7 +78,7 @@ impl Batcher<Writer> {
 
 impl Batch for Writer {
     type Request = EncodedState;
-    /// Whether nothing is left to do.
+    /// Whether the script has dealt with the state: it has stored it (answer 1), or kept the current one (answer 0).
     type Answer = bool;
     const SIZE: usize = 256;
 
@@ -107,7 +107,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns false, and does nothing, if the current state cannot be decoded. The script needs only its start.
+    /// Writes a state with `WATCH`, and starts over if another client changes the key meanwhile. Returns false, and
+    /// does nothing, if the current state cannot be decoded. The script needs only the status, so it can still decide.
     async fn write_by_transaction(&self, mut socket: Socket, state: &EncodedState) -> RedisResult<bool> {
         let (key, data) = (self.keys.result(&state.id), state.data.as_ref());
         loop {
@@ -126,7 +127,8 @@ impl Writer {
 
     /// Returns false, and does nothing, if the current state has more bytes than `limit`.
     async fn write_by_script(&self, state: &EncodedState, limit: Option<usize>) -> Result<bool, Error> {
-        // The script returns a compressed state with its hash. Passing the hash allows the next call to replace it.
+        // The script cannot read a compressed current state, so it returns that state with its hash. If the state may
+        // be replaced, the next call passes the hash as the permission to do so.
         let mut replaceable = Vec::new();
         loop {
             let add_arguments =
@@ -164,9 +166,9 @@ impl Writer {
         }
     }
 
-    /// Decides as the script does, for a compressed or large state. `None` if that cannot be decoded.
+    /// Whether `state` may replace `current`, by the same rule as in the script. `None` if `current` cannot be decoded.
     fn can_replace(&self, state: &EncodedState, current: Vec<u8>) -> Option<bool> {
         let current = self.settings.decode(&state.id, current).ok()?.state;
-        Some(!(current == State::Success || state.may_be_outdated && current.is_ready()))
+        Some(!(current == State::Success || (state.may_be_outdated && current.is_ready())))
     }
 }

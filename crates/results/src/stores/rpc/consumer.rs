@@ -17,8 +17,8 @@ use super::replies::Replies;
 use crate::waiters::{Notice, Waiters};
 use crate::{Error, Settings, backoff};
 
-/// How long our previous connection may lock an exclusive queue after it was lost: RabbitMQ notices the loss
-/// after two to three heartbeats of 60 s. If access is refused for longer, the permission is missing.
+/// How long a lost connection of this store may keep its exclusive reply queue locked: RabbitMQ notices the loss after
+/// two to three heartbeats of 60 s. If access is refused for longer, the user lacks the permission.
 const MAX_LOCKED: Duration = Duration::from_mins(4);
 /// RabbitMQ's longest `x-expires`, about 49 days.
 const MAX_EXPIRES: Duration = Duration::from_millis(u32::MAX as u64);
@@ -42,7 +42,8 @@ enum Status {
     Failed(Error),
 }
 
-/// Everything that the task of a [`ReplyConsumer`] needs.
+/// Everything that the task of a [`ReplyConsumer`] needs. It puts each reply into `replies`, and wakes the callers in
+/// `waiters`, which then read it from there.
 pub(super) struct Consume {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) queue: String,

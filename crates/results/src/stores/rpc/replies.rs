@@ -1,7 +1,8 @@
 //! The replies that a caller expects and has received, in bounded memory.
 //!
-//! A call is *expected* when it is sent, *received* with its first reply, and *seen* once its final state was fetched. Seen
-//! replies make room first, then the oldest received ones. Beyond the limit of calls, the oldest unseen one is forgotten.
+//! A call is *expected* when it is sent, *received* with its first reply, and *seen* once its final state was fetched.
+//! If the replies exceed their limits, the seen ones are dropped first, and then the oldest received ones. If too many
+//! calls are expected, the oldest unseen call is forgotten.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,7 +14,7 @@ use crate::{Error, can_replace};
 
 /// The maximum number of calls whose replies are expected and not read yet. Above it, the oldest are forgotten.
 const MAX_EXPECTED: usize = 1_000_000;
-/// The number of replies that are kept after they were read: a group reads those of all its tasks again and again.
+/// The number of replies that are kept after they were seen, because a group fetches its tasks' results repeatedly.
 const MAX_SEEN: usize = 10_000;
 /// The maximum size of all replies in bytes, as they were received.
 const MAX_BYTES: usize = 256 << 20;
@@ -38,8 +39,8 @@ struct State {
     expected: VecDeque<Arc<str>>,
     received: VecDeque<Arc<str>>,
     seen: VecDeque<Arc<str>>,
-    /// How many replies were seen since their ids were last removed from `expected`.
-    ended: usize,
+    /// How many replies were seen since `forget_oldest` last removed the ids of seen replies from `expected`.
+    newly_seen: usize,
     bytes: usize,
 }
 
@@ -83,6 +84,7 @@ impl Replies {
         let Some((id, _)) = state.by_id.get_key_value(id) else { return false };
         let id = Arc::clone(id);
         let Some(reply) = state.by_id.get_mut(&id) else { return false };
+        // A reply that cannot be decoded counts as pending here, so it replaces anything but a success.
         let new = meta.as_ref().map_or(&TaskState::Pending, |meta| &meta.state);
         if matches!(&reply.meta, Some(Ok(previous)) if !can_replace(&previous.state, new)) {
             return true;
@@ -98,6 +100,7 @@ impl Replies {
         true
     }
 
+    /// The latest reply of a call, if any. A final state, or a reply that cannot be decoded, is marked as seen.
     pub(super) fn fetch(&self, id: &str) -> Option<Result<TaskMeta, Error>> {
         let mut state = self.lock();
         let (id, reply) = state.by_id.get_key_value(id)?;
@@ -108,7 +111,7 @@ impl Replies {
                 reply.is_seen = true;
             }
             state.seen.push_back(id);
-            state.ended += 1;
+            state.newly_seen += 1;
             state.trim(&self.limits);
         }
         Some(meta)
@@ -133,10 +136,10 @@ impl State {
     /// Makes room for another expected call.
     fn forget_oldest(&mut self, limits: &Limits) {
         // The ids of seen replies are removed only now and then, since that takes a pass over all calls.
-        if self.ended > limits.expected / 2 {
+        if self.newly_seen > limits.expected / 2 {
             let is_open = |id: &Arc<str>| self.by_id.get(id).is_some_and(|reply| !reply.is_seen);
             self.expected.retain(is_open);
-            self.ended = 0;
+            self.newly_seen = 0;
         }
         if self.expected.len() > limits.expected
             && let Some(oldest) = self.expected.pop_front()
@@ -152,7 +155,7 @@ impl State {
             let Some(id) = self.seen.pop_front().or_else(|| self.received.pop_front()) else { return };
             self.remove(&id);
         }
-        // Otherwise removed ids would accumulate in the queue.
+        // `received` still has the ids of removed replies. They are purged once they are clearly the majority.
         if self.received.len() > 2 * self.by_id.len() + limits.seen {
             self.received.retain(|id| self.by_id.contains_key(id));
         }

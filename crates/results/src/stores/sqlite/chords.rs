@@ -6,7 +6,8 @@ use rusqlite::{Connection, Result, params};
 
 use crate::chord::Claim;
 
-/// An operation on the chord of one group.
+/// An operation on the chord of one group. In `Count`, `meta` is the part's encoded result, and `again` says that the
+/// part may be counted already. `Renew` extends the claim, and `Finish` records that the body was called.
 pub(super) enum Operation {
     SetSize(i64),
     Count { position: i64, id: String, meta: Bytes, again: bool, claimant: String },
@@ -24,7 +25,8 @@ pub(super) struct Times {
     pub(super) expires: Option<i64>,
 }
 
-/// With the claim of a count come the encoded parts, in their order.
+/// `Granted` has the encoded parts in their order after `Count`, and none after `Renew`. `Needless` means that the
+/// caller has no body to call, and `Taken` that another worker has the claim.
 pub(super) type Answer = Claim<Vec<Vec<u8>>>;
 
 pub(super) fn apply(
@@ -85,14 +87,14 @@ impl Chord<'_> {
             .exists([self.group])
     }
 
-    /// Creates the chord, or renews its expiry time. One that is done starts again: it was sent a second time.
+    /// Creates the chord, or renews its expiry time. If the chord is done, it was sent again and starts anew.
     fn open(&self) -> Result<()> {
         let open = "INSERT INTO celeriac_chord (id, expires) VALUES (?1, ?2)
                     ON CONFLICT (id) DO UPDATE SET done = 0, expires = ?2";
         self.database.prepare_cached(open)?.execute(params![self.group, self.times.expires]).map(drop)
     }
 
-    /// Returns whether all parts are counted.
+    /// Stores a part, and counts it if it is new. Returns whether all parts are counted.
     fn count(&self, position: i64, id: &str, meta: &[u8]) -> Result<bool> {
         let part = params![self.group, position, id, meta];
         let replace =
@@ -121,12 +123,12 @@ impl Chord<'_> {
         self.database.prepare_cached(parts)?.query_map([self.group], |row| row.get(0))?.collect()
     }
 
-    /// Deletes the parts. A note remains, so that a late part does not start a new count.
+    /// Deletes the parts. The chord's row remains, marked as done, so that a late part does not start a new count.
     fn finish(&self) -> Result<()> {
         self.database
             .prepare_cached("DELETE FROM celeriac_chord_part WHERE chord = ?1")?
             .execute([self.group])?;
-        let note = "INSERT OR REPLACE INTO celeriac_chord (id, done, expires) VALUES (?1, 1, ?2)";
-        self.database.prepare_cached(note)?.execute(params![self.group, self.times.expires]).map(drop)
+        let mark = "INSERT OR REPLACE INTO celeriac_chord (id, done, expires) VALUES (?1, 1, ?2)";
+        self.database.prepare_cached(mark)?.execute(params![self.group, self.times.expires]).map(drop)
     }
 }

@@ -30,7 +30,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) type Reply<T> = oneshot::Sender<Result<T, String>>;
 
 pub(super) enum Request {
-    /// Only operations on chords have an answer. Other writes get [`Claim::Needless`].
+    /// The answer says whether the caller may call the body of a chord. Other writes get [`Claim::Needless`].
     Write(Write, Reply<Answer>),
     /// Reads the result of the task with this id.
     Read(String, Reply<Option<Vec<u8>>>),
@@ -67,7 +67,8 @@ impl Batch {
 pub(super) struct Database {
     connection: Connection,
     waiters: Arc<Waiters>,
-    /// The newest row that the waiters were notified of; `None` while nobody waits.
+    /// The `seq` of the newest row that the waiters were notified of; `None` while nobody waits. Each write of a result
+    /// gives its row a higher `seq`.
     last_seen: Option<i64>,
     poll_interval: Duration,
     next_sweep: Instant,
@@ -88,6 +89,7 @@ impl Database {
     pub(super) fn run(mut self, requests: &Receiver<Request>) {
         let mut next_poll = Instant::now();
         loop {
+            // While nobody waits for a result, no poll is due, so the thread sleeps until the next request.
             let first = if self.last_seen.is_none() && self.waiters.is_empty() {
                 requests.recv().map_err(|_| RecvTimeoutError::Disconnected)
             } else {
@@ -103,7 +105,8 @@ impl Database {
             if has_written {
                 self.write(&mut batch, requests);
             }
-            // Before the reads, so that the next poll finds everything that is stored after them.
+            // A poll follows each write, the first waiter's arrival, and the interval. It comes before the reads, so
+            // that the next poll finds every result that those reads have missed.
             if has_written || self.last_seen.is_none() || Instant::now() >= next_poll {
                 self.poll();
                 next_poll = Instant::now() + self.poll_interval;
@@ -134,7 +137,7 @@ impl Database {
         requests: &Receiver<Request>,
     ) -> rusqlite::Result<Vec<Answer>> {
         let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        // Most requests arrive during the wait for the lock, which the broker in the same file often has.
+        // The broker may share this file and often hold its lock. Requests that arrived meanwhile join the batch.
         batch.add(requests.try_iter());
         let now = now();
         let after = |time: Duration| now.saturating_add(millis(time));
@@ -142,6 +145,7 @@ impl Database {
         for (write, _) in &batch.writes {
             answers.push(match write {
                 Write::Store { id, state, meta, expires } => {
+                    // Unless it has expired, a success is never replaced, and no final state is replaced by a retry.
                     transaction
                         .prepare_cached(
                             "INSERT OR REPLACE INTO celeriac_result (id, state, expires, meta)

@@ -43,6 +43,7 @@ const MAX_TRIES: i32 = 10_000;
 const QUICK_TRIES: i32 = 30;
 
 pub(super) fn open(path: &Path, synchronous: &str) -> rusqlite::Result<Connection> {
+    // SQLite would create the file readable for all users.
     celeriac_broker::private_file::create(path);
     // Without SQLITE_OPEN_URI, so that paths are not read as URIs.
     let flags =
@@ -51,13 +52,13 @@ pub(super) fn open(path: &Path, synchronous: &str) -> rusqlite::Result<Connectio
     connection.busy_handler(Some(wait_for_lock))?;
     set_wal(&connection)?;
     connection.pragma_update(None, "synchronous", synchronous)?;
-    // In KiB. The pages of a large batch fit in, so each is written once.
+    // A negative size is in KiB. The cache holds all pages of a large batch of results, so each is written only once.
     connection.pragma_update(None, "cache_size", -8192)?;
     connection.execute_batch(&format!("BEGIN IMMEDIATE; {SCHEMA} COMMIT;"))?;
     Ok(connection)
 }
 
-/// SQLite does not call the busy handler when two processes change the mode at the same time.
+/// Turns on WAL mode. It retries by itself, since SQLite calls no busy handler if two processes do this at once.
 fn set_wal(connection: &Connection) -> rusqlite::Result<()> {
     let mut tries = 0;
     loop {
@@ -73,8 +74,9 @@ fn set_wal(connection: &Connection) -> rusqlite::Result<()> {
     }
 }
 
-/// Transactions of the broker and of other processes take less than a millisecond. SQLite's own busy handler would wait
-/// up to a hundred, and tasks keep their slots meanwhile.
+/// The busy handler: sleeps for 0.1 ms at first and for 1 to 5 ms later, and returns whether to try again. Other
+/// processes hold the lock for less than a millisecond. SQLite's own handler would sleep for up to 100 ms, while the
+/// tasks whose results wait keep their slots.
 fn wait_for_lock(tries: i32) -> bool {
     let micros = if tries < QUICK_TRIES { 100 } else { 1_000 + 1_000 * u64::from(tries.unsigned_abs() % 5) };
     std::thread::sleep(Duration::from_micros(micros));

@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 use crate::Saved;
 
 const TABLE: &str = "django_celery_results_chordcounter";
-/// A member that is a chain lists its earlier steps too, each one two levels deeper.
+/// The limit for the nesting of the members' JSON. The last task of a chain has each earlier one as a nested parent.
 const MAX_DEPTH: usize = 512;
 
 /// A counter that this transaction has locked.
@@ -21,7 +21,8 @@ pub(super) struct Counter<'a> {
 }
 
 impl<'a> Counter<'a> {
-    /// Creates the counter of a chord. If the chord is sent again with the same members, it keeps its count.
+    /// Creates the counter of a chord, whose *members* are the tasks `ids` of its header. If the chord is sent again
+    /// with the same members, it keeps its count. With other members, it gets a new `id`, which marks a new run.
     pub(super) async fn create(client: &Client, group: &str, ids: &[String]) -> Result<(), Fault> {
         let members = Value::List(ids.iter().map(|id| Saved::result(id)).collect());
         let members = codec::encode(&members, Serializer::Json, None)
@@ -44,8 +45,8 @@ impl<'a> Counter<'a> {
         if let Some(counter) = Self::select(client, group).await? {
             return Ok(Some(counter));
         }
-        // A view may start a chord inside a transaction, and a quick part ends before that is committed. Only an insert
-        // of the same key waits for such a row.
+        // A Django view may create the counter inside a transaction, and a quick part may end before that commits. A
+        // `SELECT` misses such a row, but an insert of the same key waits for it. So this inserts one, and undoes that.
         let probe = format!(
             "INSERT INTO {TABLE} (group_id, sub_tasks, count) VALUES ($1, '[]', 0) ON CONFLICT DO NOTHING"
         );
@@ -67,7 +68,7 @@ impl<'a> Counter<'a> {
         Ok(())
     }
 
-    /// The text for [`read_members`].
+    /// The members as JSON, for [`read_members`].
     pub(super) async fn members(&self) -> Result<String, Fault> {
         let query = format!("SELECT sub_tasks FROM {TABLE} WHERE id = $1");
         Ok(self.client.query_typed_one(&query, &[(&self.id, Type::INT8)]).await?.try_get(0)?)

@@ -15,18 +15,19 @@ pub(super) struct Record<'a> {
     client: &'a Client,
     tables: &'a ChordTables,
     group: &'a str,
+    /// The number of parts, if the chord was started with a size rather than with Django's counter.
     pub(super) size: Option<i64>,
     counted: i64,
-    /// The primary key of Django's counter in which the parts were counted.
+    /// The primary key of the chord's `ChordCounter` of django-celery-results, in which Python's workers count too.
     pub(super) counter: Option<i64>,
-    /// The members that Django's counter had, from when it reached zero until the body is called.
+    /// The header's tasks as JSON. They move here from that counter when it reaches zero, until the body is called.
     pub(super) members: Option<String>,
     /// Whether the body was called.
     pub(super) is_done: bool,
 }
 
 impl<'a> Record<'a> {
-    /// Creates the record, or extends its life.
+    /// Locks the record, and creates it if it is missing. It then expires after `life`.
     pub(super) async fn lock(
         client: &'a Client,
         tables: &'a ChordTables,
@@ -57,7 +58,7 @@ impl<'a> Record<'a> {
         self.members.is_some() || self.size == Some(self.counted)
     }
 
-    /// Forgets all parts and the claim.
+    /// Forgets all parts and the claim. `counter` is the `ChordCounter` of the chord's next run, if it has one.
     pub(super) async fn restart(&mut self, counter: Option<i64>) -> Result<(), Fault> {
         let delete = format!("DELETE FROM {} WHERE chord = $1", self.tables.parts);
         self.client.execute_typed(&delete, &[(&self.group, Type::TEXT)]).await?;
@@ -85,7 +86,7 @@ impl<'a> Record<'a> {
         Ok(())
     }
 
-    /// Stores a part, and returns whether it is new.
+    /// Stores a part with its encoded result `meta`, and returns whether the part is new.
     pub(super) async fn add(&mut self, part: &ChordPart<'_>, meta: Option<&[u8]>) -> Result<bool, Fault> {
         let (parts, position) = (&self.tables.parts, part.position());
         let row: [(&(dyn ToSql + Sync), Type); 4] = [

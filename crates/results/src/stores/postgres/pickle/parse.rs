@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use super::graph::{Graph, Id, Object};
 use super::opcode as op;
 
-/// An opcode of one byte can take some dozens in memory, so their number has a lower limit than the size.
+/// A pickle may have one opcode for this many bytes of the size limit, since a one-byte opcode can allocate dozens.
 const BYTES_PER_OPCODE: usize = 4;
 
-/// Returns the objects, and the one that the pickle stands for. The caller puts "its pickle" before an error's text.
+/// Returns all objects, and the root object. The caller puts "its pickle" before an error's text.
 pub(super) fn parse(data: &[u8], max_size: usize) -> Result<(Graph<'_>, Id), String> {
     if data.len() <= max_size {
         let mut parser = Parser { rest: data, ..Parser::default() };
@@ -32,10 +32,12 @@ struct Parser<'a> {
     stack: Vec<Id>,
     /// The heights of the stack at each `MARK`.
     marks: Vec<usize>,
+    /// Pickle's memo: the objects that later opcodes refer to by a number.
     memo: HashMap<usize, Id>,
 }
 
 impl<'a> Parser<'a> {
+    /// Executes one opcode. Returns `None` if it is malformed or unsupported.
     fn step(&mut self, opcode: u8) -> Option<()> {
         match opcode {
             op::PROTO => self.number(1).filter(|version| (2..=5).contains(version)).map(drop)?,
@@ -104,7 +106,7 @@ impl<'a> Parser<'a> {
             op::REDUCE | op::NEWOBJ => {
                 let (args, callable) = (self.stack.pop()?, self.stack.pop()?);
                 match (self.graph.global(callable), self.graph.items(args)?) {
-                    // Their entries follow, like those of a dict.
+                    // These count as dicts, whose entries `SETITEMS` adds later. A default factory is ignored.
                     (Some((b"collections", b"OrderedDict")), [])
                     | (Some((b"collections", b"defaultdict")), [] | [_]) => Object::Dict(Vec::new()),
                     _ => Object::Call { callable, args, state: None },
@@ -149,7 +151,7 @@ impl<'a> Parser<'a> {
         number.try_into().ok()
     }
 
-    /// Bytes that follow their length.
+    /// Reads a length of `width` bytes, and then that many bytes.
     fn counted(&mut self, width: usize) -> Option<&'a [u8]> {
         let length = self.number(width)?;
         self.take(length)

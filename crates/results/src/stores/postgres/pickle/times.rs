@@ -1,4 +1,7 @@
 //! Dates and times, between ISO 8601 and the bytes that Python pickles (`Lib/_pydatetime.py`, `_getstate`).
+//!
+//! Those bytes are the *state*. A date has four: the year (two, big-endian), month and day. A time has six: hour,
+//! minute, second and microsecond (three). A datetime has both.
 
 use celeriac_protocol::Value;
 use chrono::{Datelike, FixedOffset, NaiveDate, NaiveTime, Timelike};
@@ -6,10 +9,10 @@ use chrono::{Datelike, FixedOffset, NaiveDate, NaiveTime, Timelike};
 use super::graph::{Graph, Id, Object};
 
 const DAY: i64 = 86_400;
-/// This bit of the month, or of the hour of a time without a date, is the attribute `fold`.
+/// Python keeps the attribute `fold` in this bit of the month, or of the hour if there is no date. Reading ignores it.
 const FOLD: u8 = 0x80;
 
-/// The value of a class of the module `datetime` with these arguments.
+/// Converts the pickled call `datetime.<class>(state)` or `datetime.<class>(state, tzinfo)` into a value.
 pub(super) fn read(graph: &Graph<'_>, class: &[u8], args: &[Id]) -> Option<Value> {
     let (state, zone) = args.split_first()?;
     let Object::Bytes(state) = graph.object(*state) else { return None };
@@ -70,8 +73,9 @@ fn offset(graph: &Graph<'_>, zone: Id) -> Option<i64> {
             is_plain.then_some(graph.int(*days)? * DAY + graph.int(*seconds)?)
         }
         (Some((b"pytz", b"_UTC")), []) => Some(0),
+        // pytz pickles a zone as `_p(name, utcoffset, dst, tzname)`.
         (Some((b"pytz", b"_p")), [_, seconds, _, _]) => graph.int(*seconds),
-        // `getattr(ZoneInfo, "_unpickle")`, with the name of the zone.
+        // A `ZoneInfo` is pickled as `getattr(ZoneInfo, "_unpickle")(name, from_cache)`: its callable is a call.
         (None, [name, _]) => {
             let (_, [class, _]) = graph.call(callable)? else { return None };
             let is_zone_info = matches!(graph.global(*class)?, (b"zoneinfo", b"ZoneInfo"));

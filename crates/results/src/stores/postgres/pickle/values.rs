@@ -8,7 +8,7 @@ use super::graph::{Graph, Id, Object};
 use super::times;
 use crate::Saved;
 
-/// What a value counts for in the limit of the size, besides its text.
+/// The bytes that each value takes from the size limit, in addition to the length of its text.
 const VALUE_COST: usize = 8;
 /// About 4,300 digits: Python's limit for printing an integer, which takes quadratic time.
 const MAX_INTEGER_BYTES: usize = 1786;
@@ -22,7 +22,7 @@ pub(super) fn value(graph: &Graph<'_>, root: Id, accept: &Accept) -> Result<Valu
 struct Reader<'a> {
     graph: &'a Graph<'a>,
     accept: &'a Accept,
-    /// Shared objects are copied, so a short pickle can stand for a huge value.
+    /// The bytes that are left of the size limit. Shared objects are copied, so a short pickle can yield a huge value.
     budget: usize,
 }
 
@@ -100,12 +100,13 @@ impl Reader<'_> {
             ((b"uuid", b"UUID"), [hex], None) => text(self.value(*hex, depth)?).map(Value::Uuid),
             ((b"uuid", b"UUID"), [], Some(state)) => self.uuid(state),
             ((b"collections", b"Counter"), [counts], None) => Some(self.value(*counts, depth)?),
+            // celeriac itself pickles JSON text and saved groups as these two calls (`write.rs`).
             ((b"kombu.utils.json", b"loads"), [json], None) => {
                 text(self.value(*json, depth)?).map(|json| self.json(json)).transpose()?
             }
             ((b"celery.result", b"result_from_tuple"), [tuple], None) => Some(self.value(*tuple, depth)?),
             ((b"celery.result", kind), _, None) => self.result(kind, args, depth)?,
-            // The app's own subclasses (`celery/app/base.py`, `subclass_with_self`).
+            // `app.AsyncResult` and `app.GroupResult` are pickled so (`celery/app/base.py`, `subclass_with_self`).
             ((b"celery.app.base", b"_unpickle_appattr"), [kind, args], None) => {
                 let Some((kind, args)) = graph.text(*kind).zip(graph.items(*args)) else { return Ok(None) };
                 self.result(kind, args, depth)?
@@ -116,11 +117,12 @@ impl Reader<'_> {
         })
     }
 
-    /// `celery/result.py`, `__reduce_args__`. The backend and the parent of a result are not read.
+    /// Converts an `AsyncResult` or a `GroupResult` into the format of [`Saved`]. `args` are those of `__reduce_args__`
+    /// in `celery/result.py`. The backend and the parent of a result are not read.
     fn result(&mut self, kind: &[u8], args: &[Id], depth: usize) -> Result<Option<Value>, String> {
         let Some((id, others)) = args.split_first() else { return Ok(None) };
         let (Value::String(id) | Value::Uuid(id)) = self.value(*id, depth)? else { return Ok(None) };
-        // The tuples around the id.
+        // `Saved` adds four values around the id: `((id, parent), members)`.
         self.spend(4 * VALUE_COST)?;
         Ok(match (kind, others) {
             (b"AsyncResult", _) => Some(Saved::result(&id)),
@@ -132,12 +134,13 @@ impl Reader<'_> {
         })
     }
 
-    /// Its state is a dict whose first entry is `int`.
+    /// Reads a `uuid.UUID` from its pickled state, a dict whose first entry is `int`.
     fn uuid(&self, state: Id) -> Option<Value> {
         let Object::Dict(entries) = self.graph.object(state) else { return None };
         let [key, number] = entries.first_chunk()?;
         let number = match (self.graph.text(*key)?, self.graph.object(*number)) {
             (b"int", Object::Int(number)) => u128::try_from(*number).ok()?,
+            // 128 bits take 16 bytes, and the sign may take one more.
             (b"int", Object::Long(bytes)) if bytes.len() <= 17 => {
                 BigInt::from_signed_bytes_le(bytes).try_into().ok()?
             }

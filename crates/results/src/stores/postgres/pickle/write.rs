@@ -10,7 +10,7 @@ pub(in crate::stores::postgres) fn write(value: &Value) -> Result<Vec<u8>, Strin
     pickle(|writer| writer.value(value))
 }
 
-/// The pickle of a `GroupResult`, from its tuple. The process that loads it gives it the backend of its own app.
+/// The pickle of a `GroupResult`, from its `as_tuple()` form. When Python loads it, it gets the current app's backend.
 pub(in crate::stores::postgres) fn write_group(group: &Value) -> Result<Vec<u8>, String> {
     pickle(|writer| writer.call("celery.result", "result_from_tuple", |writer| writer.value(group)))
 }
@@ -27,6 +27,7 @@ struct Writer(Vec<u8>);
 impl Writer {
     fn value(&mut self, value: &Value) -> Result<(), String> {
         let invalid = || format!("{value:?} is not a valid {}", value.type_name());
+        // A value that Rust cannot represent is held as JSON text. Python decodes that when it loads the pickle.
         if let Some(json) = value.as_verbatim() {
             return self.call("kombu.utils.json", "loads", |writer| writer.text(json));
         }
@@ -69,12 +70,14 @@ impl Writer {
         Ok(())
     }
 
+    /// Writes `timezone(timedelta(0, seconds, 0))`.
     fn zone(&mut self, seconds: i32) -> Result<(), String> {
         let delta =
             |writer: &mut Self| [0, seconds, 0].into_iter().try_for_each(|part| writer.integer(part.into()));
         self.call("datetime", "timezone", |writer| writer.call("datetime", "timedelta", delta))
     }
 
+    /// Writes the call `module.name(...)`, whose arguments `args` writes.
     fn call(
         &mut self,
         module: &str,
@@ -100,6 +103,7 @@ impl Writer {
         self.counted(op::BINUNICODE, text.as_bytes())
     }
 
+    /// Writes an opcode, the length of `bytes` in four bytes, and `bytes`.
     fn counted(&mut self, opcode: u8, bytes: &[u8]) -> Result<(), String> {
         let length = i32::try_from(bytes.len()).map_err(|_| "a value is larger than 2 GB".to_owned())?;
         self.0.push(opcode);
