@@ -1,11 +1,11 @@
 //! Classic gossip (`celery/worker/consumer/gossip.py`): every worker listens to the events of all others, as
 //! Celery's own workers do. [`membership`](crate::membership) is the alternative whose cost is linear.
 //!
-//! The driver binds a queue to `worker.#` of the event exchange, whose messages live for
-//! [`Config::heartbeat_interval`]. It hands in each event with its routing key, [`Input::Tick`] at
-//! [`Gossip::next_timeout`], and [`Input::Election`] when the control command `election` arrives. It carries
-//! out the [`Action`]s in their order. All events have to be published on one channel, and each takes its
-//! clock from the same [`LamportClock`] when it is published; otherwise elections have more than one winner.
+//! The *driver*, the code that does the I/O for this state machine, binds a queue to `worker.#` of the event exchange,
+//! whose messages live for [`Config::heartbeat_interval`]. It hands in each event with its routing key, [`Input::Tick`]
+//! at [`Gossip::next_timeout`], and [`Input::Election`] when the control command `election` arrives. It carries out the
+//! [`Action`]s in their order. All events have to be published on one channel, and each takes its clock from the same
+//! [`LamportClock`] when it is published; otherwise elections have more than one winner.
 //!
 //! A worker is lost when its heartbeats stop for longer than [`Worker::heartbeat_expires`] allows. After a
 //! reconnect, workers that were not heard since have time to reconnect as well.
@@ -66,8 +66,9 @@ pub struct Gossip {
     /// When the members were last checked.
     checked: f64,
     reconnect_grace: ReconnectGrace,
-    /// When our last heartbeat that came back was sent.
+    /// The timestamp of the last of this worker's own events that came back from the broker.
     echo: Option<f64>,
+    /// Whether the warning about more than [`MAX_MEMBERS`] workers was given.
     has_reported_crowd: bool,
 }
 
@@ -188,7 +189,7 @@ impl Gossip {
         actions.extend(joined.map(|worker| Action::Joined(Box::new(worker.clone()))));
     }
 
-    /// How long an event that arrives now may have waited in our queue. It came after our own last one.
+    /// The most seconds for which an event that arrives now has waited in our queue: it was queued after `echo`.
     fn lag(&self, now: f64) -> f64 {
         self.echo.map_or(0.0, |sent| (now - sent).max(0.0))
     }

@@ -1,9 +1,9 @@
 //! When a worker sends heartbeats, and what they say (`celery/worker/heartbeat.py`).
 //!
-//! The driver hands in [`Input::Start`] when events can be sent, [`Input::Tick`] at [`Heart::next_timeout`]
-//! and [`Input::Stop`] before events end, each with the current [`Load`], and publishes the [`Beat`] that
-//! comes back. A beat that cannot be published at once has to be dropped, because it says that the worker is
-//! alive now. After a lost connection the driver starts the heart again, which announces the worker again.
+//! The *driver*, the code that does the I/O, hands in [`Input::Start`] when events can be sent, [`Input::Tick`] at
+//! [`Heart::next_timeout`] and [`Input::Stop`] before events end, each with the current [`Load`], and publishes the
+//! [`Beat`] that comes back. A beat that cannot be published at once has to be dropped, because it says that the worker
+//! is alive now. After a lost connection the driver starts the heart again, which announces the worker again.
 
 #[cfg(test)]
 mod tests;
@@ -77,7 +77,7 @@ impl Heart {
         Heart { interval, incarnation, node: None, last: None }
     }
 
-    /// Sets the name by which the worker listens to the cluster's exchange; `None` when it does not.
+    /// Sets the id under which the worker gets messages of celeriac's gossip, if it does. Heartbeats announce this id.
     pub fn set_node(&mut self, node: Option<NodeId>) {
         self.node = node;
     }
@@ -127,7 +127,7 @@ impl Heart {
         }
     }
 
-    /// The last moment of the rhythm that has passed. When the clock was set back, the rhythm starts again.
+    /// The latest time up to `now` at which a heartbeat was scheduled, or `now` if the clock was set back.
     fn latest_due(&self, last: f64, now: f64) -> f64 {
         if now < last {
             return now;

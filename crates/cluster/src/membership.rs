@@ -11,14 +11,16 @@
 //!  follower ── ask, compare, stand ──▶ leader ── snapshot, revocations, election result ──▶ that follower
 //! ```
 //!
-//! [`Membership`] is a state machine without I/O: the driver hands in each [`Input`] with the [`Time`], and
-//! carries out the [`Action`]s in their order. It opens a mailbox on the cluster's exchange, bound to
-//! [`message::ALL`] and its own `node.<id>`. [`message`] contains the table of all messages.
+//! [`Membership`] is a state machine without I/O: its *driver*, the code that does the I/O, hands in each [`Input`]
+//! with the [`Time`], and carries out the [`Action`]s in their order. The driver opens a *mailbox*, this worker's own
+//! queue, on the cluster's exchange, bound to [`message::ALL`] and its own `node.<id>`. [`message`] lists all messages.
 //!
 //! # Terms
 //!
 //! - **Member**: a hostname with an *incarnation*, which distinguishes the processes of one hostname.
 //!   Python's workers are members, too. A worker without heartbeats is no member and never leads.
+//! - **Beat**: the leader's periodic broadcast. A **probe** asks whether there is a leader, and a beat answers it.
+//! - **Roll call**: a message that asks all members for a sign of life.
 //! - **Term**: the time in which one worker leads, numbered upwards.
 //! - **Roster version**: counts the changes within a term. A follower that misses one sees it by the version
 //!   or the digest in the next beat, and asks for a *snapshot*.
@@ -59,7 +61,7 @@
 //! - **this worker stalls**: it first handles the messages that arrived meanwhile, for 0.2 s, then starts all
 //!   deadlines again. A leader that does not hear its own heartbeats sends no beats, and gives up after 15 s
 //!   in which other messages arrive.
-//! - **the broker is slow or stands still**: verdicts come later, followers wait longer, and the leader stays.
+//! - **the broker is slow or stands still**: losses are declared later, followers wait longer, and the leader stays.
 //! - **the leader is short of CPU time**: it stays while its heartbeats arrive, unless it overlooks a crash. Its beats
 //!   and its answers to starting workers go before changes and rosters.
 //! - **two leaders meet**: the higher term wins, then the higher [`terms::rank`]. The loser
@@ -74,8 +76,8 @@
 //! - A worker without heartbeats never leads. While it is alone, its elections are not decided.
 //! - A Python worker without heartbeats is no member. Workers that only ask the leader do not learn its
 //!   revocations.
-//! - A leader whose own heartbeats are rarer than its members' notices its own deafness later than it would
-//!   declare them lost.
+//! - A leader notices by its own heartbeats that it receives nothing. If these are rarer than those of its members,
+//!   it may declare the members lost first.
 //!
 //! # Where to change what
 //!

@@ -5,9 +5,9 @@
 //! most a second, and hands them to [`sync`]. A worker that receives `hello` accepts its arguments with
 //! [`hear`], and replies with [`answer`].
 //!
-//! Celery timestamps revocations with each host's *monotonic* clock, so that a peer's timestamps mean nothing
-//! here. A new id gets the time of our wall clock when it arrives, and a known one keeps its timestamp. A reply
-//! has only the ids, as that of Celery 5.7, and every version gives them its own time.
+//! Celery timestamps revocations with each host's *monotonic* clock, so that a peer's timestamps mean nothing here. A
+//! new id gets the time of our wall clock when it arrives, and a known one keeps its timestamp. Our reply lists the ids
+//! without timestamps, as Celery 5.7 does. Every version of Celery stamps such ids with its own time.
 
 #[cfg(test)]
 mod tests;
@@ -51,7 +51,7 @@ impl Synced {
 ///
 /// `monotonic` is our monotonic clock in seconds, the best guess of the peers' clocks.
 pub fn hello(hostname: &str, revoked: &Revoked, monotonic: f64) -> Map {
-    // Only recent ids, since a peer takes each for new. A Python peer raises at a timestamp that is no float.
+    // Expired ids are left out, since a peer takes each id as new. Python raises unless each timestamp is a float.
     let ids: Map = revoked.recent().map(|id| (id.to_owned(), Value::Float(monotonic))).collect();
     Map::from_iter([("from_node", hostname.into()), ("revoked", ids.into())])
 }

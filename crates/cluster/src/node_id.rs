@@ -11,7 +11,8 @@ impl NodeId {
     }
 
     /// A name that no worker has. A broker that accepts a mandatory message for it has another receiver, such as an
-    /// alternate exchange or a client that listens to all channels. Its receipts then prove no leader.
+    /// alternate exchange or a client that listens to all channels. A message that it accepts for the leader then does
+    /// not show that a leader exists.
     #[must_use]
     pub fn nobody(self) -> Self {
         NodeId(!self.0)

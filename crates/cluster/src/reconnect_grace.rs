@@ -1,4 +1,4 @@
-//! The time in which other workers may still be reconnecting after this one is back.
+//! After an outage of the broker, workers reconnect at different times. During a grace time, silent ones are not lost.
 
 /// Seconds after a reconnect, ours or the last one of another worker, in which others may come back as well.
 const GRACE: f64 = 15.0;
@@ -23,14 +23,14 @@ impl Default for ReconnectGrace {
 }
 
 impl ReconnectGrace {
-    /// This worker is connected again after `away` seconds. Others may still be waiting since an earlier,
-    /// longer loss.
+    /// Starts the grace time, after this worker was disconnected for `away` seconds. A later end from an earlier,
+    /// longer outage is kept, since other workers may still be in their pause from that one.
     pub(crate) fn reconnect(&mut self, now: f64, away: f64) {
         let until = self.until.max(now + GRACE + away.clamp(0.0, MAX_RETRY_PAUSE));
         *self = ReconnectGrace { since: now, until };
     }
 
-    /// Another worker is connected again. While some are, a busy broker may keep others waiting.
+    /// Prolongs the grace time, because another worker has just come back: a busy broker may keep further ones waiting.
     pub(crate) fn extend(&mut self, now: f64) {
         if self.is_running(now) {
             self.until = self.until.max(now + GRACE);

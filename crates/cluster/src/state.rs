@@ -96,7 +96,7 @@ impl State {
 
     /// Applies an event that was received at `local_received`, in seconds since 1970.
     ///
-    /// Call [`Event::synchronize`] first; otherwise the tasks of clients are out of order.
+    /// Call [`Event::synchronize`] first. It gives the events of clients the logical clock by which they are sorted.
     ///
     /// # Errors
     /// When a task's event has no valid task id. Nothing is changed.
@@ -110,6 +110,7 @@ impl State {
         Ok(seen)
     }
 
+    /// Applies a `worker-*` event. The `0.0` here and below says that events are not assumed to have waited in a queue.
     fn worker_event(&mut self, event: &Event, local_received: f64) -> Seen {
         let hostname = self.names.share(&event.hostname);
         if event.subject() == "offline" {
@@ -220,9 +221,9 @@ impl State {
         types
     }
 
-    /// Forgets the tasks that are ready, or all tasks.
-    pub fn clear_tasks(&mut self, ready: bool) {
-        self.tasks.clear(ready);
+    /// Forgets all tasks, or with `only_ready` those that have finished.
+    pub fn clear_tasks(&mut self, only_ready: bool) {
+        self.tasks.clear(only_ready);
     }
 }
 

@@ -1,4 +1,5 @@
-//! The candidate for a [polled ledger](celeriac_broker::ledger::polled). Each of its calls is one job of the database thread.
+//! A *candidate* polls for the lease of a [ledger](celeriac_broker::ledger::polled) under a random *token*, and writes
+//! to the ledger while it holds the lease. Each of its calls is one transaction on the SQLite file.
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use crate::transaction_error::TransactionError;
 pub(crate) struct SqliteCandidate {
     engine: Arc<DatabaseHandle>,
     name: Arc<str>,
+    /// Whether the ledger is deleted after an hour without a holder, as that of an election is.
     expires: bool,
     token: Arc<str>,
 }
@@ -48,6 +50,7 @@ impl SqliteCandidate {
 impl Candidate for SqliteCandidate {
     async fn take(&self) -> Result<Attempt, Error> {
         let taking = self.with_lease(|tx, lease, name, token| match lease.take(token, tx.now) {
+            // `Lease::take` returns no rows, so the ledger's keys and values are read here.
             Attempt::Taken(_) => {
                 tx.delete_unused_ledgers()?;
                 Ok(Attempt::Taken(tx.ledger_rows(name)?))

@@ -1,4 +1,5 @@
-//! The connections and sessions of the SQLite broker. Each call becomes a closure that the database thread runs.
+//! The connections and sessions of the SQLite broker. Each call becomes a closure that the *database thread*, which
+//! owns the file, runs. A *session* consumes queues under one prefetch limit. `celeriac_broker` documents the methods.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,6 +27,7 @@ pub(crate) struct SqliteConnection {
 struct SqliteSession {
     engine: Arc<DatabaseHandle>,
     id: u64,
+    /// Counts the settlements. A stopping worker waits as long as this grows.
     progress: Arc<AtomicU64>,
 }
 
@@ -130,6 +132,7 @@ impl Notes for SqliteConnection {
     }
 }
 
+/// A *label* is a name by which clients recognize this broker whatever its address. It is stored as an exchange.
 #[async_trait]
 impl Labels for SqliteConnection {
     async fn set_label(&self, name: &str) -> Result<(), Error> {
@@ -187,6 +190,7 @@ impl Session for SqliteSession {
         Some(self)
     }
 
+    /// `settle_within` can pause deliveries, so the worker controls exactly how many it holds.
     fn can_be_exact(&self) -> bool {
         true
     }
@@ -205,14 +209,17 @@ impl Session for SqliteSession {
 }
 
 impl Polling for SqliteSession {
+    /// Lets other messages overtake a long run of messages with a distant ETA.
     fn pass_countdowns(&self) {
         self.engine.pass_countdowns(self.id);
     }
 
+    /// Takes no messages while this is on, so that other consumers get those that this session requeues.
     fn stand_back(&self, is_on: bool) {
         self.engine.stand_back(self.id, is_on);
     }
 
+    /// Keeps this delivery from counting as redelivered after a requeue, and adds the header to its message.
     fn keep_fresh(&self, tag: u64, header: Option<(&'static str, u32)>) -> bool {
         let id = self.id;
         self.engine.run_detached(move |tx| tx.keep_fresh(id, tag, header));

@@ -1,7 +1,7 @@
 //! The database thread of a connection, and the handle by which all others use it.
 //!
 //! ```text
-//!  collect what waits ─▶ BEGIN IMMEDIATE ─▶ each job ─▶ fetch messages for sessions with free slots ─▶ COMMIT
+//!  collect what waits ─▶ BEGIN IMMEDIATE ─▶ each job ─▶ fetch messages for sessions with free places ─▶ COMMIT
 //!    ─▶ apply the effects in memory, deliver ─▶ answer the callers ─▶ start again, or sleep
 //! ```
 //!

@@ -28,6 +28,6 @@ pub(crate) struct FetchedMessage {
     pub lease: Option<Lease>,
     pub payload: Vec<u8>,
     pub redelivered: bool,
-    /// Its mark, if it is a countdown.
+    /// Its ETA in milliseconds since the epoch, if that is distant.
     pub due: Option<i64>,
 }

@@ -1,4 +1,4 @@
-//! An owner is a connection that holds leases.
+//! An *owner* is a connection to the SQLite broker that can hold leases on messages. Others requeue these when it dies.
 //!
 //! It holds a lock on a file of its own beside the database. The operating system releases the lock when the
 //! process ends, in whatever way. This does not depend on a clock, so a suspended machine or a long pause
@@ -21,6 +21,7 @@ pub(crate) struct Owner {
 
 impl Owner {
     pub(crate) fn new(database: &Path) -> io::Result<Self> {
+        // The shift makes the random id fit into a signed SQLite integer without becoming negative.
         let id = (Uuid::new_v4().as_u64_pair().0 >> 1).cast_signed();
         let path = lock_path(database, id);
         let file = OpenOptions::new().write(true).create_new(true).open(&path)?;
@@ -36,7 +37,7 @@ impl Drop for Owner {
     }
 }
 
-/// Whether the process of an owner lives. In case of doubt it does.
+/// Whether the process of an owner lives, which it does while its file is locked. An unreadable file counts as locked.
 pub(crate) fn is_alive(database: &Path, id: i64) -> bool {
     match File::open(lock_path(database, id)) {
         Ok(file) => file.try_lock_shared().is_err(),

@@ -99,8 +99,9 @@ CREATE TABLE IF NOT EXISTS celeriac_ledger_row (
 ) WITHOUT ROWID;
 "#;
 
-/// The marks of countdowns (`store/countdowns.rs`). Each index needs the column in its own table. kombu and earlier
-/// releases name their columns, so they do not notice it.
+/// The tables that get the column `celeriac_due`, the *mark*: the ETA of a message, if that is distant
+/// (`store/countdowns.rs`). Both need it for an index in [`MARKS`]. kombu and earlier releases name the columns that
+/// they use, so an added one does not disturb them.
 const MARKED_TABLES: [&str; 2] = ["kombu_message", "celeriac_message"];
 const MARKS: &str = "
 CREATE INDEX IF NOT EXISTS celeriac_by_due ON kombu_message (queue_id, celeriac_due) WHERE visible = 1;
@@ -128,7 +129,7 @@ fn try_open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Connectio
     db.pragma_update_and_check(None, "journal_mode", "wal", |_| Ok(()))?;
     db.execute_batch(synchronous.pragma(false))?;
     db.pragma_update(None, "journal_size_limit", 64 << 20)?;
-    // In KiB. The pages of a large batch fit in, so each is written once.
+    // A negative size is in KiB. The pages of a large batch fit in, so each is written once.
     db.pragma_update(None, "cache_size", -8192)?;
     let transaction = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
     transaction.execute_batch(TABLES)?;
@@ -143,8 +144,9 @@ fn try_open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Connectio
     Ok(db)
 }
 
-/// Waits until the lock may be free. SQLite's own pauses grow to a tenth of a second, but transactions here
-/// take only about a millisecond.
+/// SQLite's busy handler: sleeps 0.1 to 2 ms, with a jitter from the clock, and returns whether to try again. 8,000
+/// attempts take about as long as [`BUSY`]. SQLite's own pauses grow to a tenth of a second, but transactions here take
+/// only about a millisecond.
 fn back_off(attempt: i32) -> bool {
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let step = u64::from(100 + clock.subsec_nanos() % 100);

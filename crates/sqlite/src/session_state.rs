@@ -1,6 +1,7 @@
-//! What each session consumes and holds. Only the database thread has this state, and changes it after each commit.
+//! What each *session*, a consumer with one prefetch limit, consumes and holds. Only the database thread has this
+//! state, and changes it after each commit. A *source* is a subscribed queue, and the *inbox* takes the deliveries.
 //!
-//! `store/countdowns.rs` explains the *marks* of countdowns.
+//! A *countdown* is a message with a distant ETA, and its *mark* is that time (`store/countdowns.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub(crate) type Sessions = BTreeMap<u64, Session>;
 pub(crate) struct Session {
     pub prefetch: Prefetch,
     pub sources: Vec<Source>,
-    /// Whether tasks pass a backlog of countdowns. Otherwise it gets every message in its turn.
+    /// Whether other messages may overtake a long run of countdowns. Otherwise all arrive in the order of the queue.
     pub passes_countdowns: bool,
     /// Whether it takes no messages for now, so that other consumers get those which it returns.
     pub stands_back: bool,
@@ -29,8 +30,9 @@ pub(crate) struct Session {
     held_by_queue: HashMap<i64, usize>,
     /// How many deliveries of each queue do not count towards the prefetch limit.
     exempt: HashMap<Arc<str>, usize>,
-    /// The marks of the held countdowns by their tags, and up to [`MAX_COUNTDOWNS`] of the earliest with their tags.
+    /// The marks of the held countdowns, by their tags.
     marks: HashMap<u64, i64>,
+    /// Up to [`MAX_COUNTDOWNS`] of the earliest, as mark and tag.
     earliest: BTreeSet<(i64, u64)>,
     inbox: mpsc::UnboundedSender<Event>,
     last_tag: u64,
@@ -64,12 +66,12 @@ impl Session {
         self.sources.iter().find(|source| *source.queue == *queue)
     }
 
-    /// Whether any of its queues has a free slot.
+    /// Whether any of its queues has a free place.
     pub(crate) fn has_room(&self) -> bool {
         self.sources.iter().any(|source| self.room(source) > 0)
     }
 
-    /// The number of free slots for messages of a queue.
+    /// The number of free places for messages of a queue.
     pub(crate) fn room(&self, source: &Source) -> usize {
         if source.no_ack {
             return usize::MAX;
@@ -90,7 +92,7 @@ impl Session {
         }
     }
 
-    /// If it holds enough countdowns, the time before which a further one has to be due.
+    /// Once the session holds [`MAX_COUNTDOWNS`], the latest of their ETAs. It then fetches only earlier countdowns.
     pub(crate) fn horizon(&self) -> Option<i64> {
         self.earliest.last().filter(|_| self.earliest.len() >= MAX_COUNTDOWNS).map(|(due, _)| *due)
     }

@@ -8,7 +8,7 @@
 //! | `declare` | queues, exchanges and bindings |
 //! | `publish` | routes a message, and stores it in queues |
 //! | `consume` | subscriptions, the length of queues, deleting them |
-//! | `fetch` | leases messages to sessions with free slots |
+//! | `fetch` | leases messages to sessions with free places |
 //! | `countdowns` | lets tasks pass a backlog of countdowns |
 //! | `settle` | acknowledges, requeues and dead-letters leased messages |
 //! | `expire` | messages and queues that expire |

@@ -45,6 +45,7 @@ impl SqliteTransport {
             return Err(fail("it names no file; use memory: for an in-memory broker"));
         }
         let synchronous = match url.parameter("synchronous").map(str::to_ascii_lowercase).as_deref() {
+            // By default, only commits that store a persistent message wait for the disk.
             None => Synchronous::Sends,
             Some("normal") => Synchronous::Normal,
             Some("full") => Synchronous::Full,
@@ -68,7 +69,7 @@ impl Transport for SqliteTransport {
         Some(&DESCRIPTION)
     }
 
-    /// kombu never delivers the messages of a dead worker again.
+    /// Never: on SQLite, kombu does not deliver the messages of a dead Celery worker again.
     fn redelivery_delay(&self) -> Duration {
         Duration::MAX
     }

@@ -2,7 +2,7 @@
 //!
 //! On Linux it waits with one `poll` for an eventfd and for inotify on the write-ahead log, to which every
 //! commit is appended. An idle thread costs nothing, and messages of other processes are noticed at once. On
-//! other systems it checks the version of the file every 5 to 250 ms while sessions have free slots.
+//! other systems it checks the version of the file every 5 to 250 ms while sessions have free places.
 
 #[cfg(target_os = "linux")]
 mod inotify;

@@ -1,4 +1,5 @@
-//! What goes into the state machine and what comes out of it.
+//! The inputs of classic gossip, in which every worker hears all others, and the actions that it returns to its
+//! *driver*, the code that does the I/O. In an election (`app.control.election`), one winner runs an action.
 
 use celeriac_protocol::{Event, Map, Value};
 

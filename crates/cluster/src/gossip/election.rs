@@ -1,4 +1,5 @@
-//! Elections by Celery's own messages.
+//! Elections (`app.control.election`) by Celery's own messages. To *stand* means to become a candidate. A *round* is
+//! the state of one election, and a worker's *roster* is the list of the workers that it knows.
 //!
 //! A candidate publishes one `worker-elect`, and each worker that receives it publishes one
 //! `worker-elect-ack`. The candidate with the smallest (clock, `HOSTNAME.PID`) wins and runs the action.
@@ -26,12 +27,11 @@
 //!
 //! # With Python's workers
 //!
-//! While there are workers that are not celeriac's, ours leave an election to their candidates. Our candidacy
-//! is held back until another one is received, which our clock is then past, or for a second; so Python's
-//! candidates decide among themselves, as well as they ever do. A Python candidate that decides while it
-//! knows only itself raises in `sort_heap`: our acks are held back until there are two candidates, or for a
-//! second. A Python worker that is alone with us decides by its own ack and has to receive our candidacy
-//! before that, so that this one is not held back.
+//! While there are workers that are not celeriac's, ours leave an election to their candidates. Our candidacy waits up
+//! to a second for another one. It then gets a later clock and loses, so Python's candidates decide among themselves. A
+//! Python candidate that decides while it knows only itself raises in `sort_heap`: our acks are held back until there
+//! are two candidates, or for a second. If the only other worker is Python's, our candidacy does not wait: that worker
+//! decides at its own ack, and must have our candidacy by then.
 //!
 //! A worker that is no candidate records everything for a minute as well, because it may become one late,
 //! even after the decision. An id is used for a new election when a candidate of the decided one stands
@@ -48,9 +48,9 @@ use crate::elect_event::{Candidacy, MAX_ID};
 
 /// The most elections that are kept.
 const MAX_ROUNDS: usize = 1_000;
-/// The most elections in which this worker is a candidate: these keep their action.
+/// The most undecided elections in which this worker is a candidate. Each stores its action, which may be large.
 const MAX_OWN: usize = 100;
-/// The most names in all elections together: two elections of 5,000 candidates.
+/// The most hostnames of candidates and acks in all elections together: two elections of 5,000 candidates.
 const MAX_NAMES: usize = 20_000;
 
 /// All elections that are open or were decided lately.
@@ -164,9 +164,9 @@ impl Elections {
         while self.rounds.len() > MAX_ROUNDS
             || self.rounds.values().map(Round::names).sum::<usize>() > MAX_NAMES
         {
-            let age = |round: &Round| (round.is_ours(), round.opened);
+            let keep_rank = |round: &Round| (round.is_ours(), round.opened);
             let oldest = self.rounds.iter().min_by(|(_, one), (_, other)| {
-                let (one, other) = (age(one), age(other));
+                let (one, other) = (keep_rank(one), keep_rank(other));
                 one.0.cmp(&other.0).then(one.1.total_cmp(&other.1))
             });
             let Some(id) = oldest.map(|(id, _)| id.clone()) else { return };
@@ -178,7 +178,7 @@ impl Elections {
 }
 
 impl Us {
-    /// Publishes the candidacy and the acks and decides, in this order, as far as that is possible.
+    /// Publishes our candidacy and acks, then decides, as far as possible. `cver` is Celery's protocol version.
     fn update(&self, id: &str, round: &mut Round, members: &Members, now: f64, actions: &mut Vec<Action>) {
         if let Some((topic, action)) = round.take_candidacy(members, now) {
             let fields =

@@ -1,4 +1,5 @@
-//! The workers that classic gossip knows. A *foreign* one is not celeriac's, so elections must follow its ways.
+//! The workers that this one has heard with classic gossip, in which every worker hears all others. A *foreign* worker
+//! is not celeriac's. Elections hold messages back while there is one, because Python's candidates need that.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::state::{Drift, Worker};
 pub(super) struct Members {
     limit: usize,
     workers: LruCache<Arc<str>, Member>,
-    /// Counts the events. It orders moments even when the wall clock is set back.
+    /// Counts the events, and so serves as a time that never runs backwards. A *moment* is a value of this counter.
     moment: u64,
     /// The number of workers that are not celeriac's.
     foreign: usize,
@@ -103,7 +104,7 @@ impl Members {
             .map(|(hostname, _)| &**hostname)
     }
 
-    /// Whether there is exactly one other worker, and it is not celeriac's.
+    /// Whether there is exactly one other worker, and it is foreign. Our candidacy in an election must not wait then.
     pub(super) fn is_one_foreign(&self) -> bool {
         self.workers.len() == 1 && self.foreign == 1
     }

@@ -13,8 +13,8 @@ use super::members::Members;
 use crate::due::due;
 use crate::elect_event::Candidacy;
 
-/// Seconds without a new candidate before a decision. Candidates that are in no roster, because they send no
-/// heartbeats or have stalled, are heard in this time.
+/// Seconds without a new candidate before a decision. This gives time to candidates that no worker knows yet, because
+/// they send no heartbeats or have stalled.
 const SETTLE: f64 = 0.5;
 /// Seconds for which, in favour of Python's candidates, our own candidacy waits for another one and acks wait
 /// for a second candidate.
@@ -29,7 +29,7 @@ const EXPIRE: f64 = 60.0;
 #[derive(Debug)]
 pub(super) struct Round {
     pub(super) opened: f64,
-    /// [`Members::moment`] at the first candidacy.
+    /// The event counter [`Members::moment`] at the first candidacy. Only members that were known by then must ack.
     moment: Option<u64>,
     /// When the last new candidate appeared, for [`SETTLE`] seconds.
     settling: Option<f64>,
@@ -50,7 +50,8 @@ pub(super) struct Round {
     pub(super) stands: bool,
     /// The winner.
     pub(super) leader: Option<String>,
-    /// The last decision for this id. Events may be late ones of that election, until one of its candidates stands again.
+    /// The decision of an earlier election with this id. Until one of its candidates stands again, new candidates count
+    /// as latecomers to that election, and this worker does not stand.
     previous: Option<Decision>,
 }
 
@@ -136,6 +137,7 @@ impl Round {
     pub(super) fn take_candidacy(&mut self, members: &Members, now: f64) -> Option<(String, Value)> {
         let since = self.held_since?;
         let lets_python_go_first = !members.are_all_celeriac() && !members.is_one_foreign();
+        // Going second, ours gets a later clock and loses. A lone Python worker decides early, so it needs ours now.
         if lets_python_go_first && self.candidates.is_empty() && !due(since, HOLD, now) {
             return None;
         }
@@ -190,7 +192,7 @@ impl Round {
         due(self.opened, EXPIRE, now)
     }
 
-    /// The number of names that are kept.
+    /// The number of hostnames that this round stores, by which its memory is bounded.
     pub(super) fn names(&self) -> usize {
         let previous = self.previous.as_ref().map_or(0, |previous| previous.hostnames.len());
         self.candidates.len() + self.acks.len() + previous
@@ -215,7 +217,7 @@ impl Round {
         let must_ack = |name: &str| {
             name == me
                 || self.candidates.contains_key(name)
-                || self.awaits_members && members.was_there(name, moment)
+                || (self.awaits_members && members.was_there(name, moment))
         };
         if self.missing.as_deref().is_some_and(|name| must_ack(name) && !self.acks.contains(name)) {
             return false;

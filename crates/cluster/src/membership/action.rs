@@ -1,4 +1,6 @@
-//! What goes into the state machine and what comes out of it.
+//! The inputs of the membership protocol, and the actions that it returns to its *driver*, the code that does the I/O.
+//! The leader keeps the *roster*, the list of members, and broadcasts a periodic *beat*. A worker's *mailbox* is its
+//! own queue on the exchange of this protocol.
 
 use std::sync::Arc;
 
@@ -67,7 +69,7 @@ pub enum Action {
     Follows {
         /// The leader's hostname; ours when we lead.
         lead: Arc<str>,
-        /// Its term.
+        /// Its term: a number that rises with each new leader.
         term: u64,
     },
     /// Keep exactly these subscriptions beside the worker's own mailbox.
@@ -81,13 +83,13 @@ pub enum Action {
         /// Whether the broker has to return it when nobody receives it.
         mandatory: bool,
     },
-    /// Publish an event, perhaps in another worker's name.
+    /// Publish an event. In elections, the leader acknowledges Python's candidates in the names of other workers.
     Publish {
         /// The hostname that the event carries.
         hostname: Arc<str>,
         /// The process id that it carries.
         pid: Option<i64>,
-        /// The clock that it carries; `None` for our own, ticked.
+        /// The clock that it carries; `None` for the next value of our own logical clock.
         clock: Option<u64>,
         /// The event's type.
         kind: &'static str,
@@ -125,8 +127,8 @@ impl Action {
 pub struct Subscriptions {
     /// The events `worker.#` of all workers.
     pub events: bool,
-    /// The key `watchers`.
+    /// The routing key `watchers`, by which a worker reaches all watchers.
     pub watchers: bool,
-    /// The key `lead`.
+    /// The routing key `lead`, by which a worker reaches whoever leads.
     pub lead: bool,
 }

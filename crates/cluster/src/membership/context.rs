@@ -1,4 +1,4 @@
-//! What every component can use while the state machine handles one input.
+//! What every component of the membership protocol can use while its state machine handles one input.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl LocalNode {
         interval.clamp(*INTERVALS.start(), *INTERVALS.end())
     }
 
-    /// This worker as a member of a roster.
+    /// This worker as an entry of the leader's list of members, which is ordered by `number`.
     pub(super) fn to_member(&self, number: u64) -> Member {
         Member {
             number,

@@ -2,16 +2,17 @@
 //!
 //! To *stand* means to become a candidate. The *leader* is the cluster's, except in `Elected::leader`, the winner.
 //!
-//! A candidate tells the cluster's leader, which orders the candidates by (clock, `HOSTNAME.PID`), decides
-//! when no new one has appeared for half a second, and announces the winner to all. Every worker remembers an
-//! announcement for a minute, so that a new leader repeats it. Candidates tell a new leader, or one that does
-//! not answer, again with the same clock, so that they count as the same candidates.
+//! A candidate tells the cluster's leader, which orders the candidates by (clock, `HOSTNAME.PID`), decides when no new
+//! one has appeared for half a second, and announces the winner to all. Every worker remembers an announcement for a
+//! minute, so that it can repeat it if it becomes the leader. A candidate repeats its candidacy to a new or silent
+//! leader, with the same logical clock, so that its rank stays.
 //!
-//! An id can be used again: a candidate of a decided election stands in the next one, with a clock that is
-//! later than the announcement. A delayed message has an earlier one.
+//! An id can be used again: a candidate of a decided election stands in the next one, with a clock that is later than
+//! the announcement. A delayed candidacy of the old election has an earlier clock.
 //!
-//! Classic workers, Python's and celeriac's with classic gossip, elect by Celery's own messages and do not
-//! receive ours. A candidate among them always wins, see `elections/ballot.rs`.
+//! Classic workers, Python's and celeriac's with classic gossip, elect by Celery's own messages and do not receive
+//! ours. A candidate among them always wins. To let it finish, the leader publishes Celery's acks in the names of the
+//! other members, and a *decoy*: a second candidacy that cannot win. A [`Ballot`] does that, and counts the candidates.
 
 mod ballot;
 mod election;
@@ -35,7 +36,7 @@ pub(super) use view::ClusterView;
 
 /// The most elections that are kept.
 const MAX_ELECTIONS: usize = 1_000;
-/// The most elections in which this worker is a candidate: these keep their action.
+/// The most undecided elections in which this worker is a candidate. Each stores its action, which may be large.
 const MAX_CANDIDACIES: usize = 100;
 /// The most candidates of all elections together.
 const MAX_CANDIDATES: usize = 20_000;
@@ -159,8 +160,7 @@ impl Elections {
         Ok(())
     }
 
-    /// The cluster has another leader, perhaps this worker, or a new term. Candidates of undecided elections
-    /// tell it.
+    /// Handles a change of the cluster's leader or term. Only the leader counts candidates, so ours are sent again.
     pub(super) fn on_lead(&mut self, view: &ClusterView<'_>, actions: &mut Vec<Action>) {
         self.leads = view.leads;
         for (id, election) in &mut self.elections {
@@ -219,20 +219,20 @@ impl Elections {
         }
     }
 
-    /// Accepts a result unless it is older than the one that is known.
+    /// Ends our candidacy if this result is about it, and stores the result unless one at least as new is known.
     fn conclude(&mut self, view: &ClusterView<'_>, elected: &Elected, actions: &mut Vec<Action>) {
         let election = self.elections.entry(elected.id.clone()).or_insert_with(|| Election::new(view.now));
         // If we stand again under the same id, an announcement that is older than our candidacy is not about it.
         let own = election.candidacy.take_if(|own| !own.stand.again || elected.clock > own.stand.clock);
-        let known = election.decision.take_if(|decision| decision.clock >= elected.clock);
+        let newer = election.decision.take_if(|decision| decision.clock >= elected.clock);
         let stood = own.is_some() || election.candidacy.is_some();
         if let Some(own) = own {
             let run = (elected.leader == own.stand.name).then_some((own.stand.topic, own.action));
             let (id, leader) = (elected.id.clone(), elected.leader.clone());
             actions.push(Action::Elected { id, leader, run });
         }
-        if let Some(known) = known {
-            election.decision = Some(Decision { stood: known.stood || stood, ..known });
+        if let Some(newer) = newer {
+            election.decision = Some(Decision { stood: newer.stood || stood, ..newer });
             return;
         }
         election.opened = view.now;
@@ -273,9 +273,9 @@ impl Elections {
     fn trim(&mut self, actions: &mut Vec<Action>) {
         let mut candidates: usize = self.elections.values().map(Election::candidates).sum();
         while self.elections.len() > MAX_ELECTIONS || candidates > MAX_CANDIDATES {
-            let age = |election: &Election| (election.candidacy.is_some(), election.opened);
+            let keep_rank = |election: &Election| (election.candidacy.is_some(), election.opened);
             let oldest = self.elections.iter().min_by(|(_, one), (_, other)| {
-                let (one, other) = (age(one), age(other));
+                let (one, other) = (keep_rank(one), keep_rank(other));
                 one.0.cmp(&other.0).then(one.1.total_cmp(&other.1))
             });
             let Some(id) = oldest.map(|(id, _)| id.clone()) else { return };

@@ -5,19 +5,20 @@
 //! [`FailureDetector::lost_members`]. (Workers with classic gossip decide for themselves, in
 //! `Members::remove_dead` of `gossip/members.rs`.)
 //!
-//! A worker that replaces all watchers has no such records. It goes by its roll call ([`Attendance`]).
+//! A worker that replaces all watchers has no such records. It goes by its *roll call*, a request to all for a sign of
+//! life ([`Attendance`]). The *roster* is the leader's list of members, and an *incarnation* identifies a process.
 //!
 //! Nobody concludes from a silence that it may have caused itself:
-//! - A watcher judges others only while its own heartbeat comes back through the same queue ([`EchoMonitor`]).
-//!   If that is late, so are its verdicts.
+//! - A watcher judges others only while its own heartbeat, the *echo*, comes back through the same queue
+//!   ([`EchoMonitor`]). If the echo is late, losses are declared later too.
 //! - After a stall, or when its own heartbeat was missing, all deadlines start again
 //!   ([`FailureDetector::restart`]).
 //! - For 15 s after its reconnect it declares nobody lost, and until the others had time to reconnect only
 //!   members that it has heard since ([`ReconnectGrace`]).
 //!
-//! Events can be old: they may have waited in a queue, and a stream replays them. What was sent before its
-//! sender's newest `worker-online` or `worker-offline` is therefore ignored, and replayed heartbeats can add
-//! a member but never extend a deadline.
+//! Events can be old: they may have waited in a queue, and a RabbitMQ stream *replays* earlier ones to a new
+//! subscriber. What was sent before its sender's newest `worker-online` or `worker-offline` is therefore ignored, and
+//! replayed heartbeats can add a member but never extend a deadline.
 
 mod attendance;
 mod duplicates;
@@ -51,13 +52,13 @@ pub(super) const CHECK_INTERVAL: f64 = 0.25;
 /// A member is lost after a silence of this many of its heartbeat intervals. In simulations where one of
 /// 10,000 heartbeats is 2.2 s late, 2.0 gave 26 false losses and 2.4 gave 5.
 ///
-/// The tests read this value. Of the pages, only `docs/reference/cluster.md` repeats it.
+/// The tests read this value. In the manual, only `docs/reference/cluster.md` repeats it.
 pub const SUSPICION_TIMEOUT: f64 = 2.4;
 /// A replayed event of an unknown worker adds it unless the event is older than this many heartbeat
 /// intervals.
 const REPLAY_MAX_AGE: f64 = 2.4;
-/// A member can become a watcher while its last heartbeat is at most this many of its intervals old. Those that
-/// watch already go on.
+/// A member can become a watcher while its last heartbeat is at most this many of its intervals old. This limit does
+/// not remove existing watchers.
 const WATCHER_MAX_SILENCE: f64 = 2.4;
 /// A watcher knows all members after it has listened for this many of Celery's heartbeat intervals. If this were
 /// shorter, it would still list lost members then, and report them as joined again.
@@ -125,7 +126,7 @@ impl FailureDetector {
         self.members = HashMap::new();
     }
 
-    /// Starts all deadlines again: nobody has been silent for longer than since now.
+    /// Starts all deadlines again: every member's silence counts from now.
     pub(super) fn restart(&mut self, now: f64) {
         self.silent_since = now;
         self.echo.restart(now);
@@ -153,12 +154,13 @@ impl FailureDetector {
         roster.iter().filter(is_lost).cloned().collect()
     }
 
-    /// Whether a member's heartbeats have stopped. `is_timely` states that this worker's own come back in time.
+    /// Whether a member's heartbeats have stopped. Silence that lasted until our last echo was sent counts however slow
+    /// the queue is. Silence until now, or a missed roll call, counts only if our echoes are on time (`is_timely`).
     fn is_overdue(&self, member: &Member, is_timely: bool, now: f64) -> bool {
         let (last, timeout) = self.deadline(member);
         let is_silent_despite_lag = self.echo.certain_silence(last) > timeout;
         let seems_silent = self.is_silent(member, now) || self.attendance.is_absent(member, &self.echo, now);
-        is_silent_despite_lag || is_timely && seems_silent
+        is_silent_despite_lag || (is_timely && seems_silent)
     }
 
     /// Whether a member's silence exceeds the suspicion timeout.
@@ -267,8 +269,8 @@ impl FailureDetector {
         if self.is_replay() && now.wall - event.timestamp > REPLAY_MAX_AGE * sender.freq {
             return true;
         }
-        // In a lagging queue, the event may be older than its sender's departure. A watcher learns of that from its
-        // leader, which may be far ahead in its own queue.
+        // In a lagging queue, the event may be older than its sender's departure, of which a faster leader has told us.
+        // Only a `worker-online` that was sent after the last departure is certainly new.
         let is_before_departure = self.echo.sent().is_none_or(|sent| sent < self.last_departure);
         let may_be_old = self.echo.is_lagging() && (event.subject() != "online" || is_before_departure);
         may_be_old && roster.has_departed(sender)

@@ -1,10 +1,11 @@
 //! A worker that follows a leader, or looks for one. The leader broadcasts a *beat* every few seconds, and each change
-//! of its *roster*, the list of members. A *snapshot* is the whole roster.
+//! of its *roster*, the list of members. A *snapshot* is the whole roster, and a *term* is one leader's numbered
+//! tenure.
 //!
-//! A follower compares its roster with each beat and asks for a snapshot when it missed a change. When the
-//! beats stop, it looks for the leader and takes its place if there is none (see `takeover.rs`). Shortly
-//! before, one follower begins to find out who is alive (see `roll_call.rs`). On a slow broker all of that
-//! takes longer (see `lag.rs`).
+//! A follower compares its roster with each beat and asks for a snapshot when it missed a change. When the beats stop,
+//! followers take turns to send a *probe*, which asks for the leader, and take its place if there is none (see
+//! `takeover.rs`). Shortly before, one follower asks all for a sign of life in a *roll call* (see `roll_call.rs`). On a
+//! slow broker all of that takes longer (see `lag.rs`).
 
 mod call_state;
 mod lag;
@@ -29,7 +30,7 @@ use search::{Search, Step};
 
 /// A leader is silent after this many of its beat intervals without a beat.
 pub(super) const LEADER_TIMEOUT: f64 = 1.2;
-/// Seconds that are more than a rounding error.
+/// A margin in seconds, so that a deadline that is moved into the past has passed despite rounding.
 const EPSILON: f64 = 0.1;
 /// The longest delay before a follower asks for a snapshot, in seconds: a thousand may miss the same change.
 const MAX_SNAPSHOT_DELAY: f64 = 2.0;
@@ -55,7 +56,8 @@ pub(super) struct Follower {
     snapshot_retry: f64,
     /// Until then the leader is new: members that its roster lacks are not reported as gone.
     absence_grace_end: f64,
-    /// Whether any leader has known who is alive. The rosters of leaders that start together lack each other.
+    /// Whether any leader so far has known who is alive. Until then, beats of workers outside the roster are accepted,
+    /// because leaders that start together do not list each other.
     had_certain_leader: bool,
     /// When a watcher checks its leader's heartbeats next.
     check_due: Option<f64>,
@@ -109,8 +111,8 @@ impl Follower {
         self.search.step = if is_first { Step::Waiting(now) } else { Step::Idle };
     }
 
-    /// The broker accepts messages again after a pause, in which beats may have waited, so the deadline starts again. A
-    /// broker that is known to be slow pauses at every message; that must not put off the search for good.
+    /// Restarts the wait for a beat after the broker has paused, since beats may have been held up. It does not if the
+    /// broker is known to be slow: that one pauses at every message, so a dead leader would never be replaced.
     pub(super) fn on_unblocked(&mut self, now: f64) {
         if !self.lag.expects_delays() {
             self.expect_beat(now);
@@ -274,7 +276,7 @@ impl Follower {
         }
         let (now, version, is_synced) =
             (cx.now.steady, members.roster.version(), self.is_synced(members, terms));
-        if change.term != terms.current() || is_synced && change.version <= version {
+        if change.term != terms.current() || (is_synced && change.version <= version) {
             return Err(MembershipError::Stale("change"));
         }
         // The version that the first step applies to.
@@ -284,8 +286,8 @@ impl Follower {
             self.snapshot_due.get_or_insert(now + delay);
             return Ok(());
         }
-        let known = usize::try_from(version - base).unwrap_or(usize::MAX);
-        for step in change.steps.iter().skip(known) {
+        let applied = usize::try_from(version - base).unwrap_or(usize::MAX);
+        for step in change.steps.iter().skip(applied) {
             members.apply(step, cx);
         }
         if members.roster.hostname(change.node).is_none() {
@@ -300,7 +302,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Whether a roster of this node, term and version is news. Others need not even be decoded.
+    /// Whether a snapshot of this node, term and version has to be decoded. It must be our leader's in this term, and
+    /// either newer than our roster or needed to repair it.
     pub(super) fn needs_snapshot(
         &self,
         (node, term, version): (NodeId, u64, u64),
@@ -308,7 +311,7 @@ impl Follower {
         terms: &Terms,
     ) -> bool {
         let known = members.roster.version();
-        let is_newer = version > known || version == known && self.snapshot_due.is_some();
+        let is_newer = version > known || (version == known && self.snapshot_due.is_some());
         self.is_led_by(node) && term == terms.current() && (!self.is_synced(members, terms) || is_newer)
     }
 

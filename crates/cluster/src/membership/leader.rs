@@ -1,4 +1,6 @@
-//! A worker that leads: it keeps the roster, and tells all others about it.
+//! A worker that leads. It keeps the *roster*, the list of members, and states in periodic *beats* that it leads and
+//! which version the roster has. A *term* is the numbered time in which one worker leads. A leader *hears itself* while
+//! its own heartbeats come back from the broker, and *yields* when it steps down for a rival.
 //!
 //! A new leader first sends a beat and nothing else. When the beat comes back to itself, the others have
 //! received it as well; unless another leader objects, it then subscribes to the heartbeats of all workers
@@ -35,13 +37,13 @@ use watchers::Watchers;
 
 /// Seconds until a leader that does not hear itself tries again to send a beat.
 const BEAT_RETRY: f64 = 0.25;
-/// The longest time between beats, in seconds, until the leader listens to the members. Before that it may
-/// not answer questions yet either, and workers that start must not lead as well.
+/// The longest time between beats, in seconds, until the leader listens to the members. It may not answer starting
+/// workers yet, so frequent beats keep those from leading too.
 const FIRST_BEATS: f64 = 1.0;
 /// The shortest time between two beats, in seconds.
 const MIN_BEAT_PAUSE: f64 = 1.0;
-/// Members with a longer heartbeat interval than this, in seconds, are taken over from a leader that yields.
-/// A new leader may not hear them before others doubt that they are alive.
+/// Members with a longer heartbeat interval than this, in seconds, are copied from the roster of a leader that yields.
+/// If we waited for their heartbeats, followers could report them as gone first.
 const SLOW_HEARTBEAT: f64 = 2.0;
 /// A leader that is behind with the heartbeats waits this many times as long between changes, and between rosters. Its
 /// beats and the revocations for starting workers are more urgent, and one roster for all then replaces hundreds.
@@ -61,7 +63,7 @@ pub(super) struct Leader {
     check_due: f64,
     /// It reads the heartbeats late, because it or the broker is overloaded.
     is_behind: bool,
-    /// Members that do not compare their revocations were asked for them, or there were none.
+    /// Whether `greet` has run. It asks for the revoked ids of classic members, which do not use this protocol.
     has_greeted: bool,
     /// The last leader whose roster was taken over when it yielded, and its term.
     yielded: Option<(NodeId, u64)>,
@@ -198,8 +200,8 @@ impl Leader {
         }
     }
 
-    /// Requests, once, the revocations of classic members, which do not compare them with ours. Workers that
-    /// started before this leader knew of such members have not asked them.
+    /// Has Celery's `hello` sent once if there are classic members, such as Python's workers, to learn their revoked
+    /// ids. Workers that started before this leader knew of such members have not asked them.
     fn greet(&mut self, members: &Members, cx: &mut Context<'_>) {
         if self.has_greeted || !members.detector.is_warmed_up(cx.now.steady) {
             return;
@@ -210,7 +212,7 @@ impl Leader {
         }
     }
 
-    /// States who leads, and by which roster.
+    /// Sends a beat: to all with `Key::Beat`, which also schedules the next one, or else as an answer to one worker.
     pub(super) fn beat(
         &mut self,
         key: Key,
@@ -237,7 +239,7 @@ impl Leader {
             size: roster.size,
             digest: roster.digest,
             watchers: std::iter::once(cx.local.id()).chain(self.watchers.iter()).collect(),
-            // A follower would believe in a member whose loss it has not been told yet.
+            // While a loss is unsent, followers must not take their rosters for certain.
             sure: members.is_certain(cx) && !self.changes.has_loss(),
             revoked: revocations.digest(cx),
             clock,
@@ -267,13 +269,14 @@ impl Leader {
         }
     }
 
-    /// Answers the requests that had to wait: all workers at once when that is less.
+    /// Sends the roster to the workers whose requests had to wait, by one broadcast if they are many.
     fn answer_requests(&mut self, members: &Members, terms: &Terms, cx: &mut Context<'_>) {
         let Some(keys) = self.requests.take_due(&members.roster, self.slowdown(), cx.now.steady) else {
             return;
         };
-        // Workers that only lack these changes then need not read the roster. A leader that is behind would also send beats
-        // that are older than the roster, and its receivers would ask again.
+        // Pending changes go before a broadcast (`Key::Change`), so that workers that lack only these need not decode
+        // the roster. They also go first if the leader is behind: its beats would state an older version, and workers
+        // would ask again.
         if (keys == [Key::Change] || self.is_behind) && self.changes.is_pending() {
             self.changes.send(&members.roster, terms.current(), cx);
         }
@@ -283,8 +286,8 @@ impl Leader {
         }
     }
 
-    /// Takes over the roster of a leader that has yielded to us, as far as we may not hear its members in
-    /// time. That leader itself rejoins at the end of the roster.
+    /// Handles the roster of a leader that has yielded to us, once: it adds the members with slow heartbeats, and moves
+    /// that leader to the end of our roster.
     pub(super) fn merge(
         &mut self,
         theirs: &Snapshot,
@@ -295,10 +298,10 @@ impl Leader {
         if theirs.node == cx.local.id() {
             return Ok(());
         }
-        let is_known =
+        let is_former_leader =
             members.roster.hostname(theirs.node).is_some() && terms.has_led(theirs.node, theirs.term);
         let yielded = Some((theirs.node, theirs.term));
-        if !is_known || self.yielded == yielded {
+        if !is_former_leader || self.yielded == yielded {
             return Err(MembershipError::Stranger("snapshot"));
         }
         self.yielded = yielded;

@@ -1,8 +1,11 @@
-//! Whether this worker leads or follows, and the transitions between the two.
+//! Whether this worker leads or follows, and the transitions between the two. The leader keeps the *roster*, the list
+//! of members, and broadcasts periodic *beats*. A *term* is the numbered time in which one worker leads. A *probe* asks
+//! whether there is a leader, and a *roll call* asks all members for a sign of life. A new leader is *established* when
+//! no rival has objected to its first beat.
 //!
 //! A follower becomes the leader ([`Leadership::claim`]) when the search for a silent leader finds none, or
 //! at once when the leader has named it as its successor and announces that it stops. A leader becomes a
-//! follower when it yields to another one ([`Leadership::follow`]), when it does not hear itself, when it
+//! follower when it yields to another one ([`Leadership::follow`]), when its own heartbeats do not come back, when it
 //! stops, and after each reconnect.
 
 use super::action::{Action, Subscriptions};
@@ -32,7 +35,7 @@ pub(super) struct Leadership {
     pub(super) revocations: RevocationSync,
     /// What [`Action::Listen`] asked for last.
     pub(super) subscriptions: Subscriptions,
-    /// Whether the driver has found the broker idle, so that few other workers can be starting.
+    /// Whether the broker opened this worker's queue without delay, so that few other workers can be starting.
     pub(super) is_quiet_start: bool,
 }
 
@@ -232,8 +235,7 @@ impl Leadership {
         }
     }
 
-    /// The broker accepts messages again. Returns whether this worker leads, so that its own messages have
-    /// waited.
+    /// The broker has ended a pause. Returns whether this worker leads: it then treats the pause as a stall.
     pub(super) fn on_unblocked(&mut self, now: Time) -> bool {
         if let Role::Follower(follower) = &mut self.role {
             follower.on_unblocked(now.steady);
@@ -325,7 +327,7 @@ impl Leadership {
         }
     }
 
-    /// Whether the leader knows who is alive, and our roster is its own.
+    /// Whether the leader knows who is alive, and our roster equals the leader's.
     pub(super) fn is_certain(&self, members: &Members, cx: &Context<'_>) -> bool {
         match &self.role {
             Role::Follower(follower) => follower.is_certain(members, &self.terms, cx.now.steady),

@@ -1,4 +1,6 @@
-//! The top of the membership protocol: it routes each input to its component, and then does whatever is due.
+//! The top of the membership protocol: it routes each input to its component, and then does whatever is due. The leader
+//! keeps the *roster*, the list of members, and broadcasts periodic *beats* and changes. A *snapshot* is a whole
+//! roster, a *probe* asks for a beat, and a *term* is one leader's numbered tenure. The *driver* does the I/O.
 //!
 //! After a *stall*, in which this process did not run, it first reads the messages that have waited. Otherwise it would
 //! take its own pause for the silence of others.
@@ -58,7 +60,7 @@ impl Membership {
         }
     }
 
-    /// States, before [`Input::Connected`], whether the broker has opened the mailbox without delay. Few other
+    /// States, before [`Input::Connected`], whether the broker has opened this worker's queue without delay. Few other
     /// workers can be starting then. If there is no leader, this one leads and listens to the members at once.
     pub fn set_quiet_start(&mut self, is_quiet: bool) {
         self.leadership.is_quiet_start = is_quiet;
@@ -82,6 +84,7 @@ impl Membership {
             Input::Listening => self.members.detector.start(now),
             Input::Event(event) => self.on_event(event, cx),
             Input::Message(message) => self.on_message(message, cx),
+            // Nobody has received our probe. After a stall that may be outdated, so it is ignored then.
             Input::Returned if self.catching_up_until.is_none() => {
                 let claims = self.leadership.on_returned(&mut self.members, cx);
                 self.on_leader(claims, cx);
@@ -197,7 +200,7 @@ impl Membership {
         self.leadership.on_connected(&mut self.members, cx);
         if let Some(beat) = beat {
             let result = self.on_beat(beat, cx);
-            ignore(result, cx);
+            report_ignored(result, cx);
         }
         self.leadership.probe_first(cx);
     }
@@ -229,7 +232,7 @@ impl Membership {
             }
             Message::Elected(elected) => result = self.on_elected(elected, cx),
         }
-        ignore(result, cx);
+        report_ignored(result, cx);
     }
 
     fn on_beat(&mut self, beat: &Beat, cx: &mut Context<'_>) -> Result<(), MembershipError> {
@@ -310,15 +313,15 @@ impl Membership {
         }
     }
 
-    /// A worker with classic gossip is a candidate. Followers remember it, because they may have to take
-    /// over.
+    /// Handles the `worker-elect` of a worker that elects by Celery's messages. Followers record it too, because they
+    /// may become the leader. The clock `CANNOT_WIN` marks a dummy candidacy of our own leader, which is ignored.
     fn on_classic_candidate(&mut self, event: &Event, cx: &mut Context<'_>) {
         let sender = self.members.roster.member(&event.hostname);
         let is_classic = sender.is_none_or(|member| member.node.is_none());
         if is_classic && event.clock != Some(CANNOT_WIN) {
             let result =
                 self.elect(cx, |elections, view, actions| elections.on_candidate(view, event, actions));
-            ignore(result, cx);
+            report_ignored(result, cx);
         }
     }
 
@@ -358,6 +361,6 @@ impl Membership {
     }
 }
 
-fn ignore(result: Result<(), MembershipError>, cx: &mut Context<'_>) {
+fn report_ignored(result: Result<(), MembershipError>, cx: &mut Context<'_>) {
     cx.actions.extend(result.err().map(Action::Ignored));
 }

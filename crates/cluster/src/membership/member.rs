@@ -1,4 +1,4 @@
-//! One member of the cluster, and how members come and go.
+//! One member of the cluster, and how members come and go. The *roster* is the leader's list of members.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub struct Member {
     /// Distinguishes processes with the same hostname: a celeriac worker's start in milliseconds since 1970,
     /// a Python worker's process id.
     pub incarnation: u64,
-    /// Its name on the cluster's exchange. A worker without one does not listen there and never watches.
+    /// Its random id on the exchange of celeriac's gossip. A worker without one, such as Python's, never is a watcher.
     pub node: Option<NodeId>,
     /// Its process id.
     pub pid: Option<i64>,
@@ -126,8 +126,8 @@ pub(super) fn start_time(event: &Event) -> Option<u64> {
     u64::try_from(started).ok().filter(|started| *started <= MAX_COUNT)
 }
 
-/// The interval of heartbeats that an event states. The answer to the control command `heartbeat` states
-/// another interval; it lacks `active`.
+/// The interval of heartbeats that an event states. An event without `active` is the answer to the control command
+/// `heartbeat`. Its `freq` is always 5, so it is ignored.
 pub(super) fn heartbeat_interval(event: &Event) -> Option<f64> {
     event.fields.get("active")?;
     let freq = event.fields.get("freq")?.as_f64().filter(|freq| !freq.is_nan())?;

@@ -1,8 +1,10 @@
 //! What a worker knows about the members, whether it leads or follows.
 //!
-//! Every change of the *roster*, the leader's list of members, goes through [`Members`]. It keeps the failure detector in
-//! step, and reports each joining and each end to callbacks and logs once. A new leader may not have heard everybody yet,
-//! so reports of members that its roster lacks are *held* for a while.
+//! Every change of the *roster*, the leader's list of members, goes through [`Members`]. It keeps the failure detector
+//! in step, and reports each joining and each end to callbacks and logs once. A new leader may not have heard everybody
+//! yet, so reports of members that its roster lacks are *held* for a while. A *beat* is the leader's periodic
+//! broadcast, with the version, size and hash (`digest`) of its roster. A *snapshot* is a whole roster, and a *term*
+//! the numbered time in which one worker leads.
 
 use std::sync::Arc;
 
@@ -29,7 +31,7 @@ pub(super) struct Members {
     synced: Option<(u64, NodeId)>,
     /// This worker has announced that it stops: it neither watches nor objects to its own departure.
     pub(super) is_leaving: bool,
-    /// Too many workers were reported.
+    /// Whether the warning about a full roster was given.
     has_reported_full: bool,
 }
 
@@ -59,7 +61,7 @@ impl Members {
             }
             return;
         }
-        // The leader believes that this worker is gone.
+        // The leader believes that this worker is gone. If that is about this process and wrong, announce it again.
         let is_ours = departure.incarnation == cx.local.config.incarnation;
         if is_ours && !self.roster.lists(departure) && !self.is_leaving {
             cx.act(Action::Announce);
@@ -84,7 +86,7 @@ impl Members {
     /// This worker begins to lead by the roster that it has. Members that are missing there get time to be
     /// heard.
     pub(super) fn on_claim(&mut self, term: u64, cx: &Context<'_>) {
-        // The versions of older terms, true or forged, are over.
+        // Versions count from 0 in each term, which also discards a forged one.
         self.roster.set_version(0);
         self.synced = Some((term, cx.local.id()));
         self.detector.on_claim(&self.roster, cx.now.steady);
@@ -117,11 +119,11 @@ impl Members {
         let is_equal = beat.digest == self.roster.digest() && beat.size == self.roster.len();
         let are_we_ahead = beat.version < self.roster.version();
         if is_equal && (is_new_leader || are_we_ahead) {
-            // Only the leader's own version is of use.
+            // The rosters are equal, so adopt the leader's version, on which its next changes build.
             self.synced = Some((beat.term, beat.node));
             self.roster.set_version(beat.version);
         } else if !is_new_leader && are_we_ahead {
-            // The changes that led beyond the leader's version were not its own.
+            // Our version is higher than the leader ever had, so we have applied changes that were not its own.
             self.synced = None;
         }
         self.is_synced(beat.term, beat.node) && is_equal && beat.version <= self.roster.version()
@@ -176,7 +178,7 @@ impl Members {
             let listed = self.roster.member(&member.hostname);
             // The leader has missed a restart, and still lists the earlier process.
             let is_newer = listed.is_some_and(|listed| member.started_after(listed));
-            if is_newer || listed.is_none() && hold.is_some() {
+            if is_newer || (listed.is_none() && hold.is_some()) {
                 let until = hold.unwrap_or_default().max(cx.now.steady + ABSENCE_GRACE);
                 let until = until.max(self.detector.reconnect_grace_end());
                 self.notifications.hold_absence(&member.hostname, reason, until);

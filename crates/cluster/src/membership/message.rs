@@ -1,4 +1,6 @@
-//! The messages on the cluster's exchange.
+//! The messages of celeriac's gossip, on an exchange of their own. The leader keeps the *roster*, the list of members,
+//! and a *term* is the numbered time in which one worker leads. *Revocations* are revoked task ids. They are sorted
+//! into *buckets* by their hash, so that two workers exchange only the buckets whose *digests*, or hashes, differ.
 //!
 //! A message is one JSON dict whose `type` is the first word of the table. Node ids and digests are 16
 //! hexadecimal digits.
@@ -8,20 +10,19 @@
 //! | `beat` | `all.beat`; `node.<id>` as an answer | leader → all | leader, term, version, size and digest of the roster, watchers |
 //! | `change` | `all.change` | leader → all | members that joined, left and were lost, in order, and the version that this leads to |
 //! | `snapshot` | `node.<id>`; `all.change` when many ask | leader → the worker that asked | the roster and the last departures |
-//! | `snapshot` | `node.<id>` | a leader that yields → the winner | the same |
+//! | `snapshot` | `node.<id>` | a leader that steps down → its rival | the same |
 //! | `ask` | `node.<id>` | any → leader | request for a snapshot |
 //! | `probe` | `lead`, mandatory | any → leader | question whether there is a leader; the answer is a beat |
-//! | `probe` | `node.<id>`, then `all.change` | follower → itself, then all | roll call when a beat is overdue; followers answer with `ask` |
-//! | `probe` | `all.change` | starting worker → all | it sends Celery's `hello` on a busy broker, so that others need not |
+//! | `probe` | `node.<id>`, then `all.change` | follower → itself, then all | roll call: a request for signs of life when a beat is overdue; followers answer with `ask` |
+//! | `probe` | `all.change` | starting worker → all | notice that the sender broadcasts Celery's `hello`, so that other starting workers need not |
 //! | `compare` | `node.<id>`; `lead`, `watchers` at the start | any → leader, a watcher, or else any member | digests of the sender's revocations, by bucket |
 //! | `revokes` | `node.<id>` | any → the worker that asked | the revocations of buckets that differ, in pages |
 //! | `delta` | `node.<id>`, `lead`; `all.change` | any → leader; leader → all | revocations that the receiver did not know |
 //! | `stand` | `lead` | candidate → leader | a candidacy |
 //! | `elected` | `all.change`; `node.<id>` as an answer | leader → all | the winner of an election |
 //!
-//! Routing keys contain random node ids and never hostnames. A mailbox has a single binding for everything
-//! that is for all ([`ALL`]), because bindings are slow to make for a broker on which a thousand workers
-//! start.
+//! Routing keys contain random node ids and never hostnames. A worker's queue has a single binding for everything that
+//! is for all ([`ALL`]), because bindings are slow to make for a broker on which a thousand workers start.
 
 use std::sync::Arc;
 
@@ -149,7 +150,7 @@ pub struct Change {
 /// The whole roster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Snapshot {
-    /// The leader, or the one that has just yielded.
+    /// The leader, or the one that has just stepped down.
     pub node: NodeId,
     /// Its term.
     pub term: u64,
@@ -166,7 +167,7 @@ pub struct Snapshot {
 pub struct Compare {
     /// The sender.
     pub node: NodeId,
-    /// Whether the sender is starting and waits for an answer of its own.
+    /// Whether the sender is starting. The leader then also sends it a beat, so that it knows who leads.
     pub starts: bool,
     /// The digest of each of the [`BUCKETS`](crate::membership::limits::BUCKETS) buckets.
     pub buckets: Vec<u64>,
@@ -174,7 +175,7 @@ pub struct Compare {
     pub clock: u64,
 }
 
-/// The answer to [`Compare`]: all revocations of the buckets that differ, in one page at least.
+/// The answer to [`Compare`]: all revocations of the buckets that differ, in one or more such messages, or *pages*.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Revokes {
     /// The buckets that differ. All pages of an answer state the same.

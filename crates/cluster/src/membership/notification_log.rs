@@ -1,8 +1,9 @@
 //! Which members were reported to callbacks and logs.
 //!
-//! Leaders change, and a new one may know less than the one before. Still, the joining and the end of each
-//! process are reported exactly once, and never in the wrong order. Differences between a new leader's roster
-//! (its list of members) and what was reported are therefore held back until the leader had time to hear from everybody.
+//! Leaders change, and a new one may know less than the one before. Still, the joining and the end of each process are
+//! reported exactly once, and never in the wrong order. Differences between a new leader's roster (its list of members)
+//! and what was reported are therefore held back until the leader had time to hear from everybody. An *incarnation*
+//! identifies one process of a hostname.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -10,9 +11,8 @@ use std::sync::Arc;
 use super::member::{Departure, Member, Reason};
 use super::roster::Roster;
 
-/// Seconds before a member is reported as gone because a new leader's roster lacks it: the leader may not
-/// have heard it yet. It is longer than the time after which a leader counts as dead because its beats are
-/// missing, with the default interval, so that the death of the new leader is noticed first.
+/// Seconds before a member is reported as gone because a new leader's roster lacks it: the leader may not have heard it
+/// yet. By default a silent leader counts as dead after 6 s, so the death of the new leader is noticed first.
 pub(super) const ABSENCE_GRACE: f64 = 6.5;
 /// How many departures are remembered. A new leader may not know of them yet.
 const MAX_DEPARTED: usize = 1_000;
@@ -32,9 +32,10 @@ pub(super) struct NotificationLog {
 }
 
 impl NotificationLog {
-    /// A member has certainly joined. Returns whether to report it.
+    /// A member has certainly joined, even if it was reported as gone before. Returns whether to report it.
     pub(super) fn on_joined(&mut self, member: &Arc<Member>) -> bool {
         self.departed.retain(|gone| !is_process(member, gone));
+        // The time is unused: it matters only for a member in `departed`.
         self.on_listed(member, 0.0)
     }
 
@@ -53,7 +54,7 @@ impl NotificationLog {
             self.returned.insert(member.hostname.clone(), (now, member.clone()));
             return false;
         }
-        // A leader that has missed the restart may still list the process that this one replaces.
+        // Record the replaced process as gone, if any: a leader that has missed the restart may still list it.
         self.on_absent(&member.hostname);
         self.present.insert(member.hostname.clone(), member.clone());
         true
@@ -74,7 +75,7 @@ impl NotificationLog {
         }
     }
 
-    /// The members that were reported as joined and are not in a roster, in the order of their numbers.
+    /// The members that were reported as joined and are not in the roster, in the order of their joining.
     pub(super) fn absent_from(&self, roster: &Roster) -> Vec<Arc<Member>> {
         let is_absent = |reported: &&Arc<Member>| {
             roster.member(&reported.hostname).is_none_or(|member| member.incarnation != reported.incarnation)

@@ -1,7 +1,8 @@
 //! Decides when a follower compares its revoked task ids with the leader's.
 //!
-//! Each beat, the leader's periodic broadcast, carries one digest of all its revocations. A follower whose own digest
-//! differs in several beats in a row starts a comparison (see `revocations.rs`).
+//! Each beat, the leader's periodic broadcast, carries one *digest*, or hash, of all its revocations. A follower whose
+//! own digest differs in several beats in a row starts a comparison (see `revocations.rs`). The leader answers with its
+//! ids in *pages*, and the follower sends back those that the leader lacks as *deltas*.
 
 use std::ops::Range;
 
@@ -14,7 +15,7 @@ use super::roster::Roster;
 /// A follower compares after this many beats with another digest: recent revocations may still be on their
 /// way.
 const DIFFERING_BEATS: u32 = 2;
-/// How often this number doubles while comparing does not help, because hosts may keep revocations for
+/// How often that number of beats can double while comparing does not help, as when hosts keep revocations for
 /// different times.
 const MAX_DOUBLINGS: u32 = 6;
 /// The longest random delay of a comparison, in seconds, so that not all followers ask at once.
@@ -42,7 +43,7 @@ pub(super) struct RevocationSync {
 struct Digest {
     value: u64,
     computed: f64,
-    /// It holds for this count of changes, and for these times of the wall clock.
+    /// The digest stays exact while the revoked ids have this count of changes, and the wall clock is in this range.
     changes: u64,
     wall: Range<f64>,
 }
@@ -94,7 +95,7 @@ impl RevocationSync {
         }
     }
 
-    /// Revocations that another worker found missing here. A leader forwards to all what is new to it.
+    /// Adds revocations that another worker found missing here. A leader broadcasts (`Key::Change`) those that are new.
     pub(super) fn on_delta(&mut self, ids: &[(String, f64)], is_leader: bool, cx: &mut Context<'_>) {
         let new = revocations::merge(ids, cx.revoked, cx.now.wall);
         if is_leader && !new.is_empty() {

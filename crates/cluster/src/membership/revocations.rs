@@ -1,7 +1,8 @@
 //! Anti-entropy for revocations: two workers find out which revoked task ids the other one lacks.
 //!
-//! The worker that asks sends a digest of each bucket of its ids. The answer contains all ids of the buckets
-//! that differ, in pages. What these pages lack goes back as a delta, which the leader forwards to all.
+//! Ids are sorted into *buckets* by their hash. The worker that asks sends a *digest* of each bucket: the sum of its
+//! hashes. The answer contains all ids of the buckets that differ, in messages called *pages*. The ids that these lack
+//! go back as a *delta*, which the leader forwards to all.
 //!
 //! An id travels with its age and keeps it, so that it expires everywhere at about the same time. During its
 //! last minute it is neither compared nor sent, because it would come back to workers where it has expired.
@@ -47,8 +48,8 @@ fn differing<'a>(ours: &'a [u64], theirs: &'a [u64]) -> impl Iterator<Item = usi
     (0..BUCKETS).filter(move |bucket| ours.get(*bucket) != theirs.get(*bucket))
 }
 
-/// The answer to a comparison: all ids of the buckets that differ, in one page at least. `classic` states
-/// whether the cluster has members that do not listen to its exchange.
+/// The answer to a comparison: all ids of the buckets that differ, in one page at least. `classic` states whether the
+/// cluster has members without this protocol, such as Python's, which need Celery's `hello` instead.
 pub(crate) fn answer(
     compare: &Compare,
     revoked: &Revoked,

@@ -1,3 +1,5 @@
+//! Leader or follower. A *term* is the time in which one worker leads, and the *roster* is its list of members.
+
 use std::sync::Arc;
 
 use super::config::Time;
@@ -28,7 +30,7 @@ impl Role {
         }
     }
 
-    /// Whether this worker leads, and its followers have no reason to doubt it.
+    /// Whether this worker leads, and its last periodic broadcast is so recent that no follower seeks another.
     pub(super) fn has_beaten_lately(&self, now: Time) -> bool {
         matches!(self, Role::Leader(leader) if leader.has_beaten_lately(now.steady))
     }

@@ -1,7 +1,9 @@
 //! The roster: the members in the order in which the leader numbered them, with a version and a digest.
 //!
-//! A version counts the changes within a term. A worker that misses one notices it at the next beat, by the
-//! version or the digest, and asks the leader for a snapshot.
+//! A version counts the changes within a *term*, the time in which one worker leads. A worker that misses one notices
+//! it by the version or the digest in the leader's next broadcast, and asks for a *snapshot* of the whole roster. An
+//! *incarnation* identifies one process of a hostname. Only members with a `node` id take part in celeriac's gossip and
+//! can be watchers; their incarnation is their start time.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -21,6 +23,7 @@ pub struct Roster {
     digest: u64,
     /// The number of members that do not listen to the cluster's exchange.
     classic: usize,
+    /// The last departures, oldest first, each with the version that it led to.
     departures: VecDeque<(u64, Departure)>,
 }
 
@@ -77,8 +80,8 @@ impl Roster {
         self.iter().find(|member| member.node == Some(node)).map(|member| member.hostname.clone())
     }
 
-    /// The number of members before this one that can watch, `without` one of them. Of a worker that is no
-    /// member: of all that can watch.
+    /// The number of possible watchers before this member, not counting `without`, or of all if it is no member. This
+    /// orders the workers that may replace a silent leader.
     pub(super) fn rank(&self, hostname: &str, without: Option<NodeId>) -> usize {
         let can_watch = |member: &&Arc<Member>| member.node.is_some() && member.node != without;
         self.iter().take_while(|member| &*member.hostname != hostname).filter(can_watch).count()
@@ -120,7 +123,7 @@ impl Roster {
     pub(super) fn has_departed(&self, member: &Member) -> bool {
         let is_later = |gone: &Departure| member.node.is_some() && gone.incarnation > member.incarnation;
         let mut gone = self.departures.iter().map(|(_, gone)| gone);
-        gone.any(|gone| member.is_gone_by(gone) || gone.hostname == member.hostname && is_later(gone))
+        gone.any(|gone| member.is_gone_by(gone) || (gone.hostname == member.hostname && is_later(gone)))
     }
 
     /// The roster as its leader `node` sends it.
@@ -155,7 +158,7 @@ impl Roster {
     fn insert(&mut self, member: Arc<Member>) {
         self.digest = self.digest.wrapping_add(member_hash(&member));
         self.classic += usize::from(member.node.is_none());
-        // With one number for two members, one would hide the other.
+        // If another member has this number, that one moves to the end of the order, so that it is not hidden.
         if let Some(other) = self.order.insert(member.number, member.hostname.clone()) {
             let number = self.next_number();
             self.order.insert(number, other);

@@ -1,4 +1,4 @@
-//! Terms, and protection against beats that are replayed or forged.
+//! Terms, and protection against *beats*, the periodic broadcasts of a leader, that are replayed or forged.
 //!
 //! A term is the time in which one worker leads; each new leader takes the next number. The numbers of a
 //! node's beats only rise, and no term jumps, so that a beat that was recorded earlier or made up is ignored
@@ -18,11 +18,11 @@ use crate::node_id::NodeId;
 
 /// The last beats of this many leaders are remembered.
 const MAX_LEADERS: usize = 16;
-/// Between two beats that we receive, a leader may have sent this many to others, as answers to probes.
+/// Between two beats that we receive, a leader may have sent this many to others, as answers to their requests.
 const MAX_UNHEARD_BEATS: u64 = 100_000;
 /// A term may be this far ahead of ours.
 const MAX_JUMP: u64 = 1_000;
-/// Our own leader's term may be this far ahead: it may have raised it several times between two beats.
+/// Our own leader's term may be this far ahead: it may have outbid several rivals between two beats.
 const MAX_RAISE: u64 = 10_000;
 
 /// The current term, and what was seen of earlier ones.
@@ -139,8 +139,9 @@ impl Terms {
     }
 }
 
-/// Orders the leaders of one term: by the binary digits of their roster's size, then the lower node id. The exact size would
-/// not do: while workers join, each leader finds its roster larger than the one in the other's last beat.
+/// Orders the leaders of one term; the greater wins. The number of binary digits of their count of members decides,
+/// then the lower node id. The exact count would not do: while workers join, each leader has more members than the
+/// other's last beat stated.
 pub(super) fn rank(size: usize, node: NodeId) -> (Option<u32>, Reverse<NodeId>) {
     (size.checked_ilog2(), Reverse(node))
 }

@@ -109,8 +109,8 @@ impl Task {
         }
     }
 
-    /// Applies an event. A delayed event does not change the state; a delayed `task-received` only adds the
-    /// fields that were known before the task ran (`merge_rules`).
+    /// Applies an event. A *late* one, whose state precedes the current state, does not change it; retries are exempt.
+    /// A late `task-received` only adds the fields that were known before the task ran (Celery's `merge_rules`).
     pub(super) fn update(&mut self, event: Event, names: &mut Names) {
         let node = names.share(&event.hostname);
         // `task-sent` comes from a client, all other events come from the worker.

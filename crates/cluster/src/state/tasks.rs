@@ -1,4 +1,5 @@
-//! The tasks of a monitor's state, with indexes by name, worker and parent. Their number and their text are bounded.
+//! The tasks of a monitor's state, with indexes by name, worker and parent. Their number is bounded, and so are the
+//! bytes of their *text*: arguments, results, tracebacks and ids.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -58,9 +59,9 @@ impl Tasks {
         (uuid, created)
     }
 
-    /// Forgets the tasks that are ready, or all tasks.
-    pub(super) fn clear(&mut self, ready: bool) {
-        let gone = self.by_uuid.iter().filter(|(_, task)| !ready || task.state.is_ready());
+    /// Forgets all tasks, or with `only_ready` those that have finished.
+    pub(super) fn clear(&mut self, only_ready: bool) {
+        let gone = self.by_uuid.iter().filter(|(_, task)| !only_ready || task.state.is_ready());
         for uuid in gone.map(|(uuid, _)| uuid.clone()).collect::<Vec<_>>() {
             if let Some(task) = self.by_uuid.pop(&uuid) {
                 self.forget(&task);
@@ -88,14 +89,14 @@ pub(super) fn in_order<'a>(tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Tas
     tasks
 }
 
-/// Compares by clock, as `kombu.clocks.timetuple` does; where clocks are equal or absent, by node or time,
-/// then by id.
+/// Compares by `latest`, the logical clock and the time of a task's last event, as `kombu.clocks.timetuple` does.
+/// With equal clocks the node decides first, and with none (0) the time. The id breaks ties.
 ///
 /// kombu's own comparison is not transitive when some events have no clock. This one is a total order.
 fn order(one: &Task, other: &Task) -> Ordering {
     let clocks = one.latest.0.cmp(&other.latest.0);
     let times = one.latest.1.total_cmp(&other.latest.1);
     let nodes = one.origin().cmp(&other.origin());
-    let equal = if one.latest.0 == 0 { times.then(nodes) } else { nodes.then(times) };
-    clocks.then(equal).then_with(|| one.uuid.cmp(&other.uuid))
+    let tie_break = if one.latest.0 == 0 { times.then(nodes) } else { nodes.then(times) };
+    clocks.then(tie_break).then_with(|| one.uuid.cmp(&other.uuid))
 }

@@ -11,8 +11,7 @@ const HEARTBEATS: usize = 4;
 const DRIFT_MAX: f64 = 16.0;
 /// The heartbeat interval in seconds until the worker has stated one.
 const FREQ: f64 = 60.0;
-/// The accepted range of heartbeat intervals, in seconds. Without it, a worker could be lost at once or
-/// never.
+/// The accepted range of heartbeat intervals, in seconds. Outside it, a worker would be lost at once or never.
 const FREQS: std::ops::RangeInclusive<f64> = 0.1..=86_400.0;
 /// The most bytes of a name or version.
 const MAX_TEXT: usize = 255;
@@ -123,7 +122,7 @@ impl Worker {
         self.heard(event.timestamp, local_received, lag)
     }
 
-    /// Records that it is alive. Any of its events shows that, not only heartbeats.
+    /// Records that any event has shown it alive. Returns the drift of its clock the first time that this is too large.
     pub(super) fn heard(&mut self, timestamp: f64, local_received: f64, lag: f64) -> Option<Drift> {
         if self.heartbeats.len() >= HEARTBEATS {
             self.heartbeats.remove(0);
@@ -133,7 +132,7 @@ impl Worker {
         if self.has_reported_drift {
             return None;
         }
-        // A late event may have waited in the queue. One from the future cannot have.
+        // Up to `lag` seconds of a delay may be time in our queue, which is no drift. A future timestamp is all drift.
         let late = local_received - timestamp;
         let local_received = if late > 0.0 { timestamp + (late - lag).max(0.0) } else { local_received };
         let drift = Drift { hostname: self.hostname.clone(), timestamp, local_received };

@@ -1,8 +1,11 @@
 //! The thread that owns a connection's SQLite file. Each round has three steps:
 //!
 //! 1. `collect` takes the waiting jobs, and sleeps while there is nothing to do.
-//! 2. `run_jobs` runs them in one transaction, which also fetches messages for sessions with free slots.
+//! 2. `run_jobs` runs them in one transaction, which also fetches messages for sessions with free places.
 //! 3. `sweep`, when it is due, requeues the messages of dead processes and deletes what has expired.
+//!
+//! A *job* is a caller's closure. A *session* consumes queues under one prefetch limit. An *owner* is a connection that
+//! holds leases on messages; its lock file shows that its process lives. An *effect* changes memory after the commit.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,13 +34,13 @@ pub(super) struct DatabaseThread {
     db: Connection,
     path: PathBuf,
     synchronous: Synchronous,
-    /// Whether the last transaction had a persistent message.
+    /// Whether the last transaction had a persistent message, for which a commit may wait for the disk.
     was_persistent: bool,
     owner: Owner,
     commands: Receiver<Command>,
     sleeper: Sleeper,
     sessions: Sessions,
-    /// Whether there may be messages for a session, or free slots for messages.
+    /// Whether there may be messages for a session, or free places for messages.
     may_have_messages: bool,
     /// SQLite changes this number when another connection commits.
     data_version: i64,
@@ -183,7 +186,7 @@ impl DatabaseThread {
         }
     }
 
-    /// Runs jobs, and fetches messages for sessions with free slots.
+    /// Runs jobs, and fetches messages for sessions with free places.
     fn run_jobs(&mut self, mut jobs: Vec<Box<dyn Job>>) -> Result<(), Error> {
         if jobs.is_empty() && !(self.may_have_messages && self.has_work()?) {
             self.may_have_messages = false;
@@ -199,6 +202,7 @@ impl DatabaseThread {
                 self.may_have_messages = fetches;
             }
             Err(_) => {
+                // One job may have caused the failure, so each runs again in a transaction of its own.
                 for job in jobs {
                     let mut alone = [job];
                     let result = self.transact(&mut alone, |_| Ok(())).map_err(|error| storage(&error));
@@ -279,7 +283,7 @@ impl DatabaseThread {
         }
     }
 
-    /// Changes a session. It may have free slots after that.
+    /// Changes a session. It may have free places after that.
     fn with_session(&mut self, id: u64, change: impl FnOnce(&mut Session)) {
         if let Some(session) = self.sessions.get_mut(&id) {
             change(session);
@@ -305,7 +309,7 @@ impl DatabaseThread {
             self.sweep_within(SWEEP);
         }
         self.notice_changes();
-        // A countdown that has stayed in its queue may be due now.
+        // A session with a horizon has left messages with distant ETAs in their queue. One of them may be due now.
         self.may_have_messages |= self.sessions.values().any(|session| session.horizon().is_some());
         let tx = Transaction::new(&self.db, &self.path, self.owner.id, &self.sessions);
         let state = tx.check_registered().and_then(|()| Ok((tx.dead_owners()?, tx.next_expiry()?)));

@@ -1,4 +1,5 @@
-//! The handle by which connections and sessions use their database thread.
+//! The handle by which connections and sessions use their *database thread*, which owns the SQLite file. A *session*
+//! consumes queues under one prefetch limit, and is known here by its `id`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,7 +59,7 @@ impl DatabaseHandle {
         self.store(false, run).await
     }
 
-    /// The same for a closure that stores a message.
+    /// The same for a closure that stores a message. With `is_persistent`, the commit by default waits for the disk.
     pub(crate) async fn store<T: Send + 'static>(
         &self,
         is_persistent: bool,
@@ -91,15 +92,17 @@ impl DatabaseHandle {
         Ok(id)
     }
 
-    /// Needs no transaction, so a locked file cannot delay it.
+    /// Changes by how many deliveries each queue may exceed the prefetch limit. A locked file cannot delay this.
     pub(crate) fn exempt(&self, id: u64, changes: Vec<(Arc<str>, isize)>) -> Result<(), Error> {
         self.send(Command::Exempt { id, changes })
     }
 
+    /// Lets other messages overtake a long run of messages with a distant ETA.
     pub(crate) fn pass_countdowns(&self, id: u64) {
         let _ = self.send(Command::PassCountdowns { id }); // a closed connection fails the next call
     }
 
+    /// Pauses or resumes the fetching, so that other consumers get the messages that the session requeues.
     pub(crate) fn stand_back(&self, id: u64, is_on: bool) {
         let _ = self.send(Command::StandBack { id, is_on }); // a closed connection fails the next call
     }

@@ -1,4 +1,5 @@
-//! What callers send to the database thread: jobs, which need a transaction, and changes of a session, which need none.
+//! What callers send to the thread that owns the SQLite file: jobs, which need a transaction, and changes of a session
+//! (a consumer with a prefetch limit, known by its `id`), which need none.
 
 use std::sync::Arc;
 
@@ -10,18 +11,24 @@ use crate::store::Transaction;
 use crate::transaction_error::TransactionError;
 
 pub(super) enum Command {
+    /// Runs in the next transaction.
     Job(Box<dyn Job>),
+    /// Adds a session.
     Open { id: u64, session: Box<Session> },
+    /// Changes, for each queue, how many deliveries do not count towards the prefetch limit.
     Exempt { id: u64, changes: Vec<(Arc<str>, isize)> },
+    /// Lets other messages overtake a long run of messages with a distant ETA.
     PassCountdowns { id: u64 },
+    /// Pauses or resumes the fetching, so that other consumers get the messages that the session requeues.
     StandBack { id: u64, is_on: bool },
+    /// Closes the connection.
     Stop,
 }
 
 /// Work for a transaction. If the transaction fails, the job runs again in another one.
 pub(crate) trait Job: Send {
     /// # Errors
-    /// When the database fails. A refusal is kept for the caller instead.
+    /// When the database fails. A refusal, such as for a missing queue, is kept for the caller instead.
     fn run(&mut self, tx: &mut Transaction<'_>) -> Result<(), rusqlite::Error>;
 
     /// Whether it stores a message that has to survive a power failure.

@@ -1,4 +1,6 @@
-//! Subscriptions, the length of queues, and deleting them.
+//! Subscriptions, the length of queues, and deleting them. An *owner* is a connection, and `reap` removes the dead ones
+//! with all that they held. A *session* is one of its consumers. `visible = 1` means that nobody holds a message.
+//! Effects apply in memory after the commit; `Effect::Ready` has the sessions look at their queues again.
 
 use celeriac_broker::{Error, Prefetch, QueueLoad, Subscription};
 use rusqlite::params;
@@ -94,17 +96,17 @@ impl Transaction<'_> {
         if state.consumes(id) {
             return Ok(());
         }
-        let taken = |tx: &Self| -> rusqlite::Result<bool> {
+        let conflicts_with_exclusive_use = |tx: &Self| -> rusqlite::Result<bool> {
             let sql = "SELECT EXISTS (SELECT 1 FROM celeriac_queue WHERE id = ?1 AND owner IS NOT NULL AND owner <> ?2) \
                        OR EXISTS (SELECT 1 FROM celeriac_consumer WHERE queue_id = ?1 AND (exclusive OR ?3))";
             let taken = tx.row(sql, params![id, tx.owner, subscription.exclusive], |row| row.get(0))?;
             Ok(taken.unwrap_or(false))
         };
-        if taken(self)? {
+        if conflicts_with_exclusive_use(self)? {
             // The other connection may be dead. Its exclusive queue is then deleted with it.
             self.reap()?;
             self.queue_id(name)?;
-            if taken(self)? {
+            if conflicts_with_exclusive_use(self)? {
                 return Err(self.refused(name));
             }
         }

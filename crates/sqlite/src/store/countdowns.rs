@@ -1,10 +1,12 @@
-//! Lets tasks pass a backlog of countdowns.
+//! Lets tasks overtake a *backlog* of countdowns: more than [`BACKLOG`] messages with a distant ETA in a queue.
 //!
-//! A message with a distant ETA is *marked*: `celeriac_due` has that time. It stays an ordinary row, which kombu and earlier
-//! releases take in its turn. They write no marks, so a consumer marks their countdowns when it comes upon them.
+//! A message with a distant ETA is *marked*: `celeriac_due` has that time. It stays an ordinary row, which kombu and
+//! earlier releases take in its turn. Those publishers write no marks, so a consumer marks their countdowns when it
+//! comes upon them.
 //!
-//! Marks matter only in a backlog, and to a session that has asked to pass it. That takes the unmarked messages and the earliest
-//! countdowns in turns (`fetch.rs`), and once it holds enough countdowns, only earlier ones (`session_state.rs`).
+//! Marks matter only in a backlog, and to a consumer that has asked for this. It alternates between the unmarked
+//! messages and the earliest countdowns (`fetch.rs`). Once it holds enough countdowns, it takes only those before its
+//! *horizon*, the latest ETA among them (`session_state.rs`).
 
 use bytes::Bytes;
 use celeriac_broker::Envelope;
@@ -14,7 +16,7 @@ use rusqlite::params;
 use super::Transaction;
 use crate::transaction_error::TransactionError;
 
-/// A countdown counts as due so many milliseconds early. Sweeps are more frequent, so a worker has it in time.
+/// A countdown counts as due so many milliseconds early. Consumers check each second, so a worker has it in time.
 const LEAD: i64 = 2_000;
 /// More countdowns in a queue are a backlog.
 const BACKLOG: i64 = 256;
@@ -28,7 +30,8 @@ pub(super) fn eta(message: &Message) -> Option<i64> {
 }
 
 impl Transaction<'_> {
-    /// The mark of a message. One that would expire before its ETA gets none, because only a worker can keep it.
+    /// The mark of a message. One that would expire in the queue before its ETA gets none, so that it is fetched in
+    /// time.
     pub(super) fn mark_for(&self, eta: Option<i64>, expires_at: Option<i64>) -> Option<i64> {
         eta.filter(|eta| *eta > self.now + LEAD && expires_at.is_none_or(|at| at > *eta))
     }

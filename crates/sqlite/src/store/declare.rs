@@ -1,4 +1,5 @@
 //! Declares exchanges, queues and bindings. Each row keeps its declaration as JSON, to which later ones are compared.
+//! The `owner` of a queue is the connection that has it exclusively.
 
 use celeriac_broker::{Binding, Error, Exchange, ExchangeKind, Queue, QueueKind, Topology};
 use celeriac_protocol::codec::{self, Accept, Serializer};
@@ -54,6 +55,7 @@ impl Transaction<'_> {
             }
         }
         let declared = describe_queue(queue)?;
+        // An exclusive or auto-delete queue of a dead connection is deleted first, with its old messages.
         self.reap_for_temporary_queue(&queue.name)?;
         self.execute("INSERT OR IGNORE INTO kombu_queue (name) VALUES (?1)", [&queue.name])?;
         let id = self.queue_id(&queue.name)?;

@@ -1,4 +1,5 @@
-//! Messages and queues that expire.
+//! Messages and queues that expire. A message with an `owner` is held by a connection, and does not expire.
+//! `Effect::Due` has the database thread call these functions again by that time.
 
 use celeriac_broker::DeathReason;
 
@@ -21,7 +22,7 @@ impl Transaction<'_> {
             .query_map([self.now, MAX_MESSAGES], read)?
             .collect::<Result<_, _>>()?;
         for lease in &due {
-            // A message that kombu has taken belongs to kombu.
+            // If a Python consumer has taken the message (`visible = 0`), only celeriac's extra row is deleted.
             let sql = "SELECT 1 FROM kombu_message WHERE id = ?1 AND visible = 1";
             if self.exists(sql, [lease.message])? {
                 self.dead_letter(lease, DeathReason::Expired)?;
@@ -55,7 +56,7 @@ impl Transaction<'_> {
         Ok(self.row(sql, [], |row| row.get(0))?.flatten())
     }
 
-    /// Records when a queue expires.
+    /// Schedules a check for the time at which a queue expires unless it is used.
     pub(crate) fn note_expiry(&mut self, queue: i64) -> Result<(), TransactionError> {
         let sql = "SELECT used_at + expires FROM celeriac_queue WHERE id = ?1";
         let at = self.row(sql, [queue], |row| row.get::<_, Option<i64>>(0))?.flatten();

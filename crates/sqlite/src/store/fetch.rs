@@ -1,7 +1,10 @@
-//! Leases messages to sessions with free slots.
+//! Leases messages to *sessions*, the consumers of a connection, as far as their prefetch limits allow. A *source* is a
+//! subscribed queue. `Effect::Ready` asks for another fetch after the commit.
 //!
-//! A *lane* is a query for the next messages of a queue in one order. A fetch reads its lanes one after another until the slots
-//! are full: usually by priority and then by age. In a backlog of countdowns (`countdowns.rs`), these have a lane of their own.
+//! A fetch runs several queries until the places are full: usually by priority and then by age. A *countdown* is a
+//! message with a distant ETA, which is its *mark* in `celeriac_due` (`countdowns.rs`). In a *backlog* of hundreds,
+//! countdowns have a query of their own, so that other messages overtake them. A session that holds enough of them has
+//! a *horizon*, and takes only those that are due before it.
 
 use celeriac_broker::Prefetch;
 use rusqlite::params_from_iter;
@@ -16,7 +19,7 @@ const MAX_MESSAGES: usize = 1024;
 const MAX_BYTES: usize = 8 << 20;
 
 /// A query for the messages of the queue `?1`, of which it returns up to `?2`.
-macro_rules! lane {
+macro_rules! query {
     ($rest:literal) => {
         concat!(
             "SELECT m.id, m.payload, c.deliveries, m.celeriac_due, c.expires_at FROM ",
@@ -26,25 +29,25 @@ macro_rules! lane {
     };
 }
 
-const BY_PRIORITY: &str = lane!(
+const BY_PRIORITY: &str = query!(
     "celeriac_message c CROSS JOIN kombu_message m ON m.id = c.id \
      WHERE c.queue_id = ?1 AND c.priority > 0 AND c.owner IS NULL AND m.visible = 1 ORDER BY c.priority DESC, c.id"
 );
-const BY_AGE: &str = lane!(
+const BY_AGE: &str = query!(
     "kombu_message m LEFT JOIN celeriac_message c ON c.id = m.id \
      WHERE m.queue_id = ?1 AND m.visible = 1 ORDER BY m.id"
 );
 /// The same two without countdowns, and the countdowns before the time `?3`.
-const DUE_BY_PRIORITY: &str = lane!(
+const DUE_BY_PRIORITY: &str = query!(
     "celeriac_message c INDEXED BY celeriac_due_by_priority CROSS JOIN kombu_message m ON m.id = c.id \
      WHERE c.queue_id = ?1 AND c.priority > 0 AND c.owner IS NULL AND c.celeriac_due IS NULL AND m.visible = 1 \
      ORDER BY c.priority DESC, c.id"
 );
-const DUE_BY_AGE: &str = lane!(
+const DUE_BY_AGE: &str = query!(
     "kombu_message m INDEXED BY celeriac_by_due LEFT JOIN celeriac_message c ON c.id = m.id \
      WHERE m.queue_id = ?1 AND m.visible = 1 AND m.celeriac_due IS NULL ORDER BY m.id"
 );
-const COUNTDOWNS: &str = lane!(
+const COUNTDOWNS: &str = query!(
     "kombu_message m INDEXED BY celeriac_by_due LEFT JOIN celeriac_message c ON c.id = m.id \
      WHERE m.queue_id = ?1 AND m.visible = 1 AND m.celeriac_due < ?3 ORDER BY m.celeriac_due, m.id"
 );
@@ -58,7 +61,7 @@ struct Row {
 }
 
 impl Transaction<'_> {
-    /// Whether there is a message for a session with free slots, or a session whose queue was deleted.
+    /// Whether there is a message for a session with free places, or a session whose queue was deleted.
     pub(crate) fn has_work(&self) -> Result<bool, TransactionError> {
         let sql = "SELECT EXISTS (SELECT 1 FROM kombu_message WHERE queue_id = ?1 AND visible = 1)";
         for session in self.sessions.values() {
@@ -79,7 +82,7 @@ impl Transaction<'_> {
         self.exists("SELECT 1 FROM kombu_queue WHERE id = ?1", [queue_id])
     }
 
-    /// Fetches for each session as many messages as it has free slots.
+    /// Fetches for each session as many messages as it has free places.
     pub(crate) fn fetch(&mut self) -> Result<(), TransactionError> {
         self.expire_messages()?;
         for (id, session) in self.sessions {
@@ -125,18 +128,23 @@ impl Transaction<'_> {
     }
 
     /// The queries that serve a source now, in their order.
-    fn lanes(&self, session: &Session, source: &Source) -> Result<&'static [&'static str], TransactionError> {
+    fn queries(
+        &self,
+        session: &Session,
+        source: &Source,
+    ) -> Result<&'static [&'static str], TransactionError> {
         if !session.passes_countdowns || session.horizon().is_none() && !self.has_backlog(source.queue_id)? {
             return Ok(if source.priorities { &[BY_PRIORITY, BY_AGE] } else { &[BY_AGE] });
         }
         self.unmark_due(source.queue_id)?;
-        // Neither kind may keep the other from the worker, which has to know countdowns for their revokes.
+        // Countdowns and other messages go first in turns. A worker must hold a countdown to act on its revoke.
         Ok(match source.is_countdowns_turn.replace(!source.is_countdowns_turn.get()) {
             true => &[COUNTDOWNS, DUE_BY_PRIORITY, DUE_BY_AGE],
             false => &[DUE_BY_PRIORITY, DUE_BY_AGE, COUNTDOWNS],
         })
     }
 
+    /// Leases up to `limit` messages of a queue. It stops at a countdown that lacks its mark, and marks it.
     fn take(
         &mut self,
         session: &Session,
@@ -144,8 +152,8 @@ impl Transaction<'_> {
         limit: usize,
     ) -> Result<Vec<FetchedMessage>, TransactionError> {
         let (mut rows, mut bytes, horizon) = (Vec::new(), 0, session.horizon());
-        let lanes = if limit == 0 { &[] } else { self.lanes(session, source)? };
-        for sql in lanes {
+        let queries = if limit == 0 { &[] } else { self.queries(session, source)? };
+        for sql in queries {
             let mut found = self.select(sql, source.queue_id, limit - rows.len(), horizon, &mut bytes)?;
             let unmarked = if session.passes_countdowns { self.cut_at_unmarked(&mut found) } else { None };
             self.lease(source, &found)?;
@@ -186,7 +194,7 @@ impl Transaction<'_> {
         Ok(rows.into_iter().filter(|row| seen.insert(row.id)).take(limit).map(|row| row.payload).collect())
     }
 
-    /// Reads a lane, and adds the sizes of its messages to `bytes`.
+    /// Runs one query, and adds the sizes of its messages to `bytes`.
     fn select(
         &self,
         sql: &str,

@@ -1,4 +1,5 @@
-//! The leases, rows and notes of [ledgers](celeriac_broker::ledger).
+//! The leases, rows and notes of [ledgers](celeriac_broker::ledger). *Rows* are a ledger's keys and values. A lease has
+//! the token and the deadline of its `holder`, and of the process that is `next`.
 
 use celeriac_broker::ledger::polled::Lease;
 use celeriac_broker::ledger::{Leave, MAX_NOTES, Note, Rows, UNUSED};
@@ -6,12 +7,14 @@ use rusqlite::params;
 
 use super::Transaction;
 
-/// The notes of a ledger are the rows of this one, with the text as the key and the time as the value.
+/// The name under which the notes of a ledger are stored as rows, with the text as the key and the time as the value.
 fn notes_of(ledger: &str) -> String {
     format!("{ledger}.notes")
 }
 
 impl Transaction<'_> {
+    /// Stores a note, and drops the oldest beyond [`MAX_NOTES`]. `Leave::IfRead` stores it only if a process has read
+    /// or left notes of this ledger before.
     pub(crate) fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> rusqlite::Result<()> {
         let notes = notes_of(ledger);
         let count = "SELECT count(*) FROM celeriac_ledger_row WHERE ledger = ?1";
@@ -33,7 +36,7 @@ impl Transaction<'_> {
 
     pub(crate) fn notes(&self, ledger: &str) -> rusqlite::Result<Vec<Note>> {
         let name = notes_of(ledger);
-        // This row shows senders that somebody reads the others.
+        // A row with an empty key records that these notes have a reader. Its time keeps it from being dropped.
         self.execute(
             "INSERT OR IGNORE INTO celeriac_ledger_row VALUES (?1, '', ?2)",
             params![name, i64::MAX],
@@ -90,6 +93,7 @@ impl Transaction<'_> {
         }
     }
 
+    /// Deletes the ledgers of elections (`expires`) that have had no holder for [`UNUSED`].
     pub(crate) fn delete_unused_ledgers(&self) -> rusqlite::Result<()> {
         let before = self.now.saturating_sub_unsigned(UNUSED.as_secs() * 1000);
         let unused = "FROM celeriac_ledger WHERE expires AND holder_until < ?1";

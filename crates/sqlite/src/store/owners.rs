@@ -1,4 +1,5 @@
-//! Registers this connection as an [owner](crate::owner) of leases, and takes back what dead owners held.
+//! Registers this connection as an [owner](crate::owner) of leases on messages, and takes back what dead owners held.
+//! An owner is dead when nobody locks its lock file. `celeriac_message` has the extra columns of `kombu_message`.
 
 use celeriac_broker::Error;
 
@@ -9,7 +10,8 @@ use crate::transaction_error::TransactionError;
 impl Transaction<'_> {
     pub(crate) fn register(&self) -> Result<(), TransactionError> {
         self.execute("INSERT INTO celeriac_owner (id) VALUES (?1)", [self.owner])?;
-        // Rows of messages that kombu has taken or deleted in the meantime. Countdowns may be too many to look up.
+        // Deletes the extra rows of messages that kombu has taken or deleted. Those with a future ETA (`celeriac_due`)
+        // are skipped, since they may be too many to look up.
         self.execute(
             "DELETE FROM celeriac_message WHERE owner IS NULL AND ifnull(celeriac_due, 0) <= ?1 AND NOT EXISTS \
              (SELECT 1 FROM kombu_message m WHERE m.id = celeriac_message.id AND m.visible = 1)",
@@ -61,8 +63,8 @@ impl Transaction<'_> {
         Ok(count)
     }
 
-    /// Removes dead owners if the queue ends with another connection, which may be one of them. Otherwise a
-    /// restarted worker would inherit the commands for its predecessor.
+    /// Removes dead owners if this queue is auto-delete or exclusive to another connection, so that it may end with one
+    /// of them. Otherwise a restarted worker would inherit the control commands for its predecessor.
     pub(crate) fn reap_for_temporary_queue(&mut self, queue: &str) -> Result<(), TransactionError> {
         let sql = "SELECT 1 FROM celeriac_queue q JOIN kombu_queue k ON k.id = q.id \
                    WHERE k.name = ?1 AND (q.auto_delete OR q.owner <> ?2)";

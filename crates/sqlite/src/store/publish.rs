@@ -1,4 +1,6 @@
-//! Routes a message, and stores a row for it in each of its queues.
+//! Routes a message, and stores a row for it in each of its queues. kombu's table has the payload, and
+//! `celeriac_message` a priority or an expiry. `celeriac_due` is the ETA if that is distant, so that other messages can
+//! overtake this one.
 
 use celeriac_broker::{Address, Envelope, Error, ExchangeKind, Published};
 use celeriac_protocol::Message;
@@ -108,6 +110,7 @@ impl Transaction<'_> {
                 params![self.db.last_insert_rowid(), queue, priority, expires_at, due],
             )?;
         }
+        // After the commit, the database thread schedules the expiry, and fetches for its consumers.
         self.effects.extend(expires_at.map(Effect::Due));
         self.effects.push(Effect::Ready);
         Ok(())

@@ -1,4 +1,5 @@
-//! Acknowledges, requeues and dead-letters the messages that this connection has leased.
+//! Acknowledges, requeues and dead-letters the messages that this connection has leased. A lease is a row of
+//! `celeriac_message` whose `owner` is this connection. `progress` counts settlements for a worker that waits to stop.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -29,7 +30,7 @@ impl Transaction<'_> {
                         tags.push(*tag);
                     }
                 }
-                // `kept_places` is false, so the caller must not use `Keep`.
+                // `Keep` would acknowledge without freeing the place. This broker does not offer it, so it never comes.
                 Settlement::Ack(tag)
                 | Settlement::Keep(tag)
                 | Settlement::Requeue(tag)
@@ -48,7 +49,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Takes back the count of a delivery whose task will not start, and adds a header to its message.
+    /// Takes back the count of a delivery whose task will not start, so that it does not look redelivered after a
+    /// requeue. It adds the header only if the lease still exists.
     pub(crate) fn keep_fresh(
         &mut self,
         session: u64,
@@ -128,6 +130,7 @@ impl Transaction<'_> {
         let mut envelope =
             Envelope::decode(payload.clone()).unwrap_or_else(|_| raw_message::wrap(payload, queue));
         let death = Death { reason, queue, exchange: &envelope.exchange, routing_key: &envelope.routing_key };
+        // `record` adds the `x-death` headers, and returns false for a message that would circulate forever.
         if !death.record(&mut envelope.message) {
             return Ok(());
         }

@@ -12,10 +12,12 @@ use crate::session_state::{Session, Sessions};
 pub(crate) struct Transaction<'a> {
     pub db: &'a Connection,
     pub path: &'a Path,
+    /// This connection's id, which the rows of its leases and consumers carry.
     pub owner: i64,
     /// Milliseconds since the epoch.
     pub now: i64,
     pub sessions: &'a Sessions,
+    /// The changes in memory that the database thread applies after the commit.
     pub effects: Vec<Effect>,
 }
 

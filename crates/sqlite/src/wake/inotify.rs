@@ -23,7 +23,8 @@ pub(crate) struct Sleeper {
 }
 
 impl Waker {
-    /// Call this after sending a command. It costs a system call only if the thread sleeps.
+    /// Call this after sending a command. The fence pairs with that of `announce_sleep`: either the thread sees the
+    /// command, or this sees that it sleeps. It costs a system call only if the thread sleeps.
     pub(crate) fn wake(&self) {
         fence(Ordering::SeqCst);
         if self.asleep.swap(false, Ordering::SeqCst) {
@@ -70,6 +71,6 @@ impl Sleeper {
         while rustix::io::read(&self.changes, &mut events).is_ok_and(|read| read == events.len()) {}
     }
 
-    /// Call this after the thread had something to do.
+    /// Does nothing. The sleeper for other systems (`polling.rs`) shortens its pauses here.
     pub(crate) fn note_activity(&mut self) {}
 }

@@ -1,4 +1,5 @@
-//! Without inotify, the database thread sleeps on a condition variable, and checks the file after growing pauses.
+//! Without inotify, the database thread sleeps on a condition variable, and checks the file after growing pauses. The
+//! empty methods exist because `inotify.rs` needs them, and both have one interface.
 
 use std::io;
 use std::path::Path;

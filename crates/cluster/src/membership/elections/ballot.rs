@@ -1,9 +1,10 @@
-//! The candidates of one election, as the cluster's leader counts them.
+//! The candidates of one election (`app.control.election`), as the cluster's leader counts them. To *stand* means to
+//! become a candidate. An id can serve for another election once the first is decided.
 //!
-//! Classic candidates, Python's and celeriac's with classic gossip, elect by Celery's own messages and do not
-//! receive ours. Such a candidate waits for as many acks as it knows workers, so the leader publishes one ack
-//! in the name of each member that listens to the cluster's exchange. Python's candidate also raises in
-//! `sort_heap` when it knows of no other one, so the leader publishes a decoy, which cannot win.
+//! Classic candidates, Python's and celeriac's with classic gossip, elect by Celery's own messages and do not receive
+//! ours. Such a candidate waits for as many acks as it knows workers, so the leader publishes one ack in the name of
+//! each member that listens to the cluster's exchange. Python's candidate also raises in `sort_heap` when it knows of
+//! no other one, so the leader publishes a *decoy*: a candidacy that cannot win.
 //!
 //! Decoy and acks are 0.3 s late on purpose, so that candidates of the same election hear of each other
 //! before the first of them has its acks. A leader that is the only member listening to the exchange has
@@ -41,7 +42,7 @@ pub(super) struct Ballot {
     topic: String,
     /// When the last new candidate appeared.
     changed: f64,
-    /// The clocks of the candidates that told us.
+    /// The logical clocks of the candidates that sent a [`Stand`], by `HOSTNAME.PID`.
     candidates: HashMap<String, u64>,
     /// Those that elect by Celery's own messages. They remain after the decision, to recognize one that
     /// stands again.
@@ -88,7 +89,7 @@ impl Ballot {
         }
     }
 
-    /// Adds a candidate that told us.
+    /// Adds a candidate that is not classic, unless it is known.
     pub(super) fn add(&mut self, stand: &Stand, now: f64) {
         if !self.candidates.contains_key(&stand.name) {
             self.candidates.insert(stand.name.clone(), stand.clock);
@@ -165,9 +166,8 @@ impl Ballot {
         first.map(|(_, name)| name.clone())
     }
 
-    /// The election is decided. If no classic candidate took part, classic workers have only seen the decoy.
-    /// The acks then show the election's end to those of them that become candidates late and decide by who
-    /// has acknowledged.
+    /// Marks the election as decided. If classic workers have seen only the decoy, acks are still published: a classic
+    /// worker that stands late then sees that the election is over. `leads` states that this worker is the leader.
     pub(super) fn close(&mut self, leads: bool, now: f64) {
         if !leads {
             (self.acks, self.decoy_due) = (None, None);
@@ -192,13 +192,13 @@ impl Ballot {
         };
     }
 
-    /// This worker leads again; another one may have led meanwhile.
+    /// Starts the waits for candidates again, because this worker has become the leader.
     pub(super) fn restart(&mut self, now: f64) {
         self.opened = now;
         self.changed = now;
     }
 
-    /// There is another leader, which the candidates tell themselves.
+    /// Forgets the candidates that are not classic. They repeat their candidacy to any new leader.
     pub(super) fn forget_candidates(&mut self) {
         self.candidates = HashMap::new();
     }

@@ -1,5 +1,6 @@
-//! What a worker remembers of one election, and for how long: its own candidacy, the announced winner, and the
-//! candidates that it counts if it leads the cluster. Times are seconds of the monotonic clock.
+//! What a worker remembers of one election (`app.control.election`), and for how long: its own candidacy, the announced
+//! winner, and the candidates that it counts if it leads the cluster. Candidates send a [`Stand`] to the cluster's
+//! leader, which announces the winner. Times are seconds of the monotonic clock.
 
 use celeriac_protocol::Value;
 
@@ -84,6 +85,8 @@ impl Election {
         self.ballot.as_ref().map_or(0, Ballot::len)
     }
 
+    /// The next deadline. Only the cluster's leader (`leads`) has those of the ballot: the decision, and the acks and
+    /// the *decoy*, a losing candidacy, that it publishes so that Python's candidates can finish.
     pub(super) fn next_timeout(&self, leads: bool) -> f64 {
         let ballot = self.ballot.as_ref().filter(|_| leads);
         let times = [

@@ -1,5 +1,6 @@
 //! The members that have given no sign of life since this worker's *roll call*: a message that asks all to answer, sent
-//! when the leader falls silent. `echo` knows since when this worker listens, and when its own heartbeats came back.
+//! when the leader falls silent. The [`EchoMonitor`] knows since when this worker listens to heartbeats, and when the
+//! last of its own that came back was sent. `Member::freq` is the interval of a member's heartbeats.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use super::echo::EchoMonitor;
 use crate::membership::member::Member;
 
 /// A member is absent when it has neither answered nor sent a heartbeat for this many of its intervals. Celery's
-/// workers do not answer, and their heartbeats may be 2.2 s late. With more, a report would take over 10 s.
+/// workers do not answer, and their heartbeats may be 2.2 s late. A higher value would report a death after over 10 s.
 pub(super) const ROLL_CALL_TIMEOUT: f64 = 2.1;
 
 /// The state of a roll call. There is none while nobody is awaited.

@@ -15,13 +15,14 @@ const MAX_EARLIER: usize = 8;
 pub(super) struct DuplicateHostnames {
     /// The hostnames that were reported as duplicates.
     reported: HashSet<Arc<str>>,
-    /// The incarnations that the members of a hostname replaced while we lead. Their events are over.
+    /// By hostname, the processes that restarts replaced while this worker leads. They should send no more events.
     earlier: HashMap<Arc<str>, VecDeque<u64>>,
 }
 
 impl DuplicateHostnames {
-    /// Whether the sender of an event started after the known member with its hostname. Start times show
-    /// that; process ids do not, but a leader remembers those that were replaced.
+    /// Whether the sender of an event is a restart of the known member with its hostname, and not a duplicate. Start
+    /// times decide if both have one; a member with a `node` id does. Process ids have no order, so any process counts
+    /// as a restart unless this worker, as the leader, has seen it replaced.
     pub(super) fn is_successor(
         &self,
         event: &Event,

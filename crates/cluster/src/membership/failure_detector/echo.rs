@@ -1,7 +1,8 @@
 //! Measures whether a watcher, a worker that listens to all heartbeats, can trust what it hears.
 //!
-//! An *echo* is one of its own heartbeats that comes back through the same queue as those of the others. The echo's age is
-//! the *lag* of that queue. Events before the first echo may be a *replay*: a stream has kept them from earlier.
+//! An *echo* is one of its own heartbeats that comes back through the same queue as those of the others. The echo's age
+//! is the *lag* of that queue. Events before the first echo may be a *replay*: a RabbitMQ stream delivers older events
+//! to a new subscriber.
 
 use crate::membership::config::Time;
 
@@ -11,9 +12,9 @@ const JUDGE_MAX_DELAY: f64 = 0.5;
 const LEAD_MAX_DELAY: f64 = 1.0;
 /// The own heartbeat is missing, and not merely late, after this many events for each member.
 const MAX_ROUNDS: usize = 5;
-/// A gap of at most this many seconds may come from a late check of ours, and does not restart the deadlines.
+/// If echoes were missing for longer than this many seconds, the members' deadlines restart. Less may be a late check.
 const SHORT_GAP: f64 = 0.75;
-/// Seconds of lag from which on an event may be older than its sender's end.
+/// With more seconds of lag, an event may be from a worker that is already known to be gone.
 const MAX_LAG: f64 = 1.0;
 /// Seconds for which the measured lag is valid. Events that have waited in a neglected queue for longer than
 /// that were sent at an unknown time.
@@ -30,10 +31,11 @@ pub(super) struct EchoMonitor {
     lag: f64,
     /// When a heartbeat was first found missing.
     missing_since: Option<f64>,
-    /// When the last one came back, and since when they have done so without a gap.
+    /// When the last echo arrived.
     arrived: f64,
+    /// Since when echoes have arrived without a gap.
     steady_since: f64,
-    /// The number of other workers' events since then, and when the last of them arrived.
+    /// The number of other workers' events since the last echo, and when the last of them arrived.
     others: usize,
     last_other: f64,
 }
@@ -103,8 +105,9 @@ impl EchoMonitor {
         }
     }
 
-    /// Whether echoes arrive, however late. In a long queue, the events of the `size` members count too, for
-    /// [`MAX_ROUNDS`] each: the echo may be behind them. A leader that does not listen yet needs no echo.
+    /// Whether this worker hears well enough to lead: echoes keep arriving, however old they are. Events of others
+    /// count instead, up to [`MAX_ROUNDS`] for each of the `size` members, since the echo may be queued behind them. A
+    /// leader that does not listen yet needs no echo.
     pub(super) fn can_lead(&self, interval: f64, size: usize, now: f64) -> bool {
         let arrived =
             if self.others < MAX_ROUNDS * size { self.last_other.max(self.arrived) } else { self.arrived };

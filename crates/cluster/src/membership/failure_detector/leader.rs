@@ -1,4 +1,5 @@
-//! What the heartbeats tell a follower about its leader.
+//! What the heartbeats tell a follower about its leader. Besides heartbeats, the leader broadcasts *beats*, and keeps
+//! the *roster*, the list of members. The *suspicion timeout* is the silence after which a member is lost.
 
 use super::{FailureDetector, SUSPICION_TIMEOUT};
 use crate::membership::context::Context;
@@ -10,14 +11,14 @@ use crate::membership::roster::Roster;
 pub(in crate::membership) struct LeaderSigns {
     /// This worker keeps up with the heartbeats of all, as a leader has to.
     pub(in crate::membership) keeps_up: bool,
-    /// It has heard neither heartbeats nor beats of the leader for the suspicion timeout.
+    /// This worker has had no heartbeat and no beat of the leader for the suspicion timeout, so it should ask for it.
     pub(in crate::membership) is_suspected: bool,
-    /// It would declare the leader lost.
+    /// By heartbeats and the roll call, the leader is lost like any other member, and may be replaced.
     pub(in crate::membership) is_lost: bool,
 }
 
 impl FailureDetector {
-    /// Whether the roster has a member that a leader should have declared lost so many seconds ago.
+    /// Whether the roster still has a member that was lost `seconds` ago, which shows that the leader is overloaded.
     pub(in crate::membership) fn has_overlooked(
         &self,
         roster: &Roster,

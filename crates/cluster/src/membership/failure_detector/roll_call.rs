@@ -13,11 +13,11 @@ use crate::node_id::NodeId;
 
 /// Seconds between two checks while a roll call is about to be decided, which has little time to spare.
 const ROLL_CALL_CHECK_INTERVAL: f64 = 0.05;
-/// Seconds after subscribing in which a stream replays old events, unless it is slow.
+/// Seconds after subscribing in which a RabbitMQ stream delivers its old events, unless it is slow.
 const REPLAY_TIME: f64 = 0.25;
 
 impl FailureDetector {
-    /// Awaits a sign of life from each member that this worker has not heard. Returns whether there is one.
+    /// Awaits a sign of life from each member that this worker has not heard. Returns whether any is awaited.
     pub(in crate::membership) fn begin_roll_call(&mut self, roster: &Roster, cx: &Context<'_>) -> bool {
         let others = roster.iter().map(|member| &member.hostname).filter(|name| **name != cx.local.hostname);
         let unheard = others.filter(|hostname| !self.has_heard(hostname));
@@ -25,7 +25,7 @@ impl FailureDetector {
         self.attendance.is_open()
     }
 
-    /// A node has sent a request, which is the answer to a roll call.
+    /// Counts a worker as present. Workers answer a roll call with a request for the `roster`, the list of members.
     pub(in crate::membership) fn on_answer(&mut self, node: NodeId, roster: &Roster) {
         if self.attendance.is_open()
             && let Some(hostname) = roster.hostname(node)
@@ -46,7 +46,9 @@ impl FailureDetector {
         if is_near { ROLL_CALL_CHECK_INTERVAL } else { CHECK_INTERVAL }
     }
 
-    /// Whether an event may have been sent since we listen. Its timestamp alone would not do: clocks differ.
+    /// Whether an event may have been sent since we listen to heartbeats, and so counts as a sign of life. It may if
+    /// our own heartbeat has come back, its timestamp is fresh, or the old events must be over. Clocks differ, so the
+    /// timestamp alone would not do.
     pub(super) fn may_be_recent(&self, event: &Event, now: Time) -> bool {
         !self.is_replay()
             || now.wall - event.timestamp < INTERVAL

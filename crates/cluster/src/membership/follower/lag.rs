@@ -1,6 +1,7 @@
-//! How slow the broker is for a follower. Its leader's beats are as slow, so it waits that much longer for them.
+//! Measures how slow the broker is for a follower. The leader's periodic broadcasts, its *beats*, are delayed as much,
+//! so the follower extends its waits for them before it replaces the leader.
 //!
-//! The measure is the probe that a follower sends to itself when a beat is overdue (`roll_call.rs`).
+//! The measure is the round trip of a *probe*, a message that a follower sends to itself when a beat is overdue.
 
 /// The waits grow by this many round trips.
 const ROUND_TRIPS: f64 = 2.0;
@@ -20,7 +21,7 @@ impl Lag {
         self.extension
     }
 
-    /// Whether the waits allow for delays of a second already, or a probe is measuring the delay.
+    /// Whether the extension covers a round trip of one second already, or a probe is measuring the delay.
     pub(super) fn expects_delays(&self) -> bool {
         self.is_probing() || self.extension >= ROUND_TRIPS
     }
@@ -44,7 +45,7 @@ impl Lag {
         self.on_probe_returned(now);
     }
 
-    /// The time that this worker has stood still says nothing about the broker.
+    /// Discards the running measurement after this process was paused, since that time says nothing about the broker.
     pub(super) fn on_stall(&mut self) {
         self.probed = None;
     }

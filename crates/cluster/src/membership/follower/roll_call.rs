@@ -1,4 +1,5 @@
-//! The roll call: when the leader's beat is overdue, one follower begins to find out who is alive.
+//! The roll call: when the leader's *beat*, its periodic broadcast, is overdue, one follower begins to find out who is
+//! alive. A *probe* is a small message: sent to oneself it measures the broker's delay, and sent to all it is the call.
 //!
 //! The watchers, which listen to all heartbeats, may have died with the leader. A successor that began to listen only
 //! after its takeover would report them too late, so a follower listens from the moment that the beat is overdue. That
@@ -7,7 +8,7 @@
 //! | step | ends when | next step |
 //! |---|---|---|
 //! | idle | the beat is overdue: the follower sends a `probe` to itself | testing |
-//! | testing | the probe comes back, so that no beat is waiting in the mailbox | waiting |
+//! | testing | the probe comes back, so that no beat is waiting in this worker's queue | waiting |
 //! | waiting | its random delay is over: it sends another probe to itself | testing |
 //! | testing | that one takes at most twice as long as the first: it listens to all heartbeats, and sends a `probe` to all | calling |
 //! | idle, testing, waiting | another follower calls first | passed |
@@ -15,7 +16,7 @@
 //! Each caller costs the broker as much as a watcher. The probes of a large cluster slow the broker down, but the
 //! earliest still come back quickly. Without a second probe, their senders would all call together.
 //!
-//! The others answer a call with `ask`. The caller is the first after the watchers to replace the leader.
+//! The others answer a call with the message `ask`. The caller is the first after the watchers to replace the leader.
 
 use super::Follower;
 use super::call_state::Step;
@@ -28,7 +29,7 @@ use crate::node_id::NodeId;
 const OVERDUE: f64 = 1.05;
 /// The longest delay before a call on a fast broker, in seconds.
 const MAX_DELAY: f64 = 0.4;
-/// On a slow broker it is this many round trips: the first call has to reach the others before they call.
+/// On a slow broker, the longest delay is this many round trips, so that the first call arrives before others call.
 const ROUND_TRIPS: f64 = 5.0;
 /// In a large cluster, it is one round trip for so many members: a message to all takes longer.
 const MEMBERS_PER_ROUND_TRIP: f64 = 25.0;
@@ -72,7 +73,8 @@ impl Follower {
                 let size = members.roster.len();
                 let round_trips = ROUND_TRIPS.max(size as f64 / MEMBERS_PER_ROUND_TRIP);
                 let window = MAX_DELAY.max(round_trips * (now - sent));
-                // `call.window` is 0 at the first probe, so only a watcher calls after that one.
+                // `window` is the longest random delay, and `call.window` that of the previous probe. It is 0 at first,
+                // so only a watcher calls after its first probe.
                 let is_due = is_watching || window <= MAX_SLOWDOWN * call.window;
                 call.step =
                     if is_due { Step::Due } else { Step::Waiting(now + window * late_share(size, cx)) };
@@ -82,6 +84,7 @@ impl Follower {
             self.forget_turn();
         } else if call.answers < MAX_ANSWERS && members.roster.hostname(node).is_some() {
             call.answers += 1;
+            // If two followers call at once, the one with the lower node id replaces the leader first.
             call.callers_ahead += usize::from(call.is_ours() && node < cx.local.id());
             cx.send(Key::Node(node), Message::Ask { node: cx.local.id() });
             if !is_watching && !call.is_ours() && now - self.last_beat >= self.interval {
@@ -103,8 +106,9 @@ impl Follower {
     }
 }
 
-/// A random number from 0 to 1 whose density grows exponentially. However many of `size` members are alive,
-/// few draw a number close to the smallest. Turns by rank would take too long when most are dead.
+/// The share of the longest delay that this worker waits: a random number from 0 to 1 whose density grows
+/// exponentially. However many of `size` members are alive, few draw a number close to the smallest. Fixed turns would
+/// take too long when most are dead.
 fn late_share(size: usize, cx: &Context<'_>) -> f64 {
     let size = size.max(2) as f64;
     (1.0 + cx.random(size - 1.0)).log(size)

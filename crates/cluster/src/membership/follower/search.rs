@@ -1,10 +1,11 @@
-//! The search for a leader whose beats have stopped. A *probe* is a mandatory message to the leader's queue: the broker
-//! returns it if nobody consumes that, and a leader answers it with a beat.
+//! The search for a leader whose *beats*, its periodic broadcasts, have stopped. A *probe* is a mandatory message to
+//! the leader's queue: the broker returns it if nobody consumes that, and a leader answers it with a beat. Some brokers
+//! accept every message, as with an alternate exchange. A *probe for nobody*, to an unused address, shows that.
 //!
 //! | step | ends when | next step |
 //! |---|---|---|
 //! | idle | no beat arrives for 1.2 of the leader's intervals | waiting |
-//! | idle | the leader's successor hears no heartbeats of it | probing |
+//! | idle | this worker is named to replace the leader, and misses its heartbeats | probing |
 //! | waiting | it is this worker's turn | probing |
 //! | probing | nobody receives the probe | claim; backoff if there has never been a leader and the broker is busy |
 //! | probing | somebody receives the probe and does not answer | unanswered; doubting if there has never been a leader |
@@ -14,7 +15,7 @@
 //! | probing again | nobody receives the probe | claim |
 //! | probing again | somebody receives it and does not answer | doubting |
 //! | doubting | the broker returns a probe for nobody, so the receiver was a leader | idle |
-//! | doubting | the broker accepts that too, so its receipts prove nothing | listening |
+//! | doubting | the broker accepts that too, so an accepted probe proves no leader | listening |
 //! | listening | a leader would have sent a beat by now | claim |
 //!
 //! A worker that has never had a leader also claims when its probes have had no answer for nine beats.
@@ -63,7 +64,7 @@ pub(super) enum Step {
     Unanswered(f64),
     /// We have never had a leader, and ask whether the broker accepts a probe for nobody too.
     Doubting(f64),
-    /// It does, so only a beat can show a leader.
+    /// The broker has accepted the probe for nobody, so only a beat can show a leader.
     Listening(f64),
     /// There was no leader when we started. We ask again later, so that of a thousand workers that start
     /// together only a few lead.
@@ -86,7 +87,7 @@ impl Search {
         self.send(Key::Lead, cx);
     }
 
-    /// Asks what the broker's receipt for an unanswered probe is worth.
+    /// Sends a probe for nobody, to learn whether the unanswered probe really had a receiver.
     pub(super) fn doubt(&mut self, cx: &mut Context<'_>) {
         self.unanswered_since.get_or_insert(self.probed);
         self.step = Step::Doubting(cx.now.steady + PUBLISH_TIMEOUT);
@@ -109,7 +110,7 @@ impl Search {
         self.unanswered_since = None;
     }
 
-    /// The broker has delivered the probe.
+    /// Starts the wait for the answer to a probe that the broker has accepted.
     pub(super) fn on_accepted(&mut self, now: f64) {
         let answered = now + ANSWER_TIMEOUT.max(ANSWER_FACTOR * (now - self.probed));
         match &mut self.step {

@@ -1,13 +1,16 @@
-//! Decides when a follower looks for a silent leader, and when it takes its place. `search.rs` has the table of the steps.
+//! Decides when a follower looks for a silent leader, and when it takes its place. `search.rs` has the table of the
+//! steps. The leader broadcasts periodic *beats*, keeps the *roster* of members, and names a watcher as its
+//! *successor*. A *probe* asks for the leader, and the broker returns it if the leader's queue is gone. In a *roll
+//! call*, one follower listens to all heartbeats and asks everybody for a sign of life.
 //!
 //! A leader whose queue is gone is replaced by the first that notices it. One that is still connected may be overloaded, and
 //! a successor would be too, after it has sent a roster to all. Only these workers replace it:
 //!
 //! | who | when |
 //! |---|---|
-//! | one that listens to heartbeats: a watcher, or the caller of the roll | the leader's have stopped |
-//! | one that listens to them and keeps up, or any in a small cluster | three beats are missing |
-//! | the successor, if it keeps up | the leader has not reported a crash for as long |
+//! | one that listens to heartbeats: a watcher, or the caller of the roll | the leader's heartbeats have stopped |
+//! | a listener that *keeps up* (its own heartbeats are on time), or any in a small cluster | three beats are missing |
+//! | the successor, if it keeps up | the leader has left a lost member in the roster for three beats |
 //! | any | nine beats are missing, the leader has said that it stops, or none is known since a reconnect |
 
 use std::sync::Arc;
@@ -35,8 +38,9 @@ const MAX_MISSING_BEATS: f64 = 9.0;
 const SMALL_CLUSTER: usize = 16;
 
 impl Follower {
-    /// The broker has accepted a probe. If that was addressed to nobody, its receipts prove no leader. A worker that starts
-    /// alone on an idle broker (`is_alone`) then leads at once; others wait until a beat is overdue, plus a jitter.
+    /// Handles a probe that the broker has accepted. In the step `Doubting` it went to an unused address, so this
+    /// broker accepts anything, and only a beat can show a leader. A worker that starts alone on an idle broker
+    /// (`is_alone`) then leads at once; others wait until a beat is overdue, plus a jitter.
     pub(in crate::membership) fn on_accepted(&mut self, is_alone: bool, cx: &Context<'_>) {
         let now = cx.now.steady;
         match self.search.step {
@@ -129,12 +133,13 @@ impl Follower {
             }
             Step::Waiting(_) | Step::Unanswered(_) | Step::Backoff(_) => self.search.probe(cx),
             Step::Probing(_) if is_unanswered && !terms.is_first() => {
+                // A worker that hears no heartbeats probes again only when the silence has doubled.
                 let pause = if members.detector.is_listening() { 0.0 } else { now - self.last_beat };
                 self.search.step = Step::Unanswered(now + pause.max(self.interval));
                 return self.has_leader_failed(now);
             }
             Step::Probing(_) | Step::ProbingAgain(_) if is_unanswered => {
-                // Workers that know the term of a silent leader have replaced it by then, if there are any.
+                // This worker has never had a leader. Any earlier follower would have replaced the silent one by then.
                 if self.search.unanswered_for(now) > MAX_MISSING_BEATS * self.interval {
                     return true;
                 }
@@ -149,7 +154,7 @@ impl Follower {
     /// Whether to replace a leader that is connected, and does not answer.
     fn has_leader_failed(&self, now: f64) -> bool {
         let missing = (now - self.last_beat - self.lag.extension()) / self.interval;
-        // After a reconnect, the queue may be that of a connection which the broker has not given up yet.
+        // No leader is known since a reconnect. The broker may be keeping the leader's queue for a dead connection.
         let Some(leader) = &self.leader else { return true };
         let limit = if self.signs.keeps_up || leader.size <= SMALL_CLUSTER {
             MISSING_BEATS
@@ -159,7 +164,7 @@ impl Follower {
         leader.has_left || self.signs.is_lost || missing > limit
     }
 
-    /// This worker calls the roll so late that it is waiting for its turn already.
+    /// Moves our turn to probe to just after the watchers, if it was chosen before this worker began its roll call.
     pub(super) fn advance_turn(&mut self, now: f64) {
         if let Step::Waiting(until) = self.search.step {
             self.search.step = Step::Waiting(until.min(now + RANK_DELAY * self.successors().len() as f64));
@@ -171,10 +176,9 @@ impl Follower {
         self.leader.as_ref().and_then(|leader| leader.watchers.get(1..)).unwrap_or_default()
     }
 
-    /// Seconds until it is our turn to look for a silent leader. The watchers go first, because they know who
-    /// is alive, then the worker that calls the roll, then the first ranks of the roster, one after the other.
-    /// The many others must not come all at once when these do not, nor before a slow broker has told so many
-    /// workers who leads.
+    /// Seconds until it is our turn to look for a silent leader. The watchers go first, because they know who is alive,
+    /// then the worker that calls the roll, then the first ranks of the roster, one after the other. All others share a
+    /// late turn with a jitter. So they do not probe all at once, and can hear of a new leader despite a slow broker.
     fn search_delay(&self, members: &Members, cx: &Context<'_>) -> f64 {
         let roster = &members.roster;
         let silent = self.leader.as_ref().map(|leader| leader.node);

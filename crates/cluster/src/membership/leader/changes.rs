@@ -10,12 +10,13 @@ const BATCH: f64 = 1.0;
 /// The same in a large cluster: when a thousand workers start, their joining need not wake all of them each
 /// second.
 const MAX_BATCH: f64 = 2.5;
-/// The number of members for which changes are collected for one second more.
+/// Between these two bounds, a batch lasts one second for each so many members.
 const MEMBERS_PER_SECOND: f64 = 400.0;
-/// Seconds for which changes are collected when a member was lost. That was noticed late already.
+/// Seconds for which changes are collected when a member was lost. They are fewer, since a loss is noticed late anyway.
 const BATCH_WITH_LOSS: f64 = 0.5;
-/// Seconds for which a departure waits even after a quiet second. Workers stop together, and the leader may be among them.
-/// Its change would then cross its successor's first beat, and all workers would need the whole roster.
+/// Seconds for which a departure waits even after a quiet second. Workers often stop together, the leader among them.
+/// If its last change raced with the next leader's first broadcast, rosters would differ, and all would fetch a whole
+/// one.
 const DEPARTURE_DELAY: f64 = 0.1;
 
 /// The changes of the roster that the other workers do not know yet.
@@ -28,7 +29,7 @@ pub(super) struct ChangeBatch {
     pub(super) sent: RosterState,
 }
 
-/// The roster as the other workers know it.
+/// The version, size and hash of the roster as the other workers know it. The leader broadcasts them for comparison.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RosterState {
     pub(super) version: u64,

@@ -1,4 +1,5 @@
-//! What a leader does when it hears of another one.
+//! What a leader does when it receives another leader's *beat*, the periodic broadcast of a leader. A *term* numbers
+//! the time in which one worker leads, and the *roster* is the list of members.
 //!
 //! Two workers may lead at the same time, after a network partition or a simultaneous start. Only one of them
 //! remains: the higher term wins, in the same term the higher [`rank`]. Nobody gives
@@ -22,7 +23,8 @@ pub(crate) enum Verdict {
     Raise,
 }
 
-/// Decides between us and the sender of a beat.
+/// Decides between us and the sender of a beat. A leader `is_established` once its wait for objections is over. Before
+/// that it does not listen to heartbeats, so it treats a stranger like a member.
 pub(crate) fn judge(
     beat: &Beat,
     is_established: bool,
@@ -43,8 +45,8 @@ pub(crate) fn judge(
     if terms.is_far_ahead(beat.term) {
         return Err(MembershipError::Term(beat.term));
     }
-    // While neither of two leaders has heard the other's heartbeats, the smaller one does not raise its term:
-    // otherwise they would outbid each other.
+    // Two new leaders are strangers to each other, and would outbid each other forever. So the one of lower rank raises
+    // its term only when it has listened for long enough to know all members (`is_warmed_up`).
     let can_raise = theirs < ours || members.detector.is_warmed_up(cx.now.steady);
     let must_raise = beat.term >= terms.current();
     Ok(if must_raise && can_raise { Verdict::Raise } else { Verdict::Oppose })

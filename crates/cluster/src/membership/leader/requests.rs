@@ -1,9 +1,9 @@
 //! Paces the leader's answers to requests for the roster, the list of all members. A thousand may come at once.
 //!
-//! The first 8 of a second are answered one by one. The others wait for the end of the second; when more than
-//! a quarter of all members wait for the roster, it is sent to all. It is the largest of all messages: that
-//! is why a roster of N members is followed by a pause of N / 400 seconds. A leader that is behind pauses longer, and
-//! answers no request at once.
+//! The first 8 of a second are answered one by one. The others wait for the end of the second; when more than a quarter
+//! of all members wait for the roster, it is sent to all. It is the largest of all messages: that is why a roster of N
+//! members is followed by a pause of N / 400 seconds. An overloaded leader (`is_behind`) pauses `slowdown` times as
+//! long, and answers no request at once.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,7 @@ impl Requests {
         is_admitted
     }
 
-    /// Where the roster has to go now.
+    /// The routing keys to which the roster has to be sent now, if any. `Key::Change` reaches all workers.
     pub(super) fn take_due(&mut self, roster: &Roster, slowdown: f64, now: f64) -> Option<Vec<Key>> {
         if self.next_timeout(slowdown) > now {
             return None;

@@ -1,11 +1,11 @@
 //! The stages of a new leader, and when a leader has to give up.
 //!
-//! 1. It broadcasts its first beat, and waits for the *echo*: that beat in its own mailbox.
+//! 1. It broadcasts its first *beat*, the message that it leads, and waits for the *echo*: that beat in its own queue.
 //! 2. It *settles*: it waits half a second for another leader to object; on an idle broker a few round trips.
 //! 3. It is established, and listens to the members.
 //!
-//! It gives up when it has not heard itself for 15 s although other messages arrive. If none does, the broker stands still
-//! for a successor too.
+//! It gives up when it has not *heard itself* for 15 s, that is, its first beat or its heartbeats do not come back
+//! although other messages arrive. If nothing arrives at all, the broker has stalled, for any other leader too.
 //!
 //! On a slow broker a hundred workers may begin to lead at the same moment. That is why none of them opens a
 //! queue before its first beat came back, by which time the others have received it, too.
@@ -15,7 +15,7 @@
 const SETTLE: f64 = 0.5;
 /// On an idle broker, the wait is this many times as long as the first beat took to come back.
 const ROUND_TRIPS: f64 = 5.0;
-/// Seconds for which a leader may not hear itself. Nobody else can lead before it lets go of the key `lead`.
+/// Seconds for which a leader may not hear itself. It then gives up the leader's queue, so that another can lead.
 const DEAF_TIMEOUT: f64 = 15.0;
 
 /// The progress of a leader.
@@ -70,7 +70,7 @@ impl Tenure {
         settles
     }
 
-    /// A message of the cluster has arrived.
+    /// Starts the time towards [`DEAF_TIMEOUT`], since a message has arrived. `must_end` resets it while all is well.
     pub(crate) fn on_message(&mut self, now: f64) {
         self.deaf_since.get_or_insert(now);
     }
@@ -83,7 +83,7 @@ impl Tenure {
         self.deaf_since.is_some_and(|since| now - since > DEAF_TIMEOUT)
     }
 
-    /// The time that this worker has stood still says nothing about the broker's speed.
+    /// Restarts the measurement of the round trip after this process was paused, which says nothing about the broker.
     pub(crate) fn on_stall(&mut self, now: f64) {
         self.since = now;
         self.settles_early = false;

@@ -1,3 +1,5 @@
+//! The leader's choice of watchers from the *roster*, its list of members.
+
 use crate::membership::config::Config;
 use crate::membership::limits::MAX_WATCHERS;
 use crate::membership::members::Members;
@@ -24,12 +26,12 @@ impl Watchers {
         Watchers { leader: leader.node, nodes: Vec::new(), limit, ready }
     }
 
-    /// The leader listens to the members from `settles` on.
-    pub(super) fn on_settle(&mut self, settles: f64) {
-        self.ready = settles + OBSERVATION;
+    /// Sets when watchers can be named, given the time at which the new leader begins to listen to heartbeats.
+    pub(super) fn on_settle(&mut self, listens_from: f64) {
+        self.ready = listens_from + OBSERVATION;
     }
 
-    /// Fills the free places with members that were heard lately. Returns whether there are new watchers.
+    /// Names members that were heard lately as watchers, up to the limit. Returns whether there are new ones.
     ///
     /// The roster is in the order of joining, and a deploy stops members of one age together. So the choice starts half
     /// the roster away from the leader.

@@ -1,4 +1,5 @@
-//! From received dicts to messages, within the bounds of `limits.rs`.
+//! Reads the messages of celeriac's gossip from received dicts, within the bounds of `limits.rs`. `message.rs` explains
+//! their fields. Each function for a single value returns `None` if that is invalid.
 
 #[cfg(test)]
 mod tests;
@@ -63,7 +64,7 @@ impl Fields<'_> {
 
 fn beat(fields: &Fields<'_>) -> Result<Beat, MessageError> {
     let lead = fields.read("node", node)?;
-    let is_first = |watchers: &Vec<NodeId>| watchers.first() == Some(&lead);
+    let begins_with_leader = |watchers: &Vec<NodeId>| watchers.first() == Some(&lead);
     Ok(Beat {
         node: lead,
         hostname: fields.read("hostname", hostname)?,
@@ -73,7 +74,8 @@ fn beat(fields: &Fields<'_>) -> Result<Beat, MessageError> {
         version: fields.read("version", count)?,
         size: fields.read("size", |value| size(value).filter(|size| *size <= MAX_MEMBERS))?,
         digest: fields.read("digest", hex)?,
-        watchers: fields.read("watchers", |value| list(value, MAX_WATCHERS, node).filter(is_first))?,
+        watchers: fields
+            .read("watchers", |value| list(value, MAX_WATCHERS, node).filter(begins_with_leader))?,
         sure: fields.read("sure", Value::as_bool)?,
         revoked: fields.read("revoked", hex)?,
         clock: fields.read("clock", clock)?,
@@ -84,11 +86,11 @@ fn change(fields: &Fields<'_>) -> Result<Change, MessageError> {
     let steps = fields.read("steps", |value| {
         list(value, MAX_MEMBERS, member_change).filter(|steps: &Vec<MemberChange>| !steps.is_empty())
     })?;
-    let is_reached = |version: &u64| *version >= steps.len() as u64;
+    let covers_all_steps = |version: &u64| *version >= steps.len() as u64;
     Ok(Change {
         node: fields.read("node", node)?,
         term: fields.read("term", count)?,
-        version: fields.read("version", |value| count(value).filter(is_reached))?,
+        version: fields.read("version", |value| count(value).filter(covers_all_steps))?,
         steps,
     })
 }
@@ -104,11 +106,11 @@ fn snapshot(fields: &Fields<'_>) -> Result<Snapshot, MessageError> {
 }
 
 fn compare(fields: &Fields<'_>) -> Result<Compare, MessageError> {
-    let is_whole = |buckets: &Vec<u64>| buckets.len() == BUCKETS;
+    let has_all_buckets = |buckets: &Vec<u64>| buckets.len() == BUCKETS;
     Ok(Compare {
         node: fields.read("node", node)?,
         starts: fields.read("starts", Value::as_bool)?,
-        buckets: fields.read("buckets", |value| list(value, BUCKETS, hex).filter(is_whole))?,
+        buckets: fields.read("buckets", |value| list(value, BUCKETS, hex).filter(has_all_buckets))?,
         clock: fields.read("clock", clock)?,
     })
 }
@@ -176,14 +178,15 @@ fn members(value: &Value) -> Option<Vec<Arc<Member>>> {
 }
 
 fn member(value: &Value) -> Option<Arc<Member>> {
-    let [number, name, incarnation, own, pid, freq, sw_ident, sw_ver, sw_sys, ..] = value.as_list()? else {
+    let [number, name, incarnation, node_id, pid, freq, sw_ident, sw_ver, sw_sys, ..] = value.as_list()?
+    else {
         return None;
     };
     Some(Arc::new(Member {
         number: count(number)?,
         hostname: hostname(name)?,
         incarnation: whole(incarnation)?,
-        node: option(own, node)?,
+        node: option(node_id, node)?,
         pid: option(pid, Value::as_i64)?,
         freq: interval(freq)?,
         sw_ident: short(sw_ident)?,
@@ -192,6 +195,7 @@ fn member(value: &Value) -> Option<Arc<Member>> {
     }))
 }
 
+/// Revoked task ids, each with its age in seconds.
 fn ids(value: &Value) -> Option<Vec<(String, f64)>> {
     list(value, PAGE, |value| {
         let [revoked, age, ..] = value.as_list()? else { return None };
@@ -225,7 +229,7 @@ fn hex(value: &Value) -> Option<u64> {
     node(value).map(|node| node.0)
 }
 
-/// Any integer that is not negative: a Python worker's incarnation is the process id that it states.
+/// Any integer that is not negative. An *incarnation*, which identifies a process, may be any process id.
 fn whole(value: &Value) -> Option<u64> {
     u64::try_from(value.as_i64()?).ok()
 }

@@ -1,4 +1,5 @@
-//! From messages to the dicts that are sent.
+//! Writes the messages of celeriac's gossip as dicts. `message.rs` explains their fields. Members, departures and
+//! revoked ids are lists, whose items `decode.rs` reads by position.
 
 use celeriac_protocol::Value;
 
@@ -118,6 +119,7 @@ pub(super) fn node_value(node: NodeId) -> Value {
     node.to_string().into()
 }
 
+/// A hash as 16 hexadecimal digits, like a node id.
 pub(super) fn hex_value(digest: u64) -> Value {
     node_value(NodeId(digest))
 }
