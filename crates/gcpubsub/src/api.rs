@@ -183,6 +183,7 @@ pub(crate) struct Any {
     pub value: Bytes,
 }
 
+/// `google.rpc.ErrorInfo`, a detail of a status. Its `metadata` maps each refused ack id to the reason.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct ErrorInfo {
     #[prost(btree_map = "string, string", tag = "3")]

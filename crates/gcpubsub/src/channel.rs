@@ -13,7 +13,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// As in Google's Python client. The service closes connections that ping too often, or without an open call.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// In bytes, as in Google's Python client. The trailers of a failed call may name every receipt of a batch.
+/// In bytes, as in Google's Python client. The trailers of a failed call may name every ack id of a batch.
 const MAX_HEADERS: u32 = 4 << 20;
 
 pub(crate) struct Dialer {
@@ -50,7 +50,7 @@ impl Dialer {
     }
 }
 
-/// As in gRPC's core, a file of authorities replaces those of the system if it can be read.
+/// As in gRPC's core, a file of CA certificates replaces those of the system if it can be read.
 fn tls(options: &Options) -> ClientTlsConfig {
     if let Some(file) = &options.ssl_roots_file {
         match std::fs::read(file) {

@@ -35,7 +35,7 @@ pub(crate) struct Client {
     dialer: Dialer,
     channel: Mutex<Channel>,
     credentials: Option<Credentials>,
-    /// Whether a call has succeeded.
+    /// Whether any call has succeeded, which shows that the credentials were valid once.
     was_accepted: AtomicBool,
 }
 
@@ -110,7 +110,7 @@ impl Client {
         Retries { client: self, method, started: Instant::now(), pause: FIRST_PAUSE }
     }
 
-    /// Opens a streaming pull. This may only return with the first message.
+    /// Opens a streaming pull. The call may not return until the first message arrives.
     pub(crate) async fn stream(
         &self,
         subscription: &str,
@@ -123,6 +123,7 @@ impl Client {
         Ok(self.grpc().await?.streaming(request, method, ProstCodec::default()).await?.into_inner())
     }
 
+    /// Adds the credentials, the routing header (`route` names the topic or subscription) and the deadline to a body.
     async fn request<T>(&self, route: String, body: T, limit: Duration) -> Result<Request<T>, Status> {
         let mut request = Request::new(body);
         if let Some(credentials) = &self.credentials {
@@ -146,6 +147,7 @@ impl Client {
         lock(&self.channel)
     }
 
+    /// Converts a gRPC status. [`Error::Lost`] stands for a temporary failure, after which a call is repeated.
     pub(crate) fn error(&self, status: &Status) -> Error {
         let reason = status.message().to_owned();
         match status.code() {
@@ -170,7 +172,7 @@ impl Retries<'_> {
     pub(crate) async fn after(&mut self, status: &Status) -> Result<(), Error> {
         let client = self.client;
         match (status.code(), &client.credentials) {
-            // Pings take longer to find a dead connection than a short lease lasts.
+            // The connection may be dead, so it is replaced: a short lease would expire before keepalive pings notice.
             (Code::DeadlineExceeded, _) => *client.channel() = client.dialer.connect_lazy(),
             (Code::Unauthenticated, Some(credentials)) => credentials.forget(),
             _ => {}
@@ -179,6 +181,7 @@ impl Retries<'_> {
         if !error.is_recoverable() || self.started.elapsed() >= client.options.retry_timeout {
             return Err(error);
         }
+        // Only the first failure of a call is logged.
         if self.pause == FIRST_PAUSE {
             tracing::warn!(
                 "Pub/Sub: retrying {}: {error}",

@@ -1,4 +1,4 @@
-//! A connection: one gRPC channel, with its sessions and its publisher.
+//! A connection: one gRPC channel, with its sessions, which consume queues, and its publisher.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +23,10 @@ use crate::publisher::{MAX_BYTES, Publisher};
 use crate::resources::{Resources, unsupported};
 use crate::subscriber::{Subscriber, Subscribers};
 
+/// The runtime for all calls, so that leases are extended even while tasks block the program's threads.
 pub(crate) static IO: IoRuntime = IoRuntime::new("celeriac-pubsub", None);
 
-/// How long a shutdown waits for a pull. The messages of a slower one return at their deadline.
+/// How long a shutdown waits for a pull. The messages of a slower pull are redelivered when their lease ends.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The service's limit for the value of an attribute, in bytes.
 const MAX_ATTRIBUTE: usize = 1024;
@@ -46,12 +47,12 @@ impl PubsubConnection {
         Ok(PubsubConnection { resources, publisher: Publisher::start(client), sessions })
     }
 
-    /// The resources, while the connection is open.
+    /// The topics and subscriptions, or an error if the connection is closed.
     fn resources(&self) -> Result<Arc<Resources>, Error> {
         self.sessions.check().map(|()| self.resources.clone())
     }
 
-    /// Starts to delete the subscriptions of this connection.
+    /// Starts to delete the subscriptions that this connection has created for fanout exchanges.
     fn clean_up(&self) -> Option<JoinHandle<()>> {
         let resources = self.resources.clone();
         Some(IO.handle().ok()?.spawn(async move { resources.close().await }))
@@ -62,7 +63,8 @@ impl PubsubConnection {
         IO.run(async move { resources.fetch(&queue).await }).await
     }
 
-    /// The topic and the attributes that take a message to an address. `NotFound` is about a queue.
+    /// The topic and the attributes that take a message to an address. Without an exchange, the routing key names a
+    /// queue: the message goes to the topic of its subscription, and `NotFound` means that it has none.
     async fn route(&self, address: &Address) -> Result<(String, BTreeMap<String, String>), Error> {
         let Address { exchange, routing_key, .. } = address;
         let mut attributes = BTreeMap::from([(ROUTING_KEY.to_owned(), routing_key.clone())]);
@@ -73,6 +75,7 @@ impl PubsubConnection {
             Some(subscription) => subscription,
             None => self.fetch(routing_key).await?,
         };
+        // The message must pass the filter. `ONLY_FOR` makes other queues with the same filter discard it.
         if let Some(key) = names::filtered_key(&subscription.filter) {
             attributes.insert(ROUTING_KEY.to_owned(), key.to_owned());
             attributes.insert(ONLY_FOR.to_owned(), subscription.name.clone());
@@ -100,11 +103,12 @@ impl Connection for PubsubConnection {
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
         let resources = self.resources()?;
+        // A subscription that was not seen for some time may have expired, and its messages would be lost.
         if !resources.unchecked(address).is_empty() {
             let address = address.clone();
             IO.run(async move { resources.restore_expired(&address).await }).await?;
         }
-        // The service would refuse the other messages of the request as well.
+        // The service would refuse the whole batch that contains this message.
         if address.routing_key.len() > MAX_ATTRIBUTE {
             return Err(unsupported("publish with a routing key of more than 1024 bytes"));
         }
@@ -133,7 +137,8 @@ impl Connection for PubsubConnection {
     }
 
     async fn queue_len(&self, queue: &str) -> Result<u64, Error> {
-        // Workers ask regularly, and the service has a low quota for looking up subscriptions.
+        // Pub/Sub cannot count, so this only tells a missing queue from an existing one. The cache comes first, because
+        // workers ask regularly and the service has a low quota for looking up subscriptions.
         if self.resources()?.cached(queue).is_none() {
             self.fetch(queue).await?;
         }

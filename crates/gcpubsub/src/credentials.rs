@@ -20,7 +20,8 @@ use crate::gcloud::Gcloud;
 
 const QUOTA_PROJECT: &str = "GOOGLE_CLOUD_QUOTA_PROJECT";
 
-/// Builds tokens with the project that pays for the quota. The crate's builders have no common trait.
+/// Builds a source of tokens that names the project to bill: that of the environment, or else `$project`. It is a macro
+/// because the builders of Google's crate have no common trait.
 macro_rules! build {
     ($builder:expr, $project:expr) => {
         Ok(match env::var(QUOTA_PROJECT).ok().filter(|project| !project.is_empty()).or($project) {
@@ -32,7 +33,7 @@ macro_rules! build {
 
 pub(crate) struct Credentials {
     source: Source,
-    /// Renews its token in the background.
+    /// Google's provider, which renews its token in the background. `None` until it is loaded, and after a failure.
     tokens: Mutex<Option<Tokens>>,
 }
 
@@ -45,7 +46,7 @@ enum Source {
 impl Credentials {
     /// Finds credentials, and gets their first token. The error says why there is none.
     pub(crate) async fn find(file: Option<&str>) -> Result<Self, String> {
-        // Google's crate signs and connects with the process's provider. The program may have chosen one.
+        // Google's crate needs a default crypto provider in rustls. If the program has installed one, that one stays.
         #[expect(deprecated, reason = "aws-lc, which rustls prefers, takes minutes to compile")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         if let Some(file) = file.map(PathBuf::from).or_else(login_file) {
@@ -64,7 +65,7 @@ impl Credentials {
 
     /// The headers that authenticate a call.
     pub(crate) async fn headers(&self) -> Result<HeaderMap, String> {
-        // Google's crate never recovers from a refusal or from a request without an answer.
+        // Google's crate never recovers from a refusal or from a request without an answer, so its state is dropped.
         self.current_headers().await.map_err(|reason| {
             self.forget();
             match &self.source {
@@ -108,7 +109,7 @@ impl Source {
     }
 }
 
-/// The crate's own search reads the path only from the environment, which a Python app may have changed.
+/// Google's crate could load the file too, but only by this process's environment, which misses a Python app's changes.
 fn from_file(file: &Path) -> Result<Tokens, Box<dyn Error>> {
     let json: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     let text = |field| json.get(field).and_then(Value::as_str).map(str::to_owned);
@@ -129,7 +130,8 @@ fn login_file() -> Option<PathBuf> {
     Some(folder.join("application_default_credentials.json")).filter(|file| file.is_file())
 }
 
-/// Python takes the authorities of token servers from other variables.
+/// Advice to append to a certificate error. An app that works in Python may need it, since Python reads the CA
+/// certificates for token servers from other variables.
 fn hint(reason: &str) -> &'static str {
     if reason.contains("UnknownIssuer") {
         " (set SSL_CERT_FILE to the CA certificates of the token server)"

@@ -9,7 +9,8 @@ use celeriac_broker::description::{
     AppSettings, Check, Description, InvalidSetting, Parameters, Quirks, kombu,
 };
 
-/// Of the standard features, it has only broadcasts and stored bindings.
+/// The URLs, features and quirks of Pub/Sub. Of the features that most brokers have, `lacks` leaves only broadcasts and
+/// stored bindings. `kept_places` means that an acknowledged delivery can still count towards the prefetch count.
 pub static DESCRIPTION: Description = Description {
     title: "Pub/Sub",
     schemes: &["gcpubsub"],
@@ -57,6 +58,7 @@ const TAKEN: &[&str] = &[
     kombu::UPDATE_SUBSCRIPTIONS,
 ];
 
+/// Copies the options in [`TAKEN`] to the URL. Others get a warning, except `polling_interval`, which is not needed.
 fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(), InvalidSetting> {
     parameters.add_options(app.options(), |name| Parameters::is_among(name, TAKEN), &["polling_interval"]);
     Ok(())

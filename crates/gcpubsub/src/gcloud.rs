@@ -10,9 +10,10 @@ use http::{Extensions, HeaderMap, HeaderValue};
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
-/// The command prints its cached token, and does not say when that expires.
+/// How long a token is reused. It is short, since `gcloud` prints a cached token and does not say when that expires.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(180);
 
+/// Caches the `Authorization` header, with the time when `gcloud` printed its token.
 #[derive(Debug, Default)]
 pub(crate) struct Gcloud(Mutex<Option<(HeaderValue, Instant)>>);
 
@@ -32,6 +33,7 @@ impl CredentialsProvider for Gcloud {
     }
 }
 
+/// Runs `gcloud` for a token. The `false` in each error says that the failure is not transient.
 async fn authorization() -> Result<HeaderValue, CredentialsError> {
     let mut command = Command::new("gcloud");
     command.args(["auth", "print-access-token", "--quiet"]).stdin(Stdio::null()).kill_on_drop(true);

@@ -1,7 +1,7 @@
 //! Acknowledges messages and changes their deadlines.
 //!
-//! With exactly-once delivery, the service can refuse single receipts of a request, for the moment or for good
-//! (`_process_requests` in Google's `streaming_pull_manager.py`).
+//! A *receipt* is the ack id of one delivery. With exactly-once delivery, the service can refuse single receipts of a
+//! request, temporarily or permanently (`_process_requests` in Google's `streaming_pull_manager.py`).
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -30,6 +30,7 @@ pub(crate) struct Leases {
 
 impl Leases {
     pub(crate) fn new(client: Arc<Client>, subscription: &Subscription) -> Self {
+        // This is the range that the service allows.
         let seconds = subscription.ack_deadline_seconds.clamp(10, 600).unsigned_abs();
         Leases {
             client,
@@ -65,7 +66,7 @@ impl Leases {
         Ok(refused)
     }
 
-    /// Sends a request again with the receipts that were refused for the moment, until none is left.
+    /// Sends one request, and repeats it with the temporarily refused receipts until none is left.
     async fn change_batch<Q: Routed>(
         &self,
         method: &'static str,
@@ -84,13 +85,14 @@ impl Leases {
                 retries.after(&status).await?;
                 continue;
             };
+            // The receipts that the status does not name are done with. If it names none, only a warning is logged.
             let failures = failures(&status);
-            let may_pass = |receipt: &String| {
+            let may_retry = |receipt: &String| {
                 Instant::now() < last_retry
                     && failures.get(receipt).is_some_and(|why| why.starts_with("TRANSIENT_"))
             };
             pending.retain(|receipt| failures.contains_key(receipt));
-            let lost: Vec<_> = pending.extract_if(.., |receipt| !may_pass(receipt)).collect();
+            let lost: Vec<_> = pending.extract_if(.., |receipt| !may_retry(receipt)).collect();
             if !lost.is_empty() || pending.is_empty() {
                 tracing::warn!("Pub/Sub: messages of {} may be delivered again: {reason}", self.subscription);
             }

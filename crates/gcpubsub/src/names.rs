@@ -4,7 +4,7 @@ use crate::options::Options;
 
 /// The attribute of a message that the filters of subscriptions compare.
 pub(crate) const ROUTING_KEY: &str = "routing_key";
-/// The attribute of a message that is for one subscription, although others may have the same filter.
+/// The attribute that names the one subscription a message is for. Others with the same filter discard it.
 pub(crate) const ONLY_FOR: &str = "celeriac_subscription";
 
 impl Options {
@@ -16,7 +16,8 @@ impl Options {
         format!("projects/{}/subscriptions/{}", self.project, self.entity_name(queue))
     }
 
-    /// The exchange for a queue without a binding: Celery's default, if a topic can have that name.
+    /// The exchange for a queue without a binding: the queue's own name, as in Celery, if Pub/Sub allows that for a
+    /// topic. Otherwise it is the name of the subscription.
     pub(crate) fn own_exchange(&self, queue: &str) -> String {
         let is_topic_id = queue.len() >= 3
             && queue.starts_with(|c: char| c.is_ascii_alphabetic())
@@ -25,7 +26,7 @@ impl Options {
         if is_topic_id { queue.to_owned() } else { self.entity_name(queue) }
     }
 
-    /// `Channel.entity_name`.
+    /// The name of a queue's subscription: prefixed, with its punctuation replaced (kombu's `Channel.entity_name`).
     fn entity_name(&self, queue: &str) -> String {
         let prefix = if queue.starts_with(&self.queue_name_prefix) { "" } else { &self.queue_name_prefix };
         let replace = |c: char| match c {
@@ -37,7 +38,7 @@ impl Options {
     }
 }
 
-/// The filter that selects a routing key. `None` if the key would change its meaning.
+/// The filter that selects a routing key. `None` if the key has a quote or a backslash, which are filter syntax.
 pub(crate) fn filter(routing_key: &str) -> Option<String> {
     is_literal(routing_key).then(|| format!("attributes.routing_key=\"{routing_key}\""))
 }

@@ -28,9 +28,10 @@ pub(crate) struct Options {
     pub ssl_roots_file: Option<String>,
     pub credentials_file: Option<String>,
     pub queue_name_prefix: String,
-    /// Set by the worker of a Python app, not by the URL.
+    /// Whether rejected messages stay leased, as in kombu. The worker of a Python app sets this, not the URL.
     pub holds_rejected: bool,
     pub ack_deadline: Duration,
+    /// How long an unused subscription lasts. Those for tasks expire only if `has_expiration`.
     pub expiration: Duration,
     /// Whether the URL sets `expiration_seconds`.
     pub has_expiration: bool,
@@ -40,12 +41,12 @@ pub(crate) struct Options {
     pub bulk_max_messages: usize,
     pub ack_modify_batch_size: usize,
     pub exactly_once: bool,
-    /// The options that also change existing subscriptions: those of the URL, unless it turns that off.
+    /// The options that also change existing subscriptions: all in the URL, or none with `update_subscriptions=false`.
     pub updating: Vec<String>,
 }
 
 impl Options {
-    /// Reads a URL, and the environment by `variable`. The error says what is wrong.
+    /// Reads a URL. `variable` looks up an environment variable. The error says what is wrong.
     pub(crate) fn parse(url: &BrokerUrl, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
         let project = url.path.trim_matches('/');
         let is_id =
@@ -53,7 +54,7 @@ impl Options {
         if url.host != "projects" || url.port.is_some() || url.user.is_some() || !is_id {
             return Err("expected gcpubsub://projects/PROJECT_ID".to_owned());
         }
-        // The first that is set counts, even if it is empty.
+        // The URL's option, or else the first of the variables that is set. An empty value turns the setting off.
         let setting = |option: &str, variables: &[&str]| {
             let given = url.parameter(option).map(str::to_owned);
             given.or_else(|| variables.iter().find_map(|name| variable(name))).filter(|text| !text.is_empty())
@@ -117,7 +118,7 @@ impl Options {
             "queue_name_prefix" => value.clone_into(&mut self.queue_name_prefix),
             "api_endpoint" => self.endpoint = endpoint("https", value)?,
             "emulator_host" => self.endpoint = endpoint("http", value)?,
-            // These are read together with their variables.
+            // `parse` reads these, since environment variables can set them too.
             "credentials_file" | "grpc_proxy" | "no_grpc_proxy" | "ssl_roots_file" => {}
             _ => return Err("is not an option of this transport".to_owned()),
         }

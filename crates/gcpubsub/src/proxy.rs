@@ -6,7 +6,7 @@ use hyper_util::client::proxy::matcher::Matcher;
 /// A proxy that opens tunnels by `CONNECT`.
 #[derive(Debug, Clone)]
 pub(crate) struct Proxy {
-    /// It has a port and no password.
+    /// The proxy's URL, always with a port and never with a password.
     pub address: Uri,
     pub authorization: Option<HeaderValue>,
 }
@@ -15,15 +15,16 @@ impl Proxy {
     /// The proxy at `url`, unless `exceptions` lists the endpoint's host.
     pub(crate) fn for_endpoint(endpoint: &Uri, url: &str, exceptions: &str) -> Option<Self> {
         if !url.starts_with("http://") || url.parse::<Uri>().is_err() {
-            // The URL may contain a password.
+            // The warning omits the URL, which may contain a password.
             tracing::warn!(
                 "Pub/Sub: ignoring the proxy, because its URL is not of the form http://HOST:PORT"
             );
             return None;
         }
-        // gRPC knows no wildcard.
+        // gRPC gives the entry `*` no meaning, whereas the matcher would exempt every host.
         let exceptions: Vec<_> = exceptions.split(',').filter(|entry| entry.trim() != "*").collect();
         let found = Matcher::builder().all(url).no(exceptions.join(",")).build_lossy().intercept(endpoint)?;
+        // As in gRPC, the default port is 443 even for a proxy without TLS.
         let (host, port) = (found.uri().host()?, found.uri().port_u16().unwrap_or(443));
         let address = format!("http://{host}:{port}").parse().ok()?;
         Some(Proxy { address, authorization: found.basic_auth().cloned() })

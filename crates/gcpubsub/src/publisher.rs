@@ -15,6 +15,7 @@ use crate::client::Client;
 /// The service accepts 10 MB in a request. The rest is for the topic and the framing.
 pub(crate) const MAX_BYTES: usize = 9_990_000;
 const MAX_MESSAGES: usize = 1000;
+/// With this many requests in flight, new messages wait and form larger batches.
 const MAX_REQUESTS: usize = 8;
 
 type Confirmation = oneshot::Sender<Result<(), Error>>;
@@ -50,6 +51,7 @@ impl Publisher {
     }
 }
 
+/// Takes all waiting messages, groups them by topic, and sends each group in requests of at most [`MAX_BYTES`].
 async fn run(client: Arc<Client>, mut receiver: mpsc::Receiver<Outgoing>) {
     let (mut waiting, mut requests) = (Vec::new(), JoinSet::new());
     while receiver.recv_many(&mut waiting, MAX_MESSAGES).await > 0 {
@@ -75,7 +77,7 @@ async fn run(client: Arc<Client>, mut receiver: mpsc::Receiver<Outgoing>) {
 async fn send(client: Arc<Client>, topic: String, mut batch: Batch) {
     let outcome = tokio::select! {
         biased;
-        // A message whose sender has given up must not appear minutes later.
+        // Retries stop once all callers have given up, so that their messages do not appear minutes later.
         _ = join_all(batch.confirmations.iter_mut().map(Confirmation::closed)) => return,
         outcome = client.call(api::PUBLISH, PublishRequest { topic, messages: batch.messages }) => outcome,
     };

@@ -2,9 +2,9 @@
 //!
 //! | kind of queue | its subscription |
 //! |---|---|
-//! | *shared*, for tasks | is one for all workers, and expires only if the URL says so |
-//! | *private*, for replies | has a single reader, and is deleted when that stops |
-//! | of a *fanout* exchange | is one for each connection, and is deleted with it |
+//! | *shared*, for tasks | is read by all workers, and expires only if the URL sets `expiration_seconds` |
+//! | *private*, for replies | has a single reader, and is deleted when that reader stops |
+//! | of a *fanout* exchange | belongs to one connection, and is deleted when the connection closes |
 //!
 //! The last two are *temporary*.
 
@@ -30,11 +30,11 @@ use crate::routing::Routed;
 const RETENTION: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(31 * 86_400));
 /// A temporary subscription that cannot be deleted in this time is left to expire.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// A publisher checks its subscriptions this often within their lifetime: every five minutes by default.
+/// How often per `expiration_seconds` a publisher checks that a subscription exists: every five minutes by default.
 const EXPIRY_CHECKS: u32 = 288;
 /// The topic of all private queues without an exchange. Topics do not expire, so one for each would pile up.
 const REPLIES: &str = "celeriac.replies";
-/// Results go to one queue for each client, so the cache needs a limit.
+/// The most subscriptions to cache. A limit is needed because each client has its own queue for results.
 const MAX_CACHED: usize = 10_000;
 
 /// The topics and subscriptions, as one connection knows them.
@@ -50,6 +50,7 @@ pub(crate) struct Resources {
 #[derive(Default)]
 struct Known {
     exchanges: Routes,
+    /// The names of the queues of these two kinds.
     fanout: HashSet<String>,
     private: HashSet<String>,
     /// The bindings of the shared queues, and when their subscriptions were last seen.
@@ -106,8 +107,8 @@ impl Resources {
         due.map(|(binding, _)| binding.clone()).collect()
     }
 
-    /// Declares these queues again. A subscription expires without consumers, and its topic then accepts
-    /// messages that reach nobody.
+    /// Declares the [unchecked](Self::unchecked) queues again. A subscription expires without consumers, and its topic
+    /// then accepts messages that reach nobody.
     pub(crate) async fn restore_expired(&self, address: &Address) -> Result<(), Error> {
         let _only_check = self.checking.lock().await;
         for binding in self.unchecked(address) {
@@ -177,7 +178,7 @@ impl Resources {
         self.find_or_create([api::GET_TOPIC, api::CREATE_TOPIC], path, topic).await.map(drop)
     }
 
-    /// Every subscription needs a topic.
+    /// Creates a queue that has no binding, unless it exists. Every subscription needs a topic, so it is bound to one.
     async fn declare_unbound(&self, queue: &Queue) -> Result<(), Error> {
         let name = &queue.name;
         match self.fetch(name).await {
@@ -190,6 +191,7 @@ impl Resources {
         self.bind(&Binding::new(name, exchange, name), ExchangeKind::Direct).await
     }
 
+    /// Finds or creates the subscription for a binding, applies the URL's options to it, and caches it.
     async fn bind(&self, binding: &Binding, kind: ExchangeKind) -> Result<(), Error> {
         let is_new_listener =
             kind == ExchangeKind::Fanout && self.known().fanout.insert(binding.queue.clone());
@@ -262,7 +264,7 @@ impl Resources {
         }
     }
 
-    /// Looks first, because creating is slow and needs more permissions.
+    /// Gets a topic or a subscription, or else creates it. Creating comes last: it is slow and needs more permissions.
     async fn find_or_create<T>(
         &self,
         [get, create]: [&'static str; 2],
@@ -318,6 +320,7 @@ pub(crate) fn unsupported(what: &'static str) -> Error {
     Error::Unsupported { transport: NAME, what }
 }
 
+/// Refuses what Pub/Sub cannot express: topic exchanges, streams, and two different bindings of one queue.
 fn check(topology: &Topology) -> Result<(), Error> {
     if topology.exchanges.iter().any(|exchange| exchange.kind == ExchangeKind::Topic) {
         return Err(unsupported("declare topic exchanges"));
@@ -332,7 +335,8 @@ fn check(topology: &Topology) -> Result<(), Error> {
     Ok(())
 }
 
-/// `auto_delete` alone is not enough: workers may share such a queue, and none knows that it is the last.
+/// Whether a queue is exclusive, or declared like Celery's reply queues. `auto_delete` alone is not enough: workers may
+/// share such a queue, and none knows whether it is the last consumer.
 fn is_private(queue: &Queue) -> bool {
     queue.exclusive || (queue.auto_delete && !queue.durable && queue.expires.is_some())
 }

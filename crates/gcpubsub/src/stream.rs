@@ -1,4 +1,5 @@
-//! One streaming pull, which ends once it has delivered what the session had room for.
+//! One streaming pull. It serves one [`Demand`], a consumer's request for a number of messages, and ends once that many
+//! have arrived or the consumer withdraws the request.
 
 use std::error::Error;
 use std::pin::pin;
@@ -13,15 +14,16 @@ use tonic::Status;
 use crate::api::{PullResponse, ReceivedMessage, StreamingPullRequest};
 use crate::client::Client;
 
-/// A new stream follows a changed demand. The emulator serves the stream of a dead client until its deadline.
+/// The longest life of a stream. It is short because only a new stream can ask for another number of messages, and
+/// because the emulator serves the stream of a dead client until its deadline.
 const LIFETIME: Duration = Duration::from_secs(60);
-/// The deadline of a message until its receipt is confirmed, as in Google's Python client. A message that is
+/// The lease of a new message until the caller first extends it, as in Google's Python client. A message that is
 /// lost on its way returns after this time.
 const FIRST_LEASE: Duration = Duration::from_secs(60);
 /// How long the service may take to end a stream.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Passes messages on as they arrive. It fails unless the stream has ended because this side has closed it.
+/// Sends the arriving messages to `messages`. Succeeds only if this side closes the stream and the service confirms.
 pub(crate) async fn read(
     client: &Client,
     subscription: &str,
@@ -34,6 +36,7 @@ pub(crate) async fn read(
         stream_ack_deadline_seconds: FIRST_LEASE.min(lease).as_secs() as i32,
         max_outstanding_messages: demand.count() as i64,
     };
+    // The stream of requests stays open after `first`, until `open` is dropped.
     let (open, closed) = oneshot::channel::<()>();
     let requests = stream::iter([first]).chain(stream::pending().take_until(closed));
     let (satisfied, lifetime) = (Notify::new(), LIFETIME.min(lease));
@@ -57,10 +60,10 @@ pub(crate) async fn read(
         () = demand.withdrawn() => {}
         () = sleep(lifetime) => {}
     }
-    // Cancelling the stream would leave the messages on their way hidden until their deadline.
+    // Closes only the sending half, and reads on. Cancelling would hide the messages in flight until their deadline.
     drop(open);
     match timeout(DRAIN_TIMEOUT, reading).await {
-        // Any answer of the service will do. A status that tonic makes up has a source.
+        // Any status from the service confirms the end. One with a source comes from tonic, for a broken connection.
         Ok(Err(status)) if status.source().is_some() => Err(status),
         Ok(_) => Ok(()),
         Err(_) => Err(Status::deadline_exceeded("Pub/Sub did not close the stream in time")),

@@ -1,8 +1,9 @@
-//! Receives the messages of one subscription.
+//! Receives the messages of one subscription for a *session*, the consumer that asks for some by a [`Demand`]. A
+//! *receipt* is the ack id of one delivery.
 //!
 //! A streaming pull waits for messages. Its flow control is fixed when it opens, and the emulator ignores it,
-//! while a worker's prefetch limit changes all the time. So a backlog is read by pulls of the exact size. An empty
-//! pull proves nothing: a stream follows it.
+//! while a worker's prefetch limit changes all the time. So while messages are waiting, single pulls ask for the exact
+//! number. A pull may return too few although more are waiting, so a stream follows such a pull.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +25,7 @@ use crate::stream;
 
 /// The service's limit for one response.
 const MAX_MESSAGES: usize = 1000;
-/// A pull with this many messages shows a backlog, even if it asked for more. The emulator never returns more.
+/// A pull with this many messages counts as full, even if it asked for more. The emulator never returns more.
 const LARGE_BATCH: usize = 100;
 /// The pause after a stream that has failed.
 const REOPEN_PAUSE: Duration = Duration::from_millis(250);
@@ -74,7 +75,7 @@ impl Subscriber {
         self.resources.skip_backlog(&self.subscription).await.map(|()| count)
     }
 
-    /// Waits for messages until `wait_time_seconds` ends. The messages of a cancelled pull would stay hidden.
+    /// Waits for messages until `wait_time_seconds` ends. Cancelling a pull would hide its messages for a whole lease.
     async fn pull(&self, count: usize) -> Result<Vec<ReceivedMessage>, Error> {
         let mut retries = self.client.retries(api::PULL);
         loop {
@@ -104,7 +105,8 @@ impl Subscriber {
         let Err(status) = outcome else { return Ok(count >= demand.count()) };
         tracing::debug!("Pub/Sub: the stream of {} has ended: {status}", self.queue);
         sleep(REOPEN_PAUSE).await;
-        // To a pull, a dead connection looks like an empty subscription. It reports all other failures that last.
+        // The next pull reports any lasting failure but a dead connection, which it takes for an empty subscription.
+        // Looking up the subscription detects that case.
         tokio::select! {
             biased;
             () = demand.withdrawn() => Ok(true),
@@ -116,8 +118,8 @@ impl Subscriber {
     async fn supply(&self, demand: &Demand, received: Vec<ReceivedMessage>) -> Result<usize, Error> {
         let count = received.len();
         let (mut usable, unusable) = self.decode(received);
-        // The service has started the deadline when it sent the message, and it may be a shorter one. This ends before
-        // the session can release a message, which a late extension would hide again.
+        // A lease began when the service sent the message, and may be short, so it is extended now. That must finish
+        // before the session gets the message: a late extension would hide a message that the session has requeued.
         if !self.resources.is_temporary(&self.queue) {
             let receipts: Vec<_> = usable.iter().map(|message| message.receipt.clone()).collect();
             let refused = self.leases.extend(&receipts, self.leases.duration).await?;
@@ -125,7 +127,7 @@ impl Subscriber {
             usable.retain(|message| !refused.contains(&message.receipt));
         }
         demand.supply(usable);
-        // After a failure they are delivered again.
+        // If this fails, the unusable messages come again and are deleted then.
         let _ = self.delete(&unusable).await;
         Ok(count)
     }
@@ -162,6 +164,7 @@ impl Subscriber {
         let Some(key) = names::filtered_key(&self.subscription.filter) else { return true };
         match (message.attributes.get(ONLY_FOR), message.attributes.get(ROUTING_KEY)) {
             (Some(path), _) => *path == self.subscription.name,
+            // kombu uses the queue's name as the key of a message that it sends directly to the queue.
             (None, given) => given.is_some_and(|given| given == key || *given == self.queue),
         }
     }
@@ -198,7 +201,7 @@ impl LeasedQueue for Subscriber {
         Ok(())
     }
 
-    /// kombu goes on extending their deadlines.
+    /// Whether rejected messages stay leased, as in kombu, which goes on extending their deadlines.
     fn holds_rejected(&self) -> bool {
         self.client.options.holds_rejected
     }

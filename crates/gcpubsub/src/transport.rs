@@ -57,6 +57,7 @@ impl Transport for PubsubTransport {
         Ok(Arc::new(IO.run(PubsubConnection::open(self.options.clone())).await?))
     }
 
+    /// Connects a worker. Of its terms, Pub/Sub only needs to know whether rejected messages stay with the broker.
     async fn connect_for_tasks(&self, terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
         let options = Options { holds_rejected: terms.keeps_rejected, ..self.options.clone() };
         PubsubTransport { options }.connect().await

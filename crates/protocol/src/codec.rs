@@ -82,7 +82,7 @@ pub(crate) fn decode_by(
     }
 }
 
-/// What the serializer of an accepted body has written.
+/// Checks the content type and the size of a body, and decompresses it. An empty compression name means none.
 pub(crate) fn content<'a>(body: &'a EncodedBody, accept: &Accept) -> Result<Cow<'a, [u8]>, DecodeError> {
     if body.content_type == PICKLE {
         return Err(DecodeError::Pickle);
@@ -102,7 +102,8 @@ pub(crate) fn content<'a>(body: &'a EncodedBody, accept: &Accept) -> Result<Cow<
 
 /// Decodes JSON for passing it on: [`encode`] writes the result so that Python reads the same values.
 ///
-/// The keys of the two outer levels are the names of fields, so a lone surrogate in one of them becomes U+FFFD.
+/// Values that only Python can hold stay JSON text. Keys of the two outer levels are the exception: Rust looks them up
+/// as field names, so a lone surrogate in one of them becomes U+FFFD.
 ///
 /// # Errors
 /// [`DecodeError::Malformed`].
@@ -156,7 +157,7 @@ pub fn body_of(serializer: Serializer, data: impl Into<Bytes>) -> EncodedBody {
     }
 }
 
-/// Content that was not written by a serializer (`kombu/serialization.py`, `raw_encode`).
+/// Reads bytes or text that no serializer has written (`kombu/serialization.py`, `raw_encode`).
 fn raw(data: &[u8], content_encoding: &str) -> Result<Value, DecodeError> {
     if ["binary", "ascii-8bit"].iter().any(|name| content_encoding.eq_ignore_ascii_case(name)) {
         return Ok(Value::Bytes(data.to_vec()));

@@ -1,7 +1,8 @@
 //! Reads Rust types from a [`Value`]: it is serde's `Deserializer`.
 //!
 //! serde has no dates, decimals or big integers. A type that wants one asks for a newtype with a [`marker`] as its name.
-//! A *verbatim* value is JSON that a decoder has kept as text; it is parsed when a Rust type asks for it.
+//! A *verbatim* value is JSON that a decoder has kept as text, since only Python can hold it. It is parsed when a Rust
+//! type asks for it. kombu's *envelope*, `{"__type__": ..., "__value__": ...}`, carries a type that JSON lacks.
 
 mod any;
 mod envelope_key;
@@ -21,7 +22,7 @@ use crate::codec::{DecodeError, Foreign, json};
 use crate::types::marker;
 use crate::{Value, ValueError};
 
-/// The levels that are read of a value which a decoder has kept as text.
+/// How many levels of nesting a verbatim value may have when it is parsed.
 const FOREIGN_DEPTH: usize = 32;
 
 /// Converts a [`Value`] to a Rust type.
@@ -34,6 +35,7 @@ pub fn from_value<T: DeserializeOwned>(value: Value) -> Result<T, ValueError> {
     T::deserialize(value)
 }
 
+/// Methods that also read a big integer if it fits the type. For a date or the like, errors name that type, not `str`.
 macro_rules! numbers {
     ($($method:ident $visit:ident $type:ty,)*) => {
         $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ValueError> {
@@ -118,6 +120,8 @@ impl<'de> de::Deserializer<'de> for Value {
         }
     }
 
+    /// A [`Value`] (`marker::VALUE`) gets each type that serde lacks as an enum variant with the marker's name. A
+    /// newtype for a date or the like gets the text, and refuses a value of another such type.
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
@@ -148,8 +152,8 @@ impl<'de> de::Deserializer<'de> for Value {
         }
     }
 
-    /// Only a struct with a field `__type__` or `__value__` gets kombu's envelope. Others refuse it, because a struct of
-    /// optional fields would read it as empty.
+    /// A struct with a field `__type__` or `__value__` can read an envelope, which is rebuilt for a date or the like.
+    /// For any other struct an envelope is an error, because a struct of optional fields would read it as empty.
     fn deserialize_struct<V: Visitor<'de>>(
         self,
         name: &'static str,
@@ -209,7 +213,7 @@ impl<'de> de::Deserializer<'de> for Value {
     }
 }
 
-/// Reads a value that only Python has, for another type than [`Value`].
+/// Parses a verbatim value. An envelope of an unknown type is an error with `Foreign::Refuse`, and a dict with `Dict`.
 fn read_foreign(json: &str, foreign: Foreign) -> Result<Value, ValueError> {
     let value = json::read(json.as_bytes(), FOREIGN_DEPTH, foreign).map_err(|error| match error {
         DecodeError::TooDeep { .. } => {
@@ -217,7 +221,7 @@ fn read_foreign(json: &str, foreign: Foreign) -> Result<Value, ValueError> {
         }
         error => ValueError::custom(error),
     })?;
-    // Python also writes an emoji as two such escapes.
+    // `\ud` starts a surrogate, but Python writes an emoji as a valid pair of them. Only a lone one yields U+FFFD.
     if json.contains("\\ud") && format!("{value:?}").contains(char::REPLACEMENT_CHARACTER) {
         tracing::warn!("A lone surrogate becomes U+FFFD in a String; a celeriac::Value keeps such text");
     }

@@ -20,7 +20,7 @@ pub struct Event {
     pub utcoffset: Option<f64>,
     /// The sender's process id.
     pub pid: Option<i64>,
-    /// The sender's logical clock. That of a client has no meaning.
+    /// The sender's logical clock. Receivers ignore it in `task-sent`, since clients keep no clock.
     pub clock: Option<u64>,
     /// The time by the sender's clock, in seconds since 1970 in UTC.
     pub timestamp: f64,
@@ -63,15 +63,15 @@ impl Event {
         self.kind.split_once('-').map_or("", |(_, subject)| subject)
     }
 
-    /// The routing key of the event if its message contains no other: `worker.elect.ack`.
+    /// The routing key of a message that carries only this event: `worker.elect.ack`.
     pub fn routing_key(&self) -> String {
         self.kind.replace('-', ".")
     }
 
     /// Moves our clock past that of a received event, and sets the clock of an event that has none.
     ///
-    /// Clients have no clock, so their events count as sent just now (`celery/events/receiver.py`). The
-    /// timestamp does not change. Celery shifts it by the sender's offset, although it is in UTC.
+    /// Clients have no clock, so their event, `task-sent`, is dated one tick before our clock
+    /// (`celery/events/receiver.py`). The timestamp stays in UTC, whereas Celery shifts it by `utcoffset`.
     pub fn synchronize(&mut self, clock: &LamportClock) {
         match self.clock {
             _ if self.kind == "task-sent" => {
@@ -104,7 +104,7 @@ pub fn group_from(kind: &str) -> &str {
     kind.split_once('-').map_or(kind, |(group, _)| group)
 }
 
-/// Messages contain whole hours as an integer.
+/// The `utcoffset` as Celery writes it: an integer for whole hours. An absurdly large one stays a float.
 fn number(hours: f64) -> Value {
     if hours.fract() == 0.0 && hours.abs() < 1e6 { Value::Int(hours as i64) } else { Value::Float(hours) }
 }

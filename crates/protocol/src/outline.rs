@@ -1,5 +1,5 @@
 //! Reads parts of a body, and leaves the others encoded. A [`Value`](crate::Value) takes up to 32 times the memory of
-//! its encoding, so whoever only passes the arguments of a task on uses an [`Outline`].
+//! its encoding, so code that only forwards the arguments of a task uses an [`Outline`].
 
 mod document;
 mod join;

@@ -50,6 +50,7 @@ fn write(out: &mut String, value: &Value, level: usize) {
         Value::Bytes(bytes) => quote_bytes(out, bytes),
         Value::List(_) if level >= MAX_LEVELS => out.push_str("[...]"),
         Value::List(items) => sequence(out, "[", "]", items, |out, item| write(out, item, level + 1)),
+        // This dict wraps JSON text of a value that only Python can hold. The nearest Rust value is shown.
         Value::Map(_) if value.as_verbatim().is_some() => write(out, &value.approximate(), level),
         Value::Map(_) if level >= MAX_LEVELS => out.push_str("{...}"),
         Value::Map(map) => dict(out, map, level),

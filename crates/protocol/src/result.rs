@@ -9,7 +9,7 @@ pub use meta::{Extended, MetaError, TaskMeta};
 
 /// A task's state (`celery/states.py`).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-#[rustfmt::skip] // The compiler quotes the next line, with its comment, for `State<T>`.
+#[rustfmt::skip] // Keeps the hint on the next line, which rustc quotes to a user who writes `State<T>` by mistake.
 pub enum State { // For the parameter of a task, import `celeriac::extract::State` instead.
     /// The store does not know the task.
     #[default]

@@ -33,7 +33,7 @@ pub struct Revoked {
     by_age: BTreeSet<(Stamp, Arc<str>)>,
     changes: u64,
     keeps_random_ids: bool,
-    /// Only ids that never expire are older than this, so a purge starts here.
+    /// The time up to which ids were purged. Older ids are all exempt from expiry, so the next purge starts here.
     horizon: Stamp,
     on_leave: Option<OnLeave>,
 }
@@ -84,12 +84,12 @@ impl Revoked {
         }
     }
 
-    /// After this call, [random ids](is_random_id) do not expire. They leave only to make room.
+    /// After this call, [random ids](is_random_id) do not expire. They are removed only when the set is full.
     pub fn keep_random_ids(&mut self) {
         self.keeps_random_ids = true;
     }
 
-    /// Calls `callback` with each id that expires or makes room.
+    /// Calls `callback` with each id that expires, or is evicted because the set is full.
     pub fn on_leave(&mut self, callback: impl Fn(&str) + Send + Sync + 'static) {
         self.on_leave = Some(OnLeave(Arc::new(callback)));
     }
@@ -148,7 +148,7 @@ impl Revoked {
         self.stamps.len()
     }
 
-    /// How often an id was added or removed.
+    /// The number of additions and removals so far, by which a caller sees whether the set has changed.
     pub fn changes(&self) -> u64 {
         self.changes
     }
@@ -167,7 +167,8 @@ impl Revoked {
         self.horizon = self.horizon.max(end);
     }
 
-    /// The ids without those that had outlasted their expiry at the last purge, oldest first.
+    /// The ids that Celery's worker would still keep, oldest first, for mingle. It omits the random ids that were older
+    /// than `expires` at the last purge.
     pub fn recent(&self) -> impl Iterator<Item = &str> {
         self.since(self.horizon).map(|(_, id)| &**id)
     }

@@ -1,4 +1,5 @@
-//! Converts Rust types to a [`Value`]. Types that serde lacks pass as newtypes that a [`marker`] names.
+//! Converts Rust types to a [`Value`]. Types that serde lacks, such as dates, pass as newtypes around text whose name
+//! is a constant of [`marker`]. *Verbatim* is JSON kept as text, because only Python can hold its value.
 
 use std::borrow::Cow;
 
@@ -144,6 +145,7 @@ impl ser::Serializer for ToValue {
             Value::String(text) => kind(text),
             value => value,
         };
+        // Refuses text that Python could not convert, such as an invalid date.
         value.check().map(|()| value)
     }
 

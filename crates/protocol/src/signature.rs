@@ -1,7 +1,7 @@
 use crate::{Map, Value, ValueError};
 
-/// The key for the JSON of [packed](Signature::packed) steps. Decoders allocate such a key, and only a borrowed one counts,
-/// so no sender can make a signature pass for packed steps.
+/// The key in `other` for the JSON of [packed](Signature::packed) steps. Only a `Cow::Borrowed` key is recognized. A
+/// key from a message is `Cow::Owned`, so no sender can forge packed steps.
 const PACKED: &str = "__celeriac_steps__";
 
 /// A call that is described but not yet made (`celery/canvas.py`, `Signature`), as in `link`, `chain` and
@@ -76,7 +76,7 @@ impl Signature {
         Value::Map(map)
     }
 
-    /// Stands in a chain for the steps that have this JSON, with commas between them.
+    /// A placeholder for the steps of a chain that a worker forwards undecoded. `json` is their comma-separated text.
     pub(crate) fn packed(json: &str) -> Self {
         Signature { other: [(PACKED, json.into())].into_iter().collect(), ..Signature::default() }
     }

@@ -69,29 +69,32 @@ impl TaskMessage {
             compression,
             data,
         };
-        let read_body = || Outline::new(&body, accept).and_then(|old| Ok((abridged::fields(&old)?, old)));
+        // The body's fields if it is a dict, as in protocol 1, and the original body. Large arguments are cut short in
+        // the fields to save memory, and `complete` restores them.
+        let read_body =
+            || Outline::new(&body, accept).and_then(|original| Ok((abridged::fields(&original)?, original)));
         if headers.get("task").is_none() {
-            let (Some(fields), old) = read_body()? else {
+            let (Some(fields), original) = read_body()? else {
                 return Err(TaskError::Unknown(
                     "there is no `task` header, and the body is not a dict".to_owned(),
                 ));
             };
-            return Self::decode_v1(fields, headers, properties, &body)?.complete(&old, accept);
+            return Self::decode_v1(fields, headers, properties, &body)?.complete(&original, accept);
         }
         // The headers of protocol 2 with the body of protocol 1 (`hybrid_to_proto2`).
         if body.data.starts_with(b"{")
-            && let Ok((Some(fields), old)) = read_body()
+            && let Ok((Some(fields), original)) = read_body()
             && fields.get("args").is_some()
         {
             let fields = fields.into_iter().chain(headers).collect();
-            return Self::decode_v1(fields, Map::new(), properties, &body)?.complete(&old, accept);
+            return Self::decode_v1(fields, Map::new(), properties, &body)?.complete(&original, accept);
         }
         Ok(TaskMessage { headers: TaskHeaders::from_map(headers)?, properties, body })
     }
 
     /// Restores the arguments that [`abridged::fields`] has cut short.
-    fn complete(self, old: &Outline, accept: &Accept) -> Result<Self, TaskError> {
-        let body = abridged::complete(self.body, old, accept)
+    fn complete(self, original: &Outline, accept: &Accept) -> Result<Self, TaskError> {
+        let body = abridged::complete(self.body, original, accept)
             .ok_or_else(|| TaskError::Invalid("cannot encode the arguments again".to_owned()))?;
         Ok(TaskMessage { body, ..self })
     }
@@ -114,11 +117,13 @@ impl TaskMessage {
             chord: signature("chord", take("chord"))?,
         };
         let (args, kwargs) = arguments(take("args"), take("kwargs"))?;
+        // `utc` is dropped, since all times are read as UTC. `taskset` is the old name of `group`.
         take("utc");
         if let Some(group) = Some(take("taskset")).filter(|group| !group.is_null()) {
             fields.insert("group", group);
         }
         let mut headers = TaskHeaders::from_map(fields)?;
+        // This header is internal: it keeps the values of mistyped headers. A sender must not set it.
         custom.remove(unfit::ORIGINALS);
         headers.other = headers.other.into_iter().chain(custom).collect();
         headers.argsrepr.get_or_insert_with(|| crate::repr::args(&args));

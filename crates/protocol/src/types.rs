@@ -145,7 +145,7 @@ impl From<chrono::NaiveTime> for Time {
     }
 }
 
-/// Without hyphens, as kombu writes it, so that it is equal to itself when Python returns it.
+/// Without hyphens, as kombu writes it, so that the text is the same when Python returns the value.
 impl From<uuid::Uuid> for Uuid {
     fn from(id: uuid::Uuid) -> Self {
         Uuid(id.simple().to_string())

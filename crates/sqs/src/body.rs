@@ -16,7 +16,7 @@ pub(crate) fn encode(envelope: Envelope, base64: bool) -> Result<String, Error> 
     Ok(ascii_json(&String::from_utf8_lossy(&json)))
 }
 
-/// Reads both forms. As in kombu, anything else becomes the body of a message without headers.
+/// Reads an envelope with or without base64. As in kombu, anything else becomes the body of a message without headers.
 pub(crate) fn decode(body: Vec<u8>) -> Envelope {
     let body = Bytes::from(body);
     let json = STANDARD.decode(body.trim_ascii()).map_or_else(|_| body.clone(), Bytes::from);

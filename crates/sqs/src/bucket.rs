@@ -6,10 +6,11 @@ use uuid::Uuid;
 
 use crate::error::{RequestError, with_causes};
 
+/// The Java class names that start the JSON of a pointer, `[class, {bucket, key}]`, in newer and older libraries.
 const POINTER: &str = "software.amazon.payloadoffloading.PayloadS3Pointer";
 const OLD_POINTER: &str = "com.amazon.sqs.javamessaging.MessageS3Pointer";
 
-/// What the queue has instead of a large message.
+/// The location of a large message in S3. The queue carries this pointer instead of the message.
 #[derive(Deserialize)]
 pub(crate) struct Pointer {
     #[serde(rename = "s3BucketName")]

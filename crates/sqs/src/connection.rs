@@ -1,4 +1,4 @@
-//! A connection. SQS has none, so this only groups sessions and senders.
+//! A connection. SQS has none, so this only groups sessions, which consume queues, and one sender for each queue.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::directory::Directory;
 use crate::sender::Sender;
 
 pub(crate) const NAME: &str = "sqs";
-/// Makes all requests, so that leases are extended while tasks block the program's threads.
+/// The runtime for all requests, so that leases are extended while tasks block the program's threads.
 pub(crate) static IO: IoRuntime = IoRuntime::new("celeriac-sqs", None);
 /// How long a closing session waits for its last requests, after its last long poll.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,6 +27,7 @@ const MAX_SENDERS: usize = 1000;
 
 pub(crate) struct SqsConnection {
     sessions: Sessions,
+    /// The exchanges and bindings that this program has declared, since SQS has none.
     routes: Arc<Mutex<Routes>>,
     queues: Arc<Queues>,
 }
@@ -77,7 +78,7 @@ impl Queues {
 
     async fn sender(&self, name: &str, must_exist: bool) -> Result<Sender, Error> {
         let mut senders = self.senders.lock().await;
-        // Each client of `rpc://` has a queue of its own.
+        // The cache needs a limit, because each client of `rpc://` has a reply queue of its own.
         if senders.len() >= MAX_SENDERS && !senders.contains_key(name) {
             senders.clear();
         }
@@ -120,6 +121,7 @@ impl Connection for SqsConnection {
         let Address { exchange, routing_key, mandatory } = address.clone();
         let envelope = Envelope { message, exchange, routing_key, ..Envelope::default() };
         let names = self.routes.lock().await.queues(address)?;
+        // If no queue is bound, a task is refused so that it is not lost silently. Other messages are dropped.
         if names.is_empty() && !mandatory {
             let Address { exchange, routing_key, .. } = address;
             let queue =
@@ -129,6 +131,7 @@ impl Connection for SqsConnection {
             }
             tracing::warn!("Dropping a message, because there is no {queue}");
         }
+        // A mandatory message counts as returned until a queue has accepted it.
         let mut published = if mandatory { Published::Returned } else { Published::Accepted };
         for name in names {
             let envelope = Envelope { delivery_tag: Uuid::new_v4().to_string(), ..envelope.clone() };

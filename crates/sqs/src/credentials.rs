@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 
 use crate::error::{RequestError, with_causes};
 
-/// Credentials are renewed this long before they expire, at the earliest.
+/// Credentials are renewed this long before they expire, or after half of their remaining life if that is later.
 const MARGIN: Duration = Duration::from_secs(240);
 /// Credentials without an expiry are read again after this time, since their file may have changed.
 const REREAD: Duration = Duration::from_secs(900);
@@ -25,7 +25,7 @@ pub(crate) struct CredentialsCache {
     provider: SharedCredentialsProvider,
     /// The credentials, and when to renew them.
     current: Arc<Mutex<Option<(Credentials, SystemTime)>>>,
-    /// Held by the one caller that renews. It has the last failure.
+    /// Locked by the one caller that renews. It holds the last failure to renew, with its time.
     renewing: Arc<Mutex<Option<(RequestError, Instant)>>>,
 }
 
@@ -43,6 +43,7 @@ impl CredentialsCache {
         let known = self.current.lock().await.clone();
         let mut failure = match (known, self.renewing.try_lock()) {
             (Some((fresh, renewal)), _) if SystemTime::now() < renewal => return Ok(fresh),
+            // This caller renews, unless another one does. It waits for that one only without valid credentials.
             (_, Ok(failure)) => failure,
             (Some((old, _)), Err(_)) if is_valid(&old) => return Ok(old),
             (_, Err(_)) => self.renewing.lock().await,

@@ -6,7 +6,8 @@ use celeriac_broker::StandardFeature::{
 };
 use celeriac_broker::description::{AppSettings, Check, Description, InvalidSetting, Parameters, Quirks};
 
-/// Large messages also need a bucket.
+/// The URLs, features and quirks of SQS. `kept_places` means that an acknowledged delivery can still count towards the
+/// prefetch count. `lacks` omits large messages, which work if a bucket is configured.
 pub static DESCRIPTION: Description = Description {
     title: "SQS",
     schemes: &["sqs"],
@@ -58,6 +59,7 @@ const TAKEN: &[&str] = &[
     "visibility_timeout",
     "wait_time_seconds",
 ];
+/// kombu's options that are ignored without a warning.
 const UNNEEDED: &[&str] = &["port", "regioninfo", "sts_token_buffer_time"];
 
 /// The options of each of the `predefined_queues`.
@@ -77,11 +79,12 @@ fn read_settings(app: &dyn AppSettings, parameters: &mut Parameters) -> Result<(
         |name| Parameters::is_among(name, TAKEN) || is_of_queue(name),
         UNNEEDED,
     );
-    // Celery's tasks find it among the properties of their request.
+    // This adds the raw SQS message to the properties of each request, where Celery's tasks expect it.
     parameters.add("sqs_message", true);
     Ok(())
 }
 
+/// Whether a name is `predefined_queues.QUEUE.OPTION` with a known option. `QUEUE` has no dot, except in `.fifo`.
 fn is_of_queue(name: &str) -> bool {
     let rest = name.strip_prefix("predefined_queues.").unwrap_or_default();
     let parts = rest.split_once(".fifo.").or_else(|| rest.split_once('.'));

@@ -22,8 +22,9 @@ use crate::sdk::Sdk;
 pub(crate) struct Directory {
     pub options: Arc<Options>,
     sdk: Sdk,
-    /// The worker's terms. A program that only sends has none.
+    /// How the worker wants its leases handled. A program that only sends has no terms.
     terms: OnceLock<LeaseTerms>,
+    /// The longest visibility timeout of the consumed queues, in seconds. Each receiver raises it when it opens.
     pub longest_timeout: Arc<AtomicU32>,
 }
 
@@ -34,7 +35,7 @@ impl Directory {
     }
 
     pub(crate) fn set_terms(&self, terms: LeaseTerms) {
-        // A worker has the same at each connection.
+        // Each connection of a worker passes the same terms, so only the first call counts and warns.
         if self.terms.set(terms).is_ok() && self.options.lease.is_some() && !terms.renews {
             tracing::warn!(
                 "The transport option lease_seconds turns renewed leases and the early return on."
@@ -42,8 +43,9 @@ impl Directory {
         }
     }
 
-    /// The longest lease with which a dead worker's tasks restart in time. It is twice `lost_after`, because half of a lease
-    /// is always left and has to outlast the worker's silence. A shorter one than 120 s would not outlast a stall of SQS.
+    /// The cap on leases. There is none unless the worker renews leases and lets its late tasks restart soon after its
+    /// death. It is then twice `lost_after`, the silence after which a worker is dead, because as little as half of a
+    /// lease may be left when the silence begins. It is at least 120 s, to outlast a stall of SQS.
     fn max_lease(&self) -> Duration {
         let early = self.terms.get().filter(|terms| terms.restarts_early && terms.renews);
         Duration::from_secs(
@@ -134,7 +136,7 @@ impl Directory {
             bucket: self.options.bucket.clone().map(bucket).transpose()?,
             options: self.options.clone(),
             lease: self.options.lease.unwrap_or(self.max_lease()),
-            // A lease of the app's own length is meant to be extended.
+            // An explicit `lease_seconds` turns renewal on, whatever the worker's terms say.
             renews: self.options.lease.is_some() || self.terms.get().is_none_or(|terms| terms.renews),
             longest_timeout: self.longest_timeout.clone(),
             keeps_rejected: self.terms.get().is_some_and(|terms| terms.keeps_rejected),

@@ -14,7 +14,7 @@ const DENIED: [&str; 6] = [
     "SignatureDoesNotMatch",
     "UnrecognizedClient",
 ];
-/// Codes of errors that pass by themselves, although their HTTP status blames the client.
+/// Substrings of the codes of temporary errors that have a 4xx status. `Throttl` covers all codes for throttling.
 const TEMPORARY: [&str; 7] = [
     "Throttl",
     "OverLimit",
@@ -24,7 +24,7 @@ const TEMPORARY: [&str; 7] = [
     "RequestTimeout",
     "RequestTimeTooSkewed",
 ];
-/// Messages about a signature from before a pause of the process or a step of the clock.
+/// Messages of AWS for a request that was signed before the process paused or the clock jumped. A retry signs anew.
 const MISTIMED: [&str; 2] = ["Signature expired", "Signature not yet current"];
 const MISSING: [&str; 3] = ["QueueDoesNotExist", "NonExistentQueue", "NoSuchKey"];
 
@@ -63,7 +63,7 @@ impl RequestError {
         }
     }
 
-    /// SQS sometimes leaves open whether a queue is missing or forbidden.
+    /// Whether a permission may be missing. SQS sometimes leaves open whether a queue is missing or forbidden.
     pub(crate) fn may_be_refusal(&self) -> bool {
         match self {
             RequestError::Missing(reason) => reason.contains("do not have access"),
@@ -71,7 +71,7 @@ impl RequestError {
         }
     }
 
-    /// The error for the users of `broker`, about a request for this queue.
+    /// Converts to the error type of all brokers. `broker` is the URL to show, and `queue` the subject of the request.
     pub(crate) fn about(self, broker: &str, queue: &str) -> Error {
         let reason = format!("queue {queue}: {self}");
         match self {
@@ -86,6 +86,7 @@ impl RequestError {
 /// The clients of SQS and S3 have the same type of error.
 impl<E: ProvideErrorMetadata + StdError + 'static> From<SdkError<E>> for RequestError {
     fn from(error: SdkError<E>) -> Self {
+        // The credentials provider fails with a `RequestError`, which the SDK wraps.
         if let Some(of_credentials) = causes(&error).find_map(|cause| cause.downcast_ref::<RequestError>()) {
             return of_credentials.clone();
         }
@@ -100,7 +101,7 @@ impl<E: ProvideErrorMetadata + StdError + 'static> From<SdkError<E>> for Request
     }
 }
 
-/// Later lines may quote the request, with its session token.
+/// The first line of a text of AWS, made safe to log. Later lines may quote the request, with its session token.
 fn first_line(text: &str) -> String {
     text.lines().next().unwrap_or_default().chars().filter(|c| !c.is_control()).take(500).collect()
 }

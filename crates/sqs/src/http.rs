@@ -27,10 +27,10 @@ use self::stream::Stream;
 use crate::limits::MAX_PAYLOAD;
 use crate::options::ClientConfig;
 
-/// `authorities` is a file of certificates that replace those of the system. The error names an invalid file.
+/// The SDK's HTTP client. `authorities` is a CA file that replaces the system's. The error names an invalid file.
 pub(crate) fn client(config: &ClientConfig, authorities: Option<&str>) -> Result<SharedHttpClient, String> {
     let (dialer, default) = (Arc::new(Dialer::new(config, authorities)?), config.connect_timeout);
-    // The sources of credentials have timeouts of their own.
+    // There is one pool of connections for each pair of timeouts, since providers of credentials set their own.
     let pools = Mutex::new(HashMap::new());
     Ok(http_client_fn(move |settings, _| {
         let (connect, read) = (settings.connect_timeout().unwrap_or(default), settings.read_timeout());
@@ -59,7 +59,7 @@ impl Pool {
         Pool { dialer, client, timeout: read.map_or(Duration::MAX, |read| read + connect) }
     }
 
-    /// It reads the whole body, so that the SDK's timeout and retries cover a download too.
+    /// Sends a request and reads the whole response, so that the SDK's timeout and retries cover a download too.
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, ConnectorError> {
         let mut request = request.try_into_http1x().map_err(|error| ConnectorError::user(error.into()))?;
         if let Some(credentials) = self.dialer.proxy_authorization(request.uri()) {

@@ -22,7 +22,7 @@ use crate::names::{FIFO, is_fifo};
 pub(crate) struct Options {
     /// The URL without secrets.
     pub display_url: String,
-    /// The endpoint that the host of the URL names instead of Amazon's.
+    /// The endpoint made of the URL's host, if it has one. It takes precedence over `endpoint` and Amazon's own.
     pub host: Option<String>,
     pub endpoint: Option<String>,
     pub s3_endpoint: Option<String>,
@@ -36,26 +36,27 @@ pub(crate) struct Options {
     pub prefix: String,
     /// The visibility timeout of new queues, in seconds.
     pub visibility_timeout: u32,
-    /// `lease_seconds`.
+    /// `lease_seconds`: for how long a received message is hidden at a time.
     pub lease: Option<Duration>,
     pub wait_time: Duration,
     pub polling_interval: Option<Duration>,
-    /// Whether a delivery has SQS's own form of the message among its properties.
+    /// Whether each delivery gets the raw SQS message among its properties, as in kombu.
     pub has_details: bool,
-    /// The system attributes and the message attributes to fetch for that.
+    /// The names of the system attributes, and of the sender's own attributes, to fetch for that raw message.
     pub fetched_system: Vec<String>,
     pub fetched_own: Vec<String>,
     pub base64: bool,
+    /// The attributes and tags of the queues that this transport creates.
     pub attributes: BTreeMap<String, String>,
     pub tags: BTreeMap<String, String>,
-    /// By their names in SQS.
+    /// The `predefined_queues`, by their names in SQS.
     pub predefined: BTreeMap<String, Predefined>,
     pub bucket: Option<String>,
-    /// Messages of more bytes go to the bucket.
+    /// Messages of more bytes than this are stored in `bucket`, in S3.
     pub threshold: usize,
 }
 
-/// A region and keys. The SDK finds what is missing.
+/// A region and keys. The AWS SDK takes what is missing from the environment or the profile.
 #[derive(Default, Clone)]
 pub(crate) struct Access {
     pub region: Option<String>,
@@ -70,7 +71,7 @@ pub(crate) struct Predefined {
     pub url: String,
     pub access: Access,
     pub backoff_tasks: Vec<String>,
-    /// Seconds until the next delivery, by the number of deliveries so far.
+    /// The seconds until a rejected task of `backoff_tasks` returns, by the number of its deliveries so far.
     pub backoff_policy: BTreeMap<u32, u32>,
 }
 
@@ -107,6 +108,7 @@ impl Options {
             ("profile", "") => self.profile = Some(value.to_owned()),
             ("endpoint_url", "") => self.endpoint = Some(value.to_owned()),
             ("s3_endpoint_url", "") => self.s3_endpoint = Some(value.to_owned()),
+            // This only validates the flag, which `endpoint` reads.
             ("is_secure", "") => _ = flag(value)?,
             ("sts_role_arn", "") => self.role = Some(value.to_owned()).filter(|role| !role.is_empty()),
             ("sts_token_timeout", "") => self.role_duration = seconds(value, 900..=43_200)?,
@@ -133,6 +135,7 @@ impl Options {
             ("sqs-creation-attributes", key) => _ = self.attributes.insert(key.to_owned(), value.to_owned()),
             ("queue_tags", key) => _ = self.tags.insert(key.to_owned(), value.to_owned()),
             ("predefined_queues", rest) => {
+                // `rest` is `QUEUE.OPTION`, and the name of a FIFO queue has a dot of its own.
                 let (queue, field) = match rest.split_once(".fifo.") {
                     Some((queue, field)) => (format!("{queue}{FIFO}"), field),
                     None => {
@@ -209,7 +212,7 @@ fn endpoint(url: &BrokerUrl) -> Result<Option<String>, String> {
     Ok(Some(format!("{scheme}://{authority}")))
 }
 
-/// kombu takes the name for all attributes in any case.
+/// Spells `All`, which selects every attribute, as SQS wants it. kombu accepts that word in upper or lower case.
 fn attribute_name(text: &str) -> String {
     if text.eq_ignore_ascii_case("all") { "All" } else { text }.to_owned()
 }

@@ -30,17 +30,18 @@ pub(crate) struct SqsQueue {
     pub sqs: aws_sdk_sqs::Client,
     pub bucket: Option<Bucket>,
     pub options: Arc<Options>,
-    /// The visibility timeout of received messages. A receiver shortens the default to the queue's own timeout.
+    /// How long a received message is hidden. Without `lease_seconds`, a receiver caps it at the queue's own timeout.
     pub lease: Duration,
-    /// See [`LeaseTerms`](celeriac_broker::LeaseTerms).
+    /// Whether leases are extended while the worker holds their messages.
     pub renews: bool,
+    /// Whether rejected messages stay in the queue, as with kombu before 5.7.
     pub keeps_rejected: bool,
-    /// The longest visibility timeout of the consumed queues, in seconds.
+    /// The longest visibility timeout of all consumed queues, in seconds. Each receiver raises it when it opens.
     pub longest_timeout: Arc<AtomicU32>,
 }
 
 impl SqsQueue {
-    /// The same queue with another limit for each attempt.
+    /// The same queue with another timeout for each attempt of a request.
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
         SqsQueue { sqs: with_timeout(&self.sqs, timeout), ..self.clone() }
     }
@@ -141,6 +142,7 @@ fn numbered<T, E>(
     entries.collect::<Result<_, _>>().map_err(|error| RequestError::Invalid(error.to_string()))
 }
 
+/// The outcome of each entry of a batch, in the order of the request. An entry has no HTTP status, so one is made up.
 fn outcomes<'a>(
     count: usize,
     successful: impl Iterator<Item = &'a str> + Clone,

@@ -1,6 +1,7 @@
 //! Receives the messages of one queue by long polls, and settles them.
 //!
-//! A message whose body is in S3 is downloaded before the session sees it, so this file extends its lease meanwhile.
+//! The *session*, the shared consumer code, asks for messages by a [`Demand`], and extends the leases of those it gets.
+//! A body in S3 is downloaded before the session gets its message, so this file extends that lease meanwhile.
 
 mod details;
 mod message;
@@ -37,7 +38,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const DOWNLOADS: usize = 16;
 
 pub(crate) struct Receiver {
-    /// Its timeout includes the wait of a long poll.
+    /// The queue, with a request timeout that allows for the wait of a long poll.
     queue: SqsQueue,
     settler: Settler,
     downloads: Semaphore,
@@ -52,6 +53,7 @@ impl Receiver {
         })
     }
 
+    /// Builds a long poll. A worker that may not extend leases asks for none, so that the queue's own timeout applies.
     fn poll(&self, count: usize) -> ReceiveMessageFluentBuilder {
         let SqsQueue { name, url, sqs, options, .. } = &self.queue;
         let mut system = vec![ApproximateReceiveCount, MessageGroupId];
@@ -64,7 +66,7 @@ impl Receiver {
             .set_visibility_timeout(lease)
             .set_message_system_attribute_names(Some(system))
             .set_message_attribute_names(Some(options.fetched_own.clone()).filter(|names| !names.is_empty()))
-            // A retry then gets the messages of a lost response, which would block their groups otherwise.
+            // With this id, a retry gets the messages of a lost response, which would else block their groups.
             .set_receive_request_attempt_id(is_fifo(name).then(|| Uuid::new_v4().to_string()))
     }
 
@@ -92,14 +94,14 @@ impl Receiver {
         message.read(&self.queue).await
     }
 
-    /// Extends leases that the session does not know yet, and returns which of them have lasted.
+    /// Extends the leases of messages until `until` says that they are read. Returns for each whether it is still held.
     async fn hold(
         &self,
         messages: &[Received],
         mut until: oneshot::Receiver<()>,
     ) -> Result<Vec<bool>, Error> {
         let (lease, mut held) = (self.queue.lease, vec![true; messages.len()]);
-        // The session lets up to half a lease pass before its first extension.
+        // Extending after each quarter leaves enough for the session, which may wait half a lease before it extends.
         while timeout(lease / 4, &mut until).await.is_err() {
             let entries: Vec<_> =
                 messages.iter().map(|one| (one.handle.as_str(), lease.as_secs() as u32)).collect();
@@ -114,7 +116,8 @@ impl Receiver {
 #[async_trait]
 impl LeasedQueue for Receiver {
     fn limits(&self) -> QueueLimits {
-        // The later messages of a group go back with one that fails, and would reach the dead-letter queue with it.
+        // When a message of a FIFO group fails, the later ones that were received with it are requeued too. If SQS
+        // counts those deliveries, they would reach the dead-letter queue with it, so messages are received singly.
         let batch = if is_fifo(&self.queue.name) && self.counts_deliveries() { 1 } else { MAX_BATCH };
         QueueLimits {
             lease: self.queue.lease,
@@ -126,8 +129,9 @@ impl LeasedQueue for Receiver {
         }
     }
 
-    /// A redrive policy and a backoff policy count deliveries. A message that the worker may not release would stay hidden
-    /// for long.
+    /// Whether returning a surplus message to the queue may harm it, so that the session keeps it. A redrive policy
+    /// (SQS's dead-lettering) and a backoff policy count deliveries. And without the permission to change its
+    /// visibility, the message would stay hidden for long.
     fn counts_deliveries(&self) -> bool {
         let (policy, own) = (&self.settler.policy, self.queue.options.predefined.get(&self.queue.name));
         policy.may_redrive()
@@ -135,7 +139,7 @@ impl LeasedQueue for Receiver {
             || own.is_some_and(|own| !own.backoff_policy.is_empty())
     }
 
-    /// In a standard queue, groups have no order.
+    /// The group within which the session keeps the order. Only a FIFO queue has such groups.
     fn group(&self, message: &Leased) -> Option<String> {
         let group = message.envelope.message.headers.get(GROUP).filter(|_| is_fifo(&self.queue.name));
         Some(group?.as_str()?.to_owned())
@@ -157,7 +161,7 @@ impl LeasedQueue for Receiver {
             let _ = timeout(pause, demand.withdrawn()).await;
             return Ok(());
         }
-        // Plain messages do not wait for downloads, unless the queue has an order.
+        // Messages without a body in S3 are supplied before the downloads, unless a FIFO queue needs their order.
         let is_ordered = is_fifo(&self.queue.name);
         let (later, plain) = messages.into_iter().partition(|one| is_ordered || one.is_in_s3());
         demand.supply(self.read(plain).await?);
@@ -171,6 +175,7 @@ impl LeasedQueue for Receiver {
     }
 
     async fn extend(&self, receipts: &[String], lease: Duration) -> Result<(), Error> {
+        // A lease of zero requeues the message, which must work even if renewal is off.
         if !self.queue.renews && !lease.is_zero() {
             return Ok(());
         }

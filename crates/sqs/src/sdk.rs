@@ -45,7 +45,7 @@ impl Sdk {
         let authorities = options.ca_bundle.clone().or_else(|| environment.text("ca_bundle"));
         let authorities = authorities.or_else(|| std::env::var("REQUESTS_CA_BUNDLE").ok());
         let http = |config| http::client(config, authorities.as_deref()).map_err(RequestError::Invalid);
-        // `client-config` is not for the sources of credentials.
+        // The providers of credentials get a default HTTP client: the option `client-config` does not apply to them.
         let plain = ClientConfig::default();
         let mut loader = loader(&options).region(region(&options)).http_client(http(&plain)?);
         if let Some(keys) = options.access.keys() {
@@ -73,7 +73,7 @@ impl Sdk {
 
     /// A client of S3, in the same region.
     pub(crate) fn s3(&self, access: &Access) -> Result<aws_sdk_s3::Client, RequestError> {
-        // An emulator serves S3 too. One of Amazon's endpoints for SQS does not.
+        // If the broker URL names an emulator, that serves S3 too. Amazon's own endpoints for SQS do not.
         let is_emulator = |url: &String| !url.contains(".amazonaws.") && !url.contains(".api.aws");
         let endpoint = self.options.s3_endpoint.clone().or_else(|| self.environment.endpoint("s3", None));
         let endpoint = endpoint.or_else(|| self.options.host.clone().filter(is_emulator));
@@ -83,17 +83,18 @@ impl Sdk {
         Ok(aws_sdk_s3::Client::from_conf(config.build()))
     }
 
-    /// As in kombu, the role comes before the keys of a queue.
+    /// The credentials for a queue. As in kombu, `sts_role_arn` takes precedence over a predefined queue's own keys.
     pub(crate) fn credentials(&self, access: &Access) -> CredentialsCache {
         let keys = access.keys().filter(|_| self.options.role.is_none());
         keys.map_or_else(|| self.credentials.clone(), CredentialsCache::new)
     }
 
+    /// The configuration for both SQS and S3. [`CredentialsCache`] replaces the SDK's identity cache.
     fn shared(&self, access: &Access, timeout: Duration) -> SdkConfig {
         let client = &self.options.client;
         let named = client.region.as_deref().or(access.region.as_deref());
         let named = named.or(self.config.region().map(Region::as_ref)).unwrap_or_default();
-        // botocore takes a region such as `us-east-1-fips`.
+        // As in botocore, a region such as `us-east-1-fips` means the FIPS endpoint of `us-east-1`.
         let region = named.replace("fips-", "").replace("-fips", "");
         let fips = region != named || client.fips.or(self.config.use_fips()).unwrap_or(false);
         let dual_stack = client.dual_stack.or(self.config.use_dual_stack()).unwrap_or(false);
@@ -110,7 +111,7 @@ impl Sdk {
     }
 }
 
-/// The same client with another limit for each attempt.
+/// The same client with another timeout for each attempt of a request.
 pub(crate) fn with_timeout(client: &aws_sdk_sqs::Client, timeout: Duration) -> aws_sdk_sqs::Client {
     let timeouts = client.config().timeout_config().map(TimeoutConfig::to_builder).unwrap_or_default();
     let timeouts = timeouts.operation_attempt_timeout(timeout).build();
@@ -130,7 +131,7 @@ fn with_endpoint(config: &SdkConfig, endpoint: Option<String>) -> Result<SdkConf
     Ok(config.build())
 }
 
-/// Like boto3, this does not ask the instance for its region: clients and workers have to agree.
+/// Like boto3, this does not ask EC2's metadata for the region, so that Python's clients and this worker use the same.
 fn region(options: &Options) -> RegionProviderChain {
     let of_profile =
         options.profile.iter().fold(ProfileFileRegionProvider::builder(), |of, name| of.profile_name(name));

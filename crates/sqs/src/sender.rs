@@ -16,10 +16,10 @@ use crate::queue::SqsQueue;
 
 /// The most requests at a time. A FIFO queue has one, which keeps the order.
 const REQUESTS: usize = 8;
-/// More bytes than a pointer to S3 has, with its attribute.
+/// An upper bound for the size of a pointer, which replaces a large body that is stored in S3, and its attribute.
 const POINTER_BYTES: usize = 512;
 
-/// Its task ends with the last clone.
+/// A handle to the background task that sends the batches. The task ends when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Sender {
     queue: Arc<SqsQueue>,
@@ -44,13 +44,14 @@ impl Sender {
         let group = envelope.message.headers.get(GROUP).and_then(|group| group.as_str()).map(str::to_owned);
         let (mut entry, bytes) = self.entry(body::encode(envelope, self.queue.options.base64)?).await?;
         if is_fifo(&self.queue.name) {
+            // A FIFO queue requires both. As in kombu, the group is `default` unless a header names one.
             entry = entry.message_group_id("default").message_deduplication_id(Uuid::new_v4());
         }
         if let Some(group) = group {
             entry = entry.message_group_id(group);
         }
         let (sent, outcome) = oneshot::channel();
-        // If this fails, so does the next line.
+        // If the background task has ended, this drops `sent`, and the next line reports that.
         let _ = self.waiting.send(Outgoing { entry, bytes, sent }).await;
         let outcome = outcome.await.map_err(|_| Error::Lost("the sender has ended".to_owned()))?;
         outcome.map_err(|error| self.error(error))
@@ -74,7 +75,7 @@ impl Sender {
         }
     }
 
-    /// An invalid message is a refusal: another attempt does not help.
+    /// Converts an error. An invalid message is reported as denied, since another attempt does not help.
     fn error(&self, error: RequestError) -> Error {
         self.queue.error(match error {
             RequestError::Invalid(reason) => RequestError::Denied(reason),
@@ -83,7 +84,7 @@ impl Sender {
     }
 }
 
-/// Waits for a free request, and fills it with the messages that wait by then. `next` is the first that did not fit.
+/// Waits until a request may start, and fills it with the waiting messages. `next` is the first one not yet in a batch.
 async fn send_batches(queue: Arc<SqsQueue>, mut outgoing: mpsc::Receiver<Outgoing>) {
     let requests = Arc::new(Semaphore::new(if is_fifo(&queue.name) { 1 } else { REQUESTS }));
     let mut next = outgoing.recv().await;

@@ -22,8 +22,9 @@ use crate::options::Options;
 #[derive(Clone)]
 pub struct SqsTransport {
     options: Arc<Options>,
-    /// Loaded by the first connection. All of them share its credentials and sockets.
+    /// Finds and creates queues. The first connection loads it, and all share its credentials and sockets.
     directory: Arc<OnceCell<Arc<Directory>>>,
+    /// The exchanges and bindings that this program has declared, since SQS has none.
     routes: Arc<Mutex<Routes>>,
 }
 
@@ -68,6 +69,7 @@ impl Transport for SqsTransport {
             && (feature != StandardFeature::LargeMessages || self.options.bucket.is_some())
     }
 
+    /// The longest visibility timeout of the consumed queues, or the configured one while none is known (0).
     fn visibility_timeout(&self) -> Option<Duration> {
         let known = self.directory.get().map(|directory| directory.longest_timeout.load(Ordering::Relaxed));
         let seconds = known.filter(|seconds| *seconds > 0).unwrap_or(self.options.visibility_timeout);
@@ -83,6 +85,7 @@ impl Transport for SqsTransport {
         }
     }
 
+    /// Connects a worker. Its `terms`, such as whether it renews leases, apply to the queues that it opens from now on.
     async fn connect_for_tasks(&self, terms: LeaseTerms) -> Result<Arc<dyn Connection>, Error> {
         let connection = self.connect().await?;
         if let Some(directory) = self.directory.get() {

@@ -59,13 +59,13 @@ impl Accept {
         Accept { foreign, ..self.clone() }
     }
 
-    /// The same with the size limit of tasks, which is twice what RabbitMQ and Redis take.
+    /// A copy with the size limit for tasks: 1 GiB, twice the largest message of RabbitMQ and Redis.
     #[must_use]
     pub fn for_tasks(&self) -> Self {
         Accept { max_size: 1 << 30, ..self.clone() }
     }
 
-    /// The same with at most the default size, for messages that are decoded whole on receipt.
+    /// A copy limited to the default size, for messages that are decoded whole on receipt, such as control commands.
     #[must_use]
     pub fn for_commands(&self) -> Self {
         Accept { max_size: self.max_size.min(DEFAULT_SIZE), ..self.clone() }
@@ -77,8 +77,8 @@ impl Accept {
         matches!(content_type, "" | "application/data" | "application/text") || self.names(content_type)
     }
 
-    /// Whether this type is among those that were given. `auth`, Celery's serializer that signs, gives
-    /// `application/data`.
+    /// Whether `accept_content` lists this type. Unlike [`allows`](Accept::allows), this is true for `application/data`
+    /// only if it is listed, as it is for `auth`, Celery's serializer that signs messages.
     pub fn names(&self, content_type: &str) -> bool {
         let content_type = if content_type.is_empty() { "application/data" } else { content_type };
         self.content_types.iter().any(|accepted| accepted == content_type)
@@ -93,7 +93,7 @@ impl Accept {
             return Ok(());
         }
         let mut accepted = self.content_types.join(", ");
-        // Otherwise the error would suggest that another setting is enough.
+        // If the build lacks the serializer, the error says so, since changing `accept_content` would not be enough.
         if let Err(reason) = check_included(content_type) {
             accepted += &format!(", and {reason}");
         }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-/// Escapes the other characters of a document.
+/// Replaces DEL and all non-ASCII characters of a JSON document by `\uXXXX` escapes.
 pub fn ascii_json(json: &str) -> String {
     let mut ascii = String::with_capacity(json.len());
     for unit in json.encode_utf16() {
@@ -14,7 +14,7 @@ pub fn ascii_json(json: &str) -> String {
     ascii
 }
 
-/// A text with its quotes.
+/// Writes a text as a JSON string in ASCII, with its quotes.
 pub fn ascii_json_text(text: &str) -> String {
     let mut json = String::from('"');
     for character in text.chars() {

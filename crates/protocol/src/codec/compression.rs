@@ -21,7 +21,7 @@ pub(super) const NO_COMPRESSION: &str = "this program is built without celeriac'
 /// The memory limit for decompressing xz, in KiB. Its highest preset needs 65 MiB.
 #[cfg(feature = "compression")]
 const LZMA_MEMORY: u32 = 128 << 10;
-/// What tells the xz format from the older one.
+/// The first bytes of the xz format, which the older `.lzma` format lacks.
 #[cfg(feature = "compression")]
 const XZ_MAGIC: &[u8] = b"\xfd7zXZ\0";
 
@@ -122,7 +122,7 @@ impl Compression {
             Compression::Zstd => read(zstd::stream::read::Decoder::with_buffer(data)?, limit),
             #[cfg(feature = "compression")]
             Compression::Brotli => {
-                // Streams with large windows need up to 1 GiB of memory. Python refuses them, too.
+                // These first 7 bits mark a large window, which needs up to 1 GiB of memory. Python refuses it, too.
                 if data.first().is_some_and(|byte| byte & 0x7f == 0x11) {
                     return Err(io::Error::other("large windows are not supported"));
                 }

@@ -53,6 +53,7 @@ impl<'a> Reader<'a> {
         number.map(Value::Int).map_err(|_| cut_off())
     }
 
+    /// Reads any value but a number, after its marker.
     fn compound(&mut self, marker: Marker, depth: usize) -> Result<Value, DecodeError> {
         match marker {
             Marker::Null => Ok(Value::Null),
@@ -165,6 +166,7 @@ fn write_value(out: &mut Vec<u8>, value: &Value) -> Result<(), EncodeError> {
             Ok(())
         }
         Value::List(items) => write_node(out, Node::List(items)),
+        // This dict wraps JSON text of a value that only Python can hold. The nearest Rust value is written.
         Value::Map(_) if value.as_verbatim().is_some() => write_value(out, &value.approximate()),
         Value::Map(map) => write_map(out, map),
         Value::DateTime(_) | Value::Date(_) | Value::Time(_) | Value::Decimal(_) | Value::Uuid(_) => {

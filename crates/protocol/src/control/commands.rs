@@ -66,7 +66,7 @@ pub const REVOKING: [&str; 3] = ["revoke", "terminate", "revoke_by_stamped_heade
 /// The commands that pause and resume a queue.
 pub const PAUSING: [&str; 2] = ["pause_queue", "resume_queue"];
 
-/// Whether the broker keeps this command for workers that start later.
+/// Whether celeriac stores this command's effect in the broker, so that workers that start later obey it too.
 pub fn is_kept(name: &str) -> bool {
     REVOKING.contains(&name) || PAUSING.contains(&name)
 }

@@ -7,7 +7,7 @@ const MAX_PATTERN: usize = 4096;
 /// The maximum size of a compiled pattern in bytes. It also limits the time to compile and to match.
 const MAX_COMPILED: usize = 1 << 20;
 
-/// A compiled pattern. Look-around and backreferences are invalid, because their time has no limit.
+/// A compiled pattern. Look-around and backreferences are invalid, because matching them can take unbounded time.
 #[derive(Debug, Clone)]
 pub struct Pattern(Regex);
 
@@ -88,6 +88,7 @@ fn class(text: &str) -> Option<(String, &str)> {
         }
     }
     let regex = match (set.is_empty(), negated) {
+        // The regex crate refuses `[]`, so an empty intersection stands for a class that matches nothing.
         (true, false) => "[a&&b]".to_owned(),
         (true, true) => ".".to_owned(),
         (false, false) => format!("[{set}]"),

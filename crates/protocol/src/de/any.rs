@@ -1,4 +1,5 @@
-//! Reads a [`Value`] from any serde format. Types that serde lacks arrive as enum variants that a [`marker`] names.
+//! Reads a [`Value`] from any serde format. Types that serde lacks, such as dates, arrive as enum variants whose name
+//! is a constant of [`marker`] and whose content is text.
 
 use std::fmt;
 
@@ -25,6 +26,7 @@ impl<'de> Deserialize<'de> for Map {
     }
 }
 
+/// Builds a [`Value`]. It reserves memory for at most 4096 items, since the input can claim any size.
 struct AnyValue;
 
 impl<'de> Visitor<'de> for AnyValue {
@@ -106,7 +108,8 @@ impl<'de> Visitor<'de> for AnyValue {
         let (kind, content): (String, _) = access.variant()?;
         let text: String = content.newtype_variant()?;
         Ok(match kind.as_str() {
-            // Another format could name this variant too, so the text is not taken on trust.
+            // JSON that is to stay text. Any format could send this variant, so its syntax is checked. The depth limit
+            // of 0 keeps a list or dict undecoded.
             marker::VERBATIM => json::read(text.as_bytes(), 0, Foreign::Keep).map_err(A::Error::custom)?,
             marker::BIG_INT => Value::BigInt(text),
             marker::DATE_TIME => Value::DateTime(text),

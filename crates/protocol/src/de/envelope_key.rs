@@ -5,7 +5,8 @@ use serde::forward_to_deserialize_any;
 
 use crate::ValueError;
 
-/// A key of kombu's envelope. A map reads it as text, and a struct, which asks for the name of a field, gets an error.
+/// A key of kombu's envelope, `{"__type__": ..., "__value__": ...}`. A map reads it as text. A struct with a flattened
+/// field asks for an identifier and gets an error, so that it does not silently read the envelope as empty.
 pub(super) struct EnvelopeKey(pub Cow<'static, str>);
 
 impl IntoDeserializer<'_, ValueError> for EnvelopeKey {

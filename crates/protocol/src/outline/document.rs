@@ -1,5 +1,5 @@
-//! Prepares a body for reading its parts. A small body is decoded whole. Large JSON and msgpack are only checked, and
-//! large YAML is translated to JSON.
+//! Prepares a body for reading its *parts*, the values nested in it, one by one. A small body is decoded whole. Large
+//! JSON and msgpack are only checked, and large YAML is translated to JSON.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use crate::{EncodedBody, Value};
 /// A body of at most so many bytes is decoded whole, which is faster.
 pub const SMALL: usize = 64 << 10;
 
-/// A body whose syntax is checked. Its parts have the values that decoding it with [`Foreign::Keep`] gives.
+/// A body whose syntax is checked. In its parts, JSON that only Python can hold stays text ([`Foreign::Keep`]).
 #[derive(Debug)]
 pub struct Outline {
     form: Form,
@@ -30,7 +30,7 @@ impl Outline {
     /// Decompresses and checks a body.
     ///
     /// # Errors
-    /// Those of [`codec::decode`]. A part of msgpack that only Python reads fails when it is decoded.
+    /// Those of [`codec::decode`]. A msgpack type that only Python reads fails later, when its part is decoded.
     pub fn new(body: &EncodedBody, accept: &Accept) -> Result<Self, DecodeError> {
         let data = shared(codec::content(body, accept)?, &body.data);
         let text = || shared(codec::to_utf8(&data, &body.content_encoding), &data);
@@ -66,6 +66,7 @@ impl Outline {
 
     /// The items of the body of a task, `[args, kwargs, embed]`.
     pub fn task(&self) -> Option<[Part<'_>; 3]> {
+        // Taking a fourth item makes a longer list fail, without a scan of all of it.
         self.root().items()?.take(4).collect::<Vec<_>>().try_into().ok()
     }
 
@@ -75,7 +76,7 @@ impl Outline {
     }
 }
 
-/// What a conversion has made of `original`, without a copy.
+/// The result of decompressing or transcoding `original`, without a copy. A borrowed result is `original` unchanged.
 fn shared(converted: Cow<'_, [u8]>, original: &Bytes) -> Bytes {
     match converted {
         Cow::Borrowed(_) => original.clone(),

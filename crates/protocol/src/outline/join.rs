@@ -1,4 +1,5 @@
-//! Makes the body of a task from parts of other bodies. A part that is in the wanted format already is copied undecoded.
+//! Makes the body of a task from *parts*: values of other bodies, which may still be encoded. A part that is in the
+//! wanted format already is copied undecoded.
 
 use super::document::SMALL;
 use super::part::{Content, Part};
@@ -7,6 +8,7 @@ use crate::{EncodedBody, Value};
 
 /// The body `[args, kwargs, embed]`; `None` if the serializer does not support a value.
 pub fn join(parts: [Part<'_>; 3], serializer: Serializer) -> Option<EncodedBody> {
+    // The syntax of a list of three items. In msgpack, that is the one byte 0x93.
     let [start, between, end]: [&[u8]; 3] = match serializer {
         Serializer::Json => [b"[", b",", b"]"],
         Serializer::Msgpack => [b"\x93", b"", b""],
@@ -31,10 +33,11 @@ fn write(out: &mut Vec<u8>, part: Part<'_>, serializer: Serializer) -> Option<()
     Some(())
 }
 
-/// Writes YAML, indented to `column`. A large list or dict gets a line for each item (block style), because the parser
-/// holds all tokens of a list in brackets at once. Any other part takes one line.
+/// Writes YAML, indented to `column`. A large list or dict gets a line for each item (block style), because the YAML
+/// parser buffers all tokens of a list in brackets. Any other part takes one line.
 fn write_block(out: &mut Vec<u8>, part: Part<'_>, column: usize) -> Option<()> {
     let start = out.len();
+    // `mark` is `- ` for an item, `? ` for a key or `: ` for its value. The first continues the caller's line.
     let mut line = |mark: &[u8], part: Part<'_>| {
         if out.len() > start {
             out.resize(out.len() + column, b' ');

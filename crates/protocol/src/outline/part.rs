@@ -1,11 +1,11 @@
-//! A value inside a body.
+//! A *part*: a value inside the body of a message, which can be inspected without decoding the whole body.
 
 use std::borrow::Cow;
 
 use crate::Value;
 use crate::codec::{DecodeError, json, msgpack};
 
-/// A value that may still be encoded. Each look at its items scans it again.
+/// A value that may still be encoded. Each call that looks at its items scans the encoded bytes again.
 #[derive(Debug, Clone, Copy)]
 pub struct Part<'a> {
     pub(super) content: Content<'a>,
@@ -44,6 +44,7 @@ impl<'a> Part<'a> {
     pub fn entries(self) -> Option<Each<'a, (Cow<'a, str>, Self)>> {
         let inner = self.inner()?;
         Some(match self.content {
+            // Such a dict only wraps JSON text that a decoder has kept.
             Content::Decoded(value) if value.as_verbatim().is_some() => return None,
             Content::Decoded(value) => {
                 Box::new(value.as_map()?.iter().map(|(key, item)| (key.into(), item.into())))
@@ -71,7 +72,7 @@ impl<'a> Part<'a> {
     /// Decodes all of it.
     ///
     /// # Errors
-    /// When it is msgpack that only Python reads.
+    /// When it contains a msgpack type that only Python reads, such as an extension.
     pub fn value(self) -> Result<Cow<'a, Value>, DecodeError> {
         match self.content {
             Content::Decoded(value) => Ok(Cow::Borrowed(value)),
@@ -89,7 +90,7 @@ impl<'a> Part<'a> {
             Content::Json(text) if !text.contains('\\') => {
                 Some(text.strip_prefix('"')?.strip_suffix('"')?.into())
             }
-            // At the depth limit, a list or dict is not decoded in vain.
+            // The part is read as if at the depth limit, so that a list or dict is not decoded only to be dropped.
             _ => match (Part { depth: self.max_depth, ..self }).value().ok()?.into_owned() {
                 Value::String(text) => Some(text.into()),
                 _ => None,
@@ -97,7 +98,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// Encoded JSON as a value that [stays text](Value::as_verbatim).
+    /// Wraps undecoded JSON in a value that [is written out unchanged](Value::as_verbatim). `None` for other parts.
     pub fn to_verbatim(self) -> Option<Value> {
         if let Content::Json(text) = self.content { Some(Value::verbatim(text)) } else { None }
     }
@@ -111,7 +112,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// Makes the parts of the next level. The limit bounds the recursion of callers.
+    /// A constructor for the parts one level deeper. `None` at `max_depth`, which bounds the recursion of callers.
     fn inner(self) -> Option<impl Fn(Content<'a>) -> Self + use<'a>> {
         let Part { depth, max_depth, .. } = self;
         (depth < max_depth).then_some(move |content| Part { content, depth: depth + 1, max_depth })

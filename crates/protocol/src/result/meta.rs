@@ -147,6 +147,7 @@ impl TaskMeta {
                 "task_id" => meta.id = text("task_id", value)?.unwrap_or_default(),
                 "status" => status = text("status", value)?,
                 "result" => meta.result = value,
+                // Text with a lone surrogate arrives as undecoded JSON, which `approximate` turns into a string.
                 "traceback" => meta.traceback = text("traceback", value.approximate())?,
                 "children" => meta.children = list("children", value)?,
                 "date_done" => meta.date_done = text("date_done", value)?,

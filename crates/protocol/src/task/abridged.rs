@@ -23,7 +23,8 @@ pub(super) fn fields(body: &Outline) -> Result<Option<Map>, DecodeError> {
     body.root().entries().map(|entries| entries.map(field).collect()).transpose()
 }
 
-/// Puts the arguments of the `original` into a body that was made of its [`fields`].
+/// Puts the arguments of the `original` into a body that was made of its [`fields`]. Where the original has none or
+/// null, the converted body's empty ones stay.
 pub(super) fn complete(converted: EncodedBody, original: &Outline, accept: &Accept) -> Option<EncodedBody> {
     if original.is_decoded() {
         return Some(converted);
@@ -39,7 +40,8 @@ fn is_null(part: Part<'_>) -> bool {
     part.encoded_size() <= "null".len() && part.value().is_ok_and(|value| value.is_null())
 }
 
-/// Decodes as much of a part as its `repr` shows. `room` is the number of values left; each takes a byte at least.
+/// Decodes as much of an encoded value as its `repr` shows. `room` is how many more values fit: each takes at least one
+/// of the [`MAX_LENGTH`] bytes. Texts stay longer than that, so that the `repr` still marks them with `...`.
 fn abridge(part: Part<'_>, level: usize, room: &mut usize) -> Value {
     let Some(left) = room.checked_sub(1) else { return Value::Null };
     *room = left;

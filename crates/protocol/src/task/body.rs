@@ -5,7 +5,7 @@ use super::error::{TaskError, invalid};
 use crate::codec::{self, Accept, Compression, DecodeError, EncodeError, Foreign, Node, Serializer, json};
 use crate::{EncodedBody, Map, Signature, Value};
 
-/// How many levels of packed steps are decoded. Deeper ones stay JSON text.
+/// How many levels of packed steps are decoded: the default of 128, less the body and `embed`. Deeper ones stay text.
 const PACKED_DEPTH: usize = 126;
 
 /// The arguments of a task, and the calls that follow it.
@@ -69,6 +69,7 @@ impl Body {
                 Value::List(signatures.iter().map(item).collect())
             }
         };
+        // Packed steps are JSON text, so other serializers need them decoded.
         let unpacked = (serializer != Serializer::Json).then(|| Embed::unpack(self.embed.chain.clone()));
         let mut embed = Map::with_capacity(4);
         embed.insert("callbacks", list(&self.embed.callbacks));
@@ -81,8 +82,8 @@ impl Body {
 }
 
 impl EncodedBody {
-    /// Decodes the body of a task of protocol 2. [`Accept::with_foreign`] applies to its arguments. The calls that follow
-    /// are only passed on, so they [keep](Foreign::Keep) the values that only Python has.
+    /// Decodes the body of a task of protocol 2. [`Accept::with_foreign`] decides what becomes of arguments that only
+    /// Python can hold. The calls that follow are only passed on, so such values [stay JSON](Foreign::Keep) in them.
     ///
     /// # Errors
     /// When its content type is not accepted, it cannot be decoded, or it is not `[args, kwargs, embed]`.
@@ -110,6 +111,7 @@ impl Body {
         let shape = || TaskError::Invalid("the body must be [args, kwargs, embed]".to_owned());
         let Value::List(items) = value else { return Err(shape()) };
         let Ok([mut args, mut kwargs, embed]) = <[Value; 3]>::try_from(items) else { return Err(shape()) };
+        // Decoding has kept such values as text in the arguments too. These are one level deep in the body.
         if accept.foreign != Foreign::Keep {
             for arguments in [&mut args, &mut kwargs] {
                 arguments.read_verbatim(accept.max_depth.saturating_sub(1), accept.foreign).map_err(

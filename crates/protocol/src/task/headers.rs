@@ -52,7 +52,8 @@ pub struct TaskHeaders {
     pub stamped_headers: Option<Vec<String>>,
     /// The stamps.
     pub stamps: Map,
-    /// All other headers, unchanged: those that the caller has added. The name `celeriac_originals` is reserved.
+    /// All other headers, unchanged: those that the caller has added. The reserved name `celeriac_originals` keeps the
+    /// values of mistyped headers for [`into_map`](Self::into_map).
     pub other: Map,
 }
 
@@ -74,8 +75,8 @@ impl TaskHeaders {
         self.shadow.as_deref().unwrap_or(&self.task)
     }
 
-    /// Reads the headers of protocol 2. Where Celery accepts a value that does not fit its field, the field gets the
-    /// nearest value, and [`into_map`](Self::into_map) returns the original unless the field has changed.
+    /// Reads the headers of protocol 2. Celery accepts values of the wrong type, such as a number for an id. The field
+    /// then gets a converted value, and [`into_map`](Self::into_map) returns the original unless the field has changed.
     ///
     /// # Errors
     /// When a required field is absent, or the name, the id or a time is unusable.
@@ -98,7 +99,7 @@ impl TaskHeaders {
                 "group_index" => headers.group_index = integer("group_index", value)?,
                 "retries" => headers.retries = count("retries", value)?,
                 "timelimit" => {
-                    headers.float_limits = floats(&value);
+                    headers.float_limits = whole_floats(&value);
                     (headers.time_limit, headers.soft_time_limit) = limits(value)?;
                 }
                 "root_id" => headers.root_id = text("root_id", value)?,
@@ -123,6 +124,7 @@ impl TaskHeaders {
                         value => return Err(invalid("stamps", "dict", &value)),
                     }
                 }
+                // A sender must not set the reserved header.
                 unfit::ORIGINALS => {}
                 _ => other.push((key, value)),
             }
@@ -190,7 +192,7 @@ fn text(field: &str, value: Value) -> Result<Option<String>, TaskError> {
 fn integer(field: &str, value: Value) -> Result<Option<i64>, TaskError> {
     match value {
         Value::Int(number) => Ok(Some(number)),
-        // JavaScript has a single type for all numbers.
+        // JavaScript clients may send an integer as a float. Below 1e15, a float holds every integer exactly.
         Value::Float(number) if number.fract() == 0.0 && number.abs() < 1e15 => Ok(Some(number as i64)),
         value if !value.is_true() => Ok(None),
         value => Err(invalid(field, "int", &value)),
@@ -212,6 +214,7 @@ fn moment(field: &str, value: Value) -> Result<Option<DateTime<Utc>>, TaskError>
     }
 }
 
+/// Reads `timelimit`, which is `[hard, soft]` in seconds. Zero means no limit.
 fn limits(value: Value) -> Result<(Option<f64>, Option<f64>), TaskError> {
     let seconds = |value: &Value| match value {
         Value::Null => Ok(None),
@@ -228,7 +231,7 @@ fn limits(value: Value) -> Result<(Option<f64>, Option<f64>), TaskError> {
     }
 }
 
-fn floats(limits: &Value) -> [bool; 2] {
+fn whole_floats(limits: &Value) -> [bool; 2] {
     let is_float = |limit: &Value| matches!(limit, Value::Float(limit) if limit.fract() == 0.0);
     match limits.as_list() {
         Some([hard, soft]) => [is_float(hard), is_float(soft)],

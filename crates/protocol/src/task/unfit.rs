@@ -1,16 +1,16 @@
 //! Celery's own headers with values that do not fit their fields, such as an id that is a number.
 //!
-//! Celery checks few types (`celery/worker/request.py`). So Rust works with the nearest value, and the task and each
-//! copy of its message get the original.
+//! Celery checks few types (`celery/worker/request.py`). So Rust works with a *stand-in*, the nearest value of the
+//! right type, while the task and each copy of its message get the *original*.
 
 use crate::{Map, Value};
 
-/// The header, in memory only, that has each original with the value that stands in for it.
+/// An internal header, never sent, that maps the name of each such header to `[original, stand-in]`.
 pub(super) const ORIGINALS: &str = "celeriac_originals";
 
-/// The value that stands in for a header's. `None` if it fits, or nothing can stand in for it.
+/// The stand-in for the value of a header. `None` if the value fits, is false in Python, or has no stand-in.
 pub(super) fn nearest(name: &str, value: &Value) -> Option<Value> {
-    // `None` if the value is a whole number in the range; else the number that its text spells, or null.
+    // The stand-in for an integer: `None` for a whole number in the range, else the number in its text, or null.
     let whole = |min: f64, max: f64| {
         let fits = |number: &f64| number.fract() == 0.0 && (min..=max).contains(number);
         value.as_f64().filter(fits).is_none().then(|| number(value).filter(fits).into())
@@ -25,6 +25,7 @@ pub(super) fn nearest(name: &str, value: &Value) -> Option<Value> {
         ) => value.as_str().is_none().then(|| value.to_name().into()),
         ("retries" | "replaced_task_nesting", _) => whole(0.0, u32::MAX.into()),
         ("group_index", Value::Int(_)) | ("stamps", Value::Map(_)) => None,
+        // Within this range, a float holds every integer exactly.
         ("group_index", _) => whole(-1e14, 1e14),
         ("timelimit", Value::List(limits)) => {
             let fits = |limit: &Value| limit.is_null() || limit.as_f64().as_ref().is_some_and(is_limit);
@@ -40,12 +41,12 @@ pub(super) fn nearest(name: &str, value: &Value) -> Option<Value> {
     }
 }
 
-/// The number in a value of any type, such as `"3"`.
+/// The number in a value of any type, such as `"3"`. `to_name` gives the text of any scalar.
 fn number(value: &Value) -> Option<f64> {
     value.to_name()?.trim().parse().ok()
 }
 
-/// Pairs each original with its value in `written`.
+/// Builds the value of [`ORIGINALS`]. `written` are the headers as Rust would write them, with the stand-ins.
 pub(super) fn keep(originals: Map, mut written: Map) -> Map {
     let pairs = originals.into_iter().map(|(name, original)| {
         let stand_in = written.remove(&name).unwrap_or_default();

@@ -1,10 +1,10 @@
-//! Finds a value whose text Python's constructor refuses. Python could not read the whole message or result with it.
+//! Finds a date, decimal or the like whose text Python refuses. One such value makes a whole message unreadable there.
 
 use super::{Value, ValueError};
 use crate::{repr, time};
 
 impl Value {
-    /// Checks all values inside that a program makes from text.
+    /// Checks, recursively, the values that hold text, which a Rust program can set to anything.
     ///
     /// # Errors
     /// For an invalid `Decimal`, date, time, `UUID` or big integer.
@@ -17,6 +17,7 @@ impl Value {
             Value::Decimal(text) => (text, is_decimal(text)),
             // kombu reads a date as a datetime.
             Value::DateTime(text) | Value::Date(text) => (text, is_datetime(text)),
+            // A time is valid if it is valid on an arbitrary day.
             Value::Time(text) => (text, is_datetime(&format!("2000-01-02T{text}"))),
             Value::Uuid(text) => (text, uuid::Uuid::try_parse(text).is_ok()),
             _ => return Ok(()),
@@ -32,6 +33,7 @@ fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+/// Whether `Decimal()` accepts the text: a float with optional underscores, or `NaN` or `sNaN` with optional digits.
 fn is_decimal(text: &str) -> bool {
     let text = text.trim().replace('_', "").to_ascii_lowercase();
     let word =
@@ -39,7 +41,8 @@ fn is_decimal(text: &str) -> bool {
     text.parse::<f64>().is_ok() || matches!(word, "nan" | "snan")
 }
 
-/// Python also has offsets with seconds, and aware times at the ends of its calendar.
+/// Whether `datetime.fromisoformat` accepts the text. Beyond [`time::parse`], it takes offsets with seconds, times
+/// whose offset moves them out of the years 1 to 9999, and dates without hyphens.
 fn is_datetime(text: &str) -> bool {
     let has_offset = |(local, offset): (&str, &str)| {
         local.contains(':') && time::parse(local).is_some() && offset.split([':', '.']).all(is_digits)

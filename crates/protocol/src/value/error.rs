@@ -1,4 +1,4 @@
-//! The error of a conversion. Its readers are Python's callers, so it names types as Python does.
+//! The error of a conversion. Python programs that call a Rust task see it, so it names types as Python does.
 
 use std::fmt::Display;
 
@@ -33,7 +33,7 @@ impl serde::ser::Error for ValueError {
     }
 }
 
-/// Translates what serde's own visitors expect.
+/// Translates serde's description of an expected type, such as "a sequence", to Python's name for it.
 fn type_name(expected: &str) -> &str {
     match expected {
         _ if range(expected).is_some() => "int",
@@ -48,7 +48,7 @@ fn type_name(expected: &str) -> &str {
     }
 }
 
-/// The values of an integer type such as `u8`.
+/// Describes the range of an integer type, such as "int from 0 to 255" for `u8`. `None` for any other text.
 fn range(integer: &str) -> Option<String> {
     let (sign, bits) = integer.split_at_checked(1)?;
     let bits = if bits == "size" { usize::BITS } else { bits.parse().ok()? };

@@ -69,7 +69,7 @@ impl<K: Into<Cow<'static, str>>> FromIterator<(K, Value)> for Map {
 }
 
 impl Map {
-    /// Like `FromIterator`, but it keeps the memory of the entries.
+    /// Like `FromIterator`, but it reuses the vector unless a key is repeated.
     pub(crate) fn from_entries(entries: Vec<(Cow<'static, str>, Value)>) -> Self {
         if is_unique(&entries) {
             return Map(entries);
@@ -89,10 +89,10 @@ impl Map {
     }
 }
 
-/// Compares pairs only among few keys, because a malicious body may have a million.
+/// Whether no key is repeated. Few keys are compared in pairs. Many use a hash set, since a body may have a million.
 fn is_unique(entries: &[(Cow<'static, str>, Value)]) -> bool {
     if entries.len() < 32 {
-        // Most keys differ in their length or an end, and are then compared with no other.
+        // A key is compared with the earlier ones only if one of them has the same fingerprint, which is rare.
         let mut seen = [false; 256];
         return entries.iter().enumerate().all(|(at, (key, _))| {
             let may_repeat = std::mem::replace(&mut seen[usize::from(fingerprint(key))], true);

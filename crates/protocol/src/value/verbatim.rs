@@ -6,10 +6,10 @@ use std::borrow::Cow;
 use super::{Map, Value};
 use crate::codec::{DecodeError, Foreign, json};
 
-/// The only key of the dict that holds the JSON. Decoders allocate such a key, and only a borrowed one counts, so no
-/// sender can make a dict pass for JSON text.
+/// The only key of the dict that holds the JSON. Only a `Cow::Borrowed` key is recognized. A key from a message is
+/// `Cow::Owned`, so no sender can forge a verbatim value.
 const KEY: &str = "__celeriac_json__";
-/// How many further levels an approximation reads.
+/// How many levels of a verbatim value [`Value::approximate`] decodes. Deeper ones become strings.
 const MAX_DEPTH: usize = 384;
 
 impl Value {
@@ -19,7 +19,7 @@ impl Value {
         self.as_map()?.as_verbatim()
     }
 
-    /// A copy in which [JSON text](Self::as_verbatim) is read as by [`Foreign::Approximate`].
+    /// A copy in which each [verbatim value](Self::as_verbatim) becomes the nearest plain one, such as a dict.
     #[must_use]
     pub fn approximate(&self) -> Value {
         match (self, self.as_verbatim()) {
@@ -34,7 +34,7 @@ impl Value {
         }
     }
 
-    /// Replaces all JSON text by what a reader with these limits makes of it.
+    /// Parses all verbatim values in place. `foreign` says whether what Rust cannot hold is an error or approximated.
     pub(crate) fn read_verbatim(&mut self, max_depth: usize, foreign: Foreign) -> Result<(), DecodeError> {
         let read = |item: &mut Value| item.read_verbatim(max_depth.saturating_sub(1), foreign);
         if let Some(text) = self.as_verbatim() {
@@ -47,7 +47,7 @@ impl Value {
         Ok(())
     }
 
-    /// The text by which Rust knows an id or a name of any type. Lists and dicts have none.
+    /// The text for an id or a name that Python has sent as any type. `None` for null, booleans, lists and plain dicts.
     #[doc(hidden)]
     pub fn to_name(&self) -> Option<String> {
         match self {
@@ -64,6 +64,7 @@ impl Value {
             Value::Bytes(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
             Value::Int(_) | Value::Float(_) => Some(crate::repr::value(self)),
             _ => {
+                // A registered type is named by its content, `__value__`, or else by its whole JSON.
                 let (json, value) = (self.as_verbatim()?, self.approximate());
                 let content = value.as_map().and_then(|envelope| envelope.get("__value__"));
                 content.unwrap_or(&value).to_name().or_else(|| Some(json.to_owned()))
@@ -81,7 +82,7 @@ impl Map {
         self.text_under_own_key(KEY)
     }
 
-    /// The text of the only entry, if that has this key and comes from no message.
+    /// The text of the only entry, if it has this key and the key is borrowed, so that it comes from no message.
     pub(crate) fn text_under_own_key(&self, key: &str) -> Option<&str> {
         match self.0.as_slice() {
             [(Cow::Borrowed(only), Value::String(text))] if *only == key => Some(text),

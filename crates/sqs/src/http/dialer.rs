@@ -16,12 +16,12 @@ use tower::ServiceExt;
 use super::stream::Stream;
 use crate::options::ClientConfig;
 
-/// The host to which `AWS_CONTAINER_CREDENTIALS_RELATIVE_URI` is relative.
+/// The address at which ECS serves a container's credentials (`AWS_CONTAINER_CREDENTIALS_RELATIVE_URI`).
 const ECS_AGENT: &str = "169.254.170.2";
 
 pub(super) struct Dialer {
     tls: Tls,
-    /// The proxies of `client-config`. They replace those of the environment, and `NO_PROXY` too.
+    /// The proxies of the transport option `client-config`. They replace those of the environment, and `NO_PROXY` too.
     configured: Option<Matcher>,
     of_environment: Matcher,
     container_credentials: Option<Uri>,
@@ -29,6 +29,7 @@ pub(super) struct Dialer {
 
 impl Dialer {
     pub(super) fn new(config: &ClientConfig, authorities: Option<&str>) -> Result<Self, String> {
+        // The client certificate, its key and the CA file, under the names that `Tls` reads from broker URLs.
         let own =
             ["ssl_certfile", "ssl_keyfile"].into_iter().zip(config.certificate.iter().map(String::as_str));
         let files = own.chain(authorities.map(|file| ("ssl_ca_certs", file)));
@@ -49,6 +50,7 @@ impl Dialer {
         Ok(Dialer { tls, configured, of_environment: Matcher::from_env(), container_credentials })
     }
 
+    /// Connects for a URL. A proxy forwards plain HTTP itself, and opens a `CONNECT` tunnel for HTTPS.
     pub(super) async fn connect(self: Arc<Self>, url: Uri) -> io::Result<Stream> {
         let Some(proxy) = self.proxy(&url) else { return self.connect_directly(url).await };
         if !is_secure(&url) {
@@ -68,7 +70,7 @@ impl Dialer {
         self.encrypt(&url, stream.into_inner()).await
     }
 
-    /// The header for a request that a proxy forwards. One in a tunnel must not have it: the service would read it.
+    /// The `Proxy-Authorization` header for plain HTTP. A tunnelled request gets none, since the service would see it.
     pub(super) fn proxy_authorization(&self, url: &Uri) -> Option<HeaderValue> {
         self.proxy(url).filter(|_| !is_secure(url))?.basic_auth().cloned()
     }
@@ -76,7 +78,7 @@ impl Dialer {
     fn proxy(&self, url: &Uri) -> Option<Intercept> {
         match &self.configured {
             Some(proxies) => proxies.intercept(url),
-            // A proxy on another host cannot reach it.
+            // A proxy on another host cannot reach this host's loopback address.
             None if is_loopback(host(url)) => None,
             // As `ContainerMetadataFetcher` in `botocore/utils.py`. A proxy would read the container's token.
             None if self.serves_container_credentials(url) => None,

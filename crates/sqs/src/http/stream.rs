@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 pub(super) struct Stream {
     io: Pin<Box<dyn Io>>,
-    /// Whether a proxy forwards the requests, which then have whole URLs.
+    /// Whether the peer is a proxy that forwards plain HTTP. hyper then puts the absolute URL into each request line.
     is_proxy: bool,
 }
 

@@ -4,23 +4,25 @@ use std::time::Duration;
 
 use super::values::{UNKNOWN, flag, host_label, is_http_url, timeout, whole};
 
-/// What is `None` comes from the environment or the profile.
+/// A field that is `None` takes its value from the environment or the AWS profile.
 #[derive(Clone)]
 pub(crate) struct ClientConfig {
     pub connect_timeout: Duration,
     pub read_timeout: Duration,
-    /// It replaces every other region.
+    /// Overrides the regions of the transport options and of predefined queues.
     pub region: Option<String>,
     pub fips: Option<bool>,
     pub dual_stack: Option<bool>,
+    /// Whether to ignore the endpoint URLs that the environment or the profile sets.
     pub ignores_endpoints: Option<bool>,
     /// The attempts of a request, including the first.
     total_attempts: Option<u32>,
     retries: Option<u32>,
+    /// Whether the SDK retries in its mode `adaptive`, which also limits the rate of requests.
     pub is_adaptive: Option<bool>,
     pub http_proxy: Option<String>,
     pub https_proxy: Option<String>,
-    /// The file of the certificate, and that of its key unless the first has it.
+    /// The paths of the client certificate and, unless that file contains it, of its key.
     pub certificate: Vec<String>,
 }
 

@@ -19,12 +19,13 @@ pub(super) struct Received {
     id: String,
     pub handle: String,
     time: SystemTime,
+    /// Where the body is in S3, if it was too large for the queue.
     pointer: Option<Pointer>,
     message: Message,
 }
 
 impl Received {
-    /// `None` for a message that cannot be settled.
+    /// `None` for a message without an id or a receipt handle, which cannot be settled.
     pub(super) fn new(message: Message) -> Option<Self> {
         Some(Received {
             id: message.message_id.clone()?,
@@ -43,7 +44,8 @@ impl Received {
         self.message.attributes()?.get(&MessageGroupId)
     }
 
-    /// `None` if the message is in S3 and cannot be read now. It is delivered again when its lease ends.
+    /// Decodes the message, and builds the receipt by which it is settled. `None` if its body is in S3 and cannot be
+    /// read now. It is delivered again when its lease ends.
     pub(super) async fn read(&self, queue: &SqsQueue) -> Option<Leased> {
         let Received { id, handle, time, pointer, message } = self;
         let plain = || message.body().unwrap_or_default().as_bytes().to_vec();
@@ -51,7 +53,7 @@ impl Received {
             None => (plain(), None),
             Some(pointer) => match load(queue, pointer).await {
                 Ok(body) => (body, Some(pointer.key.clone())),
-                // The worker logs and rejects the pointer, like any message that is no task.
+                // The object is gone. The pointer becomes the body, which the worker logs and rejects as no task.
                 Err(RequestError::Missing(_)) => (plain(), None),
                 Err(error) => {
                     tracing::error!(
@@ -66,7 +68,7 @@ impl Received {
             message.attributes().and_then(|all| all.get(&ApproximateReceiveCount)?.parse().ok()).unwrap_or(1);
         let mut envelope = body::decode(body);
         envelope.redelivered |= count > 1;
-        // kombu does not put the group into a header, where the sender of a retry looks for it.
+        // A retry takes its message group from this header, which kombu does not set.
         if let Some(group) = self.group() {
             envelope.message.headers.insert(GROUP, group.clone());
         }
@@ -74,9 +76,11 @@ impl Received {
             details::add(&mut envelope, message, &queue.url);
         }
         let backoff = backoff(queue, &envelope, count).unwrap_or(Backoff::None);
+        // Older kombu leaves rejected messages in the queue. One that has reached its delivery limit is exempt.
         let is_kept = queue.keeps_rejected && envelope.message.headers.get(DEAD_LETTER_REASON).is_none();
         let receipt = Receipt { handle: handle.clone(), received: *time, object, backoff, is_kept };
-        // Without renewals, a message that comes again is meant to run beside its first delivery.
+        // The consumer skips a repeat of an id that it holds. Without lease renewal, a redelivery must run as on
+        // Celery, so each delivery gets its own id.
         let id = if queue.renews { id.clone() } else { format!("{id} {count}") };
         Some(Leased { id, receipt: receipt.encode(), envelope })
     }
@@ -93,7 +97,8 @@ async fn load(queue: &SqsQueue, pointer: &Pointer) -> Result<Vec<u8>, RequestErr
     }
 }
 
-/// What happens if this delivery fails (`kombu/transport/SQS`, `apply_backoff_policy`).
+/// When the task returns if its delivery number `count` is rejected (`kombu/transport/SQS`, `apply_backoff_policy`).
+/// `None` unless it is among the `backoff_tasks` of a predefined queue.
 fn backoff(queue: &SqsQueue, envelope: &Envelope, count: u32) -> Option<Backoff> {
     let own = queue.options.predefined.get(&queue.name).filter(|own| !own.backoff_policy.is_empty())?;
     let task = envelope.message.headers.get("task")?.as_str()?;

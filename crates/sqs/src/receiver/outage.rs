@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::RequestError;
 use crate::queue::SqsQueue;
 
-/// The longest outage that does not end the connection. With a shorter lease, it is as long as that.
+/// The longest outage that does not end the connection. If the queue's lease is shorter, that is the limit.
 const OUTAGE: Duration = Duration::from_secs(60);
 
 /// Repeats a request as long as leases may still be valid.

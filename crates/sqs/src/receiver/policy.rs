@@ -1,4 +1,5 @@
-//! What the queue and the worker's permissions mean for received messages.
+//! Tracks whether a queue has a redrive policy, by which SQS moves a message to a dead-letter queue after some
+//! deliveries, and whether the worker may change visibility. Both decide how messages are requeued or rejected.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -45,7 +46,7 @@ impl QueueRules {
         self.may_change_visibility.load(Relaxed)
     }
 
-    /// Notes the answer to `ChangeMessageVisibility`, and returns whether it differs from the last one.
+    /// Records whether SQS has allowed `ChangeMessageVisibility`, and returns whether that has changed.
     pub(super) fn allow_visibility(&self, is_allowed: bool) -> bool {
         self.may_change_visibility.swap(is_allowed, Relaxed) != is_allowed
     }

@@ -4,16 +4,16 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-/// Sessions keep it as text.
+/// The shared consumer code keeps a receipt as an opaque string, so this is encoded as JSON.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Receipt {
     /// SQS's receipt handle.
     pub handle: String,
     pub received: SystemTime,
-    /// The key of the message in the bucket.
+    /// The S3 key of a large message's body, which is deleted together with the message.
     pub object: Option<String>,
     pub backoff: Backoff,
-    /// Whether it stays in its queue after any rejection.
+    /// Whether the message stays in its queue after any rejection, as with kombu before 5.7.
     pub is_kept: bool,
 }
 
@@ -22,7 +22,7 @@ pub(super) struct Receipt {
 pub(super) enum Backoff {
     /// The policy is not for this task.
     None,
-    /// It has no entry for this number of deliveries.
+    /// The policy has no delay for this number of deliveries, so the queue's visibility timeout applies.
     QueueTimeout,
     Seconds(u32),
 }
@@ -36,13 +36,13 @@ impl Receipt {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// The seconds for which a rejected message stays hidden. kombu leaves the queue's timeout running, which began
-    /// when the message was received.
+    /// The seconds for which a rejected message stays hidden. Without a backoff delay, that is the rest of the queue's
+    /// visibility timeout, counted from the delivery, as in kombu.
     pub(super) fn delay(&self, queue_timeout: u32) -> u32 {
         let age = self.received.elapsed().unwrap_or_default().as_secs();
         match self.backoff {
             Backoff::Seconds(seconds) => seconds,
-            // SQS refuses a timeout that ends more than 12 hours after the receipt, so the age is rounded up.
+            // SQS refuses a timeout that ends more than 12 hours after the delivery, so the age is rounded up.
             _ => u64::from(queue_timeout).saturating_sub(age + 1) as u32,
         }
     }

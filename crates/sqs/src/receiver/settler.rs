@@ -13,13 +13,13 @@ use super::receipt::{Backoff, Receipt};
 use crate::error::RequestError;
 use crate::queue::{Outcomes, SqsQueue};
 
-/// The longest time for which acknowledgements wait for S3.
+/// How long acknowledgements wait at most for the deletion of large bodies in S3. A short lease lowers this.
 const MAX_CLEANUP: Duration = Duration::from_secs(10);
 /// The least time for an attempt, however short a lease is.
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Settler {
-    /// Its timeout leaves time for a second attempt within a lease.
+    /// The queue, with a request timeout that leaves time for a second attempt within a lease.
     queue: SqsQueue,
     pub policy: QueueRules,
 }
@@ -36,18 +36,17 @@ impl Settler {
         };
         queue.longest_timeout.fetch_max(queue_timeout, Ordering::Relaxed);
         if queue.options.lease.is_none() {
-            // The messages of Celery's worker return after that timeout.
+            // A dead worker's messages must return no later than on Celery. 2 s is the shortest lease allowed.
             queue.lease = Duration::from_secs(queue.lease.as_secs().min(u64::from(queue_timeout)).max(2));
         }
         let limit = queue.options.client.read_timeout.min(MIN_TIMEOUT.max(queue.lease / 4));
         let settler = Settler { queue: queue.with_timeout(limit), policy };
-        // A worker that may not extend leases has to know that before it asks for a short one. No message has
-        // this handle.
+        // Tests the permission with a made-up handle. A worker that may not extend leases must not ask for short ones.
         let _ = settler.try_hide(&[("permission-check", 0)]).await;
         Ok(settler)
     }
 
-    /// Hides messages for some seconds from now, and returns which of them may still be held.
+    /// Hides each receipt handle's message for so many seconds, and returns for each whether it may still be held.
     pub(super) async fn hide(&self, entries: &[(&str, u32)]) -> Result<Vec<bool>, Error> {
         self.settle("ChangeMessageVisibility", || self.try_hide(entries)).await
     }
@@ -55,7 +54,7 @@ impl Settler {
     pub(super) async fn delete(&self, receipts: Vec<Receipt>) -> Result<(), Error> {
         let handles: Vec<_> = receipts.iter().map(|receipt| receipt.handle.as_str()).collect();
         let deleted = self.settle("DeleteMessage", || self.queue.delete_messages(&handles)).await?;
-        // A message that is delivered again still needs its object.
+        // A message that was not deleted comes again, and still needs its body in S3.
         let keys = receipts
             .into_iter()
             .zip(deleted)
@@ -71,8 +70,8 @@ impl Settler {
         Ok(())
     }
 
-    /// As in kombu 5.7, a message stays if a backoff policy retries it, or if SQS may move it to a dead-letter queue.
-    /// With an older kombu, all stay.
+    /// Deletes rejected messages. As in kombu 5.7, a message stays instead if a backoff policy retries it, or if SQS
+    /// may move it to a dead-letter queue. With an older kombu, all stay, and their receipts say so by `is_kept`.
     pub(super) async fn reject(&self, receipts: Vec<Receipt>) -> Result<(), Error> {
         let (all_stay, queue_timeout) = match self.policy.read(&self.queue).await {
             Ok(found) => (found.has_redrive_policy, found.visibility_timeout),
@@ -92,8 +91,8 @@ impl Settler {
         self.delete(unwanted).await
     }
 
-    /// One attempt of [`hide`](Self::hide). A refusal is no failure: kombu needs no such permission, and relies on the
-    /// queue's timeout.
+    /// One attempt of [`hide`](Self::hide). A missing permission is recorded and counts as success, because kombu works
+    /// without it: the queue's visibility timeout then applies.
     async fn try_hide(&self, entries: &[(&str, u32)]) -> Outcomes {
         let outcomes = self.queue.change_visibility(entries).await;
         let refusal = match &outcomes {

@@ -13,7 +13,7 @@ pub(super) struct Environment {
 
 /// A loader for the profile of the options.
 pub(super) fn loader(options: &Options) -> ConfigLoader {
-    // The SDK would panic at settings of retries that botocore takes, such as the mode `legacy`.
+    // A fixed retry configuration keeps the SDK from reading one: it panics at botocore's mode `legacy`, for example.
     let loader = aws_config::defaults(BehaviorVersion::latest()).retry_config(RetryConfig::standard());
     options.profile.iter().fold(loader, ConfigLoader::profile_name)
 }
@@ -33,12 +33,13 @@ impl Environment {
         self.of_service("sqs", name)
     }
 
-    /// The endpoint of a service. `given` stands for its variable.
+    /// The endpoint URL of a service: `given`, from a transport option, or else that of the environment or the profile.
+    /// `None` with `ignore_configured_endpoint_urls`.
     pub(super) fn endpoint(&self, service: &str, given: Option<String>) -> Option<String> {
         given.or_else(|| self.of_service(service, "endpoint_url")).filter(|_| !self.ignores_endpoints)
     }
 
-    /// Like [`text`](Self::text), but the variable or the section of the service comes first.
+    /// Like [`text`](Self::text), but `AWS_NAME_SERVICE`, or the service's section of the profile, takes precedence.
     fn of_service(&self, service: &str, name: &str) -> Option<String> {
         let variable = format!("AWS_{}", name.to_ascii_uppercase());
         let key =

@@ -1,6 +1,7 @@
 //! Reads JSON as Python writes it. `json.dumps` goes beyond the standard with NaN and the infinities,
-//! integers of any size, floats that overflow to infinity, and lone surrogates. A strict parser refuses or
-//! rounds these.
+//! integers of any size, floats that overflow to infinity, and lone surrogates. A strict parser refuses or rounds
+//! these. [`Foreign`] says what becomes of a value that [`Value`] cannot hold: an error (`Refuse`, `Dict`), its JSON
+//! text for passing on (`Keep`), or a stand-in for display (`Approximate`).
 
 pub(crate) mod parts;
 mod plain;
@@ -38,8 +39,8 @@ fn plain(bytes: &[u8]) -> Option<usize> {
     let ends = |byte: u8| byte == b'"' || byte == b'\\' || byte < 0x20;
     let (words, rest) = bytes.as_chunks::<8>();
     for (index, word) in words.iter().enumerate() {
-        // Eight bytes at once. The lowest bit that is set belongs to the first match: a borrow only affects
-        // the bytes after it.
+        // Tests eight bytes at once: `below` sets the high bit of each byte that is less than `limit`. The lowest such
+        // bit marks the first match, since a borrow of the subtraction only affects later bytes.
         const ONES: u64 = u64::MAX / 0xFF;
         let word = u64::from_le_bytes(*word);
         let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word;
@@ -58,7 +59,7 @@ struct Reader<'a> {
     at: usize,
     max_depth: usize,
     foreign: Foreign,
-    /// Whether the last string has lost a lone surrogate that has to be kept.
+    /// Whether a lone surrogate in the last string became U+FFFD under [`Foreign::Keep`], which then keeps the JSON.
     has_lost_surrogate: bool,
 }
 
@@ -135,6 +136,7 @@ impl<'a> Reader<'a> {
             if open.last() == Some(&b'}') {
                 self.key()?;
             }
+            // Only the items of the outermost list count.
             items += usize::from(open == *b"]");
         }
     }
@@ -182,7 +184,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The value that a dict stands for. It began at `start`.
+    /// Converts a dict that is kombu's envelope (`__type__` and `__value__`) to the value in it. `foreign` decides
+    /// about an unknown type. The JSON of the dict begins at `start`.
     fn open(&self, map: Map, start: usize) -> Result<Value, DecodeError> {
         match self.foreign {
             _ if !envelope::is_envelope(&map) => Ok(map.into()),
@@ -249,7 +252,7 @@ impl<'a> Reader<'a> {
         self.scan_string::<true>()
     }
 
-    /// Without `KEEP`, nothing is copied and the result is meaningless.
+    /// Reads a string, or only checks and skips it if `KEEP` is false. The result is then meaningless.
     fn scan_string<const KEEP: bool>(&mut self) -> Result<Cow<'a, str>, DecodeError> {
         self.at += 1;
         self.has_lost_surrogate = false;
@@ -291,6 +294,7 @@ impl<'a> Reader<'a> {
             b'u' => {
                 let unit = self.hex(self.at).ok_or_else(|| self.expected("four hexadecimal digits"))?;
                 self.at += 4;
+                // A high surrogate and a low one in the next escape form one character, as in UTF-16.
                 let low = if (0xD800..0xDC00).contains(&unit) && self.rest().starts_with(b"\\u") {
                     self.hex(self.at + 2).filter(|low| (0xDC00..0xE000).contains(low))
                 } else {

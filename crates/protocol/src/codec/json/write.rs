@@ -48,6 +48,7 @@ fn write_value(out: &mut Vec<u8>, value: &Value) -> Result<(), EncodeError> {
         | Value::Time(_)
         | Value::Decimal(_)
         | Value::Uuid(_) => {
+            // JSON lacks these types, so kombu writes them as a dict of their type name and content.
             let Some((kind, content)) = envelope::seal(value) else {
                 return Err(EncodeError::unsupported(NAME, value));
             };
@@ -77,6 +78,7 @@ fn write_list(out: &mut Vec<u8>, items: &[Value]) -> Result<(), EncodeError> {
 }
 
 fn write_map(out: &mut Vec<u8>, map: &Map) -> Result<(), EncodeError> {
+    // Such a dict only wraps JSON that a decoder has kept as text, because only Python can hold its value.
     if let Some(json) = map.as_verbatim() {
         out.extend_from_slice(json.as_bytes());
         return Ok(());
@@ -97,19 +99,19 @@ fn write_map(out: &mut Vec<u8>, map: &Map) -> Result<(), EncodeError> {
 fn write_text(out: &mut Vec<u8>, text: &str) {
     const ESCAPED: &[u8] = b"\"\\";
     out.push(b'"');
-    let mut plain = 0;
+    let mut unwritten = 0;
     for (index, byte) in text.bytes().enumerate() {
         if byte >= 0x20 && !ESCAPED.contains(&byte) {
             continue;
         }
-        out.extend_from_slice(&text.as_bytes()[plain..index]);
-        plain = index + 1;
+        out.extend_from_slice(&text.as_bytes()[unwritten..index]);
+        unwritten = index + 1;
         match byte {
             b'\n' => out.extend_from_slice(b"\\n"),
             byte if byte < 0x20 => out.extend_from_slice(format!("\\u{byte:04x}").as_bytes()),
             byte => out.extend_from_slice(&[b'\\', byte]),
         }
     }
-    out.extend_from_slice(&text.as_bytes()[plain..]);
+    out.extend_from_slice(&text.as_bytes()[unwritten..]);
     out.push(b'"');
 }

@@ -1,4 +1,4 @@
-//! Splits msgpack into its parts without decoding them.
+//! Splits msgpack into *parts*, the bytes of its items and dict values, without decoding them.
 
 use std::borrow::Cow;
 use std::iter::from_fn;
@@ -28,7 +28,7 @@ pub(crate) fn items(data: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
     Some(from_fn(move || reader.part()))
 }
 
-/// The entries of a dict whose keys can all be read.
+/// The entries of a dict. `None` for another type, or if a first pass finds a key that cannot become text.
 pub(crate) fn entries<'a>(data: &'a [u8]) -> Option<impl Iterator<Item = (Cow<'a, str>, &'a [u8])>> {
     let start = || open(data, |marker| matches!(marker, Marker::FixMap(_) | Marker::Map16 | Marker::Map32));
     let (mut ahead, mut reader) = (start()?, start()?);
@@ -38,6 +38,7 @@ pub(crate) fn entries<'a>(data: &'a [u8]) -> Option<impl Iterator<Item = (Cow<'a
     Some(from_fn(move || reader.entry()))
 }
 
+/// A reader at the first item of a list or dict, if `is_wanted` accepts its marker. It only skips, so needs no depth.
 fn open(data: &[u8], is_wanted: fn(&Marker) -> bool) -> Option<Reader<'_>> {
     let mut reader = Reader { rest: data, max_depth: 0 };
     let marker = read_marker(&mut reader.rest).ok().filter(is_wanted)?;
@@ -50,13 +51,14 @@ impl<'a> Reader<'a> {
         Some((key, self.part()?))
     }
 
-    /// Skips a value, without recursion.
+    /// Skips a value and returns its bytes. Instead of recursing, it counts the `values` that are still to skip.
     fn part(&mut self) -> Option<&'a [u8]> {
         use Marker::*;
         let (start, mut values) = (self.rest, 1_usize);
         while values > 0 {
             let marker = read_marker(&mut self.rest).ok()?;
             let mut length = |marker| self.length(marker).ok();
+            // The size of the payload, and the number of nested values that follow.
             let (bytes, inner) = match marker {
                 FixPos(_) | FixNeg(_) | Null | True | False => (0, 0),
                 U8 | I8 => (1, 0),

@@ -34,7 +34,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn new(data: &'a [u8], max_size: usize, max_depth: usize) -> Result<Self, DecodeError> {
         let text = std::str::from_utf8(data).map_err(|error| DecodeError::malformed(NAME, error))?;
-        // A limit that is raised for long texts gives a short one no more copies.
+        // Above the default, the limit grows only with the text, so a high `max_size` lets no short text expand more.
         let max_size = max_size.min(DEFAULT_SIZE.max(data.len().saturating_mul(size_of::<Value>())));
         let (parser, anchors) = (Parser::new_from_str(text), HashMap::new());
         Ok(Reader { parser, anchors, copies_left: max_size, max_size, max_depth })
@@ -85,6 +85,7 @@ impl<'a> Reader<'a> {
             }
             event => return Err(DecodeError::malformed(NAME, format_args!("unexpected {event:?}"))),
         };
+        // The parser numbers anchors from 1, and gives 0 to a node without one.
         if anchor > 0 {
             let copy = self.copy(&value, depth)?;
             self.anchors.insert(anchor, copy);
@@ -119,6 +120,7 @@ impl<'a> Reader<'a> {
                 (false, value) => own.push((key_text(key)?, value)),
                 (true, Value::Map(map)) => merged.extend(map),
                 (true, Value::List(items)) => {
+                    // The first dict of the list wins, so it is added last.
                     for item in items.into_iter().rev() {
                         let Value::Map(map) = item else { return Err(no_mapping(&item)) };
                         merged.extend(map);
@@ -183,7 +185,7 @@ fn tag_name(tag: Option<&Tag>) -> Result<Option<&str>, DecodeError> {
         Some(tag) if tag.handle == "tag:yaml.org,2002:" => Ok(Some(&tag.suffix)),
         Some(tag) => match format!("{}{}", tag.handle, tag.suffix).as_str() {
             "!" => Ok(None),
-            // The long form: `!<tag:yaml.org,2002:str>`.
+            // The long form: `!<tag:yaml.org,2002:str>`. Any other split gives an empty name, which callers refuse.
             full if full.starts_with("tag:yaml.org,2002:") => {
                 Ok(tag.suffix.strip_prefix("tag:yaml.org,2002:").or(Some("")))
             }

@@ -10,7 +10,7 @@ use super::timestamp;
 use crate::Value;
 use crate::codec::integer;
 
-/// The value of a scalar. The type of a plain scalar without a tag depends on its text.
+/// The value of a scalar. The type of a plain (unquoted) scalar without a tag depends on its text.
 pub(super) fn read(text: Cow<'_, str>, plain: bool, tag: Option<&str>) -> Result<Value, String> {
     let invalid = || format!("invalid !!{} {:?}", tag.unwrap_or_default(), crate::repr::cut(&text, 64));
     match tag {
@@ -87,10 +87,11 @@ fn int(text: &str) -> Result<Option<Value>, String> {
 /// Reads `.inf`, `.nan`, base 60 and decimals. As in YAML 1.1, a float needs a point, and its exponent a sign.
 fn float(text: &str) -> Option<Value> {
     let (negative, digits) = integer::split_sign(text);
+    let is_unsigned = digits == text;
     let signed = |number: f64| Some(Value::Float(if negative { -number } else { number }));
     match digits {
         ".inf" | ".Inf" | ".INF" => return signed(f64::INFINITY),
-        ".nan" | ".NaN" | ".NAN" if digits == text => return Some(Value::Float(f64::NAN)),
+        ".nan" | ".NaN" | ".NAN" if is_unsigned => return Some(Value::Float(f64::NAN)),
         _ => {}
     }
     let (whole, rest) = digits.split_once('.')?;
@@ -113,13 +114,13 @@ fn float(text: &str) -> Option<Value> {
     let leading = if whole.is_empty() { fraction } else { whole };
     // Without digits before the point, a digit must follow it, and there must be no sign.
     let well_formed = leading.starts_with(|first: char| first.is_ascii_digit())
-        && (!whole.is_empty() || digits == text)
+        && (!whole.is_empty() || is_unsigned)
         && is_digits(whole)
         && is_digits(fraction);
     if well_formed { text.replace('_', "").parse().ok().map(Value::Float) } else { None }
 }
 
-/// Reads base 60, such as `1:30:00`: `[1-9][0-9_]*(:[0-5]?[0-9])+`. Floats may begin with 0.
+/// Reads base 60, such as `1:30:00`: `[1-9][0-9_]*(:[0-5]?[0-9])+`. A leading 0 passes too, since floats allow it.
 fn sexagesimal(text: &str) -> Option<i128> {
     let mut parts = text.split(':');
     let first = parts.next()?.replace('_', "");

@@ -22,7 +22,7 @@ fn parse(text: &str) -> Option<Option<Value>> {
     let day = digits(&mut rest, 1, 2)?;
     let date = NaiveDate::from_ymd_opt(i32::try_from(year).ok()?, month, day).filter(|_| year > 0);
     if rest.is_empty() {
-        // PyYAML's resolver reads shorter dates as text.
+        // A date alone must be `YYYY-MM-DD`. PyYAML reads a shorter one, such as `2001-1-1`, as text.
         return (text.len() == 10).then(|| date.map(|date| Value::Date(date.to_string())));
     }
     rest = match rest.strip_prefix(['T', 't']) {

@@ -37,10 +37,11 @@ fn write_value(out: &mut String, value: &Value) -> Result<(), EncodeError> {
             out.push('"');
         }
         Value::List(items) => return write_list(out, items, write_value),
+        // This dict wraps JSON text of a value that only Python can hold. The nearest Rust value is written.
         Value::Map(_) if value.as_verbatim().is_some() => return write_value(out, &value.approximate()),
         Value::Map(map) => return write_map(out, map),
         Value::DateTime(text) | Value::Date(text) => {
-            // PyYAML would read any other format as text, or fail.
+            // The text must parse as a YAML timestamp of the same type, or PyYAML would misread it or fail.
             let same = |read: &Value| std::mem::discriminant(read) == std::mem::discriminant(value);
             timestamp::read(text).ok().flatten().filter(same).ok_or_else(unsupported)?;
             out.push_str("!!timestamp ");

@@ -1,4 +1,5 @@
-//! Splits valid JSON into its parts without decoding them. A `depth` is the number of lists and dicts around the text.
+//! Splits valid JSON into *parts*, the texts of its items and dict values, without decoding them. A `depth` is the
+//! number of lists and dicts around the text.
 
 use std::borrow::Cow;
 use std::iter::from_fn;
@@ -8,7 +9,7 @@ use crate::Value;
 use crate::codec::json::envelope::SeenKeys;
 use crate::codec::{DecodeError, Foreign};
 
-/// The value that this part has when its document is read with [`Foreign::Keep`].
+/// Decodes a part. As with [`Foreign::Keep`] for a whole document, what only Python can hold stays JSON text.
 pub(crate) fn read_at(text: &str, depth: usize, max_depth: usize) -> Result<Value, DecodeError> {
     reader(text, max_depth).value(depth)
 }
@@ -19,8 +20,8 @@ pub(crate) fn items(text: &str) -> Option<impl Iterator<Item = &str>> {
     Some(from_fn(move || reader.part()))
 }
 
-/// The entries of a dict. `None` also for kombu's envelope of another type, and for a dict that stays JSON text because
-/// a key has a lone surrogate.
+/// The entries of a dict. A first pass over the keys gives `None` for two dicts that do not decode as dicts: kombu's
+/// `{"__type__", "__value__"}` envelope, and one below the outer [`FIELD_LEVELS`] with a lone surrogate in a key.
 pub(crate) fn entries(text: &str, depth: usize) -> Option<impl Iterator<Item = (Cow<'_, str>, &str)>> {
     let inner = text.strip_prefix('{')?;
     let (mut keys, mut seen) = (reader(inner, 0), SeenKeys::default());
@@ -52,7 +53,7 @@ impl<'a> Reader<'a> {
         self.key().ok()
     }
 
-    /// Skips a value and the comma after it.
+    /// Skips a value and the comma after it, and returns the value's text. `None` at the end of a list.
     fn part(&mut self) -> Option<&'a str> {
         self.peek().filter(|next| *next != b']')?;
         let start = self.at;

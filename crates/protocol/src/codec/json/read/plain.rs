@@ -1,4 +1,4 @@
-//! Passes JSON on token by token, without building its values.
+//! Passes JSON to a callback token by token, without building values. The messenger converts task bodies with it.
 
 use std::borrow::Cow;
 
@@ -26,8 +26,9 @@ pub enum JsonToken<'a> {
 
 /// Passes on the tokens of plain JSON, and returns the number of items of a list, or 0 for everything else.
 ///
-/// Stops with `None` at invalid JSON, beyond `max_depth`, and at all that only Python may read as it is meant: kombu's
-/// envelope of a type, an integer of more than 4300 digits, and U+FFFD, which stands for a lone surrogate.
+/// Stops with `None` at invalid JSON, beyond `max_depth`, and at anything that only Python decodes correctly: kombu's
+/// `{"__type__", "__value__"}` envelope, an integer of more than 4300 digits, and U+FFFD, which the reader puts in
+/// place of a lone surrogate.
 pub fn scan_plain_json(data: &[u8], max_depth: usize, sink: &mut dyn FnMut(JsonToken<'_>)) -> Option<usize> {
     let mut reader =
         Reader::new(data, max_depth, Foreign::Refuse).ok().filter(|reader| is_lossless(reader.text))?;
@@ -79,7 +80,8 @@ impl Reader<'_> {
         (!seen.is_envelope()).then_some(())
     }
 
-    /// Reads the closing bracket, or else the comma that precedes all items but the first.
+    /// Reads the closing bracket, or else the comma that precedes all items but the first. Returns whether an item
+    /// follows, or `None` if the comma is missing.
     fn has_item(&mut self, close: u8, is_first: bool) -> Option<bool> {
         if self.take(close) { Some(false) } else { (is_first || self.take(b',')).then_some(true) }
     }

@@ -8,8 +8,9 @@ use crate::{Map, Signature, Value};
 /// The depth of a step in `[args, kwargs, {"chain": [step]}]`.
 const STEP_DEPTH: usize = 3;
 
-/// Reads `[args, kwargs, embed]` as with [`Foreign::Keep`], but [packs](Signature::packed) the steps after the next one.
-/// `None` for any other shape and for invalid JSON, which [`read`](super::read) explains.
+/// Reads `[args, kwargs, embed]` and [packs](Signature::packed) the steps after the next one. Values that only Python
+/// can hold stay JSON text ([`Foreign::Keep`]). `None` for any other shape and for invalid JSON, for which the caller
+/// falls back to [`read`](super::read) and its errors.
 pub(crate) fn read_task(data: &[u8], max_depth: usize) -> Option<Value> {
     let mut reader = Reader::new(data, max_depth, Foreign::Keep).ok().filter(|_| max_depth >= STEP_DEPTH)?;
     let args = reader.after(b'[')?.value(1).ok()?;
@@ -43,7 +44,8 @@ impl Reader<'_> {
         Some(Value::Map(entries.into_iter().collect()))
     }
 
-    /// Reads a chain after its opening bracket. The next step is its last item.
+    /// Reads a chain after its opening bracket. Celery stores it in reverse, so the next step is its last item. All
+    /// items are skipped to find that one, which is then read again; those before it become one packed item.
     fn steps(&mut self) -> Option<Value> {
         let (first, mut last, mut steps) = (self.at, self.at, Vec::new());
         if self.take(b']') {

@@ -1,5 +1,6 @@
-//! Translates a large YAML body into kombu's JSON, one scalar at a time, for an [`Outline`](crate::outline::Outline).
-//! Any part of JSON can be decoded alone, whereas a part of YAML may have aliases of other parts.
+//! Translates a large YAML body into kombu's JSON, one scalar at a time, so that an
+//! [`Outline`](crate::outline::Outline) can decode single values of it. That is possible in JSON, whereas a YAML value
+//! may have aliases of other values.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -10,7 +11,8 @@ use super::{Reader, check_tag, key_text};
 use crate::Value;
 use crate::codec::{DecodeError, Node, json};
 
-/// `None` for a document that has to be read whole: it merges dicts, or has one that JSON would take for another type.
+/// The JSON, or `None` if the document has to be decoded whole. That is so if it merges dicts (`<<`), or has the key
+/// `__value__`, by which kombu's JSON marks a value of another type.
 pub(crate) fn to_json(
     data: &[u8],
     max_size: usize,
@@ -38,11 +40,12 @@ impl From<DecodeError> for Stop {
 #[derive(Default)]
 struct Json {
     out: Vec<u8>,
-    /// Where each list and dict with an anchor is in `out`. The reader keeps the scalars with an anchor.
+    /// Where each list and dict with an anchor is in `out`. `Reader` keeps the scalars with an anchor.
     anchors: HashMap<usize, Range<usize>>,
 }
 
 impl Json {
+    /// Writes the node that starts with `event`. An alias copies earlier output, within the reader's budget of bytes.
     fn node<'a>(&mut self, reader: &mut Reader<'a>, event: Event<'a>, depth: usize) -> Result<(), Stop> {
         if let Event::Alias(anchor) = &event
             && let Some(range) = self.anchors.get(anchor)
@@ -79,6 +82,7 @@ impl Json {
             self.node(reader, event, depth)?;
         }
         self.out.push(close);
+        // The parser gives 0 to a node without an anchor.
         if anchor > 0 {
             self.anchors.insert(anchor, start..self.out.len());
         }
