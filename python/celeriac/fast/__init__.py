@@ -31,7 +31,7 @@ def before_fork(worker: Any) -> None:
         with suppress(ImportError):  # the first task reports it
             for name in (f"{__name__}.redis_results", "encodings.idna", "secrets"):
                 import_module(name)
-    if not worker.is_embedded:  # the changes would outlast it
+    if not worker.is_embedded:  # a worker inside a test process must leave no patches behind
         prepare(app)
         with suppress(Exception):  # each child builds its tracers
             require_allowed(app, "tracers")
@@ -41,7 +41,7 @@ def before_fork(worker: Any) -> None:
 
 
 def prepare(app: Any) -> None:
-    """Installs what has to precede the tracers, or shortens the start of a child too."""
+    """Installs the patches that must precede the tracers, or that also shorten the start of a child."""
     with suppress(Exception):  # as in `install`
         require_allowed(app, "settings")
         plugins.install()
@@ -52,7 +52,7 @@ def prepare(app: Any) -> None:
 
 
 def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
-    """Installs those that apply. The messenger gets the state of each one, now and after every change."""
+    """Installs the fast paths that apply. The messenger gets the state of each, now and after every change."""
     paths: dict[str, FastPath] = {}
 
     def on_change() -> None:
@@ -74,7 +74,7 @@ def install(app: Any, messenger: wire.Packets) -> dict[str, FastPath]:
 
 
 def defer_results(app: Any, paths: dict[str, FastPath], page: Any) -> Deferred | None:
-    """In a process that runs one task after the other, and has this page."""
+    """Lets a child begin its next task before Redis confirms a result. `page` is that child's page."""
     if paths["redis_results"].state == "on":
         from . import deferred, redis_results
 
@@ -103,7 +103,7 @@ def incompatibility(feature: Feature) -> str | None:
 
 
 def incompatible(app: Any) -> Iterator[tuple[Feature, str]]:
-    """The paths that the app would have with other versions of its packages, each with the reason."""
+    """Yields each fast path that the versions of the installed packages rule out, with the reason."""
     if not policy.of(app).has_fast_paths:
         return
     if stores_in_redis(app):

@@ -6,7 +6,7 @@ import struct
 from functools import lru_cache
 from typing import Any
 
-#: Each takes the letter of a type, and a length or a number.
+#: Each packs AMQP's letter for a type, followed by a length (`SIZED`) or by a signed number (`INTEGER`).
 SIZED, INTEGER = struct.Struct(">cI").pack, struct.Struct(">ci").pack
 #: py-amqp writes larger integers with 64 bits.
 LARGEST = 2**31 - 1
@@ -25,13 +25,13 @@ def serialize(kinds: list[tuple[str, str]], properties: dict[str, Any]) -> bytes
             value = properties.get(name)
             if value is not None:
                 flags |= flag
-                if kind == "s" and type(value) is str:
+                if kind == "s" and type(value) is str:  # a short string
                     data = value.encode()
                     parts += bytes((len(data),)), data
-                elif kind == "o" and type(value) is int:
+                elif kind == "o" and type(value) is int:  # an octet
                     parts.append(bytes((value,)))
                 elif kind == "F" and type(value) is dict:
-                    parts.append(field(value)[1:])
+                    parts.append(field(value)[1:])  # a table, without the letter of its type
                 else:
                     raise NotPlain
             flag >>= 1
@@ -41,6 +41,7 @@ def serialize(kinds: list[tuple[str, str]], properties: dict[str, Any]) -> bytes
 
 
 def field(value: Any) -> bytes:
+    """Encodes a value of a table or an array: the letter of its type, then its data. `V` stands for `None`."""
     kind = type(value)
     if kind is str:
         data = value.encode()

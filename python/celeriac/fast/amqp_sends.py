@@ -26,13 +26,13 @@ def install(path: FastPath) -> None:
     path.bypasses(Channel, "send_method")
     path.bypasses(Connection, "drain_events")
     sent = promise()
-    sent()
+    sent()  # py-amqp returns a fulfilled promise too
 
     def basic_publish(self: Any, msg: Any, *args: Any, **options: Any) -> Any:
         is_usual = not args and options.get("timeout") is None and self.connection is not None
         if not (is_usual and path.runs() and read_confirms(self)):
             return original(self, msg, *args, **options)
-        self.connection.frame_writer(1, self.channel_id, spec.Basic.Publish, encode(**options), msg)
+        self.connection.frame_writer(1, self.channel_id, spec.Basic.Publish, encode(**options), msg)  # 1: a method
         return sent
 
     original = replace(Channel, basic_publish)
@@ -40,11 +40,12 @@ def install(path: FastPath) -> None:
 
 @lru_cache(maxsize=256)
 def encode(exchange: Any = "", routing_key: Any = "", mandatory: Any = False, immediate: Any = False, **_: Any) -> Any:
+    """Encodes the arguments of `basic.publish`. "Bssbb" is py-amqp's format: a short, two strings and two bits."""
     return serialization.dumps("Bssbb", (0, exchange, routing_key, mandatory, immediate))
 
 
 def read_confirms(channel: Any) -> bool:
-    """Returns false if py-amqp has to read something else, such as an alarm or the end of the connection."""
+    """Handles the confirms that have arrived. Returns false if py-amqp must read other data, such as an alarm."""
     transport = channel.connection.transport
     sock = transport.sock
     is_plain = type(transport) is TCPTransport and isinstance(sock, socket) and sock.gettimeout() is None

@@ -1,4 +1,7 @@
-"""Decides whether a child may go on before Redis confirms a result (`deferred.py`). Only the speed may show it."""
+"""Decides whether a child may *defer* a result, that is, go on before Redis confirms it (`deferred.py`).
+
+Apart from the speed, the app must notice no difference.
+"""
 
 from __future__ import annotations
 
@@ -29,9 +32,9 @@ class Rules:
         #: A copy of the signals' receivers, which shows when `app_has_receivers` is out of date.
         self.receivers: Any = None
         self.app_has_receivers = True
-        #: By tracer, because a tracer keeps the hooks that its task had.
+        #: Whether a task has `on_success` or `after_return`, by its tracer, which keeps the hooks that it had.
         self.has_hooks: dict[Any, bool] = {}
-        #: Results are deferred only between these two times, which follow Redis's replies.
+        #: `deferred.py` moves these: the end of a pause after a refusal, and of the trust in Redis's last reply.
         self.paused_until = self.trusted_until = 0.0
 
     def allow(self, request: Any) -> bool:
@@ -40,12 +43,12 @@ class Rules:
         if request.chord or task.acks_late and not self.defers_late_results:
             return False
         return bool(
-            self.page[limits.MAY_DEFER]
+            self.page[limits.MAY_DEFER]  # the messenger allows it
             and self.paused_until < monotonic() < self.trusted_until
-            and 0 <= monotonic_ns() - self.page[limits.SINCE] < MAX_RUN_TIME
+            and 0 <= monotonic_ns() - self.page[limits.SINCE] < MAX_RUN_TIME  # the task was short
             and is_first_write(request)
             and not self.may_be_read_next(task)
-            and redis_states.is_stock(self.backend, self.path)
+            and redis_states.is_stock(self.backend, self.path)  # the app has not patched the backend
         )
 
     def may_be_read_next(self, task: Any) -> bool:

@@ -1,7 +1,7 @@
 """Lets a child begin its next task while Redis has not yet confirmed the result of a short one.
 
 1. The tracer calls `mark_as_done`. If `deferral_rules.py` allows it, `send` writes the result into the socket.
-2. The child answers `sent`, and takes its next job.
+2. The child answers `sent` to the messenger, and takes its next *job*, which is a task with a number, its *token*.
 3. Between two jobs, `outcomes` reads Redis's replies. For each, the child answers `stored` or a failure. Only then
    does the messenger acknowledge a late task and send its event.
 4. If the reply is lost or is a refusal, `finish` first stores the result in Celery's way.
@@ -34,7 +34,7 @@ from .path import FastPath
 from .redis_pipeline import Pipeline
 from .redis_script import REPLACES_NO_SUCCESS, STORED
 
-#: How long a reply shows that the connection works, in seconds. A child goes on without a further one that long.
+#: For so many seconds a reply proves that the connection works, so a child may defer without a further reply.
 TRUST = 0.25
 #: How long nothing is deferred after Redis has not taken a result, in seconds.
 PAUSE = 60
@@ -53,7 +53,7 @@ class Write(NamedTuple):
 
 
 class Deferred:
-    """The results of one child that are on their way."""
+    """The results that one child has sent to Redis, and whose outcome the messenger does not know yet."""
 
     def __init__(self, backend: Any, path: FastPath, page: Any) -> None:
         require_stock(trace, "build_tracer", "fast_trace_task")
@@ -63,12 +63,12 @@ class Deferred:
         self.pipeline: Pipeline[Write] = Pipeline(backend.client.connection_pool, self.on_reply)
         #: The writes that await their answers, each with the script's outcome, an error, or `None` for a lost reply.
         self.replied: deque[tuple[Write, Any]] = deque()
-        #: The job whose result was sent last, and its value.
+        #: The token of the job whose result was sent last, and the encoded result. `jobs.py` answers `sent` for it.
         self.token, self.value = 0, b""
         self.last_poll = 0.0
 
     def send(self, value: bytes, result: Any, request: Any) -> bool:
-        """Returns whether the result is in the socket. It is not if it is large."""
+        """Returns whether the encoded result is in the socket. It is not if it is large, or no connection is ready."""
         backend = self.backend
         if len(value) > MAX_SIZE:
             return False
@@ -80,11 +80,11 @@ class Deferred:
         return is_sent
 
     def trust_connection(self) -> None:
-        """Redis has just answered."""
+        """Allows deferring for the next `TRUST` seconds. Call it when Redis has just answered."""
         self.rules.trusted_until = monotonic() + TRUST
 
     def on_reply(self, write: Write, sent: float, reply: Any) -> None:
-        is_of_script = type(reply) is bytes and reply.startswith(write.key)
+        is_of_script = type(reply) is bytes and reply.startswith(write.key)  # the script replies with key and outcome
         outcome = reply[len(write.key) :] if is_of_script else reply
         self.replied.append((write, outcome))
         if reply is None:
@@ -99,7 +99,7 @@ class Deferred:
             redis_states.notice_refusal(self.path, reply)
 
     def outcomes(self, flush: Callable[[], None], wait: bool) -> Iterator[tuple[Any, ...]]:
-        """The answers for the writes that have ended. Call it between jobs. It calls `flush` before it may block."""
+        """Yields the answers for ended writes, between jobs. Before it may block, `flush` sends earlier answers."""
         self.read_replies(flush, wait)
         while self.replied:
             write, outcome = self.replied.popleft()
@@ -108,7 +108,7 @@ class Deferred:
             else:
                 flush()
                 since = monotonic_ns()
-                yield self.finish(write) + answers.doubt(since)
+                yield self.finish(write) + answers.doubt(since)  # adds whether a message sent meanwhile may be lost
 
     def read_replies(self, flush: Callable[[], None], waits_for_all: bool) -> None:
         """Waits for all replies if the oldest is overdue, and for one if no further write may be sent."""
@@ -125,11 +125,11 @@ class Deferred:
                 pipeline.read(needed)
 
     def is_due(self) -> bool:
-        """Whether the messenger still awaits a second answer. A write enters `replied` before the connection leaves."""
+        """Whether a write still lacks its second answer. The pipeline keeps its connection while replies are due."""
         return self.pipeline.connection is not None or bool(self.replied)
 
     def wait(self, other: int) -> None:
-        """Until a reply arrives or is overdue, or this descriptor is readable."""
+        """Blocks until a reply arrives or is overdue, or until the descriptor `other` is readable."""
         with self.pipeline.lock:
             self.pipeline.read()
             if self.pipeline.unanswered and not self.replied:
@@ -140,13 +140,13 @@ class Deferred:
                 self.last_poll = 0.0
 
     def finish(self, write: Write) -> Any:
-        """Returns the job's second answer. An error of the store fails the task, as it would in the tracer."""
+        """Stores a result in Celery's way, and returns the job's second answer. A store's error fails the task."""
         try:
             with ending.of(self.backend.app, write.task.name, write.request.id), as_current(write.task, write.request):
                 try:
                     self.backend.mark_as_done(write.request.id, write.result, write.request, True)
                 except Exception as error:
-                    traced = (1, store_failure(write.task, write.request, error), None)
+                    traced = (1, store_failure(write.task, write.request, error), None)  # failed, value, run time
                     return answers.answer(write.token, True, traced, monotonic_ns(), 0)
         except Exception:  # the failure cannot be stored either
             return answers.answer(write.token, False, ExceptionInfo(), monotonic_ns(), 0)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from time import thread_time
 from typing import Any
 
-#: Seconds without a job. A busy child would only have to get the pages again.
+#: A child trims its heap after so many seconds without a task. A busy one would only need the pages again.
 IDLE = 1.0
 #: Trimming visits every free block. Where that is slow, the child first idles so many times as long.
 IDLE_PER_TRIM = 100
@@ -20,13 +20,13 @@ class Heap:
         self.delay = IDLE
 
     def fill_gaps(self) -> None:
-        """Once, before the first fork. A child would copy a whole shared page for each small gap that it uses."""
+        """Fills the heap's gaps before the first fork. A child would copy a shared page for each gap that it uses."""
         for size, count in FILLERS.items():
             for _ in range(count):
                 self.malloc(size)
 
     def trim(self) -> None:
-        """glibc by itself shrinks only the top, so one object that outlives a large task keeps all below it."""
+        """Returns free pages to the system. glibc shrinks only the top, so one lasting object keeps all below it."""
         start = thread_time()
         self.malloc_trim(0)
         self.delay = max(IDLE, (thread_time() - start) * IDLE_PER_TRIM)

@@ -69,6 +69,7 @@ class Line:
             raise Unavailable(OWN_LOGGING)
         for one in (logger, self.handler, self.formatter):
             require_stock(one)
+        # Another class of logger, or a colour for INFO, would change the line.
         if type(logger) is not logging.Logger or logging.getLevelName(logging.INFO) in self.formatter.colors:
             raise Unavailable(OWN_LOGGING)
         self.format = self.formatter._style._fmt
@@ -109,6 +110,7 @@ class Line:
             handler.handleError(logging.LogRecord(self.logger.name, logging.INFO, "", 0, template, (context,), None))
 
     def constants(self, second: int) -> tuple[Any, str, dict[str, Any]]:
+        """Builds the value of `cached` for this second and this process."""
         record = vars(logging.LogRecord(self.logger.name, logging.INFO, "", 0, "", (), None))
         text = time.strftime(self.formatter.default_time_format, self.formatter.converter(second))
         return (second, os.getpid()), text, {name: record.get(name) for name in FIELDS}

@@ -28,7 +28,7 @@ class FastPath:
             self.on_change()
 
     def bypasses(self, owner: Any, *names: str) -> None:
-        """Declares what the path does not call. It ends when the app replaces one of these later."""
+        """Declares functions that the path skips. The path switches off if the app replaces one of them later."""
         require_stock(owner, *names)
         self.owners += [owner] * len(names)
         self.names += names
@@ -36,7 +36,7 @@ class FastPath:
         self.is_watched = any(package_of(member) == SENTRY for member in self.members)
 
     def runs(self) -> bool:
-        """Asked at each call. It compares identities, because wrapt's wrappers are equal to what they wrap."""
+        """Whether the path is still on. It compares identities, because wrapt's wrappers equal what they wrap."""
         if self.state != "on":
             return False
         if all(map(is_, map(getattr, self.owners, self.names), self.members)):

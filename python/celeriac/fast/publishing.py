@@ -47,7 +47,7 @@ def install(app: Any, path: FastPath) -> None:
         return original_serialize(self)
 
     def __copy__(self: Any) -> Any:
-        """A producer copies its exchange each time it leaves the pool. That of Celery's producers is the default."""
+        """A producer copies its exchange whenever it leaves the pool. Celery's producers have the default exchange."""
         if type(self) is Exchange and settings_of(self) == default_settings and path.runs():
             exchange = object.__new__(Exchange)
             vars(exchange).update(vars(default))

@@ -19,7 +19,7 @@ from .redis_script import COUNTED, LARGE, STORED, UNANSWERED, Part
 
 
 def part_of(backend: Any, request: Any, result: Any) -> Part | None:
-    """It is `None` if Celery has to count the part."""
+    """What the script needs to count this result for its chord, or `None` if Celery has to count it."""
     is_usual = not versions.IS_5_7 and request.id and request.group and type(request.group_index) is int
     # A part that runs again may be the last one, and counted already.
     if not is_usual or repeats.is_redelivered(vars(request)) or not backend._chord_zset:
@@ -28,6 +28,7 @@ def part_of(backend: Any, request: Any, result: Any) -> Part | None:
         value = str_to_bytes(backend.encode([1, request.id, SUCCESS, backend.encode_result(result, SUCCESS)]))
     except EncodeError:
         return None
+    # Celery's keys of a chord: its finished parts, the number of parts added later, and its size.
     keys = tuple(backend.get_key_for_group(request.group, suffix) for suffix in (".j", ".t", ".s"))
     return Part(keys, value, request.group_index) if len(value) <= LARGE else None
 
@@ -42,17 +43,17 @@ def finish_part(backend: Any, path: FastPath, task_id: Any, value: bytes, result
         worker_page.note_stored()
     if outcome == UNANSWERED:
         finish_unanswered_part(backend, request, result)
-    elif outcome == STORED:
+    elif outcome == STORED:  # the script leaves the last part to Celery, which sends the body
         backend.on_chord_part_return(request, SUCCESS, result)
     return outcome in (STORED, COUNTED, UNANSWERED)
 
 
 def finish_unanswered_part(backend: Any, request: Any, result: Any) -> None:
-    """The reply is lost, so the script may have run. Celery stores the result, and counts it unless Redis has it."""
+    """Finishes a part whose script may have run. Celery stores it, and counts it unless Redis has counted it."""
     backend.store_result(request.id, result, SUCCESS, request=request)
     part = part_of(backend, request, result)
-    with suppress(redis.RedisError):  # the guards keep the count for later
-        # Counted again beside the last part, it would send the body a second time.
+    with suppress(redis.RedisError):  # in an outage, `guards/backend.py` repeats the count below later
+        # If the part were counted again while the last part ends, both would send the body.
         if part and backend.client.zscore(part.keys[0], part.value) is not None:
             return
     backend.on_chord_part_return(request, SUCCESS, result)

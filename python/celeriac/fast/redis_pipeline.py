@@ -14,13 +14,14 @@ from typing import Any, Generic, TypeVar
 import redis
 
 T = TypeVar("T")
+#: Linux's ioctl for the number of bytes that a socket has not sent yet.
 SIOCOUTQNSD = 0x894B
 
 
 class Pipeline(Generic[T]):
-    """It has the pool's last idle connection while replies are due. Any other use of the pool waits for them first.
+    """Borrows an idle connection while replies are due. Any other use of the pool waits for these replies first.
 
-    `on_reply` gets a command's subject, its time, and the reply: bytes, Redis's error, or `None` if it is lost.
+    `on_reply` gets the `subject` given to `send`, the time of sending, and the reply: bytes, an error, `None` if lost.
     """
 
     def __init__(self, pool: Any, on_reply: Callable[[T, float, Any], None]) -> None:
@@ -80,7 +81,7 @@ class Pipeline(Generic[T]):
                 self.release()
 
     def fail(self, error: BaseException) -> None:
-        """A time limit ends the connection too, because the next command must not get another's reply."""
+        """Drops the connection after any error, even a time limit, so that no command gets another's reply."""
         with suppress(Exception):
             self.connection.disconnect()
         while self.unanswered:

@@ -1,4 +1,4 @@
-"""Owns `mark_as_done`, and stores a plain success in Redis without the layers in between.
+"""Replaces `mark_as_done` of the Redis backend, and stores a plain success by one script, without Celery's layers.
 
 An outage, a refusal or an odd value takes Celery's way, through the guards (`guards/backend.py`).
 """
@@ -20,10 +20,10 @@ from .deferred import Deferred
 from .path import FastPath
 from .redis_script import LARGE, REPLACES_NO_SUCCESS, STORED
 
-#: The methods that only a plain success bypasses. Pools of greenlets replace the first on each task's backend.
+#: The methods that a plain success skips. Green pools replace `store_result` on each backend, and lose this path.
 BYPASSED = frozenset(("store_result", "_store_result", "on_chord_part_return"))
 
-#: Only a process that runs one task after the other defers results.
+#: Sends results without waiting for Redis's reply. It is set only in a child that runs one task at a time.
 deferred: Deferred | None = None
 
 
@@ -32,23 +32,24 @@ def install(backend: Any, path: FastPath) -> None:
         backend: Any, task_id: Any, result: Any, request: Any = None, store_result: Any = True, state: str = SUCCESS
     ) -> None:
         is_result = store_result and state == SUCCESS and type(request) is Context and not request.ignore_result
+        # The result must not overtake the task's messages that await a confirm, or its writes that await a server.
         if (end := ending.CURRENT.get()) and (end.confirms_first or end.writes):
             end.confirm()
-            is_result = is_result and not end.writes  # it would overtake them
-        # A task that calls this itself may read the result next. The frame in between is that of `replace`.
+            is_result = is_result and not end.writes
+        # A task that calls this itself may read the result next. Frame 1 is the wrapper of `replace`, 2 the caller.
         is_of_tracer = is_result and sys._getframe(2).f_code.co_name == "trace_task"
-        pending = deferred if is_of_tracer and deferred and deferred.backend is backend else None
+        deferrer = deferred if is_of_tracer and deferred and deferred.backend is backend else None
         value = None
-        if pending and pending.rules.allow(request):
+        if deferrer and deferrer.rules.allow(request):
             value = redis_values.of_success(backend, task_id, result, request)
-            if value and pending.send(value, result, request):
+            if value and deferrer.send(value, result, request):
                 return
-        if pending:
-            pending.pipeline.read_all()  # results keep their order
+        if deferrer:
+            deferrer.pipeline.read_all()  # results keep their order
         if not (is_result and store_success(backend, path, task_id, result, request, value)):
             original(backend, task_id, result, request, store_result, state)
-        if pending:
-            pending.trust_connection()
+        if deferrer:
+            deferrer.trust_connection()
 
     redis_states.install(backend, path)
     original = replace(RedisBackend, mark_as_done)
@@ -58,7 +59,7 @@ def install(backend: Any, path: FastPath) -> None:
 def store_success(backend: Any, path: FastPath, task_id: Any, result: Any, request: Any, value: bytes | None) -> bool:
     """Stores a success, and counts it for its chord. Returns false if Celery has to do both.
 
-    An encoder may use the result up, so a `value` that exists is passed on.
+    `value` is the result if it is encoded already. It is reused, since encoding may consume an iterator in it.
     """
     if not (BYPASSED.isdisjoint(backend.__dict__) and redis_states.may_use_script(backend, path)):
         return False

@@ -14,15 +14,17 @@ import redis
 #: A value of more bytes stays out of Lua. Redis would copy it beyond `maxmemory`, and serve nobody else meanwhile.
 LARGE = 1 << 20
 
-#: Which older value the script replaces: none, or one that is plainly no success. Any other bytes are that value.
+#: The argument `replaces` says which stored value may be overwritten: none, or one that is plainly no success. Any
+#: other bytes allow overwriting exactly that value.
 REPLACES_NOTHING, REPLACES_NO_SUCCESS = b"0", b"2"
-#: Its outcomes. A reply is the key, which shows whose reply it is, and one of these. The older value follows `OLDER`.
+#: The script replies with the key and an outcome: stored; stored and counted for its chord; not stored because of an
+#: older value, which follows; not stored because the older value is too large to read.
 STORED, COUNTED, OLDER, OLDER_IS_LARGE = b"s", b"c", b"o", b"l"
 #: The connection has failed, so the script may have run.
 UNANSWERED = b"?"
 
 #: The arguments are the value, its lifetime, and what it replaces.
-#: Compression or a signature would hide an older success, so two words must show that both values are readable.
+#: Compression or a signature could hide an older success. The words `SUCCESS` and `status` show that neither does.
 #: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
 STORE = f"""
     local key, value, call = KEYS[1], ARGV[1], redis.call
@@ -37,7 +39,7 @@ STORE = f"""
     if ARGV[2] == '0' then call('SET', key, value) else call('SETEX', key, ARGV[2], value) end
     call('PUBLISH', key, value)
 """
-#: It leaves the last part of a chord to Celery, which counts it and sends the body.
+#: Adds a part to its chord (`Part`), except for the last part: Celery counts that one and sends the body.
 COUNT = """
     local size, added = tonumber(call('GET', KEYS[4])), tonumber(call('GET', KEYS[3])) or 0
     if not size or call('ZCOUNT', KEYS[2], '-inf', '+inf') + 1 < size + added then
@@ -48,6 +50,7 @@ COUNT = """
 """
 #: Redis hashes the text at each call, so a result outside of a chord gets the shorter script.
 FOR_STATE, FOR_PART = (" ".join(f"{text} return key .. 's'".split()).encode() for text in (STORE, STORE + COUNT))
+#: The command `EVAL FOR_STATE 1` in Redis's wire format, with placeholders for the key and the three arguments.
 ONE_KEY = b"*7\r\n$4\r\nEVAL\r\n$%d\r\n%b\r\n$1\r\n1\r\n" % (len(FOR_STATE), FOR_STATE) + b"$%d\r\n%b\r\n" * 4
 #: The connections without TLS, whose replies can be seen before they are read.
 UNENCRYPTED = (redis.Connection, redis.UnixDomainSocketConnection)
@@ -56,7 +59,7 @@ UNENCRYPTED = (redis.Connection, redis.UnixDomainSocketConnection)
 class Part(NamedTuple):
     """What the script needs to count a result for its chord."""
 
-    #: Those of the parts, of their added number and of the size.
+    #: Celery's keys of the chord: its finished parts, the number of parts added later, and its size.
     keys: tuple[bytes, ...]
     value: bytes
     position: int
@@ -99,7 +102,7 @@ def run(pool: Any, command: bytes, key: bytes) -> bytes | None:
 
 
 def read_outcome(connection: Any, key: bytes) -> bytes:
-    """The usual reply needs no parser. Any other stays in the socket for that of redis-py."""
+    """Reads the script's reply. The usual one is compared as bytes; any other goes through redis-py's parser."""
     usual, socket = b"$%d\r\n%b%b\r\n" % (len(key) + 1, key, STORED), connection._sock
     if type(connection) in UNENCRYPTED and socket.recv(size := len(usual), MSG_PEEK) == usual:
         os.read(socket.fileno(), size)

@@ -49,7 +49,7 @@ def install(backend: Any, path: FastPath) -> None:
     def _store_result(
         self: Any, task_id: Any, result: Any, state: str, traceback: Any = None, request: Any = None, **kwargs: Any
     ) -> Any:
-        """`encoded` has the value if the caller has made it. Only the first attempt takes it, and empties the list."""
+        """The option `encoded` is a list with the value if the caller has encoded it. The first attempt empties it."""
         global last_written
         last_written = task_id
         value = encoded.pop() if (encoded := kwargs.pop("encoded", None)) else None
@@ -68,12 +68,12 @@ def install(backend: Any, path: FastPath) -> None:
 
 
 def may_use_script(backend: Any, path: FastPath) -> bool:
-    """Sentry would attach the commands of Celery to a later error of the task."""
+    """Whether the script may replace Celery's commands. Sentry records these, to attach them to later errors."""
     return is_stock(backend, path) and not (path.is_watched and sentry.is_sending())
 
 
 def is_stock(backend: Any, path: FastPath) -> bool:
-    """Whether this is Celery's backend. Each thread has one, and a task may have its own."""
+    """Whether this backend object is Celery's, unchanged. Each thread has one, and a task may have its own."""
     if type(backend) is not RedisBackend or not path.runs():
         return False
     client, metrics = backend.client, sys.modules.get("redis.observability.providers")
@@ -83,7 +83,7 @@ def is_stock(backend: Any, path: FastPath) -> bool:
         path.switch_off("an instance of the result backend is patched")
     elif "encoding" in client.connection_pool.connection_kwargs:
         path.switch_off("the URL of the result backend has an encoding")
-    elif metrics and metrics.get_observability_instance().is_enabled():  # it needs no patch for that
+    elif metrics and metrics.get_observability_instance().is_enabled():  # metrics involve no patch
         path.switch_off("redis-py records metrics")
     elif type(backend.expires or 0) is not int:
         path.switch_off("result_expires is not an integer")
@@ -93,7 +93,10 @@ def is_stock(backend: Any, path: FastPath) -> bool:
 
 
 def has_connection(pool: Any) -> bool:
-    """Opens the first one. In Celery's way, a fresh process could replace the next attempt's success by its RETRY."""
+    """Whether a connection is idle. It opens one if needed, so that a fresh process uses the script too.
+
+    Celery's separate read and write could replace the success of a task's next attempt by this attempt's `RETRY`.
+    """
     if not pool._available_connections:
         with suppress(redis.RedisError):
             pool.release(pool.get_connection() if redis.VERSION >= (5, 3) else pool.get_connection("EVAL"))
@@ -101,10 +104,11 @@ def has_connection(pool: Any) -> bool:
 
 
 def store(backend: Any, path: FastPath, task_id: Any, value: bytes, state: str, part: Part = NO_PART) -> bytes | None:
-    """Returns the script's outcome. As in Celery, a stored success stays, and that counts as stored."""
+    """Runs the script, and again to replace an older state. A success that stays, as in Celery, counts as stored."""
     replaces = REPLACES_NOTHING
     while (outcome := write(backend, path, task_id, value, replaces, part)) and outcome.startswith(OLDER):
         older = backend.decode_result(replaces := outcome[1:])["status"]
+        # The retry of a task may end before its `RETRY` is stored, and its outcome stays too.
         if older == SUCCESS or (older in READY_STATES and retries.may_be_outdated(state)):
             return STORED
     return outcome

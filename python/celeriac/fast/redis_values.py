@@ -17,7 +17,7 @@ BYPASSED = (
     *("encode_result", "prepare_value", "_get_result_meta", "current_task_children", "encode", "_encode"),
     *("get_key_for_task", "_get_key_for"),
 )
-#: Earlier versions have other clocks for `date_done`.
+#: Whether Celery takes `date_done` from `app.now()`, as `of_success` does. Earlier versions use other clocks.
 HAS_APPS_CLOCK = celery.VERSION[:2] >= (5, 5)
 
 
@@ -28,7 +28,7 @@ def key_of(backend: Any, task_id: Any) -> bytes:
 
 
 def of_success(backend: Any, task_id: Any, result: Any, request: Any) -> bytes | None:
-    """The same as `of_state`, for what a task has returned."""
+    """Gives the same value as `of_state` for a task's return value, but faster in the usual case."""
     app = backend.app
     if not HAS_APPS_CLOCK or type(task_id) is not str or isinstance(result, ResultBase) or app.conf["result_extended"]:
         return of_state(backend, task_id, backend.encode_result(result, SUCCESS), SUCCESS, None, request)
@@ -44,7 +44,7 @@ def of_success(backend: Any, task_id: Any, result: Any, request: Any) -> bytes |
 
 
 def of_state(backend: Any, task_id: Any, result: Any, state: str, traceback: Any, request: Any) -> bytes | None:
-    """The value, or `None` if it cannot be encoded. Celery raises that error only if no success is stored."""
+    """The encoded state, or `None` if encoding fails. Celery then decides, and raises unless a success is stored."""
     meta = backend._get_result_meta(result, state, traceback, request)
     meta["task_id"] = bytes_to_str(task_id)
     return encode(backend, meta)

@@ -45,7 +45,7 @@ def plain_repr(value: Any, room: int, levels: int) -> str:
 
 
 def repr_of(value: Any, room: int, levels: int, parents: tuple[int, ...]) -> str:
-    """It gives up when the items have used up `room`. A key and a small integer count as one character."""
+    """Builds the text, and gives up once the items exceed `room` characters. A key or small integer counts as one."""
     kind = type(value)
     if kind in NUMBERS:
         return repr(value)
@@ -54,7 +54,7 @@ def repr_of(value: Any, room: int, levels: int, parents: tuple[int, ...]) -> str
     if kind not in BRACKETS or (identity := id(value)) in parents:
         raise NotPlain
     items, label = "", ""
-    for item in value if levels > 0 else ():
+    for item in value if levels > 0 else ():  # below the last of the `levels`, Celery writes "..."
         if kind is dict:
             if type(item) is not str or "'" in item:
                 raise NotPlain

@@ -29,7 +29,7 @@ def install() -> None:
 
     @lru_cache(maxsize=1024)
     def search(key: str, prefix: str | None, sources: int) -> tuple[list[tuple[int, str]], tuple[Any, ...]]:
-        """The sources and names that Celery tries, and its final error. Celery's own code runs on empty sources."""
+        """Lists each (source, name) that Celery tries for a key, and its error, by running it on empty sources."""
         asked: list[tuple[int, str]] = []
         first, *others = (EmptySource(index, asked) for index in range(sources))
         try:

@@ -13,7 +13,7 @@ from ..compat.patch import replace_directly, require_stock
 
 @cache
 def install() -> None:
-    """It has to precede the tracers, which keep `push` and `pop`. An app's own storage gets Celery's methods."""
+    """Must precede the tracers, which keep references to `push` and `pop`. A patched `Local` gets Celery's methods."""
     cls = threads._LocalStack
     require_stock(Local, "__getattr__", "__setattr__", "__release_local__")
     require_stock(cls, "__len__", "push", "pop")
@@ -37,7 +37,7 @@ def install() -> None:
         return original_len(self)  # type: ignore[no-any-return]
 
     def push(self: Any, obj: Any) -> Any:
-        """Only a thread's first entry takes the short way, and only its last one in `pop`."""
+        """The fast path covers only a push onto a thread's empty stack, and in `pop` only its last item."""
         if type(local := self._local) is Local and Local.__getattr__ is read and Local.__setattr__ is write:
             storage, thread = local.__storage__, local.__ident_func__()
             if thread not in storage:

@@ -1,4 +1,4 @@
-"""Builds the tasks' tracers once for the first children of a pool. A child that builds them copies pages of each task.
+"""Builds the tasks' tracers once, before the fork, to save memory: a child that builds them writes to shared pages.
 
 A tracer keeps its task's hooks and options as they were just before `worker_process_init`
 (`celery/concurrency/prefork.py`). So it cannot be built later, and earlier only if no code of the app runs in between.
@@ -39,10 +39,11 @@ SETTINGS = ("task_acks_late", "task_inherit_parent_priority", "worker_deduplicat
 class Tracers:
     def __init__(self, app: Any, hostname: str) -> None:
         self.tasks, self.count = app.tasks, len(app.tasks)
-        #: The variables in which the tracers of two processes differ. All tracers have the same cells for them.
+        #: The closure variables of a tracer that differ by process. All tracers share these cells, which a child
+        #: refills.
         self.cells = {"pid": CellType(), "_does_info": CellType()}
         self.fill_cells()
-        #: Keeps them alive in a child that builds its own: to free them would copy their pages.
+        #: Keeps the shared tracers alive in a child that builds its own, because freeing them would copy their pages.
         self.shared = []
         self.unshared = []
         for name, task in self.tasks.items():
@@ -68,6 +69,7 @@ class Tracers:
         self.cells["_does_info"].cell_contents = trace.logger.isEnabledFor(logging.INFO)
 
     def with_cells(self, tracer: Any) -> FunctionType:
+        """A copy of the tracer whose closure uses `self.cells` for the variables of those names."""
         closure: Any = tuple(map(self.cells.get, tracer.__code__.co_freevars, tracer.__closure__))
         return FunctionType(tracer.__code__, tracer.__globals__, None, tracer.__defaults__, closure)
 
@@ -78,7 +80,7 @@ _shared: Tracers | None = None
 
 
 def share(worker: Any) -> None:
-    """Before the first fork. Celery forks the first children in a row; a later one sees what the app has changed."""
+    """Builds the tracers before the first fork, for the first children only: later ones must see the app's changes."""
     global _shared
     app, children = worker.app, worker.min_concurrency if worker.autoscale else worker.concurrency
     if type(app.tasks) is not TaskRegistry:
@@ -91,12 +93,12 @@ def share(worker: Any) -> None:
 
 
 def for_next_child() -> Callable[[], None]:
-    """What it calls before Celery's initializer."""
+    """Returns the function that the next child calls before Celery's initializer."""
     return _preparations.pop(0) if len(_preparations) > 1 else _preparations[0]
 
 
 def read_settings_once(app: Any) -> None:
-    """For a child that builds its own tracers. The values are kept only during Celery's loop over the tasks."""
+    """Speeds up a child that builds its own tracers: caches `SETTINGS` during Celery's loop over the tasks."""
 
     def items() -> Iterator[Any]:
         del app.tasks.items
@@ -112,7 +114,7 @@ def read_settings_once(app: Any) -> None:
 
 
 def has_plain_attributes(task: Any) -> bool:
-    """A property may have another value in each process."""
+    """Whether the tracer reads no property of the task. A property may have another value in each process."""
     kinds = {type(getattr_static(task, name, None)) for name in ATTRIBUTES} - {FunctionType, MethodType, staticmethod}
     return is_harmless(type(task).__getattribute__) and not any(hasattr(kind, "__get__") for kind in kinds)
 
@@ -140,7 +142,7 @@ def may_run_in_initializer(app: Any) -> bool:
 
 
 def may_have_fork_hooks() -> bool:
-    """Python shows the three lists of `os.register_at_fork` only to the collector, and not after `gc.freeze()`."""
+    """Whether the app may use `os.register_at_fork`. Only `gc` finds its three lists, and not after `gc.freeze()`."""
 
     def marker() -> None:
         pass

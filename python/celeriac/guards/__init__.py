@@ -1,4 +1,7 @@
-"""What surrounds Celery's tracer and result backend, so that faults neither destroy work nor repeat it."""
+"""The *guards*: wrappers around Celery's tracer, producer and result backend, so faults neither lose nor repeat work.
+
+A task's *end* is what it stores and sends after its function has returned. `ending.py` keeps such writes if they fail.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ def install(app: Any, messenger: wire.Packets | None, page: Any = None) -> None:
 
 
 def install_for_celery_pool(app: Any) -> None:
-    """Celery's own requests call the tracers by themselves, and get only the guards of writes."""
+    """Guards Celery's own pool. Its requests call the tracers without `trace_job`, so only writes are guarded."""
     from celery.worker import request
 
     global served
@@ -71,7 +74,7 @@ def follow_sentinel(app: Any) -> None:
 
 
 def follow_failover(app: Any) -> None:
-    """It is no cure, because Celery gets the same from its exit."""
+    """Has connections leave a demoted Redis primary. It has no switch, because Celery's worker restarts for that."""
     if "redis" in sys.modules or has_server(app, "redis") or has_server(app, "sentinel"):
         with suppress(ImportError):  # the first task reports it
             from . import failover
@@ -85,7 +88,7 @@ def has_server(app: Any, kind: str) -> bool:
 
 @contextmanager
 def storing(task: Any, task_id: Any, may_wait: bool = True) -> Iterator[None]:
-    """Guards the main process while it stores the outcome of a task."""
+    """Guards the main process while it stores a task's outcome. With `may_wait`, a failed write is repeated later."""
     reachability.drop_closed_connections()
     publishing.install(publishing.messenger)
     guard_store(task.backend)
@@ -94,26 +97,26 @@ def storing(task: Any, task_id: Any, may_wait: bool = True) -> Iterator[None]:
 
 
 def trace_job(name: str, task_id: Any, request: dict[str, Any], *body: Any) -> Any:
-    """Celery's `fast_trace_task`, which is looked up late because instrumentation libraries replace it."""
+    """Runs a task under the guards. `fast_trace_task` is looked up at each call, since instrumentation replaces it."""
     options: dict[str, Any] = {}
-    if repeats.may_have_past(request):
+    if repeats.may_have_past(request):  # it may have been revoked, or have run before
         repeats.check_revoked(name, task_id, request)
         if repeats.may_be_repeated(request):
             body = repeats.decoded(*body)
-            if outcome := repeats.continue_once(name, task_id, request, body[0][2] or {}):
+            if outcome := repeats.continue_once(name, task_id, request, body[0][2] or {}):  # the message's embed
                 return outcome
-    if errbacks.HEADER in request:
+    if errbacks.HEADER in request:  # the task is the errback of a Rust task
         body = repeats.decoded(*body)
-        options = errbacks.tracer_options(name, request, *body[0][:2])
-    # This is `ending.of`, without its calls.
+        options = errbacks.tracer_options(name, request, *body[0][:2])  # args and kwargs
+    # This is `ending.of`, inlined for speed.
     token = ending.CURRENT.set(end := ending.Ending(served, name, task_id))
     try:
         outcome = trace.fast_trace_task(name, task_id, request, *body, **options)
     finally:
         ending.CURRENT.reset(token)
-        if end.writes or end.channels:
+        if end.writes or end.channels:  # writes have failed, or RabbitMQ has yet to confirm messages
             end.finish()
         end.is_over = True
-    if outcome[0]:
+    if outcome[0]:  # the task has failed
         tracebacks.release(outcome[1])
     return outcome

@@ -1,6 +1,7 @@
-"""The one wrapper around each method by which a task writes to the result store (`ending.py`).
+"""Wraps each method by which a task writes to the result store, so that an outage does not lose the task's outcome.
 
-A plain success in Redis does not pass it, unless its first attempt fails (`fast/redis_results.py`).
+A failed write of the task's *end*, which follows its function, joins its `Ending` and is repeated later (`ending.py`).
+A plain success in Redis skips these wrappers, unless its first attempt fails (`fast/redis_results.py`).
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ def install(backend: Any) -> None:
 
 
 def mute(cls: type, name: str) -> None:
-    """Celery subscribes to the results of what it sends, which fails during an outage. Nobody reads those of an end."""
+    """Skips Celery's subscription to the results of tasks that an end sends. Nobody reads them, and it could fail."""
 
     def method(*args: Any, **kwargs: Any) -> Any:
         return None if (end := ending.current()) and end.is_calling else original(*args, **kwargs)
@@ -69,9 +70,9 @@ def guard(cls: type, name: str) -> None:
         if (end := ending.current()) is None:
             return call()
         end.has_outcome |= state in states.READY_STATES and arguments.get("task_id") == end.id
-        if not (end.is_writing or state in ENDS):
+        if not (end.is_writing or state in ENDS):  # the write precedes the task's end
             return make_own(end, backend, call, state)
-        if end.confirms_first and state:  # Celery prepares a chord while it holds the connection
+        if end.confirms_first and state:  # only before a state: a chord's setup holds the connection
             end.confirm()
         if not reachability.can_be_asked(backend):  # a result of `rpc://` is a message
             return ending.writing(call)
@@ -83,7 +84,7 @@ def guard(cls: type, name: str) -> None:
 
 
 def store_state(backend: Any, call: partial[Any], task_id: Any, state: Any) -> Any:
-    """Counts the results that the store does not take, with any `celeriac_delivery` and in any pool."""
+    """Stores a state, and counts for the health checks whether the store takes results, in any mode and pool."""
     if retries.may_be_outdated(state):
         call = partial(retries.store, backend, call, task_id)
     try:
@@ -99,13 +100,13 @@ def store_state(backend: Any, call: partial[Any], task_id: Any, state: Any) -> A
 
 
 def make_or_keep(end: Ending, backend: Any, call: partial[Any], name: str, arguments: dict[str, Any]) -> Any:
-    """`RETRY` is dropped, because a late one could replace a newer state of the retry."""
+    """Makes a write, or keeps it for later. `RETRY` is dropped instead, since it could replace a newer state."""
     error, is_retry = None, name == "store_result" and arguments.get("state") == states.RETRY
-    if is_retry or not end.writes or reachability.is_in_transaction(backend):
+    if is_retry or not end.writes or reachability.is_in_transaction(backend):  # otherwise it queues up
         try:
             return ending.unhurried(call)
         except Exception as failure:
-            # An ordered list would have the part twice if its first count has arrived.
+            # A chord that Redis keeps in a list, not a sorted set, would count a repeated part twice.
             is_listed = name == "on_chord_part_return" and not getattr(backend, "_chord_zset", True)
             if not may_wait(end, backend, failure) or (is_listed and not versions.IS_5_7):
                 raise
@@ -114,7 +115,7 @@ def make_or_keep(end: Ending, backend: Any, call: partial[Any], name: str, argum
 
 
 def make_own(end: Ending, backend: Any, call: partial[Any], state: Any) -> Any:
-    """The task's end replaces `STARTED`. The task may retry on any other error, which is safer than a later write."""
+    """Makes a write of a running task. A lost `STARTED` is harmless; other errors reach the task, which may retry."""
     try:
         return call()
     except Exception as error:
@@ -128,9 +129,9 @@ def make_own(end: Ending, backend: Any, call: partial[Any], state: Any) -> Any:
 
 
 def may_wait(end: Ending, backend: Any, error: Exception) -> bool:
-    """Without the cure, a write waits where Celery's worker would exit and lose no further task.
+    """Whether a failed write may be repeated later. In a transaction it may not, as that has ended with its connection.
 
-    A transaction has ended with its connection, and only the task can leave it.
+    Without `celeriac_hold_results`, it waits only where Celery's worker would exit, and so lose no further task.
     """
     if reachability.is_in_transaction(backend):
         return False
@@ -140,5 +141,6 @@ def may_wait(end: Ending, backend: Any, error: Exception) -> bool:
 
 
 def is_broker(backend: Any) -> bool:
+    """Whether the result store is the broker's server. 6379 is Redis's port, and `;` separates failover URLs."""
     urls = (str(url).partition(";")[0] for url in (backend.url, backend.app.conf.broker_read_url))
     return len({(parts["hostname"], parts["port"] or 6379) for parts in map(parse_url, urls)}) == 1

@@ -1,12 +1,15 @@
-"""Has a part of a chord count once, although it ends twice.
+"""Makes a part of a chord count once, even if it ends twice, as after a redelivery. Each store needs another guard.
 
-On Redis, Celery before 5.7 would call the body with results missing (`celery/backends/redis.py`). With another result
-the part stands in for one that still runs. Beside the last part, it reads the results after that one has deleted them.
-Celery 5.7 has no such fault, but never calls the body if a part returns while the claim of its killed run lasts.
+`guard_redis`: before 5.7, Celery would call the body with results missing (`celery/backends/redis.py`). A second,
+different result of one part counts for a part that still runs. And a repeated part that ends together with the last one
+reads the results after that one has deleted them.
 
-A store with a counter would reach its end too early, when a worker returns after another has failed its task. That of
-django-celery-results does so with any part that is delivered twice, and then never calls the body. It also deletes its
-counter before it sends the body, so a kill in between loses the chord.
+`guard_claims`: in Celery 5.7, the last part sets an expiring key in Redis, the *claim*, while it sends the body. If
+that part is killed and runs again while its claim lasts, nobody sends the body.
+
+`guard_counter`, `guard_django`: a counter reaches its end too early if a worker finishes a part that another has failed
+as lost. With django-celery-results, any part that is delivered twice has that effect, and the body is never called. It
+also deletes its counter before it sends the body, so a kill in between loses the chord.
 """
 
 from __future__ import annotations
@@ -65,13 +68,13 @@ def guard_claims(cls: type) -> None:
     """The part that completes a chord claims its body for some seconds, and replaces the claim once it has sent it."""
 
     def on_chord_part_return(self: Any, request: Any, state: str, result: Any, *args: Any, **kwargs: Any) -> Any:
-        # The main process counts a killed part, and must not wait.
-        is_back = waits_for_claims and has_returned(request, result)
+        # Only a redelivered part waits for a claim. The main process, which counts killed parts, must not block.
+        is_second_run = waits_for_claims and has_returned(request, result)
         end = ending.current()
         if not (request.id and request.group):
             return None
         claim = self.get_key_for_group(request.group, ".c")
-        if (is_back or (end and end.is_repeated)) and wait_for_claim(self.client, claim):
+        if (is_second_run or (end and end.is_repeated)) and wait_for_claim(self.client, claim):
             mark_body(request, self.app)
         if end and getattr(_task_stack.top, "acks_late", False):
             request.chord = release_unless_sent(maybe_signature(request.chord, app=self.app), end, self.client, claim)
@@ -87,7 +90,10 @@ def has_returned(request: Any, result: Any) -> bool:
 
 
 def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes) -> Any:
-    """Without its claim, Celery leaves the chord's keys to expire. A part that runs again then sends the body."""
+    """Wraps `body.delay` to delete the claim if the message has to wait, so that a rerun of the part sends the body.
+
+    Without its claim, Celery leaves the chord's keys to expire, and does not delete them.
+    """
 
     def delay(results: Any) -> None:
         del body.delay
@@ -102,7 +108,7 @@ def release_unless_sent(body: Any, end: ending.Ending, client: Any, claim: bytes
 
 
 def wait_for_claim(client: Any, key: bytes) -> bool:
-    """Returns whether another run had the claim."""
+    """Waits until the claim is gone or says "done". Returns whether another run had it."""
     holder, shortens_at = None, math.inf
     while (claim := client.get(key)) not in (None, b"done", "done"):
         if claim != holder:
@@ -115,7 +121,7 @@ def wait_for_claim(client: Any, key: bytes) -> bool:
 
 
 def guard_counter(cls: type, name: str, position: int) -> None:
-    """`position` is that of the request among the arguments."""
+    """Does not count a part again that is stored as lost. `position` is the request's index among the arguments."""
 
     def method(backend: Any, *args: Any, **kwargs: Any) -> Any:
         request: Any = args[position] if len(args) > position else kwargs.get("request")
@@ -150,12 +156,14 @@ def guard_django(module: Any) -> None:
             counter = model.objects.select_for_update().filter(group_id=request.group).first()
             was_claimed = counter is not None and counter.count <= 0
             if counter is not None and not was_claimed:
+                # Before the counter reaches zero, the parts without a result are counted, in case one came twice.
                 members = counter.group_result(app=self.app) if counter.count == 1 else ()
                 counter.count = counter.count - 1 or sum(not member.ready() for member in members)
                 counter.save(update_fields=["count"])
         if counter is None:
             return original(self, request, state, result, **kwargs)
         end = ending.current()
+        # Only the last part sends the body, or a rerun that finds the counter at zero.
         if counter.count > 0 or (was_claimed and not (has_returned(request, result) or (end and end.is_repeated))):
             return None
         if was_claimed:
@@ -213,6 +221,7 @@ def index_of(request: Any) -> float:
 
 
 def is_counted_as_success(backend: Any, request: Any) -> bool:
+    """Whether the chord's sorted set of finished parts (the key `.j`) has a success of this part."""
     key, index = backend.get_key_for_group(request.group, ".j"), index_of(request)
     parts = map(backend.decode, backend.client.zrangebyscore(key, index, index))
     return any((task_id, state) == (request.id, states.SUCCESS) for _, task_id, state, _ in parts)
@@ -220,6 +229,7 @@ def is_counted_as_success(backend: Any, request: Any) -> bool:
 
 def completes(backend: Any, request: Any, state: str, result: Any) -> bool:
     """Counts a part as Celery does. If it seems to be the last one, deletes repeated parts and counts again."""
+    # Celery's keys of a chord: its finished parts, the number of parts added later, and its size.
     keys = parts, added, size = [backend.get_key_for_group(request.group, suffix) for suffix in (".j", ".t", ".s")]
     own = str_to_bytes(backend.encode([1, request.id, state, backend.encode_result(result, state)]))
     index = index_of(request)

@@ -1,6 +1,7 @@
 """Has RabbitMQ confirm what tasks send, without a round trip for each message.
 
-A message without a confirm is sent again (`ending.py`). Its task waits for all its confirms at once:
+A task's *end* is what it stores and sends after its function returns; its `Ending` keeps failed writes (`ending.py`).
+A message without a confirm is kept there and sent again. A task waits for all its confirms at once:
 
 | the message | its task waits |
 |---|---|
@@ -39,7 +40,7 @@ BUSY = 1.0
 #: For so many seconds a confirm shows that its connection works.
 TRUST = 0.25
 
-#: Whether this process calls `catch_up` between its tasks, and the channel that it then has to read.
+#: Whether this process calls `catch_up` between its tasks, and the channel whose confirms no task waits for.
 may_trail = False
 trailing: Confirms | None = None
 
@@ -53,15 +54,16 @@ def catch_up(is_idle: Callable[[], bool]) -> None:
 
 
 def of(end: Ending | None, producer: Any, arguments: tuple[Any, ...]) -> Confirms | None:
-    """It is `None` for another broker, and if the app has chosen, or has opened the connection itself."""
+    """The `Confirms` of a producer. `None` for another broker, or if the app manages confirms or the connection."""
     channel, app = producer.channel, end.app if end else current_app
     if not isinstance(channel, amqp.Channel) or not policy.of(app).holds_results:
         return None
     connection = channel.connection and channel.connection.client
-    chosen = connection and connection.transport_options.get("confirm_publish")
+    chosen = connection and connection.transport_options.get("confirm_publish")  # `None` unless the app sets it
+    # `arguments[0]` is the body. A large one is confirmed even if the app has turned confirms off.
     if not connection or chosen or (chosen is not None and len(arguments[0]) < LARGE):
         return None
-    if not (connection in app.pool._dirty or (end and end.is_writing)):
+    if not (connection in app.pool._dirty or (end and end.is_writing)):  # `_dirty` has the lent connections
         return None
     confirms: Confirms = vars(channel).get("celeriac_confirms") or Confirms(channel, app.pool)
     return confirms
@@ -72,11 +74,11 @@ class Confirms:
 
     def __init__(self, channel: Any, pool: Any) -> None:
         self.channel, self.connection, self.pool, self.pid = channel, channel.connection.client, pool, os.getpid()
-        #: By their tags. One whose sender waits for it has no ending.
+        #: The unconfirmed messages by tag: the `Ending` (`None` if the sender waits), and `_publish`'s arguments.
         self.pending: dict[int, tuple[Ending | None, tuple[Any, ...]]] = {}
         #: The tag of the last message. It is `None` until the channel is in confirm mode.
         self.tag: int | None = None
-        self.is_blocked = False
+        self.is_blocked = False  # RabbitMQ blocks publishers during a memory or disk alarm
         self.last_send = self.last_confirm = 0.0
         publish, collect = channel.basic_publish, channel.collect
 
@@ -116,7 +118,7 @@ class Confirms:
         return answer
 
     def prepare(self, end: Ending | None) -> None:
-        """During an alarm, the messages of an end are safer in the messenger than in a socket."""
+        """Readies the channel. During an alarm it refuses the messages of an end, so the messenger keeps them."""
         if self.is_blocked and end and end.is_writing:
             with suppress(socket.timeout):
                 self.channel.connection.drain_events(timeout=0)
@@ -128,7 +130,7 @@ class Confirms:
             self.tag = 0
 
     def schedule_wait(self, end: Ending, is_routine: bool) -> None:
-        """The last three rows of the table."""
+        """Chooses among the last three rows of the module's table. `is_routine` stands for the last two."""
         global trailing
         if is_routine and may_trail and trailing in (None, self) and not getattr(_task_stack.top, "acks_late", True):
             trailing = self
@@ -140,7 +142,7 @@ class Confirms:
         return time.monotonic() < min(self.last_send, self.last_confirm) + TRUST
 
     def wait_for(self, end: Ending | None) -> None:
-        """Without an ending, it waits for all. A message that is left is sent again if its connection breaks."""
+        """Waits for the confirms of a task, or of all with `None`. If the connection breaks, the rest is resent."""
 
         def is_due() -> bool:
             return any(end in (owner, None) for owner, _ in list(self.pending.values()))
@@ -160,7 +162,7 @@ class Confirms:
             sends.note(is_confirmed=False)
 
     def borrow(self, borrowed: ExitStack) -> bool:
-        """The pool gives out the connection that it got back last."""
+        """Takes connections from the pool until it gets this channel's. Returns false while another thread has that."""
         with suppress(self.pool.LimitExceeded):
             while self.connection not in self.pool._dirty:
                 if borrowed.enter_context(self.pool.acquire(block=False)) is self.connection:
@@ -168,7 +170,7 @@ class Confirms:
         return False
 
     def read_while(self, is_due: Callable[[], bool], end: Ending | None) -> None:
-        """During an alarm, RabbitMQ reads nothing, and only running tasks can make room. So only the writer waits."""
+        """Reads confirms. Only `main/writer.py` waits out an alarm, because running tasks are what can end it."""
         while is_due() and (not self.is_blocked or (end and end.is_repeated)):
             self.channel.connection.drain_events(timeout=None if self.is_blocked else SILENCE)
 

@@ -1,4 +1,6 @@
-"""The writes of a task's end that a server has not taken. They wait in the messenger, and outlast this process.
+"""Keeps the writes of a task's end that a server has not taken. They wait in the messenger, and outlast this process.
+
+The *end* is what a task stores and sends as it finishes: its result, a retry, the next steps and errbacks.
 
 1. A write is tried where Celery makes it: `publishing.py` guards messages, and `backend.py` the result store.
 2. If the server refuses it or is away, it joins its task's `Ending`. So do all later ones, which keeps their order.
@@ -26,20 +28,20 @@ from ..messenger.writes import Write, hand_over
 GRACE = 150 * 10**9
 
 CURRENT: ContextVar[Ending | None] = ContextVar("ending", default=None)
-#: The page of a process that runs one task at a time.
+#: The page of a process that runs one task at a time. The messenger reads the running task's start time there.
 page: Any = None
 
 
 class Ending:
     """What one run of a task has left to write."""
 
-    #: Whether the running code belongs to the task's end. The task's own calls get their errors.
+    #: Whether the running code belongs to the task's end. If not, a failed write raises its error in the task.
     is_writing = False
-    #: Whether that code only sends tasks.
+    #: Whether that code only sends tasks, so that `backend.py` skips the subscriptions to their results.
     is_calling = False
-    #: Whether it stands for a write that has waited, and that may have arrived in part.
+    #: Whether `main/writer.py` is repeating a write, whose first attempt may have arrived in part.
     is_repeated = False
-    #: When the retry that it has sent is due, and whether it has stored a final state itself (`retries.py`).
+    #: When the run's retry is due, and whether the run has stored a final state itself. `retries.py` reads both.
     retry_due, has_outcome = float("inf"), False
     is_over = False
     #: Why the first write waits.
@@ -54,11 +56,11 @@ class Ending:
         self.writes: deque[Write] = deque()
 
     def holds(self) -> bool:
-        """`celeriac_hold_results`."""
+        """Whether `celeriac_hold_results` is on, so that writes wait through any outage."""
         return policy.of(self.app).holds_results
 
     def add(self, write: Write, error: Exception | None = None) -> None:
-        """Any thread may call it, also after the task's end."""
+        """Keeps a write for later. Any thread may call it; after `finish`, the write goes to the messenger at once."""
         self.error = self.error or error
         self.writes.append(write)
         if self.is_over:
@@ -79,7 +81,7 @@ class Ending:
 
 
 def current() -> Ending | None:
-    """A coroutine that a task has left behind still has its context."""
+    """The `Ending` of the running task. A coroutine that outlives its task still sees that one, and gets `None`."""
     ending = CURRENT.get()
     return None if ending is None or ending.is_over else ending
 
@@ -107,7 +109,7 @@ def writing(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
 
 
 def calling(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    """The same for one that only sends tasks, and reads none of their results."""
+    """Like `writing`, for a function that only sends tasks and reads none of their results."""
     if (ending := current()) is None or ending.is_calling:
         return function(*args, **kwargs)
     ending.is_calling = True
@@ -118,7 +120,7 @@ def calling(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
 
 
 def unhurried(function: Callable[..., Any], /, *args: Any) -> Any:
-    """A task that has ended must not exceed its time limits. The messenger measures from the start on the page."""
+    """Calls a function with the task's time limits paused, by moving its start time on the page forward."""
     if page is None or not page[limits.RUNNING]:
         return function(*args)
     since, begun = page[limits.SINCE], monotonic_ns()
@@ -131,7 +133,7 @@ def unhurried(function: Callable[..., Any], /, *args: Any) -> Any:
 
 @contextmanager
 def as_current(task: Any, request: Any) -> Iterator[None]:
-    """A chord's body gets its parent, root and priority from the current task."""
+    """Makes a task the current one, because a chord's body gets its parent, root and priority from that."""
     _task_stack.push(task)
     task.request_stack.push(request)
     try:

@@ -21,9 +21,10 @@ from ..messenger import worker_page
 from ..messenger.worker_page import DOUBTED
 from .reachability import is_from_replica, is_moved
 
-#: Redis knows the first since 6.2, and lets every user send it. Users are often denied the second.
+#: The commands that tell a server's role. Every user may send `HELLO`, since Redis 6.2. `ROLE` is often denied.
 QUESTIONS = ("HELLO", "ROLE")
-#: The attribute of a connection with the last doubt that it has answered, or `REFUSED`.
+#: The page's field `DOUBTED` has the time of the last sign of a failover. A connection's attribute `ANSWERED` has the
+#: time for which it was last checked, or `REFUSED` if it must reconnect without a check.
 ANSWERED, REFUSED = "celeriac_answered", -1
 
 
@@ -56,7 +57,7 @@ def install() -> None:
 
 
 def notice(connection: Any, error: Exception) -> None:
-    """The connection stays open for now, because a pipeline has further replies to read."""
+    """Marks a connection that a replica has refused. It stays open for now, because a pipeline has replies to read."""
     if is_from_replica(error):
         setattr(connection, ANSWERED, REFUSED)
         worker_page.fields[DOUBTED] = monotonic_ns()
@@ -66,7 +67,7 @@ def notice(connection: Any, error: Exception) -> None:
 
 
 def is_of_cluster_client(connection: Any) -> bool:
-    """Such a client follows `MOVED` itself. That of `redis.asyncio` has no pool that could replace a connection."""
+    """A cluster client follows `MOVED` itself. That of `redis.asyncio` needs no check, since it has no such pool."""
     client = getattr(getattr(connection, "redis_connect_func", None), "__self__", None)
     return isinstance(client, redis.RedisCluster)
 
@@ -120,7 +121,7 @@ def guard_async_pool(cls: Any) -> None:
 
 
 def is_stale(connection: Any) -> bool:
-    """A server that tells no role keeps its connection, whose login may be the last one that works."""
+    """Whether the server is a replica or gone. If it tells no role, the connection stays: a new login might fail."""
     try:
         for question in QUESTIONS:
             with suppress(redis.ResponseError):

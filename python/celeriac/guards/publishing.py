@@ -1,4 +1,7 @@
-"""The one wrapper around the sending of a message. One that belongs to a task's end waits if it fails (`ending.py`)."""
+"""Wraps the sending of messages, so that an outage of the broker loses no retry, next step or errback.
+
+These belong to their task's *end*. If one fails, the task's `Ending` keeps it for a later attempt (`ending.py`).
+"""
 
 from __future__ import annotations
 
@@ -21,10 +24,10 @@ from .ending import Ending
 
 #: The places of the headers and of the properties among the arguments of `Producer._publish`.
 HEADERS, PROPERTIES = 4, 5
-#: The arguments after so many ask kombu for further attempts.
+#: The number of arguments of `_publish` for a single attempt. Those that follow ask kombu to retry.
 ONE_ATTEMPT = 13
 
-#: Where this process reports. A later worker of the same process replaces it.
+#: The socket to the messenger, which learns of retries there. A later worker of the same process replaces it.
 messenger: wire.Packets | None = None
 
 
@@ -59,13 +62,13 @@ def install(packets: wire.Packets | None) -> None:
 
 
 def guard_end(name: str) -> None:
-    """All that this method of a task writes belongs to the end of the current task."""
+    """Wraps `Task.retry` or `Task.replace`, so that all its writes belong to the end of the current task."""
 
     def method(*args: Any, **kwargs: Any) -> Any:
         try:
             return ending.calling(original, *args, **kwargs)
         except Reject as reject:
-            # Before 5.7, Celery stores nothing about a task whose retry can never be sent.
+            # Before 5.7, Celery stores nothing if a retry can never be sent. The bare error fails the task instead.
             end = ending.current()
             if name == "retry" and isinstance(reject.reason, Exception) and end and end.holds() and not versions.IS_5_7:
                 raise reject.reason from None
@@ -76,7 +79,7 @@ def guard_end(name: str) -> None:
 
 
 def guard_links(cls: type) -> None:
-    """Celery passes the parent's id when it calls a link, an errback or the next step. `chord_unlock` calls a body."""
+    """Treats as part of the end: a link, errback or next step, known by `parent_id`, and `chord_unlock`'s body."""
 
     def apply_async(*args: Any, **options: Any) -> Any:
         end = ending.current()
@@ -88,7 +91,7 @@ def guard_links(cls: type) -> None:
 
 
 def send(end: Ending | None, producer: Any, publish: Any, arguments: tuple[Any, ...]) -> Any:
-    # Events and commands have no such id, and nobody sends them again.
+    # Only tasks and results have a `correlation_id`. Events and commands are never sent again, so need no confirm.
     if "correlation_id" in arguments[PROPERTIES] and (channel := confirms.of(end, producer, arguments)):
         answer, is_confirmed = channel.send(end, publish, arguments[:ONE_ATTEMPT]), True
     else:
@@ -102,7 +105,7 @@ def send_or_keep(end: Ending, producer: Any, publish: Any, arguments: tuple[Any,
     error, connection = None, producer.connection
     if connection is None or not is_of_app(end.app, connection):
         return send(end, producer, publish, arguments)
-    if not end.writes:
+    if not end.writes:  # otherwise the message queues behind the earlier writes
         has_connected = False
         try:
             if end.holds() and not connection.connected:  # kombu's own attempts would keep the slot
@@ -117,18 +120,18 @@ def send_or_keep(end: Ending, producer: Any, publish: Any, arguments: tuple[Any,
             with suppress(Exception):
                 connection.collect()
             producer.revive(connection)
-    sends.note(True, arguments[HEADERS])  # its task is not settled before it is
+    sends.note(True, arguments[HEADERS])  # counts as confirmed: its task is settled only after it is sent
     return end.add(writes.message(arguments), error)
 
 
 def is_of_app(app: Any, connection: Any) -> bool:
-    """A call may name a connection to another broker."""
+    """Whether the connection leads to the app's broker. A call may name a connection to another one."""
     own = app.pool.connection
     return connection in app.pool._dirty or (connection.alt, connection.as_uri()) == (own.alt, own.as_uri())
 
 
 def may_wait(end: Ending, connection: Any, error: Exception, has_connected: bool) -> bool:
-    """Without the cure, a message waits where Celery's worker would exit and lose no further task."""
+    """Whether a failed message may be sent later. Without `celeriac_hold_results`, only where Celery's worker exits."""
     if reachability.is_full(error) or reachability.is_from_replica(error):
         return True
     is_lost = isinstance(error, connection.connection_errors) and not isinstance(error, (FrameError, FrameSyntaxError))
@@ -137,9 +140,9 @@ def may_wait(end: Ending, connection: Any, error: Exception, has_connected: bool
 
 
 def report_refusal(end: Ending, error: Any) -> None:
-    """The task gets the error, and the worker is not ready until the broker takes messages again.
+    """Has the messenger probe a broker that has refused a running task's write. Meanwhile the worker is not ready.
 
-    Celery's worker exits when Redis is full, so its other tasks stay queued. Here none starts meanwhile.
+    Celery's worker exits when Redis is full, so its other tasks stay queued. Here a blocking probe holds them back.
     """
     if (is_full := reachability.is_full(error)) or end.holds():
         probe = writes.Write(writes.BLOCKING_PROBE if is_full else writes.PROBE)
@@ -147,7 +150,7 @@ def report_refusal(end: Ending, error: Any) -> None:
 
 
 def announce_retry(task_id: Any, eta: Any) -> None:
-    """Recovery must not fail a task whose retry waits in a queue, where nobody can find it."""
+    """Tells the messenger of a retry. No worker holds it while it is queued, so recovery could fail it as lost."""
     if messenger and isinstance(task_id, str):
         with suppress(OSError, ValueError):  # the worker has ended, or a task has forked this process
             messenger.send(("retries", task_id, eta if type(eta) is str else None))

@@ -54,7 +54,7 @@ def can_be_asked(backend: Any) -> bool:
 
 
 def is_unreachable(error: BaseException) -> bool:
-    """Celery wraps the error when its own retries are over."""
+    """Whether the error is an outage, not a lasting fault. Its cause counts too, since Celery wraps errors."""
     if is_from_replica(error) or is_moved(error):
         return True
     errors = causes(error)
@@ -71,7 +71,7 @@ def is_from_replica(error: BaseException) -> bool:
 
 
 def is_moved(error: BaseException) -> bool:
-    """A new connection helps only after a failover, so the attempts need a limit."""
+    """Whether a cluster node says `MOVED`. Reconnecting helps only after a failover, so attempts need a limit."""
     return any(map(MOVED.search, answers_in(error)))
 
 
@@ -80,7 +80,7 @@ def is_overloaded(error: BaseException) -> bool:
 
 
 def is_full(error: BaseException) -> bool:
-    """Only Redis refuses its consumers too when it is full."""
+    """Whether Redis is out of memory. It is the only broker that then refuses its consumers too."""
     return any("maxmemory" in answer for answer in answers_in(error))
 
 
@@ -90,13 +90,16 @@ def is_refused_for_now(error: BaseException) -> bool:
 
 
 def answers_in(error: BaseException) -> list[str]:
-    """Each is a class and the server's words, without the data that SQLAlchemy and redis-py's pipelines quote."""
+    """"Class: text" for the error and its cause, without the data that SQLAlchemy and redis-py's pipelines quote."""
     errors = [getattr(one, "orig", one) for one in causes(error)]
     return [f"{type(one).__name__}: {str(one).rpartition('of pipeline caused error: ')[2]}" for one in errors]
 
 
 def causes(error: BaseException) -> list[BaseException]:
-    """Celery 5.7 repeats a query that has failed, and PostgreSQL then only says that the transaction is aborted."""
+    """The error and its cause. If they only say that PostgreSQL has aborted a transaction, the errors before that.
+
+    Celery 5.7 provokes that message, because it repeats a query that has failed.
+    """
     errors = [one for one in (error, error.__cause__) if one is not None]
     origins = [getattr(one, "orig", one) for one in errors]
     aborted = next((one for one in origins if type(one).__name__ == "InFailedSqlTransaction"), None)
@@ -108,7 +111,7 @@ def is_in_transaction(backend: Any) -> bool:
 
 
 def django_connection(backend: Any) -> Any:
-    """That of django-celery-results, or `None` for another backend."""
+    """The database connection of django-celery-results, or `None` for another backend."""
     if not (hasattr(backend, "TaskModel") and "django.db" in sys.modules):
         return None
     return sys.modules["django.db"].connections[backend.TaskModel._default_manager.db]

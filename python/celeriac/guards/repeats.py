@@ -1,6 +1,8 @@
 """Asks the result store about a task whose past the worker may not know: it was revoked earlier, or has run already.
 
-`crates/worker/src/execute/repeats.rs` does the same for tasks in Rust, and explains it.
+A step of a chain sends the next one and then stores its result, so a second delivery could start the rest twice.
+The second run is therefore skipped if a success is stored. If not, it marks the next step as a possible *copy*, which
+is skipped once the other copy has succeeded. `crates/worker/src/execute/repeats.rs` does the same for tasks in Rust.
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ def may_be_repeated(request: dict[str, Any]) -> bool:
 
 
 def is_random(task_id: Any) -> bool:
-    """Any other id may have been that of an earlier call."""
+    """Whether the id is a random UUID. Any other may be reused, so its stored state may be of an earlier call."""
     try:
         return UUID(task_id).version == 4
     except (AttributeError, TypeError, ValueError):
@@ -52,7 +54,7 @@ def is_random(task_id: Any) -> bool:
 
 
 def stored(task: Any, task_id: Any) -> dict[str, Any]:
-    """What the store has, or nothing if it cannot say."""
+    """The task's stored state, or `{}`. A task that ignores its result does not ask a store that keeps failing."""
     try:
         if not can_be_asked(task.backend) or (task.ignore_result and worker_page.fields[worker_page.DROPS]):
             return {}
@@ -63,11 +65,12 @@ def stored(task: Any, task_id: Any) -> dict[str, Any]:
 
 
 def task_of(name: str) -> Any:
-    return trace._localized[0][name]
+    return trace._localized[0][name]  # the tracer's (tasks, accepted content types, hostname)
 
 
 def check_revoked(name: str, task_id: Any, request: dict[str, Any]) -> None:
-    # With Celery, a task that ignores its result runs while the store is silent.
+    """Raises if a task that has waited, for its ETA or in a handover, is stored as revoked."""
+    # A task that ignores its result does not ask, because in Celery it runs even while the store is away.
     asks = HANDOVERS in request or (is_on and request.get("eta") and not ignores_result(task_of(name), request))
     meta = stored(task_of(name), task_id) if asks and (is_redelivered(request) or is_random(task_id)) else {}
     if meta.get("status") == states.REVOKED and str(meta.get("result")) != "expired":
@@ -84,8 +87,8 @@ def decoded(body: Any, content_type: str | None, content_encoding: str | None) -
 def success(task: Any, task_id: Any, following: Any, needs_arrival: bool) -> dict[str, Any]:
     """The stored success of a step that has sent the following one, or nothing.
 
-    Any other is that of an earlier call with this id, or the task has stored it by `update_state`.
-    With `needs_arrival`, the following step must be all that it has sent, and must have a state.
+    A success without that child is of an earlier call with this id, or from `update_state`. `needs_arrival` is for
+    brokers that may lose a message: the following step must then be the only child, and must have a state.
     """
     meta = stored(task, task_id)
     if needs_arrival and not (following and len(meta.get("children") or ()) == 1):
@@ -100,7 +103,7 @@ def success(task: Any, task_id: Any, following: Any, needs_arrival: bool) -> dic
 
 
 def mark_body(request: Any, app: Any) -> None:
-    """The process that has died with this part may have sent its chord's body. The copy stops if that has succeeded."""
+    """Marks a chord's body as a possible copy, because an earlier run of this part may have sent it and died."""
     request.chord = step = maybe_signature(request.chord, app=app)
     while step.subtask_type == "chain" and step.tasks:
         step = step.tasks[0]
@@ -108,7 +111,7 @@ def mark_body(request: Any, app: Any) -> None:
 
 
 def mark(step: Any, app: Any, results: tuple[Any, ...] = ()) -> None:
-    """Gives a single task the header of a possible copy. The headers of a call replace those of its route."""
+    """Adds `AGAIN` to a single task. It copies the route's headers, since those of a call would replace them."""
     if step.subtask_type:
         return
     with suppress(Exception):  # a router of the app may need the results of a chord
@@ -120,14 +123,14 @@ def mark(step: Any, app: Any, results: tuple[Any, ...] = ()) -> None:
 
 
 def continue_once(name: str, task_id: Any, request: dict[str, Any], embed: dict[str, Any]) -> Any:
-    """Returns the tracer's outcome for a step that has succeeded before. Others do not send the next one twice."""
+    """The tracer's outcome for a step that has succeeded before. Otherwise it marks the next step, and gives `None`."""
     task, chain = task_of(name), embed.get("chain")
     if not (chain or AGAIN in request) or embed.get("chord") or task.ignore_result or not is_random(task_id):
         return None
     needs_arrival = is_redelivered(request) and not sends.are_durable(task.app)
     if meta := success(task, task_id, chain[-1] if chain else None, needs_arrival):
         trace.logger.info("Task %s[%s] has succeeded before, so it does not run again", name, task_id)
-        return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0
+        return 0, saferepr(meta.get("result"), task.resultrepr_maxsize), 0.0  # failed, value, run time
     if chain and (task.acks_late or AGAIN in request):
         step = chain[-1] = maybe_signature(chain[-1], app=task.app)
         send = step.apply_async

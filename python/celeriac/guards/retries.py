@@ -28,7 +28,7 @@ def note_sent(task_id: Any, eta: Any) -> None:
 
 
 def may_be_outdated(state: Any) -> bool:
-    """Until the retry is due, a stored outcome is that of an earlier call with this id."""
+    """Whether this is a `RETRY` whose retry is due, and may have ended. Until then, an outcome is an older call's."""
     end = ending.current()
     return bool(state == states.RETRY and end and not end.has_outcome and end.retry_due <= time.time() + SKEW)
 
@@ -49,14 +49,14 @@ def install(backend: Any) -> None:
 
 
 def store(backend: Any, call: Callable[[], Any], task_id: Any) -> Any:
-    """SQLAlchemy's store and `fast/redis_states.py` look again while they write."""
+    """Stores `RETRY` by `call`, unless an outcome is stored. `install` and `fast/redis_states.py` check atomically."""
     if connection := reachability.django_connection(backend):
         with sys.modules["django.db.transaction"].atomic(using=connection.alias):
             rows = backend.TaskModel._default_manager.filter(task_id=task_id)
-            rows.update(task_id=task_id)
+            rows.update(task_id=task_id)  # changes nothing, but locks the row
             return None if rows.filter(status__in=states.READY_STATES).exists() else call()
     with suppress(ValueError):  # a task has stored a failure that is no exception
-        # The caller of `rpc://` keeps the last reply, and nobody else can see that.
+        # With `rpc://`, nobody can read the state, and a late `RETRY` would replace the outcome at the caller.
         if not reachability.can_be_asked(backend) or backend.get_state(task_id) in states.READY_STATES:
             return None
     return call()

@@ -1,7 +1,7 @@
 """Makes redis-py leave a silent master as soon as Sentinel has replaced it, and not at each connection's timeout.
 
-A connection asks only while it waits, so a healthy master causes no traffic. It never gives up a master that Sentinel
-still names before its own timeout. The error is that of a crashed master, which Celery and kombu retry.
+A connection asks Sentinel only while it waits, so a healthy master causes no traffic. If Sentinel still names the same
+master, it waits until its own timeout. Otherwise it raises the error of a crashed master, which Celery and kombu retry.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from ..compat.private_names import SENTINEL
 
 #: After so many seconds of silence, a connection asks for the master, and a question goes to the next sentinel.
 SHORT_TIMEOUT = 1.0
-#: A socket that is writable takes so many bytes at once.
+#: A writable socket takes so many bytes without blocking. Longer commands are sent in pieces, with a wait before each.
 PIECE = 8192
 
 
@@ -38,7 +38,7 @@ def install() -> None:
     read, discover = cls.read_response, manager.discover_master
 
     def discover_master(self: Any, service_name: str) -> Any:
-        """A sentinel often falls silent with its master. If all are slow, they get the app's own timeout."""
+        """Tries short timeouts first, since a sentinel often fails with its master, and then the app's own timeout."""
         with suppress(redis.RedisError):
             return discover(with_short_timeouts(self), service_name)
         return discover(self, service_name)
@@ -88,7 +88,7 @@ def install() -> None:
         def attempt(_: float) -> list[Any]:
             with suppress(socket.timeout):
                 connected.append(super(cls, self)._connect())
-            # A slow network needs longer.
+            # Each attempt gets more time, up to the app's timeout or 30 s, because a slow network needs longer.
             self.socket_connect_timeout = min(timeout or 30, self.socket_connect_timeout + SHORT_TIMEOUT)
             return connected
 

@@ -24,6 +24,7 @@ class ConsumerBlueprint(Blueprint):
     """An app with consumer steps also finds `Mingle` and `Gossip` among the steps, and may extend them."""
 
     def step_class(self, cls: Any) -> Any:
+        """Gives our `Gossip` or `Mingle` for Celery's, and puts ours beneath an app's subclass of them."""
         from ..steps import gossip, mingle
 
         for ours in (gossip.Gossip, mingle.Mingle):
@@ -85,7 +86,7 @@ class Consumer:
 
     @property  # type: ignore[misc]
     def __class__(self) -> Any:
-        """`isinstance` takes it for Celery's class too. As a base, that would bring methods that do not work here."""
+        """Makes `isinstance` take this for Celery's class. Inheriting from it would bring methods that do not work."""
         return getattr(sys.modules.get("celery.worker.consumer"), "Consumer", Consumer)
 
     @property
@@ -102,7 +103,7 @@ class Consumer:
         self._gossip = gossip
 
     def attach(self) -> None:
-        """The messenger takes calls from now on."""
+        """Runs once the messenger takes calls, and has it report cluster changes if the app has used `gossip`."""
         if self._gossip is not None:
             self._gossip.follow()
 
@@ -130,7 +131,7 @@ class Consumer:
         messenger.call("cancel_consumer", queue=queue)
 
     def update_strategies(self) -> None:
-        """Takes over the tasks that the app has added or changed since the report."""
+        """Prepares the tasks, and tells the messenger of those that the app has added or changed since the report."""
         runner = self.controller.runner
         runner.prepare_coroutines()
         runner.update_tasks()

@@ -34,8 +34,9 @@ class Loop:
         self.link = link.current()
         self.requests = self.requests_class(worker, self.link)
         shows_stacks = own_flag(worker.app, "celeriac_live_stacks", True)
-        REPORTER.stop()  # it serves the newest worker
+        REPORTER.stop()  # the thread that reports live stacks may still serve an earlier worker of a test
         REPORTER.address = self.link.options.get("stacks") if shows_stacks else None
+        # The addresses of the messenger's sockets for failed writes and for checkpoints. Children inherit them.
         worker.app.celeriac_writes = self.link.options.get("writes")
         worker.app.celeriac_checkpoints = self.link.options.get("checkpoints")
         self.requests.hooks.callback(setattr, worker.app, "celeriac_checkpoints", None)
@@ -90,6 +91,7 @@ class Loop:
         return True
 
     def take_process(self) -> None:
+        """Installs the worker's signal handlers, until its end."""
         self.requests.hooks.callback(process_signals.restore)
         process_signals.install(self.worker)
         process.show_stacks_when_asked()
@@ -99,7 +101,7 @@ class Loop:
 
     def serve(self) -> Exit:
         phases, runner = self.requests.phases, self.worker.runner
-        self.worker.hub.add_reader(self.link.fileno(), lambda: None)
+        self.worker.hub.add_reader(self.link.fileno(), lambda: None)  # a request only has to wake the loop
         try:
             while True:
                 phases.turn()
@@ -121,7 +123,7 @@ class Loop:
                 stream.flush()  # type: ignore[union-attr]
         if not end.restart:
             os._exit(end.code)
-        if restart := self.link.options.get("restart"):
+        if restart := self.link.options.get("restart"):  # the command `celeriac` has started this process
             os.chdir(restart["folder"])
             os.execve(restart["command"][0], restart["command"], self.link.environment)
         # `sys.argv` lacks the interpreter's options and `-m`; Python 3.9 has nothing better.

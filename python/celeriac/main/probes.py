@@ -9,6 +9,7 @@ from ..guards import reachability
 
 
 def can_read(backend: Any) -> bool:
+    """Whether the store answers a read of an unused id. Any error but an outage counts as an answer."""
     try:
         # Django replaces a broken connection only between tasks.
         if connection := reachability.django_connection(backend):
@@ -26,8 +27,8 @@ def broker_fault(app: Any, writes: bool = False) -> Exception | None:
             reachability.connect(connection)
             channel = connection.default_channel
             if writes and connection.transport.driver_type == "redis":
-                with channel.conn_or_acquire() as client:  # every user of a worker may do this
-                    client.zadd(channel.unacked_index_key, {"": 0}, xx=True)
+                with channel.conn_or_acquire() as client:  # any worker's login may use this key
+                    client.zadd(channel.unacked_index_key, {"": 0}, xx=True)  # `xx` adds nothing
     except Exception as error:
         return error
     return None

@@ -18,7 +18,7 @@ from .. import messenger, process
 from ..messenger import calls
 from ..system import stacks
 
-#: The handlers that the program had before.
+#: The handlers that were installed before the worker's, by the names of their signals.
 _previous: dict[str, Any] = {}
 #: The signals that have come before the messenger takes calls.
 _early: list[str] = []
@@ -55,7 +55,7 @@ def replaced() -> list[str]:
 
 
 def restore() -> None:
-    """A further `TERM` stays without effect, so that it cannot interrupt the app's exit handlers."""
+    """Restores the earlier handlers, except for `TERM`: a further one must not interrupt the app's exit handlers."""
     faulthandler.unregister(signal.SIGUSR1)
     _previous.pop("SIGTERM", None)
     for name, handler in _previous.items():
@@ -69,7 +69,7 @@ def handle(worker: Any, main_pid: int, name: str, *_: Any) -> None:
         if name == "SIGUSR1":
             stacks.print_other_threads()
         calls.outside_of_calls(partial(forward, worker, name))
-    elif process.is_new() and os.getppid() == main_pid:
+    elif process.is_new() and os.getppid() == main_pid:  # a fresh child that has no handlers of its own yet
         return
     elif name == "SIGINT":  # in a process that a task has forked
         raise KeyboardInterrupt
@@ -84,7 +84,7 @@ def forward_early(worker: Any) -> None:
 
 
 def forward(worker: Any, name: str) -> None:
-    """Receivers run in the handler, as in Celery, so a task of the pool `solo` sees their effect."""
+    """Asks the messenger what a signal means. Receivers run in the handler, as in Celery, so `solo` tasks see that."""
     if not messenger.is_connected():
         _early.append(name)
         return
@@ -94,7 +94,7 @@ def forward(worker: Any, name: str) -> None:
         return
     if effect.get("exit_now"):
         os._exit(1)
-    if "how" in effect:
+    if "how" in effect:  # a "Warm" or "Cold" shutdown begins
         setattr(state, "should_terminate" if effect["how"] == "Cold" else "should_stop", effect["exitcode"])
         worker.is_shutting_down = True
         with in_sighandler():

@@ -32,7 +32,7 @@ from ..system.processes import Processes
 from . import process_signals, revokes, serializer, state, verdict, writer
 from .probes import broker_fault
 
-#: These have no number and get no answer.
+#: The requests that have no sequence number and get no answer.
 NOTIFICATIONS = ("log", "signal", "quiet", "task")
 
 
@@ -52,8 +52,8 @@ class Requests:
         self.processes = Processes(worker.hub)
         #: Undoes the changes to the process when the worker ends.
         self.hooks = ExitStack()
-        self.is_relaying = False
-        self.is_running_builtin = False
+        self.is_relaying = False  # a log record of the messenger is being handled
+        self.is_running_builtin = False  # one of Celery's own control commands runs
 
     def handle_next(self) -> Exit | None:
         message = self.link.receive()
@@ -95,20 +95,20 @@ class Requests:
             self.processes.watch(outcome, lambda pid, status: self.link.send(("exited", pid, status)))
 
     def on_ping(self) -> None:
-        """Its answer shows that all earlier requests are done."""
+        """Does nothing. Its answer shows the messenger that all earlier requests are done."""
 
     def on_steps(self, phase: str, arguments: dict[str, Any]) -> Any:
         if phase == "start":
             self.start()
         answer = self.phases.enter(phase, arguments)
         if phase in ("start", "ready"):
-            messenger.call("app_handles", names=process_signals.replaced())
+            messenger.call("app_handles", names=process_signals.replaced())  # signals that the app handles itself
         return plain(answer)
 
     def start(self) -> None:
-        """The messenger takes calls from now on."""
+        """Starts all that calls the messenger, which takes calls from now on."""
         calls.connect(self.link.calls)
-        # Before the report, these would count as logging of the app's own.
+        # These filters are added only now, because the report would count them as the app's own logging setup.
         for name in ("celery.worker.control", "celery.worker.strategy"):
             logging.getLogger(name).addFilter(self.is_news)
             self.hooks.callback(logging.getLogger(name).removeFilter, self.is_news)
@@ -147,7 +147,7 @@ class Requests:
             self.worker.beat.stop()
 
     def on_signal(self, name: str, arguments: dict[str, Any]) -> None:
-        """Celery's dispatcher logs the exceptions of receivers."""
+        """Sends one of Celery's signals. Its dispatcher logs the exceptions of receivers."""
         try:
             sender, arguments = lost.signalled(self.worker, name, arguments)
         except Exception as error:  # the task fails for the same reason
@@ -163,6 +163,7 @@ class Requests:
         getattr(self.worker.runner, "on_" + method)(**unpack(arguments))
 
     def on_lost(self, *arguments: Any) -> Any:
+        """Stores the outcome of a task that no child has finished, and returns what the messenger still has to do."""
         try:
             return lost.settle(self.worker, *arguments)
         except Exception as error:
@@ -186,7 +187,7 @@ class Requests:
         panel = AttributeDict(app=worker.app, hostname=worker.hostname, consumer=worker.consumer, tset=set)
         try:
             self.is_running_builtin = Panel.data[name].__module__.startswith("celery.")
-            is_foreign = arguments.pop(serializer.FOREIGN, False)
+            is_foreign = arguments.pop(serializer.FOREIGN, False)  # the reply goes through `serializer.py`
             reply = Panel.data[name](panel, **unpack(arguments))
             return plain(pack(reply, worker.app.conf.task_serializer if is_foreign else None))
         except Exception as error:
@@ -217,10 +218,10 @@ class Requests:
         self.processes.watch(pid, lambda pid, status: None)
 
     def on_connect(self) -> None:
-        """Celery's worker takes no task either before the app's own libraries have reached the broker."""
+        """Checks that the app's libraries reach the broker, as Celery's worker does before it takes a task."""
         conf = self.worker.app.conf
         is_needed = policy.of(self.worker.app).holds_results or conf.broker_write_url == conf.broker_read_url
-        # A server without room for a further connection has been reached, and Celery's worker needs only its first.
+        # "Too many connections" is no fault here: the server is reachable, and Celery's worker would start too.
         if is_needed and (error := broker_fault(self.worker.app)) and not is_overloaded(error):
             raise error
 
@@ -238,6 +239,6 @@ class Requests:
             self.is_relaying = False
 
     def is_news(self, record: logging.LogRecord) -> bool:
-        """A log filter. The messenger has already logged the lines of Celery's commands and default strategy."""
+        """A log filter. It drops the lines of Celery's commands and default strategy, which the messenger logs."""
         is_repeated = self.is_running_builtin or record.funcName == "task_message_handler"
         return self.is_relaying or record.levelno > logging.INFO or not is_repeated

@@ -20,7 +20,7 @@ from . import probes
 
 #: The seconds after which the messenger's other requests get their turn.
 TURN = 0.1
-#: A store that can be read may refuse so many writes in a row. A replica may refuse any number.
+#: After so many failed writes in a row, an id is given up. The refusals of a replica do not count.
 MAX_REFUSALS = 120
 #: The seconds between two questions to a store that is away.
 PAUSE = 1.0
@@ -36,8 +36,8 @@ class Revokes:
         self.refusals = 0
 
     def store(self, ids: list[str], is_late: bool) -> list[str]:
-        """Works for one `TURN`, and returns the ids that are left. With `is_late`, a stored outcome stays."""
-        if celery.VERSION < (5, 6):  # it stores a revoke when the task would run
+        """Works for one `TURN`, and returns the ids left. `is_late` ids have waited out an outage, so outcomes stay."""
+        if celery.VERSION < (5, 6):  # older versions store a revoke only when the task would run
             return []
         if self.probe and self.probe.is_alive():
             return ids
@@ -52,7 +52,7 @@ class Revokes:
         return list(left)
 
     def store_one(self, backend: Any, task_id: str, keeps_begun: bool) -> bool:
-        """Returns false if it has to be tried again."""
+        """Returns false if it has to be tried again. With `keeps_begun`, only a state in `NOT_BEGUN` is replaced."""
         try:
             if not (keeps_begun and reachability.can_be_asked(backend)) or backend.get_state(task_id) in NOT_BEGUN:
                 backend.mark_as_revoked(task_id, reason="revoked", store_result=True)
@@ -87,7 +87,7 @@ def store_in_bulk(backend: Any, ids: list[str]) -> list[str]:
 
 def store_on_redis(backend: Any, ids: list[str]) -> list[str]:
     keys = [backend.get_key_for_task(task_id) for task_id in ids]
-    # Celery makes the values.
+    # A copy of the backend, whose `set` only records, lets Celery encode the values.
     values: dict[Any, Any] = {}
     recorder = object.__new__(type(backend))
     vars(recorder).update(vars(backend), get=lambda _: None, set=values.__setitem__)
@@ -100,6 +100,6 @@ def store_on_redis(backend: Any, ids: list[str]) -> list[str]:
             if is_new:
                 pipe.publish(key, values[key])
         pipe.execute()
-    # Other workers store the same ids.
+    # Other workers store the same ids, so only an id with another state than REVOKED is left over.
     found = zip(ids, backend.client.mget(keys))
     return [task_id for task_id, value in found if value and backend.decode(value)["status"] != states.REVOKED]

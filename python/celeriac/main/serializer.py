@@ -1,6 +1,6 @@
 """The process that translates between the messenger's JSON and the app's serializers, such as `auth` and `pickle`.
 
-It handles remote control, events and gossip, checks the signatures of tasks, and reads arguments for keys.
+It handles remote control, events and gossip, checks the signatures of tasks, and reads arguments for limits' keys.
 `crates/python/src/host/main_process/recode.rs` is its other end.
 """
 
@@ -26,11 +26,11 @@ from ..messenger.bodies import Encoded, as_json, bounded, encoded, load
 from ..report.controls import own_commands
 from ..system import green
 
-#: How many seconds a serializer may take for one message: further ones wait.
+#: The seconds that a serializer may take for one message, during which all further messages wait.
 LIMIT = 5.0
-#: The same in the process for large tasks. One that takes longer fails, so a busy machine must not reach this.
+#: The same for large bodies. A task that takes longer fails, so even a busy machine must not reach this.
 BULK_LIMIT = 120.0
-#: That process gets bodies above this size (`crates/python/src/host/main_process/recode.rs`).
+#: A body above this size is large, and goes to a second process of this kind.
 BULK = 1 << 20
 
 #: The argument that tells the main process that the reply to a command comes through this process, too.
@@ -51,20 +51,20 @@ def expire(*_: Any) -> NoReturn:
 
 def comparable(value: Any) -> Any:
     """An argument as JSON, for a limit's key. Any other object becomes its type and a hash, so no two are equal."""
-    plains: list[Any] = []
+    plain_form: list[Any] = []  # empty, or the value as JSON; a subclass gets it beside its hash
     if isinstance(value, (list, tuple)):
-        plains.append([comparable(item) for item in value])
+        plain_form.append([comparable(item) for item in value])
     elif isinstance(value, dict) and all(type(key) is str for key in value):
-        plains.append({key: comparable(item) for key, item in value.items()})
+        plain_form.append({key: comparable(item) for key, item in value.items()})
     elif isinstance(value, SCALARS):
-        plains.append(value)
-    if plains and type(value) in (*SCALARS, list, tuple, dict):
-        return plains[0]
+        plain_form.append(value)
+    if plain_form and type(value) in (*SCALARS, list, tuple, dict):
+        return plain_form[0]
     try:
         content = pickle.dumps(value, 4)
     except Exception:
         content = os.urandom(16)
-    return {OBJECT: [type(value).__name__, hashlib.sha256(content).hexdigest(), *plains]}
+    return {OBJECT: [type(value).__name__, hashlib.sha256(content).hexdigest(), *plain_form]}
 
 
 class Serializer:
@@ -90,7 +90,7 @@ class Serializer:
                 signal.setitimer(signal.ITIMER_REAL, limit)
                 answer = getattr(self, kind)(*arguments)
             except TooSlow:
-                # The pool decides about a task that is only slow to check.
+                # A slow check passes. The pool decodes the task itself, and fails it if it is invalid.
                 answer = None if kind == "check" else f"the serializer takes longer than {limit:g} s"
             except Exception as error:
                 answer = repr(error)
@@ -99,6 +99,7 @@ class Serializer:
             stream.send(answer)
 
     def decode(self, *message: Any) -> Encoded:
+        """Decodes a message to JSON. Values that only the app reads are *sealed*, or pickled, to keep their types."""
         body = load(self.conf, *message)
         if isinstance(body, dict) and isinstance(arguments := body.get("arguments") or {}, dict):
             if body.get("method") in self.commands:

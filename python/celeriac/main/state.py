@@ -1,7 +1,7 @@
 """Makes `celery.worker.state` show the messenger's state. It is fetched when the app looks, so tasks cost nothing.
 
-Apps import these objects by name, so they change their class in place. Before and after the worker runs, and in forked
-processes, they behave as Celery's own.
+Apps import its objects by name, so each object gets a new class in place. Before and after the worker runs, and in
+forked processes, they behave as Celery's own.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from ..messenger.carried import pack_each
 
 #: Celery's own table. It has the requests that run in one of Celery's pools.
 _own_requests = state.requests
-_sent_stamps: dict[str, Any] = {}
+_sent_stamps: dict[str, Any] = {}  # the `revoked_stamps` that the messenger knows
 
 
 class RequestView(Request):
@@ -137,7 +137,7 @@ class Clock(LamportClock):
         """A running clock never goes back."""
         self.__dict__["value"] = value
         if is_connected():
-            self.adjust(value - 1)
+            self.adjust(value - 1)  # `adjust` adds one
 
     def adjust(self, other: int) -> Any:
         return call("clock_adjust", other=other) if is_connected() else super().adjust(other)
@@ -168,7 +168,7 @@ def totals() -> Any:
 
 @cache
 def install() -> None:
-    """A `dict` and a `list` cannot change their class, so they are replaced, if possible before the app loads."""
+    """Gives the objects their classes. A `dict` or `list` has to be replaced, if possible before the app imports it."""
     for name, fetch in (("active", active), ("reserved", reserved), ("scheduled", scheduled)):
         if (request_set := getattr(state, f"{name}_requests", None)) is not None:
             request_set.__class__, request_set.fetch = RequestSet, fetch

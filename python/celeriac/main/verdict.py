@@ -1,7 +1,8 @@
 """Asks the result store how a task has ended when its own process cannot say, and fails the task of a dead worker.
 
-Its whole worker has died (`crates/worker/src/recovery.rs`), or its child has sent a result and gone on
-(`fast/deferred.py`), or its worker has not given up its unique key yet.
+`carry_out` is for a task whose worker has died (`crates/worker/src/recovery.rs`), `has_succeeded` for one whose child
+has not confirmed its result (`fast/deferred.py`), and `has_ended` for one that still holds its unique key.
+A `call` is a task's message: its request as a dict, its body, its content type and its content encoding.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ from .. import lost, versions
 from ..guards import guard_store, reachability
 from . import probes
 
-#: The action that says that the task has failed now.
+#: The action by which the messenger learns that this call has failed the task.
 FAILED = ("ack",)
 
 
 def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reason: str) -> list[Any]:
-    """Fails a task unless it has ended, and returns the messenger's actions. After an exception, that tries again."""
+    """Fails a task unless it has ended, and returns the messenger's actions. If it raises, the messenger retries."""
     actions, task = lost.Actions(), worker.app.tasks.get(name)
     backend = (task or worker.app).backend
     try:
@@ -46,7 +47,7 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
 
 
 def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ...], error: Exception) -> bool:
-    """Returns false for a task that had ended."""
+    """Stores the failure and calls the errbacks, with the events in `actions`. Returns false if the task had ended."""
     backend = (task or worker.app).backend
     guard_store(backend)
     reachability.drop_closed_connections()

@@ -34,7 +34,7 @@ class WorkerBlueprint(blueprint.Blueprint):
         worker.autoscale = bounds(options.get("autoscale"))
         worker.max_concurrency, worker.min_concurrency = worker.autoscale or (None, worker.concurrency)
         worker.autoscaler = proxies.Autoscaler() if worker.autoscale else None
-        worker.report_notes = []
+        worker.report_notes = []  # remarks on the app's options, which go into the report
         normalise_options(worker, worker.report_notes)
         if resumable := sys.modules.get("celeriac.resumable.task"):
             resumable.check_tasks(worker.app)  # `celeriac check` sends no `worker_init`
@@ -51,7 +51,7 @@ class Worker:
 
     Blueprint = WorkerBlueprint
     beat = None
-    #: Whether the process belongs to tests.
+    #: Whether the worker runs inside a test process (`testing/worker.py`).
     is_embedded = False
     _persistence = blueprint.Missing("worker._persistence")
 
@@ -122,7 +122,7 @@ def install(cls: Any) -> None:
 
 
 def is_given(name: str, options: dict[str, Any]) -> bool:
-    """Celery's command passes the setting in place of an option that is not on the command line."""
+    """Whether an option is given. If it is not on the command line, Celery's command passes the setting instead."""
     click = sys.modules.get("click")
     context = click and click.get_current_context(silent=True)
     source = context and context.get_parameter_source(name)

@@ -1,6 +1,6 @@
 """Repeats the results and messages that a server refused at a task's end, for `crates/python/src/host/writer.rs`.
 
-It lives only while writes wait. A silent server would block the main thread, so it is a process or a thread of its own.
+The writer lives only while writes wait. It is a process or a thread, so a silent server blocks nothing else.
 A fork copies the locks that other threads hold, so it is a thread only where the tasks run in threads too.
 """
 
@@ -25,14 +25,14 @@ from ..messenger.writes import Write
 from ..system import green
 from . import probes
 
-#: A server that works may drop the connection of one write so often in a row. Then it is the write that is wrong.
+#: If a working server drops the connection at the same write so often in a row, that write fails for good.
 MAX_DROPS = 5
 #: The seconds between these attempts.
 PAUSE = 0.5
 
 
 def is_thread(worker: Any) -> bool:
-    """With the patches of gevent or eventlet, all threads are greenlets."""
+    """Whether the writer is a thread. The patches of gevent or eventlet rule that out: threads become greenlets."""
     return worker.runner.name in ("threads", "asyncio") and detect_environment() == "default"
 
 
@@ -56,7 +56,7 @@ class Writer:
                 stream.send(self.answer(Write(*request[0])))
 
     def answer(self, write: Write) -> tuple[Any, ...]:
-        """The writes that still wait and why, or the exception and the traceback of one that can never succeed."""
+        """Repeats a write. Gives ("left", error, is the server full, writes that still wait), or "failed" for good."""
         try:
             for drops_left in reversed(range(MAX_DROPS)):
                 end = self.attempt(write)
@@ -83,7 +83,7 @@ class Writer:
                 self.call_store(end, *write.load(self.app))
             elif write.kind == writes.DEFERRED:
                 self.restore(end, write)
-            elif error := probes.broker_fault(self.app, writes=True):
+            elif error := probes.broker_fault(self.app, writes=True):  # a probe, which only tests the broker
                 end.add(write, error)
         finally:
             ending.CURRENT.reset(token)
@@ -101,6 +101,7 @@ class Writer:
             raise
 
     def call_store(self, end: Ending, name: str, is_own: bool, request: Any, method: str, arguments: Any) -> None:
+        """Repeats a call of the result backend for the task `name`. `is_own` says that the task has its own backend."""
         end.name, task = name, self.app.tasks.get(name)
         backend = self.backend = task.backend if task and is_own else self.app.backend
         guards.guard_store(backend)
@@ -109,7 +110,7 @@ class Writer:
             getattr(backend, method)(**arguments)
 
     def restore(self, end: Ending, write: Write) -> None:
-        """Stores the value of a deferred result as it is, unless its task has an outcome."""
+        """Stores the encoded result of a child that has died before Redis confirmed it, unless an outcome is stored."""
         backend = self.app.backend
         try:
             task_id = backend.decode(write.data)["task_id"]

@@ -21,7 +21,7 @@ def is_amqp(conf: Any, url: Any) -> bool:
 
 
 def read(data: bytes) -> Any:
-    """Decodes a packed header."""
+    """Decodes a header that is no plain JSON value. The messenger writes it as `{"__type__": …, "__value__": …}`."""
     with suppress(Exception):  # the headers of protocol 1 come from the body
         kind, text = json.loads(data).values()
         if kind == "base64":
@@ -34,7 +34,7 @@ def read(data: bytes) -> Any:
 
 
 def written(value: Any) -> Any:
-    """What kombu's JSON has to be given so that the messenger sends what py-amqp would."""
+    """Converts a header's value for kombu's JSON, so that the messenger sends what py-amqp would send."""
     if isinstance(value, dict):
         return dict(zip(value, map(written, value.values())))
     if isinstance(value, (list, tuple)):

@@ -37,6 +37,6 @@ def encoded(value: Any, serializer: str) -> Encoded:
 
 
 def load(conf: Any, body: bytes, content_type: str, content_encoding: str) -> Any:
-    """The messenger has checked which of the two settings applies to this message."""
+    """Decodes a body. It accepts the types of tasks and of events, since the messenger has checked which applies."""
     accept = prepare_accept_content([*conf.accept_content, conf.event_serializer or "json"])
     return loads(body, content_type, content_encoding, accept=accept)

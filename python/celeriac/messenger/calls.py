@@ -12,7 +12,7 @@ from ..plain import plain
 from . import sockets
 from .carried import loads_leniently, unpack
 
-#: Calls take turns. A call never yields to another greenlet, and this lock is not patched.
+#: Allows one call at a time. gevent does not patch this lock, which is safe because a call never yields.
 _lock: Any = _thread.RLock()
 #: Signal handlers that wait for the end of a call in their thread, with the id of that thread.
 _deferred: list[tuple[int, Callable[[], None]]] = []
@@ -24,7 +24,7 @@ class CallError(ValueError):
 
 
 class Channel:
-    """A signal handler of the app may raise an exception at any point of a call. The next call skips its answer."""
+    """The socket for calls. They are numbered, so that the answer to one that a signal has aborted is skipped."""
 
     def __init__(self, stream: wire.Stream) -> None:
         self.stream = stream
@@ -41,7 +41,7 @@ class Channel:
 
     def next_answer(self) -> Any:
         received = self.received
-        while len(received) < (end := 4 + int.from_bytes(received[:4], "little")):
+        while len(received) < (end := 4 + int.from_bytes(received[:4], "little")):  # an answer follows its length
             size = len(received)
             # With `map`, no Python code runs between reading the bytes and keeping them, so no handler does.
             next(map(received.extend, map(self.stream.socket.recv, [wire.PACKET])))

@@ -73,7 +73,7 @@ def signature(data: bytes) -> bytes:
 
 
 def open_envelope(envelope: dict[str, Any]) -> Any:
-    """kombu's hook for dicts, which also opens sealed values."""
+    """kombu's hook for dicts, which also opens sealed values. Their first 32 bytes are the signature."""
     if envelope.get("__type__") != SEALED:
         return json.object_hook(envelope)
     from hmac import compare_digest
@@ -88,7 +88,7 @@ loads: Callable[[bytes], Any] = partial(json.loads, object_hook=open_envelope)
 
 
 def loads_leniently(data: bytes) -> Any:
-    """A value that the app cannot decode must not cost the task."""
+    """Like `loads`, but falls back to plain JSON or text: a value that cannot be decoded must not lose the task."""
     try:
         return loads(data)
     except Exception as error:

@@ -39,9 +39,10 @@ class Growth:
         self.statm: int | None = None
         #: The tasks that have run here. A first run imports modules and fills caches.
         self.seen: dict[str, Steps] = {}
-        self.largest = 0
+        self.largest = 0  # the peak, in pages
 
     def end(self, token: int, name: str) -> None:
+        """Reports by how much a finished task has raised the peak. `token` is the messenger's number for its run."""
         before, self.largest = self.largest, max(self.largest, self.measure())
         if name not in self.seen:
             self.seen[name] = Steps()
@@ -55,6 +56,6 @@ class Growth:
             if self.statm is None:
                 self.statm = os.open("/proc/self/statm", os.O_RDONLY)
             fields = wire.pread(self.statm, 64, 0).split()
-            return int(fields[1]) - int(fields[2])
+            return int(fields[1]) - int(fields[2])  # resident minus shared
         except (IndexError, OSError, ValueError):  # a sandbox, or a task has closed the descriptor
             return 0

@@ -24,7 +24,7 @@ class Link(wire.Stream):
     def __init__(self, fd: int) -> None:
         super().__init__(fd)
         os.set_inheritable(fd, False)
-        self.environment = dict(os.environ)
+        self.environment = dict(os.environ)  # for a restart, with the variables that `remove_marks` deletes
         remove_marks()
         message: Any = self.receive() or (("exit", 1), ())
         (kind, *arguments), fds = message
@@ -32,7 +32,7 @@ class Link(wire.Stream):
             sys.exit(arguments[0])
         self.options: dict[str, Any] = arguments[0]
         self.calls, self.lifeline = wire.Stream(fds[0]), fds[1]
-        if len(fds) > 2:  # an older messenger sends none, and its version is reported later
+        if len(fds) > 2:  # the worker's page; an older messenger sends none, and its version is reported later
             worker_page.adopt(fds[2])
         with suppress(OSError):  # in a sandbox; the end of the socket is noticed later
             fcntl.fcntl(self.lifeline, fcntl.F_SETOWN, os.getpid())
@@ -51,7 +51,7 @@ class Link(wire.Stream):
         """Lets the messenger exit, and waits for it."""
         self.outlive_messenger()
         with suppress(OSError):
-            self.socket.shutdown(2)  # also for processes that C code has forked
+            self.socket.shutdown(2)  # in both directions, and also for processes that C code has forked
         forget(sockets.current())
         with suppress(ChildProcessError):  # it is the parent of this process, or the app has reaped it
             wire.waitpid(self.options["messenger"], 0)
@@ -65,7 +65,7 @@ def adopt(fd: int) -> Link:
 
 
 def end() -> None:
-    """An interpreter that exits closes the link, and the end of the messenger would kill it in the middle of that."""
+    """Ends the link at exit. If it merely closed, the messenger would end, and the lifeline would kill this process."""
     if link := sockets.current().link:
         link.end()
 

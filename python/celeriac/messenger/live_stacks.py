@@ -1,7 +1,7 @@
 """Tells the messenger where the tasks of this process are (`crates/python/src/host/stacks.rs`).
 
-A thread answers, because a signal would interrupt a system call of the task. It waits in `recv` and costs nothing
-until then. While C code holds the GIL, there is no answer: to read frames without it can crash the process.
+The monitor shows these stacks. A thread answers, because a signal would interrupt a system call of the task.
+It is idle until asked. While C code holds the GIL, there is no answer: reading frames without it can crash the process.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ os.register_at_fork(after_in_child=REPORTER.forget)
 
 
 def answer_all(messenger: socket) -> None:
-    """Each question is a line with a number and an id, or `null` for all tasks."""
+    """Answers questions. Each is a line of JSON: its number, and a task's id or `null` for all tasks."""
     with suppress(OSError):  # the worker has ended
         unread = b""
         while data := messenger.recv(4096):
@@ -92,7 +92,7 @@ def stacks_of(wanted: str | None) -> dict[str, list[str]]:
 
 
 def innermost_frames() -> Iterator[FrameType]:
-    """Of each thread, and of each greenlet that waits in a task. Celery keeps its current tasks by greenlet."""
+    """The innermost frame of each thread, and of each greenlet that waits in a task, found in Celery's task stack."""
     yield from frames_of_threads()
     for owner in list(getattr(getattr(_task_stack, "_local", None), "__storage__", ())):
         if frame := getattr(owner, "gr_frame", None):
@@ -105,11 +105,11 @@ def outermost_first(innermost: FrameType) -> Frames:
 
 
 def follow(frames: Frames) -> Frames:
-    """The frames below a tracer, or those of the coroutine that they wait for."""
+    """Extends the frames below a tracer by those of the task's coroutine, if they wait for one in `outcome_of`."""
     for index, frame in enumerate(frames):
         if frame.f_code.co_name == "outcome_of" and is_wrapper(frame):
             task = getattr(frame.f_locals.get("call"), "task", None)
-            # While the loop runs a coroutine here, that may be a child which blocks it.
+            # If the loop runs in this thread, its current coroutine may be one that the task has started.
             running = list(dropwhile(lambda each: not each.f_code.co_flags & CO_COROUTINE, frames[index:]))
             awaited = awaited_by(task)
             return frames[:index] + awaited + [each for each in running if each not in awaited]
@@ -117,7 +117,7 @@ def follow(frames: Frames) -> Frames:
 
 
 def awaited_by(task: Any) -> Frames:
-    """The frames of a task of asyncio, whether it runs or waits. They go on in a task that it awaits."""
+    """The frames of an asyncio task, whether it runs or waits, followed by those of any task that it awaits."""
     frames: Frames = []
     while hasattr(task, "get_coro") and len(frames) < 10 * MAX_FRAMES:
         waiting = task.get_coro()

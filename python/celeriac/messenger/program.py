@@ -5,9 +5,9 @@ from _socket import socketpair
 from collections.abc import Mapping
 from typing import Any
 
-#: A test may clear the environment later.
+#: The variable's value at import, because a test may clear the environment later.
 _GIVEN = os.environ.get("CELERIAC_PROGRAM")
-_named = ""
+_named = ""  # the path from `set_program`
 
 
 def start_messenger(command: str, variables: Mapping[str, str]) -> tuple[int, int]:
@@ -21,13 +21,13 @@ def start_messenger(command: str, variables: Mapping[str, str]) -> tuple[int, in
 
 
 def set_program(path: str) -> None:
-    """Further messengers are this program. A variable would reach the programs that the app starts."""
+    """Chooses the program for later messengers. An environment variable would leak to programs that the app starts."""
     global _named
     _named = path
 
 
 def name_program(options: Mapping[str, Any]) -> None:
-    """Further messengers are the program that has started the worker with these options."""
+    """Chooses the program that has started this worker for later messengers. `options` come from its messenger."""
     if restart := options.get("restart"):
         set_program(os.fsdecode(restart["command"][0]))
 

@@ -1,4 +1,4 @@
-"""Records whether all that tasks have sent is confirmed. `crates/worker/src/acks/rerun.rs` says why that matters.
+"""Records whether the servers have confirmed all that tasks have sent. If not, a redelivered task has to run again.
 
 A task may send from any thread, so a message counts for all tasks that run in its process.
 """
@@ -10,12 +10,12 @@ from typing import Any
 
 from ..compat.brokers import described
 
-#: When the last message was sent, and the last message or result that its server has not confirmed.
+#: When the last message or result was sent, and when the last one that its server has not confirmed.
 last = last_unconfirmed = 0
 #: The messages whose last attempt has failed, and when, by the identity of their headers. Celery 5.7 tries the next
 #: step of a workflow again with the same object.
 failed: dict[int, tuple[int, Any]] = {}
-#: A message stays there if its sender gives up. Beyond this number, all of them count as one unconfirmed message.
+#: A message stays in `failed` if its sender gives up. Beyond this number, they are merged into `last_unconfirmed`.
 MAX_FAILED = 64
 
 

@@ -13,15 +13,15 @@ from zlib import crc32
 from .. import wire
 
 SIZE = 4096
-#: The last sign that a server may have failed over (`guards/failover.py`).
+#: The indexes of the fields follow. This one has the time of the last sign of a failover (`guards/failover.py`).
 DOUBTED = 0
-#: The results in a row that the store has not taken, the time and the task of the last one, and since when it has
-#: refused them. The health checks read these.
+#: For the health checks: how many results in a row were dropped because the store failed, the time of the last drop,
+#: a hash of its task's id, and since when the store has been refusing results, as opposed to being away.
 DROPS, DROPPED, DROPPED_TASK, REFUSED = 1, 2, 3, 4
 #: Whether the store has taken any result of this worker.
 HAS_STORED = 5
 
-#: Without a messenger, they are this process's own.
+#: The fields. Until `adopt`, they are private to this process.
 fields = memoryview(bytearray(SIZE)).cast("Q")
 #: For children that do not inherit the mapping.
 descriptor: int | None = None
@@ -40,9 +40,10 @@ def note_stored() -> None:
 
 
 def note_drop(task_id: Any, is_refusal: bool) -> None:
-    """A task counts once, although Celery makes three attempts.
+    """Counts a dropped result, once for each task although Celery makes three attempts.
 
-    A refusal asks for a restart. A worker that has never stored a result shows that another one would not help.
+    Lasting refusals make the health check ask for a restart, but only if this worker has stored a result before.
+    Otherwise a new worker would be refused too.
     """
     now, task = monotonic_ns(), crc32(ascii(task_id).encode())
     if not (is_refusal and fields[HAS_STORED]):

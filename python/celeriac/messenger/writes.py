@@ -21,7 +21,8 @@ from kombu import serialization
 
 from .. import wire
 
-#: The kinds of writes, which `crates/python/src/host/batch.rs` explains.
+#: The kinds of writes (`crates/python/src/host/batch.rs`). `DEFERRED` is the result of a child that has died. A probe
+#: only tests whether the broker takes messages again, and no task starts until a blocking one succeeds.
 MESSAGE, STATE, FAILURE, DEFERRED = "message", "state", "failure", "deferred"
 PROBE, BLOCKING_PROBE = "probe", "blocking probe"
 
@@ -35,12 +36,12 @@ class Write(NamedTuple):
 
 
 def message(arguments: tuple[Any, ...]) -> Write:
-    """The arguments of kombu's `Producer._publish`, which has the body in its final form."""
+    """A write for a message, from the arguments of kombu's `Producer._publish`, which has the final body."""
     return Write(MESSAGE, dumps(arguments))
 
 
 def store_call(backend: Any, name: str, method: str, arguments: dict[str, Any]) -> Write:
-    """A call of the backend of the task with this name."""
+    """A write for a call of the result backend. `name` is the task's, and `main/writer.py` unpacks the tuple."""
     task = _task_stack.top
     if "result" in arguments:
         arguments = {**arguments, "result": portable(arguments["result"], backend.serializer)}
@@ -50,7 +51,7 @@ def store_call(backend: Any, name: str, method: str, arguments: dict[str, Any]) 
 
 
 def hand_over(app: Any, name: str, task_id: Any, writes: list[Write]) -> None:
-    """The messenger has them when this returns, and so before it learns the outcome of their task."""
+    """Gives writes to the messenger and waits for its receipt, so that it has them before their task's outcome."""
     try:
         with closing(wire.Stream(socket(AF_UNIX, SOCK_STREAM).detach())) as stream:
             stream.socket.connect(f"\0{app.celeriac_writes}")
@@ -62,7 +63,7 @@ def hand_over(app: Any, name: str, task_id: Any, writes: list[Write]) -> None:
 
 
 def portable(result: Any, serializer: str) -> Any:
-    """The app's serializer can encode values that `pickle` cannot, such as a `defaultdict` with a lambda."""
+    """Makes a result fit for `pickle`, if need be by the app's serializer, which may take a lambda's `defaultdict`."""
     if isinstance(result, BaseException):
         return get_pickleable_exception(result)
     if can_pickle(result):
@@ -89,7 +90,7 @@ class Pickler(pickle.Pickler):
         return "app" if isinstance(value, Celery) else "backend" if isinstance(value, Backend) else None
 
     def reducer_override(self, value: Any) -> Any:
-        """Libraries attach anything to a request."""
+        """Pickles a request without the attributes that cannot be pickled. Libraries attach anything to it."""
         if not isinstance(value, Context):
             return NotImplemented
         return Context, (), {name: field for name, field in vars(value).items() if can_pickle(field)}

@@ -1,7 +1,7 @@
 """Runs tasks with Celery's own strategy, request and pool classes, or with those that the app puts in their place.
 
 The messenger (`crates/python/src/celery_pool.rs`) keeps countdowns, rate limits and the prefetched tasks. It hands a
-task over when a slot is free, or at once if the task has its own strategy. The calls of this module settle the message.
+task over when a slot is free, or at once if the task has its own strategy. A `Delivery` then settles its message.
 """
 
 from __future__ import annotations
@@ -52,13 +52,15 @@ class CeleryPool(Runner):
         if worker.pool_cls.is_green or "celery.concurrency.thread." in classes or "celery.concurrency.solo." in classes:
             self.pool.apply_async = partial(self.apply_watched, self.pool.apply_async)
         self.strategies: dict[str, Callable[..., Any]] = {}
-        #: The requests that have not finished, by their tokens.
+        #: The unfinished requests by their *tokens*, the messenger's numbers. Each has its `Delivery` in
+        #: `message.actions`.
         self.requests: dict[int, Any] = {}
         self.is_running = False
         if getattr(signals.task_received.send, "func", None) is not send_as_consumer:
             signals.task_received.send = partial(send_as_consumer, signals.task_received.send)
 
     def shape(self) -> tuple[int, int]:
+        """One process, as the messenger sees it, which runs as many tasks at once as the pool does."""
         return 1, self.pool.limit or self.worker.concurrency
 
     def start(self, processes: Processes) -> None:
@@ -126,7 +128,7 @@ class CeleryPool(Runner):
         request.on_timeout = ending(request.on_timeout, lambda soft, timeout: None if soft else "failed")
 
     def apply_watched(self, apply_async: Callable[..., Any], target: Any, *args: Any, **options: Any) -> Any:
-        """Pools of one process call no callback if the tracer raises, as it does for an error in `Task.on_failure`."""
+        """Reports a tracer's exception, as from `Task.on_failure`. Pools of one process call no callback for it."""
         failures = []
 
         @wraps(target)
@@ -145,12 +147,12 @@ class CeleryPool(Runner):
         except Exception as error:
             if error not in failures:
                 raise
-            # Only `solo` passes it on. Celery takes some such errors for a lost connection, and goes on.
+            # Only `solo` raises the tracer's error here. Celery takes some of these for a lost connection, and goes on.
             logger.error("Task handler raised error: %r", error, exc_info=True)
             return None
 
     def on_terminate(self, token: int, signal: int) -> None:
-        """A task that its strategy still holds is not known here."""
+        """Terminates a request. One that its strategy has not passed to the pool yet is not known here."""
         if request := self.requests.get(token):
             try:
                 request.terminate(self.pool, signal)
@@ -164,7 +166,7 @@ class CeleryPool(Runner):
                     request.cancel(self.pool)
 
     def on_resize(self, change: int) -> None:
-        """A pool without these methods has its size, but the messenger still limits how many tasks it gets."""
+        """Grows or shrinks the pool if it can. If not, the messenger still limits how many tasks it gets."""
         for part in (self.pool, self.worker.semaphore):
             if method := getattr(part, "grow" if change > 0 else "shrink", None):
                 with suppress(ValueError):  # billiard shrinks only by idle processes
@@ -174,7 +176,7 @@ class CeleryPool(Runner):
             maintain()
 
     def on_stop(self, cold: bool) -> None:
-        """A cold shutdown cancels the running requests. A strategy's own calls finish, as in Celery."""
+        """Stops the pool. A cold shutdown cancels the running requests, but lets a strategy's own pool calls finish."""
         self.quiet()
         self.is_running = False
         if cold or state.should_terminate:
@@ -226,12 +228,12 @@ class Delivery:
 
     def __init__(self, token: int) -> None:
         self.token = token
-        self.has_started = self.is_abandoned = False
+        self.has_started = self.is_abandoned = False  # once abandoned, it tells the messenger nothing more
         self.on_dropped: Callable[[], Any] = lambda: None
 
     def start(self, pid: int) -> None:
         self.has_started = True
-        # The green pools give the id of a greenlet.
+        # The green pools give the id of a greenlet, which exceeds Linux's largest pid, 2**22.
         self.call("task_started", pid=pid if pid < 2**22 else os.getpid())
 
     def ack(self, *_: Any) -> None:
@@ -309,7 +311,7 @@ class FixedQoS:
 
 
 class TaskEvents:
-    """The messenger has sent `task-received`."""
+    """The event dispatcher of strategies. It drops `task-received`, which the messenger has sent."""
 
     enabled = True
 
@@ -322,7 +324,7 @@ class TaskEvents:
 
 
 def outcome_of_return(returned: Any, **_: Any) -> str:
-    """Celery's pools of one process pass the exception itself if it is no `Exception`."""
+    """The outcome for the argument of `on_success`: the tracer's tuple, or a `BaseException` that has escaped it."""
     if not isinstance(returned, tuple):
         return "failed"
     has_failed, value, _runtime = returned
@@ -337,7 +339,7 @@ def stop_of(ending: Any = None, *_: Any) -> str | None:
 
 def exception_of(ending: Any = None, *_: Any) -> str:
     """The repr of a failure, from the first argument of `on_success`, `on_failure` or `on_timeout`."""
-    if ending is None or isinstance(ending, bool):
+    if ending is None or isinstance(ending, bool):  # `on_timeout` gets the flag `soft`
         return "TimeLimitExceeded()"
     info = ending[1] if isinstance(ending, tuple) else ending
     return str(answers.cut(safe_repr(answers.exception(info) if hasattr(info, "exception") else info)))

@@ -22,7 +22,7 @@ RUNNERS = {
     "celeriac.pools.classes:Spawn": ("spawn", "prefork", "Spawn"),
 }
 CUSTOM = "custom", "celery_pool", "CeleryPool"
-FEATURES = {
+FEATURES = {  # the private names of Celery that each runner needs; without them the worker exits
     "CeleryPool": private_names.OWN_CLASSES,
     "Coroutines": private_names.ASYNCIO_POOL,
     "Greenlets": private_names.GREEN_POOLS,

@@ -2,6 +2,8 @@
 
 Celery's tracer is synchronous, and never runs on the loop. It is suspended while its coroutine is there: on a lane that
 it shares with others (`lanes.py`, `sharing.py`), or else in a thread of its own, like that of a synchronous task.
+A *lane* is a thread with a greenlet for each tracer. A *job* is the messenger's tuple (token, task name, id, request,
+body, content type, encoding), where the token is its number. A `Call` is one run of a coroutine.
 
 | thread | step | what happens |
 |---|---|---|
@@ -47,7 +49,7 @@ from .threads import Job, Threads
 if TYPE_CHECKING:
     from .lanes import Caller, Lanes
 
-#: Those to Redis through which the tasks with their own threads store results. Each lane has another.
+#: The Redis connections through which tasks with their own threads store results. Each lane has one more.
 CONNECTIONS = 16
 #: How many seconds the worker's end waits for a loop that a task blocks.
 STOP_TIMEOUT = 1.0
@@ -77,11 +79,12 @@ class RunningJob:
         self.outcome: Exception | None = None
         #: The calls that were unfinished at the hard limit. They fail even if they catch their cancellation.
         self.overdue: tuple[Call, ...] = ()
-        #: While the loop closes, thousands of tracers would use up the time that their coroutines have for cleaning up.
+        #: Keeps the tracer suspended while the loop closes, so that tracers do not use up the coroutines' time to clean
+        #: up.
         self.is_closing = False
 
     def start(self, call: Call, loop: Any) -> None:
-        """In the loop's thread. A cancelled task must not begin again. Its errbacks, which have no id, still run."""
+        """Starts a call in the loop's thread. That of a cancelled task is interrupted; errbacks have no id, and run."""
         self.call = call
         if self.outcome and call.id is not None:
             call.interrupt(self.outcome)
@@ -120,7 +123,7 @@ class Coroutines(Threads):
         #: By `ignore_result`, so that a stalled store delays no task that does not use it.
         self.lanes: dict[bool, Lanes] = defaultdict(self.create_lanes)
         #: What other threads ask of the loop, in their order, and whether the loop is already woken for it.
-        self.inbox: deque[Callable[[], None]] = deque()
+        self.loop_requests: deque[Callable[[], None]] = deque()
         self.is_woken = False
         self.is_open = False
 
@@ -146,7 +149,7 @@ class Coroutines(Threads):
         try:
             if self.sharing.applies_to(job[1]):
                 job = (*job[:4], *repeats.decoded(*job[4:]))
-                if not (job[4][2] or {}).get("errbacks"):  # the tracer calls them, and they may block
+                if not (job[4][2] or {}).get("errbacks"):  # in the embed; the tracer calls them, and they may block
                     return self.lanes[ignores_result(self.app.tasks[job[1]], job[3])].submit(job)
         except Exception:  # the tracer reports a body that cannot be decoded, and `Threads` a lack of threads
             pass
@@ -167,7 +170,7 @@ class Coroutines(Threads):
             # It was cancelled before it began, so another worker may run it.
             return [wire.dumps(("left", (job[0],)))]
         finally:
-            # A coroutine may go on after its hard limit. The answer would give its permit to the next task.
+            # A coroutine may outlast its hard limit. Answering before it ends would free its permit too early.
             while running.unfinished and self.has_permit(job[1]):
                 running.tracer.suspend()
             del self.running[job[0]], self.by_tracer[get_ident()]
@@ -180,7 +183,8 @@ class Coroutines(Threads):
         task = self.app.tasks[job.name]
         if not call.shares_thread and needs_tracer_thread(task):
             call.tracer_thread = TracerThread(call, job.tracer.resume)
-        # A task that has a lane without the option has no hooks.
+        # The loan shows the coroutine the thread-local values of the app's hooks. On a lane, only tasks with
+        # `shares_thread` have hooks.
         if getattr(task, "shares_thread", None) or (not call.shares_thread and has_code_around(task)):
             call.loan = Loan(task)
             if call.shares_thread:  # the hooks of the lane's next task set their own values
@@ -188,7 +192,7 @@ class Coroutines(Threads):
             lend_to_loop(call, self.loop)
         job.unfinished.append(call)
         self.in_loop(job.start, call, self.loop)
-        functions = call.tracer_thread
+        functions = call.tracer_thread  # runs the coroutine's `sync_to_async` functions in this thread
         while (call in job.unfinished or (functions and functions.waiting)) and call not in job.overdue:
             job.tracer.suspend()
             if functions:
@@ -201,18 +205,18 @@ class Coroutines(Threads):
         return True
 
     def in_loop(self, function: Callable[..., None], *args: Any) -> None:
-        """Requests share a wake-up, because each is a system call, during which another thread takes the GIL."""
-        self.inbox.append(partial(function, *args))
+        """Calls a function in the loop's thread. Calls share a wake-up, which costs a system call and the GIL."""
+        self.loop_requests.append(partial(function, *args))
         if not self.is_woken:
             self.is_woken = True
             with suppress(RuntimeError):  # the worker has ended
-                self.loop.call_soon_threadsafe(self.run_inbox, context=Context())  # it serves other tasks too
+                self.loop.call_soon_threadsafe(self.run_loop_requests, context=Context())  # of no single task
 
-    def run_inbox(self) -> None:
+    def run_loop_requests(self) -> None:
         self.is_woken = False
-        for _ in range(len(self.inbox)):
+        for _ in range(len(self.loop_requests)):
             try:
-                self.inbox.popleft()()
+                self.loop_requests.popleft()()
             except Exception:  # the other requests must not wait for the next wake-up
                 worker_logger.exception("Cannot start or cancel a coroutine")
 
@@ -221,12 +225,13 @@ class Coroutines(Threads):
             job.outcome = limits.CANCELLED[kind](argument)
             if kind == "hard":
                 job.overdue = tuple(job.unfinished)
-            # Before the tracer goes on, or this would hit an errback.
+            # The interrupt is queued before the tracer resumes, or it would hit an errback's coroutine.
             self.in_loop(job.interrupt, limits.CANCELLED[kind](argument))
             if job.overdue:
                 job.tracer.resume()
-            is_held = not job.overdue or any(call.tracer_thread and call.tracer_thread.running for call in job.overdue)
-            if kind == "hard" and is_held and isinstance(job.tracer, OwnThread):
+            # Nothing can interrupt a tracer that runs synchronous code instead of waiting for a coroutine.
+            is_stuck = not job.overdue or any(call.tracer_thread and call.tracer_thread.running for call in job.overdue)
+            if kind == "hard" and is_stuck and isinstance(job.tracer, OwnThread):
                 worker_logger.warning("%s[%s] keeps running: a thread cannot be stopped", job.name, job.id)
 
     def close(self) -> None:
@@ -265,7 +270,7 @@ class Coroutines(Threads):
 
 
 def share_keys(*dictionaries: Any) -> None:
-    """Each request arrives with its own copies of the same names, a tenth of a waiting task's memory."""
+    """Makes all requests share the strings of their keys, whose copies are a tenth of a waiting task's memory."""
     for each in filter(None, dictionaries):
         shared = dict(zip(first_seen(*each), each.values()))
         each.clear()
@@ -274,5 +279,5 @@ def share_keys(*dictionaries: Any) -> None:
 
 @lru_cache(maxsize=64)
 def first_seen(*keys: str) -> tuple[str, ...]:
-    """`sys.intern` would keep any sender's names for good in Python 3.12."""
+    """Returns the first equal tuple of keys. `sys.intern` would keep any sender's names for good in Python 3.12."""
     return keys

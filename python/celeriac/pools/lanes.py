@@ -18,7 +18,7 @@ from greenlet import greenlet
 
 Function = Callable[[Any], None]
 
-#: So many calls can wait for a server at once.
+#: The most lanes, and so the most calls that can block on a server at once.
 LANES = 16
 #: The greenlets that a lane keeps for later calls. Each new one maps memory for its frames.
 SPARE = 64
@@ -77,7 +77,7 @@ class Lane:
 
 
 class Caller(greenlet):
-    """Makes one call after the other."""
+    """The greenlet of a call. Afterwards it waits among its lane's spare ones for the next job."""
 
     job: Any
     gr_context: Any

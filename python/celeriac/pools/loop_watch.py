@@ -1,7 +1,7 @@
 """Tells the messenger every second whether the shared event loop moves (`crates/python/src/host/child/event_loop.rs`).
 
 The delay of a callback does not tell a blocked loop from one with thousands of runnable coroutines. So a loop counts as
-blocked only while it also stays in one step. Silence is a report too: this thread does not get the GIL.
+blocked only if it also stays in one *step*: the same task or callback. If no report comes, something holds the GIL.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class LoopWatch:
     def __init__(self, loop: asyncio.AbstractEventLoop, packets: wire.Packets) -> None:
         self.loop = loop
         self.has_answered = True
-        #: The frames of the loop's thread below a callback.
+        #: The loop's own frames, which call each callback. `look` finds the loop's thread by them, and cuts them off.
         self.base: Frames = []
         #: The task of asyncio, or the frame of the callback, that the last look has found.
         self.step: object = None
@@ -67,7 +67,7 @@ class LoopWatch:
 
 
 def name_of(task: asyncio.Task[Any] | None, below: Frames) -> str:
-    """asyncio's own loop has the context of any step in its handle. That finds the task which has started the step."""
+    """Names what blocks the loop. The context of asyncio's running handle tells which Celery task has started it."""
     handles = (frame.f_locals["self"] for frame in below if frame.f_code is asyncio.Handle._run.__code__)
     if call := call_of(task) or next((handle._context.get(CURRENT) for handle in handles), None):
         return f"task {call.name}[{call.id}]"[:MAX_LENGTH].encode(errors="backslashreplace").decode()

@@ -30,7 +30,7 @@ class Prefork(Runner):
                 signal.signal(signal.SIGCHLD, signal.SIG_DFL)  # or nobody would know how a child ended
 
     def update_tasks(self) -> None:
-        """Each child builds its tracers."""
+        """Does nothing, because each child builds its tracers."""
 
     def add_child(self, index: int, fds: list[int]) -> int:
         try:
@@ -55,12 +55,12 @@ class Spawn(Prefork):
 
     def start(self, processes: Processes) -> None:
         super().start(processes)
-        self.given = spawn.command_line(self.app, link.current().options)
+        self.given = spawn.command_line(self.app, link.current().options)  # how a new interpreter finds the app
 
     def create_process(self, index: int, fds: list[int]) -> int:
         self.spawned += 1
         socket, *others = fds
-        known = spawn.known(self.worker, self.given, index, self.spawned)
+        known = spawn.known(self.worker, self.given, index, self.spawned)  # a file with the child's setup
         try:
             shared = () if worker_page.descriptor is None else (worker_page.descriptor,)
             pid: int = process.spawned((socket, known, *others, *shared))

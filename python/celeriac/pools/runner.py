@@ -1,4 +1,4 @@
-"""The interface of the runners, and what those share that run tasks in the main process."""
+"""A *runner* runs the tasks of one kind of pool. Here are the base classes of all runners."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ class Runner:
         return 1, self.worker.concurrency
 
     def start(self, processes: Processes) -> None:
-        """The worker is set up, and its steps have not started."""
+        """Starts the pool. The worker is set up by then, but its steps have not started."""
 
     def wait_for(self, call: Any) -> bool:
-        """Waits for a task's coroutine, if the pool has a loop for it. Otherwise that of the calling thread runs it."""
+        """Waits for a coroutine on the pool's own loop. Without one it returns false, and this thread runs it."""
         return coroutines.refuse_if_green(self.worker.pool_cls, call)
 
     def prepare_coroutines(self) -> None:
@@ -62,7 +62,7 @@ class Runner:
             task.__trace__ = trace.build_tracer(name, task, self.app.loader, self.worker.hostname, app=self.app)
 
     def add_child(self, index: int, fds: list[int]) -> int:
-        """Lets a process take jobs from a child's socket, and returns its id. This owns the descriptors."""
+        """Lets a process take tasks from the messenger, and returns its pid. It owns `fds`: a socket and a page."""
         raise NotImplementedError
 
     def run_waiting(self) -> None:
@@ -89,7 +89,7 @@ class InMainProcess(Runner):
         self.packets = packets = wire.Packets(socket)
         os.register_at_fork(after_in_child=packets.close)
         guards.install(self.app, packets)
-        # They would outlast the worker, and bypass the mocks of later tests.
+        # In a test process, fast paths would outlast the worker, and bypass the mocks of later tests.
         if not self.worker.is_embedded:
             fast.install(self.app, packets)
         self.take_jobs(packets, page)
@@ -116,6 +116,6 @@ def has_own_strategy(task: Any) -> bool:
 
 
 def needs_celery_pool(task: Any) -> bool:
-    """Whether the task's own classes take part in each call."""
+    """Whether the task has its own `Request` or `Strategy`, which work only with Celery's pool classes."""
     task = task._get_current_object() if hasattr(task, "_get_current_object") else task
     return has_own_strategy(task) or symbol_by_name(task.Request) is not Request

@@ -38,10 +38,10 @@ class Sharing:
 
     def decide(self, task: Any) -> bool:
         option = getattr(task, "shares_thread", None)
-        # Checkpoints follow the transactions of the tracer's thread.
+        # A resumable task needs its own thread, because its checkpoints follow that thread's database transactions.
         if option is False or not is_coroutine_task(task) or hasattr(task, "celeriac_resumable"):
             return False
-        if isinstance(get_ident(), int):  # Celery keeps its current tasks by greenlet if it can
+        if isinstance(get_ident(), int):  # without greenlet, Celery identifies tasks by thread ids
             self.log_once("Each running coroutine has a thread. To let them share a few, install greenlet.")
             return False
         if option or (hook := app_hook(task)) is None:

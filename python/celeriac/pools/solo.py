@@ -39,23 +39,23 @@ class Solo(InMainProcess):
         self.pid = os.getpid()
         os.register_at_fork(after_in_child=self.jobs.disown)
         platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)
-        job_signals.CHECKS.append(self.is_signalled)
+        job_signals.CHECKS.append(self.is_signalled)  # lets other threads see an interrupt
         self.worker.hub.add_reader(packets.socket.fileno(), setattr, self, "is_readable", True)
 
     def run_waiting(self) -> None:
-        """Runs the jobs of one packet."""
+        """Runs the *jobs* of one packet from the messenger. Each is a tuple of its token and the tracer's arguments."""
         if not self.is_readable:
             return
         self.is_readable = False
         try:
             self.jobs.receive(wait=False)
-        except BlockingIOError:  # the messenger has taken the packet back
+        except BlockingIOError:  # the messenger has recalled the jobs after waking this process
             return
         try:
             while job := self.jobs.take():
                 self.run(job)
         finally:
-            self.jobs.give_back()
+            self.jobs.give_back()  # returns those that have not begun
             self.jobs.flush()
 
     def run(self, job: tuple[Any, ...]) -> None:
@@ -66,7 +66,7 @@ class Solo(InMainProcess):
                 outcome = True, guards.trace_job(*job[1:])
             finally:
                 jobs.page[limits.RUNNING] = 0  # no interrupt comes from here on
-        except Interrupted:  # the messenger knows the reason, and has it stored
+        except Interrupted:  # the messenger knows the reason, and stores the outcome
             outcome = False, info_of(Ignore())
         except (WorkerShutdown, WorkerTerminate) as error:
             jobs.end(token, False, info_of(Reject(error, requeue=True)))
@@ -80,6 +80,7 @@ class Solo(InMainProcess):
             raise MemoryError(f"Process got: {jobs.memory_error}")
 
     def is_signalled(self) -> bool:
+        """Whether the messenger has named the running job on the page as the target of its signal."""
         page = self.jobs.page
         return bool(page[limits.RUNNING] and page[limits.RUNNING] == page[limits.SIGNALLED])
 

@@ -16,11 +16,12 @@ from .. import answers, guards, messenger, wire
 from ..request import completed
 from .runner import InMainProcess
 
+#: A task as the messenger sends it: its number, the *token*, and then the arguments of Celery's tracer.
 Job = tuple[Any, ...]
 
 
 class Threads(InMainProcess):
-    """A thread of its own reads the jobs, so a slow receiver delays no task. Each job says when it begins.
+    """A thread of its own reads the jobs, so a slow signal receiver in the main thread delays no task.
 
     The messenger gives no more jobs than may run at once. A thread is idle before its answer is on its way, so there
     are never more threads than that.
@@ -38,7 +39,7 @@ class Threads(InMainProcess):
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
         wire.close(page)
-        # As `concurrent.futures` does: the worker may run in a daemon thread, which does not get to close its pool.
+        # Closes the pool at exit, as `concurrent.futures` does: a worker in a daemon thread never gets to close it.
         threading._register_atexit(self.close)  # type: ignore[attr-defined]
         Thread(target=self.read_jobs, name="Jobs", daemon=True).start()
 
@@ -47,7 +48,7 @@ class Threads(InMainProcess):
             while message := self.receive():
                 (kind, *arguments), fds = message
                 if kind == "run":
-                    for job in completed(arguments[0], fds):
+                    for job in completed(arguments[0], fds):  # large parts come in separate descriptors
                         self.submit(job)
                 elif kind == "cancel":
                     self.cancel(*arguments)
@@ -93,7 +94,7 @@ class Threads(InMainProcess):
             pass
 
     def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
-        """A thread cannot be stopped."""
+        """Does nothing, because a thread cannot be stopped. Subclasses interrupt the jobs."""
 
     def call(self, job: Job) -> Any:
         return guards.trace_job(*job[1:])
@@ -111,12 +112,13 @@ class Threads(InMainProcess):
             returned, value = False, ExceptionInfo()
         if os.getpid() != self.pid:  # the task has forked, and the copy has returned
             os._exit(0)
+        # No memory is measured (0), a `SystemExit` is an internal error, and `doubt` adds whether a send may be lost.
         answer = answers.answer(token, returned, value, since, 0, "internal") + answers.doubt(since)
         packets: list[bytes] = answers.packets([answer])
         return packets
 
     def close(self) -> None:
-        """The threads pass the end on, because one may run before `submit` has counted it.
+        """Ends the threads by one `None`, which each passes on: a thread may run before `submit` has counted it.
 
         The thread that reads jobs ends with the messenger.
         """

@@ -72,7 +72,7 @@ class Blueprint(bootsteps.Blueprint):
 
     @contextmanager
     def creating(self, step: Any) -> Iterator[None]:
-        """Notes a step that cannot run."""
+        """Notes a step that cannot run in `refused`, or exits if that step handles messages."""
         try:
             yield
         except Unsupported as error:
@@ -85,7 +85,7 @@ class Blueprint(bootsteps.Blueprint):
         for step in list(parent.steps):
             self._debug("Starting %s", step.alias)
             try:
-                getattr(step, "start_in_blueprint", step.start)(parent)
+                getattr(step, "start_in_blueprint", step.start)(parent)  # only `mingle.py` defines it
                 self.started += 1
             except Unsupported as error:
                 text = f"unsupported feature: {self.describe(step, error)}"
@@ -95,7 +95,7 @@ class Blueprint(bootsteps.Blueprint):
                     raise Unsupported(f"{text}; pass --ignore-unsupported to start without it") from error
                 worker_logger.warning("%s", text)
                 parent.steps.remove(step)
-                messenger.call("left_out")
+                messenger.call("left_out")  # the step may have handled unknown tasks, so the worker now keeps them
 
     def describe(self, step: Any, problem: Unsupported) -> str:
         return f"{self.name.lower()} bootstep {step.name}: {problem}"

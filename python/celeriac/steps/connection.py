@@ -8,7 +8,7 @@ from typing import Any
 
 #: Seconds between two polls of a transport that has no sockets for the event loop.
 POLL_INTERVAL = 0.1
-#: The most messages of one poll, so that timers and the parent get their turn.
+#: The most messages of one poll, so that timers and the messenger's requests get their turn.
 POLL_BATCH = 100
 #: Seconds that a lost connection may take to close.
 CLOSE_TIMEOUT = 2

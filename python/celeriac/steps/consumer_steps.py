@@ -40,7 +40,7 @@ class ConsumerSteps:
         consumer.channel_errors = consumer.conninfo.channel_errors
         self.connection = StepConnection(consumer)
         consumer.restart_count += 1
-        # Steps change the count relative to that of a new connection.
+        # Each connection starts with the initial prefetch count, as in Celery. `None` resets the messenger's.
         consumer.qos = proxies.QoS(consumer.initial_prefetch_count)
         messenger.call("prefetch", count=None)
         try:
@@ -64,7 +64,7 @@ class ConsumerSteps:
                 self.connection.detach()
             return
         text = "consumer: The bootsteps have no connection to the broker: %r. Trying again in %.2f seconds..."
-        # With a connection, the error may be that of a step.
+        # If the connection was open, a step may have raised the error, so the log shows its traceback.
         logger = get_logger("celery.worker.consumer.consumer")
         logger.warning(text, error, RETRY_INTERVAL, exc_info=error if self.connection else None)
         self.disconnect(should_run=True)
@@ -84,7 +84,7 @@ class ConsumerSteps:
         connection, self.connection = self.connection, None
         if connection:
             connection.abandon()
-            self.blueprint.restart(self.consumer)
+            self.blueprint.restart(self.consumer)  # despite its name, this only stops the steps
 
     def stop(self) -> None:
         """The worker shuts down. The connection stays open for the steps' `shutdown`."""
@@ -108,6 +108,6 @@ class ConsumerSteps:
 
 
 def is_outage(error: OSError) -> bool:
-    """kombu counts every `OSError` as a connection error, also that of a missing file or of a port in use."""
+    """Whether the error comes from the broker. kombu counts any `OSError` as such, even that of a missing file."""
     modules = (frame.f_globals.get("__name__", "") for frame, _ in walk_tb(error.__traceback__))
     return isinstance(error, ConnectionError) or any(module.startswith(BROKER_MODULES) for module in modules)

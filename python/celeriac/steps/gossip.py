@@ -51,7 +51,7 @@ class Gossip(gossip.Gossip):
             if getattr(type(self), method) is not getattr(gossip.Gossip, method):
                 raise Unsupported(f"it overrides Gossip.{method}, which the worker does not call")
         previous = c._gossip
-        # Celery would import the broker's library to see whether it is compatible.
+        # Without `without_gossip`, Celery would import the broker's library to see whether it is compatible.
         super().__init__(c, without_gossip=True, **options)
         self.enabled = not without_gossip
         self.consumer = c
@@ -71,7 +71,7 @@ class Gossip(gossip.Gossip):
             self.follow()
 
     def replace(self, previous: Gossip) -> None:
-        """A subclass of the app's takes the place of the step, which other steps may have used and kept."""
+        """Takes over the state of an earlier instance, which other steps may have kept, for the app's subclass."""
         for name in ("on", "state", "update_state", "members", "election_handlers", "event_handlers", "subscriptions"):
             setattr(self, name, getattr(previous, name))
         self.event_handlers.subscribe = self.subscribe
@@ -100,7 +100,7 @@ class Gossip(gossip.Gossip):
     def subscribe(self, key: str) -> None:
         if own_setting(self.app, "celeriac_control_url"):
             raise Unsupported("gossip.event_handlers does not receive the events of celeriac_control_url")
-        if not self.consumer.blueprint.types:
+        if not self.consumer.blueprint.types:  # the app has no consumer steps
             raise Unsupported("gossip.event_handlers needs the connection of a consumer bootstep")
         if self.subscriptions.setdefault(key) is None and self.is_running:
             # A channel each, because kombu's Redis transport keeps one routing key for each channel and exchange.
@@ -133,7 +133,7 @@ class Gossip(gossip.Gossip):
         messenger.call("election", id=str(id), topic=topic, action=pack(action, self.app.conf.event_serializer))
 
     def act(self, topic: str, action: Any) -> None:
-        """This worker has won an election."""
+        """Calls the handler of an election that this worker has won."""
         if topic not in self.election_handlers:
             gossip.logger.error("Unknown election topic %r", topic)
             return
@@ -155,10 +155,10 @@ class Gossip(gossip.Gossip):
                 self.members.forget(member.hostname)
 
     def _call_handlers(self, handlers: Any, *args: Any, **kwargs: Any) -> None:
-        """A handler may remove itself."""
+        """Calls a copy of the handlers, because a handler may remove itself."""
         super()._call_handlers(list(handlers), *args, **kwargs)
 
 
 def is_news(record: logging.LogRecord) -> bool:
-    """The messenger has logged the change already."""
+    """A log filter that drops Celery's lines about a node's change, which the messenger has logged already."""
     return not record.funcName.startswith("on_node_")

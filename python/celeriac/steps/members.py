@@ -35,7 +35,7 @@ class Member(Worker):
         return Worker, super().__reduce__()[1]
 
     def take(self, fields: dict[str, Any]) -> None:
-        # Celery's handler of events keeps this very list.
+        # Celery's event handler keeps this very list, so it changes in place. Plain access would call `refresh`.
         object.__getattribute__(self, "heartbeats")[:] = fields["heartbeats"]
         self.update({name: value for name, value in fields.items() if name != "heartbeats"})
 
@@ -43,7 +43,7 @@ class Member(Worker):
 class Members:
     def __init__(self, state: Any) -> None:
         self.workers = state.workers
-        self.workers.limit = None  # the messenger has the bound
+        self.workers.limit = None  # the messenger limits the number of workers
         self.expires = 0.0
         #: The workers that have joined since the leader last answered.
         self.new: set[str] = set()
@@ -64,7 +64,8 @@ class Members:
         if not isinstance(member, Member):
             member = self.join(fields)
         member.members = None
-        # Its last heartbeat was at least that long ago.
+        # A lost worker gets a heartbeat that has just expired, so that Celery's `alive` is false. The window is in
+        # percent.
         member.heartbeats[:] = [] if has_left else [time.time() - member.freq * member.expire_window / 100]
         return member
 
@@ -73,6 +74,7 @@ class Members:
         self.new.discard(hostname)
 
     def refresh(self, hostname: str) -> None:
+        """Fetches the load of all workers if it is stale, or if this one is new and the leader has been answering."""
         is_fresh = time.monotonic() < self.expires and not (self.is_answered and hostname in self.new)
         if is_fresh or not messenger.is_connected():
             return

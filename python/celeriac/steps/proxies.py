@@ -72,7 +72,7 @@ class QoS:
         return self.set(self.value)
 
     def increment_eventually(self, n: int = 1) -> int:
-        return self.value and self.set(self.value + max(n, 0))
+        return self.value and self.set(self.value + max(n, 0))  # 0 means no limit, and stays
 
     def decrement_eventually(self, n: int = 1) -> int:
         return self.value and self.set(max(self.value - n, 1))

@@ -1,7 +1,7 @@
 """Gives each frame below a task a module and a line of source, as under the command `celery`.
 
-`inspect` finds both by the file name of a frame's code. The names of the embedded package are no paths
-(`start/importer.py`), and those of the outermost frames name no file at all.
+`inspect` finds both by the file name of a frame's code. The command `celeriac` loads this package, *embedded* in it,
+from memory (`start/importer.py`), so those names are no paths. The outermost frames name no file at all.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ SCRIPT = "celeriac/bootstrap.py"
 
 
 class ModulesByFile(dict[str, str]):
-    """The cache of `inspect.getmodule`, which puts the current folder before a name of the embedded package."""
+    """The cache of `inspect.getmodule`. It also resolves embedded names, to which `inspect` adds the current folder."""
 
     def __contains__(self, file: object) -> bool:
         return super().__contains__(file) or (isinstance(file, str) and EMBEDDED in file)
@@ -33,7 +33,7 @@ class ModulesByFile(dict[str, str]):
 
 
 def register_package() -> None:
-    """The source then comes from the loader of the module."""
+    """Lets `inspect` find the modules of the embedded package, whose loaders then give the source."""
     vars(inspect)["modulesbyfile"] = ModulesByFile(getattr(inspect, "modulesbyfile", ()))
 
 
@@ -50,7 +50,7 @@ def register_script(script: FrameType) -> None:
 
 
 def rename(frame: FrameType, file: str) -> None:
-    """The import system does the same to cached code whose source has moved."""
+    """Changes the file name of a frame's code, as the import system does for cached code whose source has moved."""
     imports: Any = _imp
     if hasattr(imports, "_fix_co_filename"):
         imports._fix_co_filename(frame.f_code, file)

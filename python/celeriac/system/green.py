@@ -76,7 +76,7 @@ def share_event_loop(hub: Any, pool: str) -> None:
 
 
 def leave_greenlets(pool: str) -> None:
-    """In beat: greenlets survive a fork, but only the main process may run them."""
+    """Drops the greenlets in a forked helper, such as beat. They survive a fork, but belong to the main process."""
     from kombu.utils.compat import detect_environment
 
     # An app may apply the patches itself, whatever its pool is.

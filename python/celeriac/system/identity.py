@@ -18,7 +18,7 @@ from .marks import AS_MODULE, DETACHED
 
 
 def assume() -> None:
-    typed = str(sys._xoptions.pop("title", "")).strip()
+    typed = str(sys._xoptions.pop("title", "")).strip()  # `-X title=` has the command as the user typed it
     celery = find_spec("celery")
     if celery is None or celery.origin is None:  # the command reports it
         return
@@ -37,16 +37,17 @@ def assume() -> None:
     is_module = AS_MODULE in os.environ or DETACHED in os.environ
     words = [*([script] if script and not is_module else ["-m", "celery"]), *sys.argv[1:]]
     command = getattr(sys, "orig_argv", [sys.executable])
+    # Celery's words replace all from `-X title=` on, and the interpreter's earlier options stay.
     own = next((at - 1 for at, word in enumerate(command) if word.startswith("title= ")), 1)
     command[own:] = words
-    # Scripts also search for the command that was typed.
+    # Operators' scripts also search `ps` for the command that was typed.
     titles.show_command([*command, f"[{typed}]"] if typed else command)
     with suppress(OSError):  # in a sandbox
         Path("/proc/self/comm").write_bytes(os.fsencode(os.path.basename(sys.executable) if is_module else "celery"))
 
 
 def set_main(file: str, module: str | None) -> None:
-    """`module` is the argument of `python -m`."""
+    """Makes `__main__` look as if Python had run this file. `module` is the argument of `python -m`, if any."""
     loader = SourceFileLoader(module or "__main__", file)
     spec = ModuleSpec(module, loader, origin=file) if module else None
     vars(sys.modules["__main__"]).update(
@@ -55,7 +56,7 @@ def set_main(file: str, module: str | None) -> None:
 
 
 def find_script(package: Path) -> str | None:
-    """It is beside the interpreter, in the prefix of the package, or where `pip install --target` puts it."""
+    """Finds the script `celery`: beside the interpreter, in the package's prefix, or where `pip --target` puts it."""
     for folder in (os.path.dirname(sys.executable), package / "../../../../bin", package / "../bin"):
         script = os.path.abspath(os.path.join(folder, "celery"))
         with suppress(OSError), open(script, "rb") as file:

@@ -6,7 +6,7 @@ AS_MODULE, DETACHED = "CELERIAC_AS_MODULE", "CELERIAC_DETACHED"
 
 
 def mark_as_module(python: str) -> None:
-    """Not `--python`, which only the commands for an app take."""
+    """Names the interpreter by a variable, because not every subcommand takes the option `--python`."""
     os.environ.update({AS_MODULE: "1", "CELERY_WORKER_EXECUTABLE": python})
 
 

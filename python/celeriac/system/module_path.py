@@ -24,6 +24,8 @@ def add_current_folder() -> None:
 
 
 class HiddenLibraries:
+    """An import finder that prefers an installed library to a file in the folder if a library imports it."""
+
     def __init__(self, folder: str) -> None:
         self.folder = folder
 
@@ -40,7 +42,7 @@ class HiddenLibraries:
 
 
 def import_statement() -> FrameType | None:
-    """The frame whose `import` is running. `None` for imports by name, and where Celery has the folder first too."""
+    """The frame whose `import` statement runs. `None` for `import_module`, and within Celery's `import_from_cwd`."""
     frames = [sys._getframe()]
     while caller := frames[-1].f_back:
         frames.append(caller)
@@ -59,7 +61,7 @@ def is_library(file: str) -> bool:
 
 
 def is_extra_of_celery(name: str) -> bool:
-    """Celery needs such a library even if the app imports it first."""
+    """Whether the name is an extra of Celery, such as `redis`. Celery needs that even if the app imports it first."""
     from importlib import metadata
 
     try:

@@ -1,4 +1,4 @@
-"""The processes that the main process has started: the children of the pool, and beat."""
+"""Watches the processes that the main process has started: the children of the pool, and helpers such as beat."""
 
 from __future__ import annotations
 
@@ -67,14 +67,14 @@ class Processes:
         return on_exit
 
     def let_go(self) -> None:
-        """In a forked process: closes the descriptors of the others."""
+        """In a forked process: closes the inherited pidfds of the other processes."""
         for _, pidfd in self.watched.values():
             if pidfd is not None:
                 wire.close(pidfd)
 
 
 def exit_code(pid: int, options: int) -> int | None:
-    """A signal is negative. `None` means that the process has not ended."""
+    """The exit code of a process, or its signal as a negative number. `None` means that it has not ended."""
     try:
         has_ended, status = wire.waitpid(pid, options)
     except ChildProcessError:  # the app has reaped it, so nobody knows how it ended

@@ -21,7 +21,10 @@ NO_STACK = bytes(8) + (2).to_bytes(4, sys.byteorder) + bytes(12)
 
 
 def frames_of_threads() -> list[FrameType]:
-    """In Python 3.11, a collection during this call can deadlock. No task runs between the three calls of `map`."""
+    """`sys._current_frames()` with the garbage collector off, because a collection in it can deadlock Python 3.11.
+
+    `map` makes the three calls from C, so no other thread runs between them.
+    """
     calls = (gc.disable, sys._current_frames, gc.enable if gc.isenabled() else gc.disable)
     return list(list(map(methodcaller("__call__"), calls))[1].values())
 
@@ -36,9 +39,9 @@ def print_other_threads(*_: Any) -> None:
 
 
 def print_at(signum: int, chain: bool) -> None:
-    """Raises what `faulthandler.register` raises without a standard error."""
+    """Makes a signal print the stack of its thread. Without a standard error, it raises as `faulthandler` does."""
     faulthandler.register(signum, file=sys.__stderr__, all_threads=False, chain=chain)  # type: ignore[arg-type]
-    if faulthandler.is_enabled() or sys.maxsize < 2**32:
+    if faulthandler.is_enabled() or sys.maxsize < 2**32:  # crash reports are on, or `NO_STACK` does not fit
         return
     # faulthandler installs a small signal stack, which all of Python's handlers then use. Six signals that are pending
     # together nest their handlers and overflow it. Only the report of a crash needs that stack.

@@ -5,7 +5,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-#: Without setproctitle, Celery's processes keep their command line, and scripts search for it. So a title follows it.
+#: The command line. Without setproctitle, Celery keeps it and scripts search for it, so titles are appended to it.
 _command: list[str] = []
 
 
@@ -26,7 +26,7 @@ def setproctitle(title: str) -> None:
 
 
 def show(title: str, words: list[str]) -> None:
-    """Gives an installed setproctitle the title, or else writes the words. It stops working after such a write."""
+    """Shows `title` by setproctitle, or else `words` by overwriting the command line, which breaks that library."""
     try:
         import setproctitle as library
     except ImportError:

@@ -27,7 +27,7 @@ def share_redis_connections(
     create = app._get_backend
     idle: LifoQueue[Any] = LifoQueue()
     for _ in range(connections):
-        idle.put(None)
+        idle.put(None)  # stands for a backend that is created at its first use
 
     def store_result(*args: Any, **kwargs: Any) -> Any:
         backend = idle.get()

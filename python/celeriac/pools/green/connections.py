@@ -25,14 +25,15 @@ class OwnConnections:
             setattr(self.consumer, name, partial(self.call, getattr(self.consumer, name), name == "drain_events"))
 
     def call(self, method: Callable[..., Any], is_read: bool, /, *args: Any, **kwargs: Any) -> Any:
+        """Calls a method of the result consumer. After the task's end, the last such call closes the connection."""
         self.calls += 1
         try:
             return method(*args, **kwargs)
         finally:
             self.calls -= 1
-            if self.may_close() and is_read:  # Celery's reader would be back before another greenlet runs
+            if self.may_close() and is_read:  # at once: Celery's reader would read again before a new greenlet ran
                 self.close()
-            elif self.may_close():  # `AsyncResult.__del__` may have interrupted a holder of the connection pool's lock
+            elif self.may_close():  # later: a call from `AsyncResult.__del__` may interrupt a holder of the pool's lock
                 self.spawn(self.close)
 
     def may_close(self) -> bool:

@@ -1,4 +1,7 @@
-"""A task in a greenlet. Time limits interrupt only its own function, the *body*, so the tracer stores and sends on."""
+"""A task in a greenlet. Time limits interrupt only its function, the *body*, so the tracer still stores its outcome.
+
+The messenger stops a job by a cancel message. For a body that never yields, it also sends a signal.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ class Phase(Enum):
 
 
 class GreenJob:
-    """Only the hub calls `revoke` and `exceed_limit`, so the job cannot go on between their check and their throw."""
+    """Only the hub, the greenlets' scheduler, calls `revoke` and `exceed_limit`, so the job stands still meanwhile."""
 
     def __init__(self, task_name: str, greenlet: Any) -> None:
         self.task_name = task_name
@@ -29,7 +32,7 @@ class GreenJob:
         self.phase = Phase.BEFORE_BODY
         #: A time limit that has passed before the body, which raises it at its start.
         self.early_limit: BaseException | None = None
-        #: Whether it has got a `GreenletExit`, and whether a signal has raised one whose message has yet to come.
+        #: Whether the job has got a `GreenletExit`, and whether a signal has raised it ahead of the cancel message.
         self.is_unwinding = self.has_raised = False
         self.connections: list[OwnConnections] = []
 
@@ -55,7 +58,7 @@ class GreenJob:
             raise error
 
     def throw(self, error: BaseException) -> None:
-        # The message follows its signal, and must not interrupt the task's cleanup.
+        # The signal has stopped the job already, so its cancel message must not interrupt the task's cleanup.
         if self.has_raised:
             self.has_raised = not isinstance(error, GreenletExit)
             return

@@ -25,13 +25,13 @@ UNLIMITED = 2**30
 
 
 class Greenlets(Threads):
-    """A greenlet of its own reads the jobs. An interrupt is an exception in the greenlet of a job, where it waits."""
+    """Runs *jobs*, the messenger's tuples (token, task name, ...). An exception in its greenlet stops a job."""
 
     def __init__(self, worker: Any, name: str) -> None:
         super().__init__(worker, name)
         self.library = green.LIBRARIES[name]()
         green.share_event_loop(worker.hub, name)
-        self.waiting: set[int] = set()
+        self.waiting: set[int] = set()  # the tokens, or numbers, of the jobs that have not begun
         self.running: dict[int, GreenJob] = {}
         self.by_greenlet: dict[Any, GreenJob] = {}
         self.prepared: set[str] = set()
@@ -68,12 +68,12 @@ class Greenlets(Threads):
         self.announce(signals.eventlet_pool_postshutdown)
 
     def announce(self, signal: Any) -> None:
-        """Celery's pool sends these while it waits for its tasks, which the messenger does here."""
+        """Sends a shutdown signal of eventlet's pool. Celery's pool would send it while it waits for its tasks."""
         if self.name == "eventlet" and self.packets and state.should_terminate is None:
             signal.send(sender=self.greenlets)
 
     def interrupt(self) -> None:
-        """The page names a job that has not ended when it was told to. If it never yields, this handler runs in it."""
+        """Handles SIGURG: the page names a job that has ignored its cancel. If it never yields, this runs inside it."""
         if job := self.running.get(self.page[limits.SIGNALLED]):
             job.raise_if_current(greenlet.GreenletExit())
 
@@ -92,7 +92,7 @@ class Greenlets(Threads):
 
     def run(self, *job: Any) -> None:
         token, task_name = job[:2]
-        if token not in self.waiting:
+        if token not in self.waiting:  # it was cancelled before it began, so the messenger gets it back
             self.packets.send(("left", (token,)))
             return
         self.waiting.remove(token)
