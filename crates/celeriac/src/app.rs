@@ -57,7 +57,7 @@ use crate::{AsyncResult, Config, ResultError, TaskCall};
 #[derive(Clone)]
 pub struct App(
     Arc<Inner>,
-    /// The task that has got this handle as `State<App>`. What the handle sends is a child of that task.
+    /// The running task, if this handle is its parameter `State<App>`. What the handle sends is a child of that task.
     Option<Arc<TaskHeaders>>,
 );
 
@@ -66,10 +66,10 @@ struct Inner {
     shared: Arc<AppSettings>,
     /// The settings of a Python app, from the file of `celeriac export-config`.
     exported: Option<Arc<Exported>>,
-    /// Why workers do not get some tasks of an exported app, unless their queues are named.
+    /// A warning for each task whose queue the workers do not consume by default, because Python tasks go there too.
     missed_tasks: Vec<String>,
     registry: Registry,
-    /// The periodic tasks as the builder got them, and all of them after their checks.
+    /// `schedule` is what the builder got. `periodic` has these tasks and those of `#[task]`, after their checks.
     schedule: Declared,
     periodic: Vec<Periodic>,
     client: Arc<ClientParts>,
@@ -77,11 +77,11 @@ struct Inner {
     store: Arc<dyn ResultStore>,
     limits: Option<celeriac_limits::Store>,
     fitting: Fitting,
-    /// Set once the result store has counted a chord.
+    /// Set once `ensure_chords` has found that the result store supports chords.
     counts_chords: OnceCell<()>,
 }
 
-/// Adds the program's own parts to a worker.
+/// Adds the program's own steps, commands and handlers to a worker. `AppBuilder::worker` sets it.
 type Fitting = Arc<dyn Fn(Worker) -> Worker + Send + Sync>;
 
 impl App {
@@ -177,6 +177,8 @@ impl App {
         let options = &mut call.options;
         let is_resumable =
             || self.0.registry.task(&call.task).is_some_and(|known| known.declared.is_resumable);
+        // The caller may have used this id before. The mark keeps the call from resuming that call's checkpoints. A
+        // retry of a failed task (`RETRY_OF`) gets no mark.
         if options.task_id.is_some() && options.headers.get(RETRY_OF).is_none() && is_resumable() {
             mark_new_call(&mut options.headers);
         }
@@ -240,8 +242,8 @@ impl App {
         self.1 = Some(task);
     }
 
-    /// Whether a task without that option here ignores its result: by the exported Python task of the same name, or
-    /// else by the setting.
+    /// The default of `ignore_result` for a task: the option of its twin, the exported Python task of the same name, or
+    /// else the setting `task_ignore_result`.
     pub(crate) fn ignores_result(&self, task: &str) -> bool {
         let of_twin =
             self.0.exported.as_ref().and_then(|exported| exported.twins.get(task)?.ignores_result());

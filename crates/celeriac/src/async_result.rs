@@ -47,8 +47,9 @@ use crate::lineage::Lineage;
 pub struct AsyncResult<T = Value> {
     id: String,
     store: Arc<dyn ResultStore>,
+    /// Whether the call was sent with `ignore_result`.
     ignored: bool,
-    /// Only for the result of a workflow.
+    /// For a workflow: the ids of its tasks. `get` watches them too, since after a failure the last step never runs.
     lineage: Option<Arc<Lineage>>,
     value: PhantomData<fn() -> T>,
 }
@@ -58,7 +59,7 @@ impl<T> AsyncResult<T> {
         AsyncResult { id, store, ignored, lineage: None, value: PhantomData }
     }
 
-    /// The result of the last step.
+    /// The result of a workflow's last step. `None` if it has no steps.
     pub(crate) fn of(lineage: Arc<Lineage>, store: Arc<dyn ResultStore>) -> Option<Self> {
         let (id, ignored) = lineage.steps.last().map(|last| (last.id.clone(), last.is_ignored))?;
         Some(AsyncResult { lineage: Some(lineage), ..AsyncResult::new(id, store, ignored) })

@@ -62,17 +62,17 @@ impl Beat {
             }
             tracing::warn!("beat: Running standalone, so start only one instance: {reason}");
         }
-        // A broker in memory refuses nothing.
+        // Standalone: the ledger is in memory, so this cannot fail.
         let _ = self.run_on(Arc::new(MemoryTransport::new()), true, stop).await;
     }
 
-    /// Fails if no broker keeps a ledger for this app.
+    /// Runs as one of several schedulers that share a ledger. Fails if no broker keeps a ledger for this app.
     async fn run_shared(&self, stop: impl Future<Output = ()>) -> Result<(), String> {
         let (broker, is_second) = self.app.ledger_broker()?;
         self.run_on(broker, is_second, stop).await.map_err(|error| error.to_string())
     }
 
-    /// `is_second` says that the tasks go to another broker than this one.
+    /// Runs the scheduler with its ledger on `broker`. `is_second` says that the tasks go to another broker.
     async fn run_on(
         &self,
         broker: Arc<dyn Transport>,
@@ -82,7 +82,7 @@ impl Beat {
         let instance = Instance::new(broker, self.app.schedule_id(), self.status.clone());
         let entries = self.app.periodic().iter().map(|periodic| periodic.entry.clone()).collect();
         let rules = Rules { catches_up: self.app.config().celeriac_beat_catch_up, ..Rules::default() };
-        // A test records only what its producer sends.
+        // A ledger can send tasks only on its own broker, and a `TestApp` records only what its producer sends.
         let publishes = is_second || self.app.producer().is_for_tests();
         let sender = Arc::new(AppSender { app: self.app.clone(), publishes });
         Scheduler::new(&instance, entries, rules, sender).run(&instance, stop).await
@@ -128,11 +128,12 @@ impl App {
 
 struct AppSender {
     app: App,
-    /// Whether the producer sends the tasks, instead of the ledger together with its change.
+    /// Whether the producer sends the tasks. Otherwise the scheduler sends each together with its write to the ledger.
     publishes: bool,
 }
 
 impl AppSender {
+    /// Sends a call, or returns its message for the scheduler to send, with a future to await once the broker has it.
     async fn prepare_one(&self, id: String, mut call: Call) -> Result<Prepared, SendError> {
         let id = call.options.task_id.take().unwrap_or(id);
         call.options.ignore_result.get_or_insert(self.app.ignores_result(&call.task));

@@ -67,7 +67,8 @@ impl<const N: usize> Signature<N> {
 
     /// Assigns keyword arguments to parameters, and returns the others.
     fn bind_keywords(&self, slots: &mut [Option<Value>; N], kwargs: Map) -> Result<Map, ArgumentError> {
-        // With the keys `__type__` and `__value__` alone, the decoder has kept all keywords as one text.
+        // Keywords that are just `__type__` and `__value__` look like a custom type of kombu. The decoder has left them
+        // as JSON text, which is parsed here.
         let kwargs = match Value::Map(kwargs) {
             kept if kept.as_verbatim().is_some() => {
                 from_value(kept).map_err(|error| self.error(&format!("cannot read its keywords: {error}")))?
@@ -104,7 +105,7 @@ impl<const N: usize> Signature<N> {
         parameter: &str,
         mut value: Option<Value>,
     ) -> Result<T, ArgumentError> {
-        // A `Value` needs no conversion.
+        // If `T` is `Value` itself, the downcast succeeds, and no conversion is needed.
         if let Some(value) = (&mut value as &mut dyn Any).downcast_mut::<Option<T>>().and_then(Option::take) {
             return Ok(value);
         }

@@ -40,7 +40,7 @@ use crate::input::{Accepts, NoInput};
 pub struct TaskCall<T = Value, I = NoInput> {
     call: Call,
     immutable: bool,
-    /// Whether its task has no parameter left for a further argument.
+    /// Whether it has an argument for each parameter of its task. As a callback, it then gets no further one.
     is_complete: bool,
     /// The error of the first argument that cannot be serialized. Sending the call returns it.
     error: Option<ValueError>,
@@ -71,7 +71,7 @@ impl<T> TaskCall<T> {
         Call { options, ..Call::new(task.name(), Vec::new()) }.into()
     }
 
-    /// Says what the call takes from the previous step.
+    /// Changes only the type `I`, by which the compiler checks what the call takes from the previous step.
     #[doc(hidden)]
     pub fn with_input<I>(self) -> TaskCall<T, I> {
         let TaskCall { call, immutable, is_complete, error, .. } = self;

@@ -141,7 +141,8 @@ where
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    // A worker and a scheduler start a thread of their own, and need the calling one to reap processes.
+    // A worker and a scheduler start a thread of their own, and the calling one reaps orphaned processes. Other
+    // commands start a runtime, which must happen outside the caller's.
     let is_service = matches!(parsed.command, Command::Worker(_) | Command::Beat(_));
     let done = if is_service { execute(app, parsed) } else { runtime::outside(|| execute(app, parsed)) };
     done.unwrap_or_else(|error| {
@@ -169,7 +170,7 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
     if let Command::Beat(beat) = command {
         return beat::run(builder, beat, global.flag("no-color"));
     }
-    // The environment of a Python app may name a store that only Python can open.
+    // Commands that need no results open no store: `CELERY_RESULT_BACKEND` may name one that only Python can open.
     let uses_results = matches!(command, Command::Call(_) | Command::Result(_) | Command::Graph { .. });
     if !uses_results && global.value::<String>("result-backend").is_none() {
         builder = builder.result_backend("disabled://");
@@ -195,12 +196,12 @@ fn execute(app: App, parsed: Parsed) -> Result<ExitCode, Error> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A program without periodic tasks of its own works on those of all apps.
+/// Runs the command `schedule` on the program's periodic tasks, or on those of all apps on the broker if it has none.
 async fn schedule(app: &App, options: &schedule::Options) -> Result<(), Error> {
-    let (broker, own) = (app.ledger_broker(), (!app.periodic().is_empty()).then(|| app.schedule_id()));
+    let (broker, own_id) = (app.ledger_broker(), (!app.periodic().is_empty()).then(|| app.schedule_id()));
     let queues: Vec<_> = app.periodic().iter().filter_map(|periodic| periodic.entry.queue.clone()).collect();
     let broker = broker.as_ref().map(|(broker, _)| &**broker).map_err(String::clone);
-    options.run(broker, own.as_deref(), own.is_some().then_some(&queues)).await
+    options.run(broker, own_id.as_deref(), own_id.is_some().then_some(&queues)).await
 }
 
 /// Prints the steps of a worker and what they require.

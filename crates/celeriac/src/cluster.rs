@@ -88,14 +88,15 @@ impl Cluster {
         Cluster { timeout: timeout.min(MAX_TIMEOUT), ..self }
     }
 
-    /// The members. `None` if no worker of celeriac leads, which can last some seconds after the leader died. A broker that
-    /// accepts every message, as with an alternate exchange, makes a leader that does not answer in time look the same.
+    /// The members. `None` if no worker of celeriac leads, which can last some seconds after the leader died. If the
+    /// broker accepts messages that reach no queue, as with an alternate exchange, a leader that is too slow also gives
+    /// `None`.
     ///
     /// # Errors
     /// [`ControlError::Silent`] if the leader does not answer in time; [`ControlError::Broker`].
     pub async fn members(&self) -> Result<Option<Roster>, ControlError> {
         let publisher = self.app.control_publisher()?;
-        // Workers on such a broker have no leader.
+        // Workers have a leader only on a broker that returns messages which reach no queue.
         if !publisher.transport().supports(StandardFeature::Returns) {
             return Ok(None);
         }
@@ -103,7 +104,8 @@ impl Cluster {
         let node = NodeId(high ^ low);
         let settings = &self.app.settings;
         let exchange = ClusterExchange::new(&settings.events, &settings.control, None, None);
-        // If many programs ask at once, the leader sends one answer to all of them.
+        // The answer comes to our random id. If many programs ask at once, the leader sends one to all, by
+        // `Key::Change`.
         let topology = exchange.mailbox(&node.to_string(), &[Key::Node(node), Key::Change]);
         let mut mailbox = Mailbox::open(publisher, &topology).await?;
         let asked = self.ask(&exchange, &mut mailbox, node).await;
@@ -138,7 +140,8 @@ impl Cluster {
                 Err(error) => tracing::debug!("ignored on the cluster's exchange: {error}"),
             }
         }
-        // No queue has this key. A broker that accepts it anyway would also accept the question without a leader.
+        // No answer has come. A message to a key without a queue shows whether the broker returns such messages. If it
+        // does not, its acceptance of the question has not proved that there is a leader.
         Ok(match mailbox.connection.publish(&address(Key::Node(node.nobody())), question).await? {
             Published::Returned => Answer::Timeout,
             Published::Accepted => Answer::NoLeader,

@@ -80,6 +80,7 @@ pub fn description(url: &str) -> Option<&'static Description> {
 /// [`ConfigError::Broker`] when the URL is invalid, or this build does not support the broker.
 pub fn transport(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     let broker = unchecked(url)?;
+    // The URL may state whether low or high priorities run first. A broker with the opposite order is refused.
     if let Ok(parsed) = BrokerUrl::parse(url)
         && let Some(stated) = parsed.parameter(priority_order::OPTION)
     {
@@ -94,15 +95,16 @@ fn unchecked(url: &str) -> Result<Arc<dyn Transport>, ConfigError> {
     if let Some(open) = broker::opener(url) {
         return open(url);
     }
-    // Sentinels and the nodes of a cluster are one address together.
+    // The URLs of Redis sentinels, or of a Redis Cluster's nodes, name one broker together, and are no failover list.
     let scheme = broker::scheme_of(url);
-    let is_one = scheme.contains("sentinel") || scheme.contains("cluster");
+    let is_one_broker = scheme.contains("sentinel") || scheme.contains("cluster");
     match split(url).as_slice() {
-        [first, others @ ..] if !others.is_empty() && !is_one => open_list(first, others),
+        [first, others @ ..] if !others.is_empty() && !is_one_broker => open_list(first, others),
         _ => open_address(url),
     }
 }
 
+/// Creates a transport that fails over from one URL to the next.
 fn open_list(first: &str, others: &[String]) -> Result<Arc<dyn Transport>, ConfigError> {
     #[cfg(feature = "redis")]
     let redis = celeriac_redis::AddressList::default();
@@ -175,8 +177,8 @@ pub fn result_store(
     Ok(celeriac_results::open(&config.result_backend, settings, Some(publisher.clone()))?)
 }
 
-/// Creates the store of `celeriac_limits_url`. If that is not set, the store is that of `broker`, which is given only
-/// where one is needed. It does not connect.
+/// Creates the limit store at `url`, the setting `celeriac_limits_url`. Without that, it uses the broker's URL, which a
+/// caller passes only if it needs a store. It does not connect.
 ///
 /// # Errors
 /// [`ConfigError::Setting`] when the URL is invalid, or this build does not support the store.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// A constant that is a time. With only one type of integer, the compiler infers that of `5 * 60`.
+/// A constant that is a time. `u64` is the only integer that implements it, so the compiler infers that type for `5 *
+/// 60`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the time of an option",
     label = "use a `Duration`, or seconds as a `u64`"
@@ -34,7 +35,7 @@ pub fn time(time: impl Time) -> Duration {
 pub const fn is_rate(text: &str) -> bool {
     let ([count @ .., b'/', b's' | b'm' | b'h'] | count) = text.as_bytes();
     let (mut count, mut has_point) = (count, false);
-    // A longer number could be infinite.
+    // A number with far more digits would be infinite as an `f64`.
     if count.len() > 100 {
         return false;
     }

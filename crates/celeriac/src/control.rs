@@ -142,8 +142,8 @@ impl Control {
         arguments: Map,
         heard: impl FnMut(&Reply) + Send,
     ) -> Result<Vec<Reply>, ControlError> {
-        // A command that only celeriac has goes to its workers by name. A kept one, such as a pause, goes to all, because
-        // it is also for the workers that start later.
+        // A command that only celeriac knows (`own`) is addressed to its workers by name. One that the broker keeps for
+        // workers that start later, such as a pause, goes to all instead.
         if find(method).is_some_and(|command| command.own) && !is_kept(method) {
             let destination = self.celeriac_workers().await?;
             if destination.is_empty() {

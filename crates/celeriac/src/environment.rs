@@ -6,7 +6,8 @@ use celeriac_worker::settings::{Config, SettingError};
 
 /// The options of the command line that have a variable with the same prefix.
 const OPTIONS: [&str; 4] = ["config", "http", "liveness_file", "liveness_timeout"];
-/// How the variables for the secrets of an exported file begin.
+/// `celeriac export-config` replaces the secrets in URLs by variables such as `CELERIAC_BROKER_PASSWORD`. These are the
+/// beginnings of their names after the prefix.
 const SECRETS: [&str; 4] = ["broker_", "result_", "control_", "limits_"];
 
 /// Applies the variables `CELERIAC_SETTING`. Returns a line for each one whose value is invalid.
@@ -15,11 +16,11 @@ pub(crate) fn apply(config: &mut Config) -> Vec<String> {
     for (name, value) in env::vars_os() {
         let (Some(name), Some(value)) = (name.to_str(), value.to_str().map(bare)) else { continue };
         let Some(setting) = name.strip_prefix("CELERIAC_").map(str::to_lowercase) else { continue };
-        // An empty URL leaves the program's, as with the variables of Celery.
+        // An empty URL does not replace the program's setting, as with Celery's variables.
         if matches!(&*setting, "control_url" | "limits_url") && value.is_empty() {
             continue;
         }
-        // The names of celeriac's own settings have the same prefix.
+        // The setting `celeriac_gossip` has the variable `CELERIAC_GOSSIP`, with the prefix only once.
         let done = match set(config, &setting, value) {
             Err(SettingError::Unknown(_)) => set(config, &format!("celeriac_{setting}"), value),
             done => done,
@@ -60,12 +61,14 @@ fn known() -> impl Iterator<Item = &'static str> {
     settings.map(|setting| setting.name.trim_start_matches("celeriac_")).chain(OPTIONS)
 }
 
-/// Other programs may use the prefix too, so only one typing error counts, or two in a long name.
+/// The known variable of which this one is a misspelling. Other programs may use the prefix too, so the two may differ
+/// by only one edit, or by two in a name of over 10 characters.
 fn meant_by(variable: &str) -> Option<String> {
     let name = variable.strip_prefix("CELERIAC_")?.to_lowercase();
     let name = name.trim_start_matches("celeriac_");
     let (errors, nearest) = known().map(|known| (strsim::osa_distance(name, known), known)).min()?;
-    (errors == 1 || errors == 2 && nearest.len() > 10).then(|| format!("CELERIAC_{}", nearest.to_uppercase()))
+    (errors == 1 || (errors == 2 && nearest.len() > 10))
+        .then(|| format!("CELERIAC_{}", nearest.to_uppercase()))
 }
 
 /// Applies Celery's variables for the broker and the result store.
@@ -73,14 +76,14 @@ pub(crate) fn apply_urls(config: &mut Config) {
     if let Some(url) = variable("CELERY_BROKER_URL") {
         config.broker_url = url;
     }
-    // `django-db` names no server. An exported app's URL does.
+    // Django's `django-db` names no server, so it must not replace the full URL from the app's exported settings.
     let is_exported = |url: &str| url == "django-db" && config.result_backend.starts_with("django-db+");
     if let Some(url) = variable("CELERY_RESULT_BACKEND").filter(|url| !is_exported(url)) {
         config.result_backend = url;
     }
 }
 
-/// The value of a variable, unless it is empty. celeriac's own lose the blanks and quotes around them.
+/// The value of a variable, unless it is empty. For `CELERIAC_*`, blanks and quotes around the value are removed.
 pub fn variable(name: &str) -> Option<String> {
     let value = verbatim(name)?;
     let value = if name.starts_with("CELERIAC_") { bare(&value) } else { &value };
@@ -101,9 +104,9 @@ fn bare(value: &str) -> &str {
     inside('"').or_else(|| inside('\'')).unwrap_or(value)
 }
 
-/// Sets one setting by its name.
+/// Sets one setting by its name, for a variable or an argument of the command line.
 pub(crate) fn set(config: &mut Config, name: &str, value: &str) -> Result<(), SettingError> {
-    // Celery has no setting of this name, only `global_keyprefix` in `result_backend_transport_options`.
+    // Only `Config` has this name. In Celery it is `global_keyprefix` in `result_backend_transport_options`.
     if name == "result_global_keyprefix" {
         return Err(SettingError::Unknown(name.to_owned()));
     }

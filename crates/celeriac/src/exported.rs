@@ -25,18 +25,18 @@ const VERSION: u32 = 2;
 #[serde(default, deny_unknown_fields)]
 pub struct Exported {
     version: u32,
-    /// For whoever reads the file.
+    /// A line for each setting or route that could not be exported. The program ignores them.
     pub not_exported: Vec<String>,
-    /// Those that differ from their defaults.
+    /// The settings that differ from their defaults.
     pub settings: Map<String, Value>,
-    /// For settings that are URLs: the scheme and the parameters that the app's other settings give to any address.
+    /// By the name of a URL setting: the scheme and the parameters that stand for the app's TLS and transport options.
     pub url_options: BTreeMap<String, String>,
     app_id: Option<String>,
-    /// The hash by which the app's workers know their result store.
+    /// A hash of the app's `result_backend`. Workers compare it to learn whether they share a result store.
     app_store: Option<String>,
     /// The options of each task, as Python's JSON, which may have `Infinity`.
     pub task_options: BTreeMap<String, String>,
-    /// The options of the app's tasks, and its routes.
+    /// The app's `task_routes`, and routes that stand for the routing options of its tasks.
     pub routes: Vec<Route>,
     /// The app's tasks, with the queues to which the app sends them.
     pub tasks: BTreeMap<String, String>,
@@ -54,7 +54,7 @@ pub fn set(config: &mut Config, name: &str, value: &Value) -> Result<(), Setting
     config.set(name, &text(value))
 }
 
-/// A value as the command line has it.
+/// Converts a value to the text that `Config::set` parses.
 fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
@@ -108,15 +108,16 @@ impl Exported {
         Ok(())
     }
 
-    /// Has queues declared as the app declares them. RabbitMQ refuses any other form.
+    /// Adds the app's queues, in place of those with the same names. RabbitMQ refuses a declaration that differs.
     pub(crate) fn add_queues(&self, queues: &mut Queues) {
         let exported: Vec<_> = self.queues.iter().cloned().map(TaskQueue::from).collect();
         queues.known.retain(|known| exported.iter().all(|queue| queue.name() != known.name()));
         queues.known.extend(exported);
     }
 
-    /// Has a worker consume the queues of the program's own tasks, unless these also get tasks that it would fail as
-    /// unknown. Returns a line for each task that the worker misses for that reason.
+    /// Makes a worker consume the queues of the program's tasks. It omits the default queue and any other that also
+    /// gets Python tasks, which it would fail as unknown. Returns a line for each task that the worker misses for that
+    /// reason.
     pub(crate) fn choose_queues(
         &self,
         settings: &mut Settings,
@@ -145,7 +146,7 @@ impl Exported {
             }
         }
         settings.consume_from = chosen.into_iter().collect();
-        // An empty list would mean all queues.
+        // An empty `consume_from` would mean all queues, so all are excluded instead.
         if settings.consume_from.is_empty() {
             settings.exclude_queues = settings.consumed();
         }

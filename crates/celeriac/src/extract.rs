@@ -57,7 +57,7 @@ macro_rules! wrapper {
         }
 
         impl<T> Probe<$name<T>> {
-            /// Takes precedence over `NoExtractor::IS_EXTRACTOR`.
+            /// Tells the code of `#[task]` that the worker provides this type. For other types, a trait makes it false.
             pub const IS_EXTRACTOR: bool = true;
         }
     };

@@ -46,7 +46,7 @@ use crate::{AsyncResult, ResultError};
 pub struct GroupResult<T = Value> {
     id: String,
     results: Vec<AsyncResult<T>>,
-    /// The step before an empty group, which has no member that would report its failure.
+    /// For an empty group in a workflow: the step before it. `join` reports its failure, since no member can.
     before: Option<AsyncResult>,
 }
 
@@ -75,6 +75,7 @@ impl<T> GroupResult<T> {
     /// # Errors
     /// When the store cannot be read.
     pub async fn completed(&self) -> Result<usize, ResultError> {
+        // `within_budget` makes a large group yield to other tokio tasks.
         let states = try_join_all(self.results.iter().map(AsyncResult::state).map(within_budget)).await?;
         Ok(states.iter().filter(|state| **state == State::Success).count())
     }

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 /// How long a client waits for a chord before it reads the results of its header. Most chords never need that.
 const HEADER_DELAY: Duration = Duration::from_secs(5);
-/// How long a worker may take to fail a body after the last part has ended.
+/// How long a worker may take to fail a chord's body after the last part has ended. Then the client reports it.
 const BODY_GRACE: Duration = Duration::from_secs(2);
 
 /// Steps that run one after the other. The last one has the result.
@@ -38,7 +38,7 @@ pub(crate) struct StepIds {
 }
 
 impl Lineage {
-    /// The ids of its own tasks.
+    /// The ids of all its steps and their headers, without those of `earlier`.
     pub(crate) fn ids(&self) -> Vec<&str> {
         self.steps
             .iter()
@@ -50,7 +50,7 @@ impl Lineage {
         self.steps.iter().filter(|step| !step.is_ignored)
     }
 
-    /// Waits until it is known that the last step never runs; forever if it does.
+    /// Waits for a failure that keeps the last step from running, and returns it. Without one, it never returns.
     pub(crate) async fn blocking_failure(&self, store: &dyn ResultStore) -> TaskMeta {
         if let Some(earlier) = &self.earlier
             && let Some(failure) = earlier.failure.get_or_init(|| first_failure(&earlier.steps, store)).await
@@ -77,7 +77,8 @@ fn first_failure<'a>(
                 ended = store.wait(&step.id) => ended,
                 failure = step.header_failure(store) => Ok(failure),
             };
-            // The wait for the result itself reports a store that fails.
+            // An error of the store is ignored here: the caller also waits for the final result, and gets the error
+            // there.
             if let Some(failure) = ended.ok().filter(|meta| meta.state != State::Success) {
                 return Some(Box::new(failure));
             }
@@ -87,8 +88,8 @@ fn first_failure<'a>(
 }
 
 impl StepIds {
-    /// Waits until all members of the header have ended, and one has failed. Celery's worker does not count a member
-    /// that is a failed chord itself, and so never fails the body.
+    /// Returns a `ChordError` once all members of the header have ended and one has failed, and otherwise never
+    /// returns. Celery's worker does not count a member that is a failed chord itself, and so never fails the body.
     async fn header_failure(&self, store: &dyn ResultStore) -> TaskMeta {
         if self.header.is_empty() {
             return pending().await;

@@ -16,7 +16,8 @@ use serde::Serialize;
 
 use crate::probe::Probe;
 
-/// What a task returns under a name that may be an alias: a `Result`, or a plain value.
+/// The return type of a task, which may be an alias of `Result`. A macro cannot see that, so the generated code asks
+/// [`Probe`] for `IS_RESULT`, and so selects the implementation for a `Result` or that for a plain value.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a `Result`",
     note = "a task that retries its errors returns a `Result`, such as `Result<{Self}, celeriac::TaskError>`"
@@ -79,7 +80,7 @@ impl<T> NoResult for Probe<T> {}
 /// When it cannot be serialized (kombu's `EncodeError`).
 pub fn value<T: Serialize + 'static>(value: T) -> Result<Value, TaskError> {
     let mut value = Some(value);
-    // A `Value` needs no conversion.
+    // If `T` is `Value` itself, the downcast succeeds, and no conversion is needed.
     let converted = match (&mut value as &mut dyn Any).downcast_mut::<Option<Value>>().and_then(Option::take)
     {
         Some(value) => value.check().map(|()| value),
@@ -163,7 +164,7 @@ impl Text {
         TaskError::other(error.to_string())
     }
 
-    /// Does not compile, and says why.
+    /// Exists so that `autoretry_for` on such an error fails to compile with the message of [`HasCauses`].
     pub fn as_dyn(self, error: &impl HasCauses) -> &(dyn Error + 'static) {
         error.as_dyn()
     }
@@ -216,18 +217,18 @@ pub trait HasText: Display {}
 #[diagnostic::do_not_recommend]
 impl<E: Display> HasText for E {}
 
-/// Calls the function of `retry_if`. A closure learns the type of its parameter so.
+/// Calls the function of `retry_if`. This signature lets the compiler infer the type of a closure's parameter.
 pub fn holds<E>(error: &E, condition: impl FnOnce(&E) -> bool) -> bool {
     condition(error)
 }
 
 /// Whether an error or one of its causes is a `T`.
 pub fn is_caused_by<T: Error + 'static>(error: &(dyn Error + 'static)) -> bool {
-    // An error may be its own source.
+    // The search is limited, because an error may be its own source.
     std::iter::successors(Some(error), |error| (*error).source()).take(100).any(|error| error.is::<T>())
 }
 
-/// Turns a failure into a retry, while one is left.
+/// Turns a failure into a retry, while one is left. Options from a Python task of the same name are included.
 pub fn retry(task: &Task, options: &TaskOptions, error: TaskError) -> TaskError {
     let options = task.inherited_options().unwrap_or(options);
     match (error, options.automatic_retry_delay(task.retries())) {

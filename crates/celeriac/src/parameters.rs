@@ -11,11 +11,11 @@ use crate::extract::{Extension, State};
 use crate::probe::Probe;
 
 impl Probe<Task> {
-    /// Takes precedence over [`NoExtractor::IS_EXTRACTOR`].
+    /// Marks an extractor, a parameter that the worker provides. Takes precedence over [`NoExtractor::IS_EXTRACTOR`].
     pub const IS_EXTRACTOR: bool = true;
 }
 
-/// The answer of a [`Probe`] for all other types.
+/// Gives `Probe::<T>::IS_EXTRACTOR`, which the generated code reads, its value for all other types.
 pub trait NoExtractor {
     /// It is an argument.
     const IS_EXTRACTOR: bool = false;
@@ -81,7 +81,7 @@ pub trait Argument: Serialize + DeserializeOwned + 'static {}
 #[diagnostic::do_not_recommend]
 impl<T: Serialize + DeserializeOwned + 'static> Argument for T {}
 
-/// Reports a wrong parameter at the task, instead of where the task is used.
+/// Does nothing. The generated code names it, so that the compiler reports a wrong parameter at the task's definition.
 pub fn is_task<T: NativeTask>() {}
 
 /// The state that the extractors of a task need.

@@ -57,16 +57,17 @@ impl Schedule {
     }
 }
 
-/// The entries that a builder was given, by their names.
+/// The entries, or periodic tasks, that a builder was given, by their names.
 pub(crate) type Declared = BTreeMap<String, (Schedule, Result<Call, SendError>)>;
 
-/// A checked entry.
+/// A checked periodic task: its description for the scheduler, and the call to send.
 pub(crate) struct Periodic {
     pub entry: Entry,
     pub call: Call,
 }
 
-/// The entries of the builder, and those of the tasks' attributes unless it has one of the same name.
+/// Checks and routes all periodic tasks: those of `#[task]` and those of the builder, which win if the names are equal.
+/// Of entries with one name and `destination`, only the newest runs. Those named in `separate` get none, so all run.
 pub(crate) fn resolve(
     declared: &Declared,
     registry: &Registry,
@@ -99,7 +100,7 @@ pub(crate) fn resolve(
     all.into_iter().map(periodic).collect()
 }
 
-/// `None` if an exchange decides.
+/// The queue to which a call goes. `None` if it goes to an exchange.
 pub(crate) fn queue<'a>(call: &'a Call, default_queue: &'a str) -> Option<&'a str> {
     let options = &call.options;
     let queue = options.queue.as_deref().or(options.routing_key.as_deref()).unwrap_or(default_queue);
@@ -112,7 +113,7 @@ fn destination(call: &Call, default_queue: &str) -> String {
     queue(call, default_queue).map_or_else(|| format!("{exchange} {key}"), str::to_owned)
 }
 
-/// The arguments and the destination of a call, as the same text in every process.
+/// The arguments and the routing of a call, as the same text in every process. It tells versions of an entry apart.
 fn details(call: &Call) -> String {
     let Call { args, kwargs, options, .. } = call.clone();
     let parts = [
@@ -127,7 +128,7 @@ fn details(call: &Call) -> String {
     json.map(|json| String::from_utf8_lossy(&json.data).into_owned()).unwrap_or_default()
 }
 
-/// A `HashMap` has another order in each process.
+/// Sorts the keys of all maps, because an argument that was a `HashMap` has another order in each process.
 fn sorted(value: Value) -> Value {
     match value {
         Value::List(items) => Value::List(items.into_iter().map(sorted).collect()),

@@ -55,8 +55,8 @@ impl App {
         Ok(result)
     }
 
-    /// Like [`start`](Self::start), in a transaction as for [`send_in`](Self::send_in). That gets all first tasks of the
-    /// workflow, or none.
+    /// Like [`start`](Self::start), in a transaction as for [`send_in`](Self::send_in). The transaction gets all first
+    /// tasks of the workflow, or none.
     ///
     /// # Errors
     /// Those of `send_in`.
@@ -76,6 +76,8 @@ impl App {
         Ok(result_of::<W>(results)?)
     }
 
+    /// Checks that the broker can send in a transaction. A `TestApp` checks instead that the transaction is open and
+    /// may write.
     async fn ensure_joins(&self, transaction: &mut Joined<impl Transaction>) -> Result<(), TransactionError> {
         if self.producer().is_for_tests() {
             return Ok(celeriac_postgres::examine_transaction(transaction).await?);

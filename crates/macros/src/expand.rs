@@ -16,12 +16,13 @@ use syn::spanned::Spanned;
 use crate::function::{Absent, Function, Input, Output, Parameter, is_named};
 use crate::options::Options;
 
+/// Expands `#[task(options)]` on the function `item`.
 pub(crate) fn task(options: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
     let options: Options = syn::parse2(options)?;
     let item: ItemFn = syn::parse2(item)
         .map_err(|error| syn::Error::new(error.span(), format!("a task is a function: {error}")))?;
-    let read = |own: &[String]| {
-        let function = Function::new(item.clone(), options.bind.as_ref(), own)?;
+    let read = |own_types: &[String]| {
+        let function = Function::new(item.clone(), options.bind.as_ref(), own_types)?;
         check(&function, &options).map(|()| function)
     };
     let function = read(&[])?;
@@ -30,6 +31,8 @@ pub(crate) fn task(options: TokenStream, item: TokenStream) -> syn::Result<Token
     let docs = attrs.iter().filter(|attribute| attribute.path().is_ident("doc"));
     let head = quote!(#(#docs)* #[allow(non_camel_case_types)]);
     let implement = |function: &Function, ty: &TokenStream| implementation(function, &options, ty);
+    // A parameter such as `State<T>` may be an extractor, which the worker provides, or a type of the program.
+    // `readings` then generates code for both cases, and the compiler selects one. Otherwise a plain struct suffices.
     let ty = readings::all(&head, &function, read, implement).unwrap_or_else(|| {
         let implementation = implement(&function, &quote!(#ident));
         quote!(#head #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)] #vis struct #ident {} #implementation)
@@ -66,7 +69,7 @@ fn check(function: &Function, options: &Options) -> syn::Result<()> {
     Ok(())
 }
 
-/// The calls and `NativeTask`, for a type with its `where` clause.
+/// Implements `new`, `s` and `NativeTask` for `ty`, which may end with a `where` clause.
 fn implementation(function: &Function, options: &Options, ty: &TokenStream) -> TokenStream {
     let (calls, native) = (calls(function), native(function, options));
     quote! {
@@ -120,6 +123,7 @@ fn calls(function: &Function) -> TokenStream {
     }
 }
 
+/// Generates `new` or `s`, with these parameters. `input` is the type of what the call takes from the previous step.
 fn call(
     function: &Function,
     name: &TokenStream,

@@ -59,7 +59,8 @@ enum Mark {
 }
 
 impl Function {
-    /// The [unresolved](Self::unresolved) types with the [paths](path) in `own` are read as arguments.
+    /// Parses a function. An [unresolved](Self::unresolved) type is read as an extractor, unless `own` has its
+    /// [`path`].
     pub(crate) fn new(mut item: ItemFn, bind: Option<&Ident>, own: &[String]) -> syn::Result<Self> {
         check_signature(&item)?;
         if let Some(bind) = bind {
@@ -87,7 +88,7 @@ impl Function {
             }
             let ident = ident(input)?;
             inputs.push(Input::Argument(ident.clone()));
-            let is_late = args.is_some() || kwargs.is_some();
+            let follows_variadic = args.is_some() || kwargs.is_some();
             let absent = match &mark {
                 Some(Mark::Default(value)) => Absent::Default(value.clone()),
                 _ if is_named(&input.ty, "Option") => Absent::None,
@@ -96,13 +97,13 @@ impl Function {
             let parameter = Parameter { ident, ty: (*input.ty).clone(), absent };
             let fail = |message| Err(Error::new_spanned(&*input, message));
             match mark {
-                Some(Mark::Args) if is_late => {
+                Some(Mark::Args) if follows_variadic => {
                     return fail("`#[args]` may appear only once, and before `#[kwargs]`");
                 }
                 Some(Mark::Kwargs) if kwargs.is_some() => return fail("`#[kwargs]` may appear only once"),
                 Some(Mark::Args) => args = Some(parameter),
                 Some(Mark::Kwargs) => kwargs = Some(parameter),
-                _ if is_late => {
+                _ if follows_variadic => {
                     return fail("`#[args]` and `#[kwargs]` must come after all other parameters");
                 }
                 _ => parameters.push(parameter),
@@ -159,21 +160,27 @@ enum Certainty {
     ByName,
 }
 
+/// Whether a parameter is an extractor; `None` if it is an argument. `is_bound` marks the first one under `bind`.
 fn is_extractor(input: &PatType, is_bound: bool) -> Option<Certainty> {
     let Type::Path(ty) = &*input.ty else { return None };
     let (first, last) = (ty.path.segments.first()?, ty.path.segments.last()?);
     let is_generic = !last.arguments.is_none();
-    let has_name = last.ident == "Task" || is_generic && (last.ident == "State" || last.ident == "Extension");
-    // The usual `task: Task` gets no second reading, which would double its code and its error messages.
+    let has_extractor_name =
+        last.ident == "Task" || (is_generic && (last.ident == "State" || last.ident == "Extension"));
+    // The usual `task: Task` counts as certain. Code for both cases would double its size and its error messages.
     let is_usual = ty.path.is_ident("Task")
         && matches!(&*input.pat, Pat::Ident(name) if name.ident == "task" || name.ident == "_task");
     // Arguments need names, so `State(pool)` and `_` are none.
     let is_nameless = matches!(*input.pat, Pat::TupleStruct(_) | Pat::Wild(_));
     let is_unpacked = is_generic && matches!(*input.pat, Pat::TupleStruct(_));
-    if is_bound || is_usual || is_unpacked || has_name && (is_nameless || first.ident == "celeriac") {
+    if is_bound
+        || is_usual
+        || is_unpacked
+        || (has_extractor_name && (is_nameless || first.ident == "celeriac"))
+    {
         Some(Certainty::Certain)
     } else {
-        has_name.then_some(Certainty::ByName)
+        has_extractor_name.then_some(Certainty::ByName)
     }
 }
 
@@ -232,7 +239,8 @@ fn check_type(ty: &Type) -> syn::Result<()> {
 
 fn output(output: &ReturnType) -> syn::Result<Output> {
     let ReturnType::Type(_, ty) = output else { return Ok(Output::Unit) };
-    // Any name may be an alias, so the compiler decides. The usual types keep their simpler signatures and errors.
+    // Any type name may be an alias of `Result`, so the compiler decides. Primitives and the three common types are
+    // taken as plain, for simpler signatures and errors.
     let may_be_result = |ty: &Type| {
         let path = path(ty);
         let name = path.rsplit("::").next().unwrap_or_default();

@@ -14,7 +14,7 @@ use self::setting::{Kind, Setting};
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) name: Option<TokenStream>,
-    /// The names of all that are given.
+    /// The names of all options that are given.
     pub(crate) named: Vec<String>,
     pub(crate) bind: Option<Ident>,
     pub(crate) is_resumable: bool,
@@ -61,7 +61,7 @@ const FIELDS: &[(&str, Kind)] = &[
     ("compression", Kind::Text),
 ];
 
-/// The limits for the whole cluster, each with an option that needs it.
+/// Pairs of a limit for the whole cluster, and an option that is valid only together with that limit.
 const LIMITS: [[&str; 2]; 6] = [
     ["concurrency_limit", "concurrency_key"],
     ["global_rate_limit", "global_rate_key"],
@@ -76,7 +76,7 @@ impl Parse for Options {
         let settings = Punctuated::<Setting, Token![,]>::parse_terminated(input)?;
         let mut options = Options::default();
         let mut seen: Vec<Ident> = Vec::new();
-        // The literals that may contradict each other, some with their places.
+        // The literals that may contradict each other, some with the span for the error message.
         let (mut time_limit, mut soft_time_limit, mut acks_early) = (None, None, None);
         let (mut every, mut cron, mut timezone) = (None, None, None);
         for setting in settings {
@@ -144,7 +144,7 @@ impl Parse for Options {
 /// The text of an option, and its name.
 type Text = Option<(TokenStream, Ident)>;
 
-/// `AppBuilder::build` checks the texts.
+/// Generates the `Period` of `every` or `cron`, with that option's name. `AppBuilder::build` checks the texts.
 fn period(every: Text, cron: Text, timezone: Text) -> syn::Result<Option<(Ident, TokenStream)>> {
     let period = quote!(::celeriac::__private::Period);
     match (every, cron, timezone) {

@@ -69,7 +69,7 @@ impl Span for TaskSpan {
     }
 }
 
-/// One huge text would make the collector refuse the whole batch.
+/// Cuts a text to 4,096 characters, because one huge text would make the collector refuse the whole batch of spans.
 fn shorten(text: &str) -> String {
     text.chars().take(4096).collect()
 }

@@ -13,7 +13,7 @@ use crate::exported::Exported;
 use crate::schedule::{Declared, Schedule};
 use crate::{Config, ConfigError, Route, TaskCall, Value};
 
-/// The limit store of a test. Each app with this URL has its own.
+/// The URL of a `TestApp`'s limit store, in memory. Each app with this URL has a store of its own.
 pub(crate) const TEST_LIMITS: &str = "memory://test";
 
 /// Configures an [`App`]. Created by [`App::builder`].
@@ -41,10 +41,12 @@ pub(crate) const TEST_LIMITS: &str = "memory://test";
 pub struct AppBuilder {
     name: String,
     pub(crate) config: Config,
+    /// The settings of a Python app, from `config_file`.
     exported: Option<Arc<Exported>>,
     reads_environment: bool,
     registry: Registry,
     schedule: Declared,
+    /// All functions that `worker` was given, joined into one.
     fitting: Fitting,
 }
 
@@ -71,7 +73,7 @@ impl App {
     }
 }
 
-/// Starts with the tasks, state and settings of an app. The environment does not change these again.
+/// Copies the tasks, state and settings of an app. Environment variables are not applied a second time.
 impl From<&App> for AppBuilder {
     fn from(app: &App) -> Self {
         let Inner { name, shared, exported, registry, schedule, fitting, .. } = &*app.0;

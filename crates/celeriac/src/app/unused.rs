@@ -12,7 +12,7 @@ pub(crate) use self::scheduler::note_scheduler;
 use super::App;
 use super::queues::tasks_by_queue;
 
-/// Logs what a worker with these settings lacks.
+/// Warns of the queues that a worker with these settings does not consume, and of task options without an effect.
 pub(super) fn warn(app: &App, settings: &Settings) {
     let mut lines = unconsumed_queues(app, settings);
     lines.extend(options::ineffective_options(app, settings));
@@ -25,7 +25,8 @@ fn unconsumed_queues(app: &App, settings: &Settings) -> Vec<String> {
     let is_chosen = !settings.consume_from.is_empty()
         || !settings.exclude_queues.is_empty()
         || consumed != app.settings().consumed();
-    // An exported app chooses its queues, and has warnings of its own.
+    // Whoever chooses queues, as by `-Q` or `-X`, omits the others on purpose. With the exported settings of a Python
+    // app, `Exported::choose_queues` gives the warnings.
     if is_chosen || app.0.exported.is_some() {
         return Vec::new();
     }

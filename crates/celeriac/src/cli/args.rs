@@ -80,7 +80,7 @@ fn point_to_celeriac(error: clap::Error) -> clap::Error {
     }
 }
 
-/// The whole command line: the table of [`options`] and the commands below.
+/// The whole command line: the commands below, the global options of [`options`] (`true`) and those of `worker`.
 pub fn command() -> clap::Command {
     options::add(Cli::command(), true).mut_subcommand("worker", |worker| options::add(worker, false))
 }
@@ -246,6 +246,7 @@ pub(super) struct Events {
     /// Print one line for each event instead of the full-screen view.
     #[arg(short, long)]
     pub dump: bool,
+    // Celery's options for snapshot cameras follow. A camera is refused, and the others are ignored.
     #[arg(short, long, value_name = "CAMERA", hide = true)]
     pub camera: Option<String>,
     #[arg(long, hide = true)]

@@ -40,8 +40,8 @@ impl Banner<'_> {
     /// The text, with the logo on its left.
     pub(super) fn text(&self) -> String {
         let queues = self.queues.iter().enumerate().map(|(index, queue)| {
-            let (dot, name) = (if index == 0 { "" } else { "\n" }, queue.name());
-            format!("{dot}.> {name:<16} exchange={name}({}) key={name}", queue.exchange.kind.as_str())
+            let (line_break, name) = (if index == 0 { "" } else { "\n" }, queue.name());
+            format!("{line_break}.> {name:<16} exchange={name}({}) key={name}", queue.exchange.kind.as_str())
         });
         let concurrency = match self.autoscale {
             Some((max, min)) => format!("{{min={min}, max={max}}}"),

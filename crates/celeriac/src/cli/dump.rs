@@ -13,7 +13,7 @@ use super::pretty;
 use crate::App;
 use crate::events::Received;
 
-/// How many names of tasks are remembered.
+/// How many names of tasks are remembered, as in Celery's dumper.
 const NAMES: usize = 0xfff;
 
 /// Prints every event until a signal ends the process or nobody reads any more.
@@ -70,7 +70,7 @@ impl Dumper {
         }
     }
 
-    /// Takes name and arguments of the event's task out of its fields.
+    /// Returns `name(id) args=.. kwargs=..` for the event's task, and removes these from `fields`.
     fn task(&mut self, kind: &str, fields: &mut Map) -> String {
         let mut take = |field| fields.remove(field).map(|value| pretty::text(&value)).unwrap_or_default();
         let id = take("uuid");
@@ -105,6 +105,7 @@ fn fields(event: Event, at: f64) -> Map {
     head.chain(fields).collect()
 }
 
+/// The words that Celery prints for a type of event.
 fn human(kind: &str) -> String {
     match kind {
         "worker-offline" => "shutdown".to_owned(),

@@ -1,6 +1,6 @@
 //! Publishes the health and the metrics of a worker or a scheduler: `--http` and `--liveness-file`. `probe` reads them.
 //!
-//! Both are driven by the worker's event loop, so a loop that hangs fails the checks.
+//! The endpoint and the file are served on the worker's event loop, so a loop that hangs fails the checks.
 
 mod beat;
 mod checks;
@@ -29,6 +29,7 @@ use super::node;
 pub struct Health {
     checks: Arc<Checks>,
     address: Option<SocketAddr>,
+    /// The value of `--liveness-file`, in which `announce` expands `%n` and the like.
     file_pattern: Option<String>,
     file: Option<Arc<LivenessFile>>,
     tasks: JoinSet<()>,
@@ -59,7 +60,7 @@ impl Health {
         Ok(health)
     }
 
-    /// `checks` takes the liveness timeout, and whether there is an endpoint.
+    /// Reads the options and starts the endpoint. `checks` gets the liveness timeout, and whether `--http` is given.
     async fn open(
         given: impl Fn(&str) -> Option<String>,
         checks: impl FnOnce(Duration, bool) -> Checks,
@@ -111,7 +112,7 @@ impl Health {
         }
     }
 
-    /// Lets a worker report here. Without the options, it checks and measures nothing.
+    /// Makes a worker report its health and metrics here. Without `--http` and `--liveness-file`, it measures nothing.
     pub fn attach(&self, worker: Worker) -> Worker {
         match &*self.checks {
             Checks::Worker(monitor, _) if !self.tasks.is_empty() => worker.monitor(monitor.clone()),

@@ -54,7 +54,7 @@ impl Log {
         })
     }
 
-    /// The line that it would write at this time, in seconds since 1970.
+    /// Formats a line without writing it, for a comparison with Python's logging. `time` is in seconds since 1970.
     pub fn line_at(&self, level: Level, time: f64, message: &str) -> String {
         let time = DateTime::from_timestamp_micros((time * 1e6) as i64).unwrap_or_default().into();
         self.0.line(level, &time, message)
@@ -63,7 +63,7 @@ impl Log {
     /// Writes one line, whatever its level.
     pub fn write(&self, level: Level, message: &str) {
         let line = self.0.line(level, &Local::now(), message);
-        // Each task may cause such lines, so a busy worker does not wait until they are written.
+        // Each task may cause INFO and DEBUG lines. A busy worker does not wait until such routine lines are written.
         if level <= Level::Info { OUTPUT.write_routine(&self.0, line) } else { OUTPUT.write(&self.0, line) }
     }
 }

@@ -1,6 +1,7 @@
 //! Names of workers, and file names with a worker's name in them (`celery/utils/nodenames.py`).
 
-/// The full name of a worker: `w1@%h` with its letters expanded, `w1` with this host, `@host` with Celery's name.
+/// The full name of a worker for `--hostname`. `%h`, `%n` and `%d` are expanded. An empty name before the `@` becomes
+/// `celery`, and an empty host after it becomes `host`.
 ///
 /// # Errors
 /// When a letter after `%` is unknown.
@@ -39,7 +40,7 @@ fn expand(text: &str, host: &str, name: &str, node: Option<&str>) -> Result<Stri
             ('n', _) => name,
             ('d', _) => domain,
             ('p', Some(node)) => node,
-            // The index of a child process; this is the parent.
+            // `%i` and `%I` stand for the index of a pool process. These are Celery's values for the main process.
             ('i', _) => "0",
             ('I', _) => "",
             _ => return Err(format!("unknown placeholder %{letter} in {text:?}")),

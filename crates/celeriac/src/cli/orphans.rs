@@ -17,7 +17,7 @@ const ENDED: WaitIdOptions = WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG).
 
 /// Whether this thread has to reap: it is in process 1, and has no children yet.
 pub(super) fn are_ours() -> bool {
-    // A program that has started processes before its worker may still want their exit codes.
+    // `waitid` fails if there is no child. A program that has started processes before may still want their exit codes.
     std::process::id() == 1 && waitid(WaitId::All, ENDED | WaitIdOptions::NOWAIT).is_err()
 }
 

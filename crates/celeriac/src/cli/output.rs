@@ -1,4 +1,5 @@
-//! What a running worker prints. It is spooled with the log, so a stalled reader does not block the worker.
+//! What a running worker prints. Like the log, it goes through the spool `OUTPUT`, a queue that keeps a stalled reader
+//! of the output from blocking the worker.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Once};
@@ -45,7 +46,8 @@ pub(super) fn dropped_lines(count: u64) -> String {
     format!("The log has stalled: {count} lines were dropped")
 }
 
-/// Has the message of a panic follow the lines before it.
+/// Installs a panic hook that first waits for the queued lines, so that the panic's message comes after them. If the
+/// reader is too slow, the message is queued too, because printing it directly could block.
 pub(super) fn catch_up_before_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

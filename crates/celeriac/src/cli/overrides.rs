@@ -25,7 +25,7 @@ pub(super) fn global(mut app: AppBuilder, options: &Given) -> Result<AppBuilder,
         Some(file) if file.ends_with(".json") || file.contains('/') || Path::new(&file).is_file() => {
             app = app.config_file(file)?;
         }
-        // A module of Python, on a command line that was written for Celery.
+        // Any other value is taken for a Python module, which is what Celery's `--config` names.
         Some(name) => eprintln!("--config {name} has no effect: there is no such file"),
         None => {}
     }
@@ -43,7 +43,7 @@ pub(super) fn global(mut app: AppBuilder, options: &Given) -> Result<AppBuilder,
     Ok(app)
 }
 
-/// The app as the environment and the options before a command change it.
+/// Builds the app again with the environment and with `words`, the options that stand before a command.
 ///
 /// # Errors
 /// When an option or a setting is invalid.
@@ -70,7 +70,7 @@ pub(super) fn change_directory(options: &Given) -> Result<(), Error> {
 /// [`Error::Usage`] when an argument is no setting, or has an invalid value.
 pub(super) fn worker(config: &mut Config, options: &Given, arguments: &[String]) -> Result<(), Error> {
     settings::assign_all(config, arguments)?;
-    // As in Celery, zero leaves the setting.
+    // As in Celery, zero leaves the setting unchanged.
     if let Some(concurrency) = options.value::<usize>("concurrency").filter(|concurrency| *concurrency > 0) {
         config.worker_concurrency = Some(concurrency);
     }

@@ -41,7 +41,7 @@ impl Pidfile {
             }
             fs::remove_file(path).or_else(ignore_missing).map_err(fail)?;
         }
-        Err(locked(0))
+        Err(locked(0)) // the id of the process that has won is unknown
     }
 }
 
@@ -56,12 +56,12 @@ fn holder(path: &Path) -> Option<i32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// Containers reuse process ids: a process of this worker may have the id of the one that left the file.
+/// Whether the id is this worker's own. Containers reuse process ids, so a stale file may have it.
 fn is_ours(pid: i32) -> bool {
     u32::try_from(pid).is_ok_and(|pid| pid == main_pid::get() || pid == std::process::id())
 }
 
-/// A process that this user may not signal is not their worker: Celery treats its file as stale too.
+/// Whether another process with this id runs. As in Celery, one that this user may not signal does not count.
 fn is_live(pid: i32) -> bool {
     let process = Some(pid).filter(|pid| *pid > 0).and_then(Pid::from_raw);
     !is_ours(pid) && process.is_some_and(|process| test_kill_process(process).is_ok())

@@ -46,6 +46,7 @@ pub(super) async fn run(app: &App, console: Console, kind: Kind, options: Remote
         ..Request::default()
     };
     let replies = ask(app, console, &options.asked, &name, arguments, Shown::Reply).await;
+    // Some brokers store a revoke as rows of a table, so it takes effect although no worker has replied.
     if matches!(replies, Err(Error::NoNodes))
         && RevokeRows::of(app.producer().publisher(), &request).is_some()
     {
@@ -114,7 +115,7 @@ fn title(kind: Kind) -> &'static str {
     }
 }
 
-/// Turns the arguments of the command line into keyword arguments: the last one may take the rest as a list.
+/// Turns the words of the command line into keyword arguments. A `variadic` parameter takes all remaining words.
 fn compile(command: &Command, given: Vec<String>) -> Result<Map, Error> {
     let Command { name, args, signature, variadic, .. } = command;
     if variadic.is_none() && given.len() > args.len() {
@@ -147,7 +148,7 @@ fn list(console: Console, kind: Kind) {
     let rows: Vec<_> = commands(kind)
         .map(|command| (format!("{} {}", command.name, command.signature).trim().to_owned(), command.help))
         .collect();
-    // click's layout: text that is too long for the first column gets its own line.
+    // As in click's help, a command of more than 30 characters gets a line of its own.
     let short = rows.iter().map(|(term, _)| term.len()).filter(|length| *length <= 30).max().unwrap_or(0);
     for (term, help) in rows {
         if term.len() <= short {

@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::{Error, orphans};
 
-/// After so long without a sign of life, the caller's runtime counts as blocked.
+/// The caller's runtime counts as blocked if it does not run an empty task within this time.
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs a worker and its connections on one thread, so that messages are passed on without waking another. Its tasks run
@@ -56,7 +56,7 @@ pub fn on_one_thread<T: Send, F: Future<Output = T>>(work: impl FnOnce() -> F + 
     })
 }
 
-/// Nothing else can drive a runtime whose only thread has called the command line.
+/// Warns if the program's own runtime stands still. That happens when its only thread waits in `cli::main`.
 async fn warn_if_blocked(outer: Handle) {
     if tokio::time::timeout(BLOCKED_TIMEOUT, outer.spawn(async {})).await.is_err() {
         tracing::warn!(

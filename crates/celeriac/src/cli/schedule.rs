@@ -16,7 +16,7 @@ use clap::{Args, Parser, Subcommand};
 use super::console::{Console, clean};
 use super::error::Error;
 
-/// How long the command waits for the broker. A scheduler that has died blocks it for up to 6 s.
+/// How long the command waits for the schedule's ledger. A scheduler that has died still holds that for up to 6 s.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// List, pause, resume or run periodic tasks.
@@ -107,7 +107,7 @@ impl Options {
     }
 }
 
-/// The entries of one app, or of all.
+/// The entries of one app, or of all. An app with a scheduler class of its own has none in the broker, and gets a note.
 async fn entries(connection: &dyn Connection, app: Option<&str>) -> Result<Vec<Listed>, Error> {
     let mut apps = operations::apps(connection).await?;
     if let Some(app) = app {
@@ -144,21 +144,22 @@ fn find<'a>(entries: &'a [Listed], name: &str, queues: Option<&[String]>) -> Res
     }
 }
 
-/// The app and the ids of the entries that a name means. During a deploy, several versions of an entry have one name.
-/// The command of one app (`is_own`) must not change another stage of it.
+/// Returns the app and the ids to which an operation applies, or an error if the name is ambiguous. During a deploy,
+/// several versions of an entry have one name, and those that a newer one has superseded are left out. If the command
+/// runs for one app (`is_one_app`), it must not change another stage of that app.
 fn choose<'a>(
     mut found: Vec<&'a Listed>,
     name: &str,
     operation: Operation,
-    is_own: bool,
+    is_one_app: bool,
 ) -> Result<(&'a str, Vec<&'a str>), String> {
     if found.iter().any(|entry| !entry.is_superseded()) {
         found.retain(|entry| !entry.is_superseded());
     }
     let first = *found.first().ok_or_else(|| format!("there is no entry {name:?}; see `schedule list`"))?;
     let apps: BTreeSet<_> = found.iter().map(|entry| &entry.app).collect();
-    let has_stages = is_own && found.iter().any(|entry| entry.has_other_destination(first));
-    if apps.len() > 1 || has_stages || operation == Operation::Run && found.len() > 1 {
+    let has_stages = is_one_app && found.iter().any(|entry| entry.has_other_destination(first));
+    if apps.len() > 1 || has_stages || (operation == Operation::Run && found.len() > 1) {
         let ids: Vec<_> = found.iter().map(|entry| format!("{} ({})", entry.id, entry.app)).collect();
         return Err(format!("several entries are named {name:?}; give one of their ids: {}", ids.join(", ")));
     }

@@ -1,7 +1,7 @@
 //! `events`: the workers and tasks of a cluster on the whole screen (`celery/events/cursesmon.py`).
 //!
-//! [`View`] is what is known and chosen: keys, events and replies go in, actions come out. `draw.rs` makes a picture
-//! of it. Here is what touches the terminal and the broker.
+//! [`View`] holds the state: it takes keys, events and replies, and returns actions. `draw.rs` draws it. This file has
+//! the I/O with the terminal and the broker.
 
 mod draw;
 mod popup;
@@ -29,7 +29,7 @@ use crate::events::Received;
 
 /// Interval between two frames, if something has changed.
 const FRAME: Duration = Duration::from_millis(100);
-/// After this many intervals a frame is drawn anyway, since ages change.
+/// After this many intervals a frame is drawn anyway, because the view shows the age of each worker's heartbeat.
 const IDLE_FRAMES: u32 = 10;
 
 /// Shows the cluster until the user quits.
@@ -72,13 +72,13 @@ async fn show(app: &App, mut view: View, terminal: &mut DefaultTerminal) -> Resu
         stream(SignalKind::hangup())?,
         stream(SignalKind::quit())?,
     ];
-    let (mut is_new, mut idle) = (true, 0);
+    let (mut has_changed, mut idle) = (true, 0);
     loop {
         tokio::select! {
             _ = frames.tick() => {
                 idle += 1;
-                if is_new || idle >= IDLE_FRAMES {
-                    (is_new, idle) = (false, 0);
+                if has_changed || idle >= IDLE_FRAMES {
+                    (has_changed, idle) = (false, 0);
                     terminal.draw(|frame| draw::draw(&mut view, frame, now())).map_err(failed)?;
                 }
                 continue;
@@ -104,7 +104,7 @@ async fn show(app: &App, mut view: View, terminal: &mut DefaultTerminal) -> Resu
             _ = hangup.recv() => return Ok(()),
             _ = quit.recv() => return Ok(()),
         }
-        is_new = true;
+        has_changed = true;
     }
 }
 

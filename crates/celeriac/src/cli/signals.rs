@@ -1,7 +1,7 @@
 //! How a worker reacts to each signal (`celery/apps/worker.py`), and the exit codes.
 //!
-//! Celery 5.6.2, 5.6.3 and 5.7.0 agree on these: the first signal decides the exit code, 1 for an interrupt. Only when the
-//! second signal comes before Celery's event loop has seen the first, within about a second, does that one decide.
+//! As in Celery 5.6.2, 5.6.3 and 5.7.0, the first signal decides the exit code: 1 for SIGINT, otherwise 0. Celery has
+//! one exception: a second signal decides if it comes before the event loop has seen the first, within about a second.
 
 use celeriac_worker::Shutdown;
 
@@ -25,14 +25,14 @@ pub enum Signal {
     Hangup,
 }
 
-/// What a signal does, as far as the app is concerned.
+/// What a signal means for a Python app. The messenger passes it to the main process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// The arguments of `worker_shutting_down`.
+    /// The app gets Celery's signal `worker_shutting_down`, with these arguments.
     ShutsDown {
         /// `Warm` or `Cold`.
         how: &'static str,
-        /// The exit code that Celery reports there.
+        /// Its argument `exitcode`, which may differ from the exit code of the process.
         code: u8,
     },
     /// The worker restarts, and the app gets no `worker_shutting_down`.
@@ -85,13 +85,13 @@ impl ShutdownProgress {
         ShutdownProgress { term_is_quit: remap == Some("SIGQUIT"), ..ShutdownProgress::default() }
     }
 
-    /// The worker has ended by itself.
+    /// Notes that the worker has ended with an error.
     pub fn fail(&mut self) {
         self.code = 1;
         self.restart = false;
     }
 
-    /// Reacts to a signal.
+    /// Reacts to a signal. Further SIGINTs and SIGQUITs escalate: warm, cold, cold without its timeout, exit at once.
     pub(super) fn signal(&mut self, signal: Signal) -> Reaction {
         let request = |say, shutdown| Reaction { say, shutdown: Some(shutdown) };
         if self.requested == Shutdown::No {
@@ -101,13 +101,13 @@ impl ShutdownProgress {
             (Signal::Terminate, Shutdown::No | Shutdown::Warm) if self.term_is_quit => {
                 request(&[TERMINATE, COLD], Shutdown::Cold)
             }
-            // However often it is repeated, it never forces the worker to end.
+            // A repeated SIGTERM ends the timeout of the cold shutdown, but never the process.
             (Signal::Terminate, _) if self.term_is_quit => request(&[WAITING], Shutdown::Now),
             (Signal::Hangup, _) => {
                 self.restart = self.restart || self.requested == Shutdown::No;
                 request(&[], Shutdown::Warm)
             }
-            // Only the first one has an effect, but each is reported.
+            // Only the first SIGTERM has an effect, but each prints the line.
             (Signal::Terminate, _) => request(&[WARM], Shutdown::Warm),
             (Signal::Interrupt, Shutdown::No | Shutdown::Warm) if !self.interrupted => {
                 self.interrupted = true;
@@ -121,6 +121,7 @@ impl ShutdownProgress {
         if reaction.shutdown.is_none() {
             self.code = 1;
         }
+        // Any other signal cancels the restart that a SIGHUP has asked for.
         self.restart &= signal == Signal::Hangup;
         self.requested = self.requested.max(reaction.shutdown.unwrap_or_default());
         reaction

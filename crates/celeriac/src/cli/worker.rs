@@ -30,6 +30,8 @@ pub(super) fn run(
     unsupported::refuse(options)?;
     overrides::worker(&mut builder.config, options, arguments)?;
     let app = builder.build()?;
+    // With the exported settings of a Python app, a worker omits queues that also get Python tasks. `missed_tasks`
+    // explains each, and is the error if no queue remains and `-Q` names none.
     if app.settings().consumed().is_empty() && !options.has("queues") && !app.missed_tasks().is_empty() {
         return Err(Error::Usage(format!("no queue to consume from:\n{}", app.missed_tasks().join("\n"))));
     }
@@ -56,7 +58,7 @@ pub(super) fn run(
     Ok(ExitCode::from(progress.code))
 }
 
-/// Runs the worker while signals are handled.
+/// Runs the worker with its health checks and, for `-B`, its scheduler. Returns the exit code and whether to restart.
 async fn serve(
     app: &App,
     settings: Settings,

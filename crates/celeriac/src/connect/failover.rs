@@ -32,7 +32,8 @@ impl Failover {
         &self.all[self.current.load(Ordering::Relaxed)]
     }
 
-    /// The first connection that opens. Each call tries every address, also beside other calls.
+    /// Tries each address once, from the current one on, and returns the first connection that opens. The call has an
+    /// index of its own, so that concurrent calls, which also advance `current`, do not make it skip an address.
     async fn first(
         &self,
         connect: impl Fn(&dyn Transport) -> Connecting<'_>,
@@ -119,11 +120,12 @@ impl Transport for Failover {
         self.current().publish_in(transaction, tasks).await
     }
 
+    /// Moves on to the next address if the current one is `display_url`, which has gone silent.
     fn avoid(&self, display_url: &str) {
         let next = |index: usize| {
             (self.all[index].display_url() == display_url).then_some((index + 1) % self.all.len())
         };
-        let _ = self.current.try_update(Ordering::Relaxed, Ordering::Relaxed, next); // it has moved on already
+        let _ = self.current.try_update(Ordering::Relaxed, Ordering::Relaxed, next); // fails if another is current
     }
 
     async fn is_reachable(&self) -> bool {

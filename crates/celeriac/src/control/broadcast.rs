@@ -56,13 +56,13 @@ pub(super) async fn broadcast(
         return Ok(Vec::new());
     }
     let ticket = Uuid::new_v4().to_string();
-    let oid = Uuid::new_v4().to_string();
+    let mailbox_id = Uuid::new_v4().to_string();
     let reply_to =
-        ReplyTo { exchange: control::reply_exchange(&settings.namespace), routing_key: oid.clone() };
+        ReplyTo { exchange: control::reply_exchange(&settings.namespace), routing_key: mailbox_id.clone() };
     request.ticket = Some(ticket.clone());
     request.reply_to = Some(reply_to.clone());
     let (message, stored) = prepare(app, request, options.timeout).await?;
-    let mut topology = settings.reply_box(&oid);
+    let mut topology = settings.reply_box(&mailbox_id);
     topology.exchanges.extend(settings.requests().exchanges);
     let publisher = app.control_publisher()?;
     let address = settings.address(&**publisher.transport(), method);
@@ -73,8 +73,9 @@ pub(super) async fn broadcast(
     Ok(stored.and(replies)?)
 }
 
-/// Encodes a request, and stores it if it is a revoke that the broker or the workers keep. Returns the message and the
-/// outcome of storing. The caller reports a failure to store only after it has sent the message to the running workers.
+/// Encodes a request, and stores a revoke or a pause for workers that start later. Returns the message, and the outcome
+/// of writing `RevokeRows`, by which some brokers mark revoked tasks. The caller reports a failure of that write only
+/// after it has sent the message to the running workers.
 async fn prepare(
     app: &ClientParts,
     request: Request,
@@ -116,7 +117,7 @@ async fn ask(
     mut heard: impl FnMut(&Reply) + Send,
 ) -> Result<Vec<Reply>, Error> {
     if mailbox.connection.publish(address, message).await? == Published::Returned {
-        // No worker has a mailbox.
+        // The request has reached no worker's queue, so nobody can reply.
         return Ok(Vec::new());
     }
     let destinations = options.destination.len();
@@ -139,7 +140,7 @@ async fn ask(
 
 /// The reply in a message. `None` if it has expired, belongs to another request, or is no reply.
 async fn read(app: &ClientParts, ticket: &str, message: Message) -> Option<Reply> {
-    app.settings.control.hear(&message);
+    app.settings.control.hear(&message); // advances the logical clock
     let headers = &message.headers;
     let expires = headers.get("expires").and_then(Value::as_f64).unwrap_or_default();
     let is_late = expires > 0.0 && now() > expires;

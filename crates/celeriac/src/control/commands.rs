@@ -187,6 +187,7 @@ impl Control {
         signal: &str,
     ) -> Replies {
         let ids: Vec<String> = ids.into_iter().map(Into::into).collect();
+        // A `TestApp` remembers the ids for its worker, which may not have started yet. Other apps do nothing here.
         self.app.producer.revoked_in_test(&ids);
         let arguments =
             [("task_id", texts(ids).into()), ("terminate", terminate.into()), ("signal", signal.into())];

@@ -187,7 +187,7 @@ impl Listener {
         for event in Event::read_all(body) {
             match event {
                 Ok(event) => {
-                    // The receiver was dropped, which `run` notices.
+                    // Sending fails if the receiver was dropped, which `run` notices.
                     if self.out.send(self.received(event)).await.is_err() {
                         return;
                     }
@@ -200,7 +200,8 @@ impl Listener {
     fn received(&self, mut event: Event) -> Received {
         event.synchronize(self.app.producer.clock());
         if let Some(offset) = event.utcoffset {
-            // A sender whose offset has a fraction did not round it, so ours is not rounded either.
+            // Offsets are in hours, and usually rounded to whole ones. If the sender's has a fraction, ours is exact
+            // too.
             let ours = if offset.fract() == 0.0 { utcoffset().into() } else { exact_utcoffset() };
             event.timestamp -= (offset - ours) * 3600.0;
         }

@@ -1,4 +1,4 @@
-//! What lets a Rust program work beside the app's own workers: its id and its tasks' options.
+//! The parts of an exported Python app that let a Rust program work beside its workers: its id and its tasks' options.
 
 use celeriac_broker::url::sanitize;
 use celeriac_protocol::codec::carry_json;
@@ -17,6 +17,7 @@ impl Exported {
         self.app_store = Some(RecoverySettings::hash_store(result_backend));
     }
 
+    /// Parses the options of each Python task. A Rust task of the same name, its twin, inherits them.
     pub(super) fn read_twins(&mut self) -> Result<(), String> {
         for (task, json) in &self.task_options {
             let options = carry_json(json.as_bytes()).map_err(|error| format!("task {task}: {error}"))?;
@@ -26,14 +27,17 @@ impl Exported {
         Ok(())
     }
 
-    /// The recovery settings of the app's own workers.
+    /// The settings by which the program's workers and the app's recover each other's tasks. `None` if the file lacks
+    /// the app's id.
     pub(crate) fn recovery(&self, config: &Config, policy: Policy) -> Option<RecoverySettings> {
         let (id, url) = (self.app_id.as_ref()?, &*config.result_backend);
         let of_file = self.settings.get("result_backend").and_then(Value::as_str).unwrap_or_default();
         let address = |url: &str| sanitize(url.split('?').next().unwrap_or_default(), "");
         let is_store_of_file =
-            url.starts_with("django-db") || !url.is_empty() && address(url) == address(of_file);
-        // Python's workers know their store by the text of their setting, without the options that the file adds.
+            url.starts_with("django-db") || (!url.is_empty() && address(url) == address(of_file));
+        // Workers compare hashes to learn whether they share a result store. Python's hash the plain text of their
+        // setting, but `url` has options added. So this takes Celery's variable, or else the file's hash if the store
+        // is still the file's, or else the text that has replaced it.
         let store = match environment::variable("CELERY_RESULT_BACKEND") {
             Some(text) if !url.is_empty() => RecoverySettings::hash_store(&text),
             _ if is_store_of_file => self.app_store.clone()?,

@@ -1,4 +1,4 @@
-//! A queue as the file has it.
+//! The JSON form of a queue in the file of `celeriac export-config`.
 
 use std::time::Duration;
 

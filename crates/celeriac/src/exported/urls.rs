@@ -1,4 +1,4 @@
-//! The URLs in the file. `${NAME}` stands for a secret that a variable of the environment has.
+//! The URLs in the file of `celeriac export-config`. In them, `${NAME}` stands for a secret in an environment variable.
 
 use celeriac_broker::url::{BrokerUrl, sanitize, split};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -8,7 +8,7 @@ use crate::{connect, environment};
 /// Marks the secrets of a URL. No URL contains it.
 const MARK: &str = "\0";
 
-/// The variables that stand for the secrets of some URLs, with their values. It does not implement `Debug`.
+/// The names and values of the variables that stand for secrets. It has no `Debug`, which would print the secrets.
 #[derive(Default)]
 pub struct Secrets(Vec<(String, String)>);
 
@@ -45,7 +45,8 @@ impl Secrets {
         hidden
     }
 
-    /// The addresses of a broker share a variable, unless their secrets differ.
+    /// Returns the name of the variable for a secret. If the name has another value already, it gets `_2`, `_3` and so
+    /// on.
     fn variable(&mut self, prefix: &str, name: &str, value: &str) -> String {
         let base = format!("{prefix}_{name}")
             .replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
@@ -63,7 +64,8 @@ impl Secrets {
     }
 }
 
-/// Whether a value only looks like a secret, or is RabbitMQ's default password.
+/// Whether a value may stay in the file: it is empty, it is RabbitMQ's default password, or `sanitize` has only marked
+/// it because the parameter's name has a word such as `key` or `token`.
 fn is_public(name: &str, value: &str) -> bool {
     let is_harmless =
         name.starts_with("unacked_") || matches!(name, "sslkey" | "sts_token_timeout" | "no_grpc_proxy");
@@ -72,7 +74,7 @@ fn is_public(name: &str, value: &str) -> bool {
 
 /// Replaces each `${NAME}` by the value of that variable.
 pub(super) fn fill(url: &str) -> Result<String, String> {
-    // A program builds its app before the command line prints its help.
+    // A program builds its app before the command line prints its help. A missing variable must not prevent that.
     let last_word = std::env::args_os().last().unwrap_or_default();
     let only_prints = ["--help", "-h", "--version"].iter().any(|flag| last_word == *flag);
     fill_from(url, |name| environment::verbatim(name).or_else(|| only_prints.then(|| name.to_owned())))
@@ -92,7 +94,8 @@ fn fill_from(url: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Str
     Ok(filled + rest)
 }
 
-/// Gives the addresses of a broker the parameters of `options` that they lack, and its TLS. Another kind of broker gets none.
+/// Applies `options`, a URL with the Python app's transport options, to a list of URLs. Each gets the parameters that
+/// it lacks, and the TLS scheme if `options` has that. A URL of another kind of broker stays as it is.
 pub(super) fn with_options(urls: &str, options: &str) -> String {
     let kind = |url: &str| connect::description(url).map(|broker| broker.title);
     let (address, query) = options.split_once('?').unwrap_or((options, ""));

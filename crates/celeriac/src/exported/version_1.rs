@@ -1,9 +1,10 @@
-//! Opens a file of version 1. That has the fields of today as texts among its `url_options`, and some of its settings too.
+//! Upgrades a file of `celeriac export-config` from version 1. That version keeps more than the options of URLs in
+//! `url_options`: also the options of tasks, the app's id and store, and some settings. The key says which it is.
 
 use celeriac_worker::settings::Config;
 use serde_json::{Map, Value};
 
-/// The settings whose entries are options of their URLs.
+/// The keys that stay in `url_options`.
 const URLS: [&str; 2] = ["broker_url", "result_backend"];
 
 /// Rewrites the content of such a file.
@@ -20,6 +21,7 @@ pub(super) fn upgrade(file: &mut Map<String, Value>) {
         } else if let Some(field) = key.strip_prefix("app ") {
             file.insert(format!("app_{field}"), text);
         } else if let Some(switch) = key.strip_prefix("default form of ") {
+            // This key says that a switch, such as `celeriac_recovery`, is on.
             settings.insert(switch.to_owned(), true.into());
         } else if URLS.contains(&&*key) {
             url_options.insert(key, text);
@@ -27,6 +29,7 @@ pub(super) fn upgrade(file: &mut Map<String, Value>) {
             settings.insert(key, text);
         }
     }
+    // This setting no longer exists. Adaptive delivery has taken its place.
     if settings.remove("celeriac_rebalance_quorum").is_some_and(|text| text == "true") {
         settings.insert("celeriac_delivery".to_owned(), "adaptive".into());
     }

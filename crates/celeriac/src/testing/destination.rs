@@ -23,9 +23,11 @@ impl Destination {
         Destination { task: task.to_owned(), exchange, key }
     }
 
-    /// Says that no worker gets this task of the app. `others` are the queues of workers with other settings.
+    /// Returns the text for a test's failure if no worker would get this task of the app. `others` are the queues and
+    /// exchanges that `TestApp::with_worker_for` has named.
     pub(super) fn unconsumed(&self, app: &App, others: &BTreeSet<String>) -> Option<String> {
         let Destination { task, exchange, key } = self;
+        // Another program may consume a task that this one lacks, or that an exported Python app has too.
         if !self.is_registered(app) || app.python_runs(task) {
             return None;
         }
@@ -56,7 +58,7 @@ impl Destination {
         })
     }
 
-    /// Says that the app's workers get this task, and discard it.
+    /// Returns the text for a test's failure if the app's workers would get this task, and discard it as unknown.
     pub(super) fn unregistered(&self, app: &App, others: &BTreeSet<String>) -> Option<String> {
         let Destination { task, exchange, key } = self;
         let is_received = exchange.is_empty() && app.settings().consumed().contains(key);

@@ -35,7 +35,7 @@ pub struct TestApp {
     app: App,
     broker: MemoryTransport,
     record: Arc<Record>,
-    /// The queues of real workers with other settings.
+    /// The queues from `with_worker_for`.
     other_queues: BTreeSet<String>,
     worker: OnceCell<JoinSet<Result<(), WorkerError>>>,
 }
@@ -51,7 +51,7 @@ struct Record {
 #[derive(Default)]
 struct Calls {
     sent: Vec<Sent>,
-    /// The queues that they were sent to.
+    /// The queues to which calls were sent. The worker consumes all of them.
     queues: BTreeSet<String>,
     destinations: BTreeSet<Destination>,
     consumer: Weak<Consumer>,
@@ -77,6 +77,7 @@ impl TestApp {
             {
                 TEST_LIMITS.clone_into(url);
             }
+            // Unless the app says otherwise, an unknown task does not wait for another worker.
             config.celeriac_wait_for_unknown.get_or_insert_default();
         });
         let builder = builder.middleware(move |_, next| {
@@ -100,7 +101,7 @@ impl TestApp {
     /// # Errors
     /// Those of `new`.
     pub fn interrupting(app: impl Into<AppBuilder>) -> Result<Self, ConfigError> {
-        // Runs are measured in whole milliseconds, so this is over even if the clock is paused.
+        // Runs are measured in whole milliseconds, so 1 ns counts as elapsed at once, even if the clock is paused.
         Self::new(app.into().config(|config| config.celeriac_handover_after = Duration::from_nanos(1)))
     }
 
@@ -152,7 +153,7 @@ impl TestApp {
                 ..self.app.settings().clone()
             };
             let mut worker = JoinSet::new();
-            let revoked = self.app.producer().revoked_in_test(&[]);
+            let revoked = self.app.producer().revoked_in_test(&[]); // the ids revoked before this start
             worker.spawn(
                 self.app.worker_with(alone).revoked(revoked).step(ConsumeAll(self.record.clone())).run(),
             );
@@ -195,7 +196,8 @@ impl TestApp {
         }
     }
 
-    /// A task is in the broker until the worker holds it, and held until it has sent what follows or the limit store has it.
+    /// Whether the broker, the worker and the limit store are all empty. No task can be between them: it stays in the
+    /// broker until the worker holds it, and is held until what follows it is sent or the limit store has it.
     fn is_idle(&self) -> bool {
         // While this is locked, nothing is sent.
         let calls = self.record.calls();
@@ -207,7 +209,7 @@ impl TestApp {
     }
 }
 
-/// The store in memory answers at once.
+/// Whether the limit store lists no tasks. It is in memory, so its future is ready at once.
 fn is_empty(store: &Store) -> bool {
     matches!(store.list(Query::default()).now_or_never(), Some(Ok(listing)) if listing.backlogs.is_empty())
 }
@@ -252,7 +254,7 @@ impl Record {
     }
 }
 
-/// Lets the worker consume the queues that were used before its start, and hands it to the record for later ones.
+/// A bootstep that subscribes to the queues used so far, and gives its consumer to `Record::add` for later ones.
 struct ConsumeAll(Arc<Record>);
 
 #[async_trait]

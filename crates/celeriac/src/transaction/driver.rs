@@ -8,8 +8,8 @@ use tokio_postgres::types::Type;
 
 /// An open transaction of PostgreSQL, for [`App::send_in`](crate::App::send_in).
 ///
-/// A reference to one of tokio-postgres is one, and [`sqlx!`](crate::sqlx!) adapts one of sqlx. Any other driver needs a
-/// few lines:
+/// `&tokio_postgres::Transaction` implements it, and [`sqlx!`](crate::sqlx!) adapts a transaction of sqlx. Any other
+/// driver needs a few lines:
 ///
 /// ```
 /// use std::error::Error;
@@ -69,7 +69,8 @@ macro_rules! sqlx {
                 ::std::string::String,
                 ::std::boxed::Box<dyn ::std::error::Error + ::std::marker::Send + ::std::marker::Sync>,
             > {
-                // Only the builder takes SQL that is not static in the same way in all versions.
+                // `QueryBuilder` is the only API for SQL that is not `'static` which is the same in all versions of
+                // sqlx.
                 let mut builder = sqlx::QueryBuilder::<sqlx::Postgres>::new(sql);
                 let query = builder.build_query_scalar().bind(text).bind(bytes).persistent(false);
                 ::std::result::Result::Ok(query.fetch_one(&mut *self.0).await?)

@@ -18,10 +18,12 @@ pub(super) struct Plan {
     steps: Vec<Step>,
     /// The members of a group after the steps. Each has a single result.
     group: Option<Vec<Plan>>,
-    /// Whether Celery's form of it is one chord: a group, and all else as its body. As a member of a header, such a chord
-    /// needs a copy of each error callback. It is false inside a nested group, because Celery does not look there.
+    /// Whether it starts with a group, so that Celery would make it one chord with the rest as its body. If such a
+    /// chord is in another chord's header, Celery's worker never fails the outer one. So `Step::on_error` copies the
+    /// outer error callbacks to it. It is false inside a nested group, because Celery does not look there.
     is_chord: bool,
-    /// Whether it is a group that was passed as a list of members, as in `chord(group, body)`, and so is not nested.
+    /// Whether it is a group that was passed as a list of members, as in `chord(group, body)`. Celery does not see such
+    /// a group as nested, so its members keep `is_chord`.
     is_unrolled: bool,
 }
 
@@ -69,7 +71,7 @@ impl Plan {
         Plan { steps: self.steps, group: next.group, is_chord, is_unrolled: false }
     }
 
-    /// Collects the results of a final group in a list.
+    /// Turns a final group into a chord, whose body `celery.accumulate` returns the members' results as one list.
     pub(super) fn with_single_result(mut self) -> Self {
         if let Some(header) = self.group.take() {
             let last = header.last().unwrap_or(&self).steps.last();
@@ -135,7 +137,7 @@ pub(super) struct Frozen {
     pub(super) steps: Vec<Signature>,
     /// The id of its final group.
     pub(super) group: Option<String>,
-    /// How its result comes about, or that of each member of the final group.
+    /// The ids of the tasks that lead to its result. After a final group, there is one `Lineage` for each member.
     pub(super) results: Vec<Lineage>,
     /// The steps before the final group.
     pub(super) earlier: Arc<Lineage>,
@@ -171,7 +173,8 @@ impl Step {
         let (members, header) = header.map(|header| freeze_members(header, caller)).unzip();
         lineage.steps.push(StepIds { id: id.clone(), is_ignored, header: header.unwrap_or_default() });
         let Some(members) = members else { return task };
-        // After an earlier failure, Celery's worker stores that under the chord's id.
+        // The chord gets the id of its body, because Celery's worker stores an earlier step's failure under the chord's
+        // id.
         with_id(canvas::chord(with_id(canvas::group(members), &new_id()), task), &id)
     }
 }

@@ -30,7 +30,8 @@ impl App {
         result_of::<W>(results)
     }
 
-    /// Gives the tasks of a workflow their ids, and prepares the result store for them.
+    /// Gives the tasks of a workflow their ids, and prepares the result store for them. Returns the signature to send,
+    /// and the results of the final tasks.
     pub(crate) async fn prepare_workflow<W: IntoWorkflow>(
         &self,
         workflow: W,
@@ -60,7 +61,7 @@ impl App {
     }
 }
 
-/// What the caller of a workflow gets.
+/// Converts the results of the final tasks to what `start` returns: the group itself, or its single result.
 pub(crate) fn result_of<W: IntoWorkflow>(
     results: GroupResult<W::Item>,
 ) -> Result<<W::Ending as Ending>::Result<W::Item>, SendError> {

@@ -66,7 +66,7 @@ pub fn group<M: IntoWorkflow>(members: impl IntoIterator<Item = M>) -> Workflow<
 /// Runs the members of `header` at once, and then `body` with a `Vec` of their results. If a member fails, the body fails
 /// with a `ChordError` when all have ended.
 ///
-/// The result store counts the members. Redis, SQLite and memory can do that.
+/// The result store counts the members. Redis, PostgreSQL, SQLite and memory can do that.
 pub fn chord<M: IntoWorkflow, B: IntoWorkflow>(
     header: impl IntoIterator<Item = M>,
     body: B,
@@ -194,6 +194,7 @@ impl<T, I, E> fmt::Debug for Workflow<T, I, E> {
     }
 }
 
+/// Converts a call to a signature, which is immutable if the call takes no input.
 fn step<T, I: InputKind>(call: TaskCall<T, I>) -> Result<celeriac_protocol::Signature, SendError> {
     let call = if I::IS_IMMUTABLE { call.immutable() } else { call };
     let task = call.task().to_owned();

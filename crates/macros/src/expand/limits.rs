@@ -7,7 +7,7 @@ use syn::ext::IdentExt;
 use crate::function::{Absent, Function, Parameter};
 use crate::options::Options;
 
-/// The field `limits` of its declaration.
+/// Generates `Declaration::limits`: the options, and the parameters with their defaults, which a limit's key may name.
 pub(super) fn value(function: &Function, options: &Options) -> TokenStream {
     if options.limits.is_empty() {
         return quote!(::core::default::Default::default());
@@ -43,12 +43,12 @@ pub(super) fn value(function: &Function, options: &Options) -> TokenStream {
     }
 }
 
-/// Such a default has no value before the call.
+/// Whether a default's expression may use a parameter. Its value is then unknown before the call.
 fn uses_parameter(code: TokenStream, function: &Function) -> bool {
     code.into_iter().any(|token| match token {
         TokenTree::Ident(ident) => function.parameters.iter().any(|parameter| parameter.ident == ident),
         TokenTree::Group(group) => uses_parameter(group.stream(), function),
-        // `format!("{account}")`
+        // A string may name a parameter, as in `format!("{account}")`.
         TokenTree::Literal(literal) => literal.to_string().contains('{'),
         TokenTree::Punct(_) => false,
     })

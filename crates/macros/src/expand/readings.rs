@@ -12,7 +12,8 @@ use syn::spanned::Spanned;
 
 use crate::function::{Function, path};
 
-/// The type with all its readings, or `None` if it has only one. `read` takes the paths of the program's own types.
+/// Generates the type with all its readings, or `None` if it has only one. `head` has the type's attributes. `read`
+/// parses the function, given the paths that count as the program's own types. `implement` generates one reading.
 pub(super) fn all(
     head: &TokenStream,
     function: &Function,
@@ -37,6 +38,7 @@ pub(super) fn all(
     }
     let flags = (0..by_path.len()).map(|index| format_ident!("EXTRACTS_{}", index));
     let types = by_path.values();
+    // If no reading applies, this check makes the compiler report that at the parameter.
     let check = quote_spanned!(unresolved.first().span()=> ::celeriac::__private::is_task::<#ident>);
     Some(quote! {
         #[doc(hidden)]

@@ -9,7 +9,7 @@ use crate::function::{Function, Input, Output};
 use crate::options::Options;
 
 pub(super) fn run(function: &Function, options: &Options) -> TokenStream {
-    // Extractors are read last, after middleware has added its extensions.
+    // Extractors, which the worker provides, are evaluated inside the run, after middleware has added its extensions.
     let inputs = function.inputs.iter().map(|input| match input {
         Input::Argument(ident) => quote!(#ident),
         Input::Extractor(ty) => {
@@ -27,7 +27,7 @@ pub(super) fn run(function: &Function, options: &Options) -> TokenStream {
             quote!(#value(#code))
         }
         Output::Fallible(ty) => {
-            // A task that chooses its retries must have errors.
+            // With `retry_if` or `autoretry_for`, the type must be a `Result`. Plain `Fallible` accepts nothing else.
             let strict = quote_spanned!(ty.span()=> ::celeriac::__private::Fallible);
             let fallible = if options.chooses_retries() { strict } else { fallible(ty) };
             let outcome = quote_spanned!(ty.span()=> <#ty as #fallible>::outcome);
@@ -55,7 +55,8 @@ pub(super) fn fallible(ty: &Type) -> TokenStream {
     }>)
 }
 
-/// Converts `__error` to a `TaskError`. The module `outcome` of `celeriac` explains the references.
+/// Converts `__error` to a `TaskError`, and to a retry if `retry_if` or `autoretry_for` matches. By `&&&`, method
+/// lookup takes the first of three traits that applies to the error's type (`celeriac/src/outcome.rs`).
 fn convert(result: &Type, options: &Options) -> TokenStream {
     let private = quote!(::celeriac::__private);
     let method = |name: &str| syn::Ident::new(name, result.span());

@@ -75,7 +75,8 @@ impl Setting {
         Ok(quote!(::core::convert::Into::into(#value)))
     }
 
-    /// The value of a limit for the whole cluster. `AppBuilder::build` checks the templates and the constants.
+    /// The value of a limit for the whole cluster. `AppBuilder::build` checks the constants, and keys such as
+    /// `"{user}"`.
     pub(super) fn limit(&self) -> syn::Result<TokenStream> {
         match (self.name.to_string().as_str(), self.literal()) {
             ("concurrency_limit", _) => {
@@ -98,7 +99,8 @@ impl Setting {
         }
     }
 
-    /// The expression, unless it is a mistake for which the macro has the better message: `-1`, `mail` or `True`.
+    /// The value, if it is a constant expression and no literal. `-1` and a name with a lower-case letter, such as
+    /// `mail` or `True`, are mistakes. They give `None`, because the macro's error is clearer than the compiler's.
     fn constant(&self) -> Option<&Expr> {
         self.value.as_ref().filter(|value| match value {
             Expr::Lit(_) | Expr::Unary(ExprUnary { op: UnOp::Neg(_), .. }) => false,
@@ -121,7 +123,8 @@ impl Setting {
         }
     }
 
-    /// A constant text for which a `const fn` returns true.
+    /// If the value is a constant, generates it with an assertion at compile time that the `const fn` `check` accepts
+    /// it.
     fn checked(&self, check: &TokenStream, expected: &str) -> Option<TokenStream> {
         let (value, message) = (self.constant()?, format!("`{}` takes {expected}", self.name));
         let assert = quote_spanned!(value.span()=> ::core::assert!(#check(__VALUE), #message));

@@ -33,21 +33,24 @@ impl AppBuilder {
         self.build_on(transport, |producer| producer)
     }
 
+    /// Applies the variables of the environment. `CELERIAC_CONFIG` names the exported settings of a Python app.
     fn read_environment(mut self) -> Result<Self, ConfigError> {
         if let Some(file) = environment::variable("CELERIAC_CONFIG") {
             self = self.config_file(file)?;
         }
-        // The command line reports these with its own exit code, so they are no error here.
+        // An invalid variable is only a warning here, because the command line reports it with its own exit code.
         for invalid in environment::apply(&mut self.config) {
             tracing::warn!("Skipped the variable {invalid}");
         }
+        // Like the Python app itself, the program then obeys `CELERY_BROKER_URL` and `CELERY_RESULT_BACKEND`.
         if self.exported.is_some() {
             environment::apply_urls(&mut self.config);
         }
         Ok(self)
     }
 
-    /// Creates the app on a broker, whatever its settings name. `fit` changes its producer.
+    /// Creates the app on this transport instead of `broker_url`. By `fit`, a `TestApp` records what the producer
+    /// sends.
     pub(crate) fn build_on(
         self,
         transport: Arc<dyn Transport>,
@@ -63,6 +66,7 @@ impl AppBuilder {
         }
         let broker_as_store = with_twins.has_limits().then_some(&*config.broker_url);
         let limits = match config.celeriac_limits_url.as_deref() {
+            // The URL is passed as that of a broker, for which `memory://` gives a new store in memory.
             Some(TEST_LIMITS) => connect::limit_store(None, Some(TEST_LIMITS))?,
             url => connect::limit_store(url, broker_as_store)?,
         };
@@ -71,6 +75,7 @@ impl AppBuilder {
         let (default_queue, separate) = (&config.task_default_queue, &config.celeriac_beat_separate);
         let periodic = resolve(&schedule, &registry, &router, default_queue, separate)?;
         let (mut settings, mut sending) = (config.worker_settings()?, config.producer_settings()?);
+        // Chooses the queues of workers: by the Python app's routes, or else all that the program's tasks go to.
         let mut missed_tasks = Vec::new();
         if let Some(exported) = &exported {
             exported.add_queues(&mut settings.queues);
@@ -90,10 +95,12 @@ impl AppBuilder {
             producer = producer.control_broker(connect::control_transport(url)?);
         }
         let policy = Policy::new(&config)?;
-        let of_file = exported.as_ref().and_then(|exported| exported.recovery(&config, policy));
+        // Workers recover each other's tasks only within one app, so a program takes the id of its exported app.
+        let of_python_app = exported.as_ref().and_then(|exported| exported.recovery(&config, policy));
         let id = app_id(&name, default_queue);
-        let recovery = of_file
+        let recovery = of_python_app
             .unwrap_or_else(|| RecoverySettings::new(&id, Some(&config.result_backend), &config, policy));
+        // Refuses `celeriac_keep_failed` if no broker of the app can keep failed tasks.
         if config.celeriac_keep_failed
             && let Err(error) = producer.failed_store()
         {
@@ -121,7 +128,7 @@ impl AppBuilder {
     }
 }
 
-/// Checks that the app has all state that its tasks take. It adds itself when it creates a worker.
+/// Checks that the app has each `State<T>` that its tasks take. `State<App>` is always there: each worker gets it.
 fn check_state(registry: &Registry) -> Result<(), ConfigError> {
     if registry.has_state(StateType::of::<App>()) {
         let reason =

@@ -1,5 +1,5 @@
-//! Warns of periodic tasks in a process without a scheduler. It does not ask the broker for one in another process, because
-//! a standalone scheduler leaves no trace there.
+//! Warns of periodic tasks in a process without a scheduler. The broker cannot tell whether another process has one,
+//! because a standalone scheduler, which takes no part in the election, leaves no trace there.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -16,13 +16,14 @@ use crate::App;
 /// How long after its worker a program may create its scheduler.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// The schedules that have a scheduler in this process. That may belong to another `App` than the worker.
+/// The ids of the schedules for which `App::beat` was called in this process, maybe on another `App` than the worker's.
 static SCHEDULED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 pub(crate) fn note_scheduler(app: &App) {
     lock(&SCHEDULED).insert(app.schedule_id());
 }
 
+/// Adds a bootstep to the worker, which warns if no scheduler has been created within `GRACE`.
 pub(in crate::app) fn check_scheduler(app: &App, worker: Worker) -> Worker {
     if app.periodic().is_empty() {
         return worker;

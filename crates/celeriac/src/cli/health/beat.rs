@@ -9,7 +9,7 @@ use celeriac_broker::lock::lock;
 use celeriac_worker::{Exposition, Probe};
 use tokio::time::Instant;
 
-/// A metric of each entry: whether it is a counter, its name, its description, its value.
+/// A metric of each entry, that is, periodic task: whether it is a counter, its name, its description, its value.
 type Metric = (bool, &'static str, &'static str, fn(&EntryStatus) -> Option<f64>);
 
 #[rustfmt::skip]
@@ -27,7 +27,7 @@ const METRICS: [Metric; 7] = [
 /// A scheduler, as health checks and metrics see it.
 pub struct BeatHealth {
     status: Arc<Status>,
-    /// Since when the app's process has not responded.
+    /// Since when the Python app's main process has not responded. Always `None` in a Rust program.
     silent_since: Mutex<Option<Instant>>,
 }
 
@@ -37,12 +37,13 @@ impl BeatHealth {
         BeatHealth { status, silent_since: Mutex::default() }
     }
 
-    /// Notes whether the app's process responds.
+    /// The scheduler's messenger calls this when the main process stops responding, and when it responds again.
     pub fn set_responding(&self, responds: bool) {
         *lock(&self.silent_since) = (!responds).then(Instant::now);
     }
 
-    /// A restart repairs a process that does not respond, but no outage of the broker.
+    /// Answers a probe. An outage of the broker fails only readiness, because a restart would not repair it. A process
+    /// that does not respond also fails liveness, after `liveness_timeout`.
     pub(super) fn check(&self, probe: Probe, liveness_timeout: Duration) -> Result<(), String> {
         let silence = lock(&self.silent_since).map(|since| since.elapsed());
         match (probe, silence) {

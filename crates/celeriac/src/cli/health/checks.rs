@@ -12,9 +12,9 @@ use super::beat::BeatHealth;
 pub(super) type MoreMetrics = Box<dyn Fn() -> BoxFuture<'static, String> + Send + Sync>;
 
 pub(super) enum Checks {
-    /// A scheduler in the worker adds only metrics: it is no reason to kill running tasks.
+    /// A worker, with the metrics of its embedded scheduler. The scheduler fails no check: a restart would kill tasks.
     Worker(Arc<Monitor>, OnceLock<MoreMetrics>),
-    /// With the liveness timeout.
+    /// A scheduler alone, with the liveness timeout.
     Beat(Arc<BeatHealth>, Duration),
 }
 

@@ -22,19 +22,19 @@ pub(super) const READY: &str = "ready\n";
 
 pub(super) struct LivenessFile {
     path: PathBuf,
-    /// Locked during a write, which must not create the file again after the end.
+    /// Set by `close`. A write holds the lock, so that it cannot create the file again after `close` has removed it.
     is_closed: Mutex<bool>,
 }
 
 impl LivenessFile {
     pub(super) fn create(path: PathBuf) -> Result<Self, Error> {
         write(&path, STARTING).map_err(|error| Error::file(&path, error))?;
-        // The process follows an app that changes its directory.
+        // The path becomes absolute, because this process changes its working directory when the app does.
         let path = std::path::absolute(&path).unwrap_or(path);
         Ok(LivenessFile { path, is_closed: Mutex::new(false) })
     }
 
-    /// Never returns.
+    /// Updates the file every second, and logs the first of consecutive failures. Never returns.
     pub(super) async fn keep_fresh(self: Arc<Self>, checks: Arc<Checks>) {
         let mut has_failed = false;
         loop {
@@ -80,6 +80,7 @@ pub(super) fn open(path: &Path, access: OFlags) -> io::Result<File> {
     if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("not a regular file")) }
 }
 
+/// The text for the file, or `None` to remove it. `ALIVE` means that the worker has started, but is not ready.
 fn content(checks: &Checks) -> Option<&'static str> {
     let passes = |probe| checks.check(probe).is_ok();
     passes(Probe::Live).then(|| match (passes(Probe::Startup), passes(Probe::Ready)) {

@@ -13,7 +13,7 @@ const LIVENESS_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Options {
     /// `--http`.
     pub http: Option<SocketAddr>,
-    /// `--liveness-file`, before its letters are expanded.
+    /// `--liveness-file`, before placeholders such as `%n` are expanded.
     pub file: Option<String>,
     /// `--liveness-timeout`.
     pub timeout: Duration,

@@ -90,6 +90,7 @@ impl Probe {
         }
     }
 
+    /// Checks the liveness file, which the worker rewrites every second with its state: starting, alive or ready.
     fn read(&self, path: &Path) -> io::Result<()> {
         let file = liveness_file::open(path, OFlags::RDONLY)?;
         let age = file.metadata()?.modified()?.elapsed().unwrap_or_default();

@@ -10,7 +10,7 @@ use super::table::GROUPS;
 use crate::cli::level::Level;
 use crate::cli::values;
 
-/// Celery's pools, which all mean the same here, and the one that there is.
+/// The values of `--pool`. A Rust program has only `tokio`, and accepts Celery's names with a warning.
 const POOLS: [&str; 9] =
     ["tokio", "prefork", "processes", "threads", "solo", "eventlet", "gevent", "asyncio", "spawn"];
 
@@ -25,7 +25,7 @@ pub(in crate::cli) fn add(command: Command, global: bool) -> Command {
 }
 
 fn arg(option: &'static Opt) -> Arg {
-    // Only a Python app has an interpreter to choose.
+    // `--python`, the alias of `--executable`, exists only for Python apps.
     let alias = option.alias.filter(|alias| *alias != "python");
     let takes_time = matches!(option.takes, Takes::Seconds | Takes::WholeSeconds);
     let arg = Arg::new(option.long)
@@ -63,8 +63,8 @@ fn parser(takes: Takes) -> ValueParser {
 
 /// The options that a command line gives, by their long names.
 ///
-/// A name that is not in the table, or another type than its [`parser`] returns, panics; `reads_every_option` in
-/// `overrides.rs` tests all that is read.
+/// The methods panic for a name that is not in `table.rs`, and for another type than the option's [`parser`] returns.
+/// The test `reads_every_option` in `overrides.rs` guards against that.
 #[derive(Debug, Clone)]
 pub(in crate::cli) struct Given(pub ArgMatches);
 

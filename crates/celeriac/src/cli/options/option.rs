@@ -1,4 +1,5 @@
-//! What an option is, and the words of its declaration.
+//! Describes an option for both command lines: a Python app's and a Rust program's. `table.rs` declares the options
+//! with the builder methods at the end.
 
 use celeriac_worker::settings::{Config, Declared};
 
@@ -40,9 +41,9 @@ pub enum Takes {
 /// Which process of a Python app's worker reads an option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadBy {
-    /// The app's process, which Celery configures, and the worker.
+    /// The main process, where Celery applies it, and the messenger.
     App,
-    /// The worker alone.
+    /// Only celeriac's own code in Rust. Celery does not get it.
     Worker,
 }
 
@@ -53,7 +54,7 @@ pub enum InRust {
     Works,
     /// It is accepted and does nothing, or the worker refuses to start and says why. `--help` hides it.
     Hidden,
-    /// It works, and clap adds it.
+    /// It works, and clap defines it by itself, as it does `--help`.
     Clap,
     /// It does not exist.
     Unknown,
@@ -125,7 +126,7 @@ impl Opt {
         Config::DECLARED.iter().find(|setting| Some(setting.name) == self.setting)
     }
 
-    /// The summary of the setting, what both command lines say, and what one of them adds.
+    /// Joins the text of `--help`: the summary of the setting, `help`, and the `addition` for Python or for Rust.
     fn text(&self, addition: &str) -> String {
         let setting = self.declared();
         let setting = setting.map(|setting| setting.summary()).unwrap_or_default();
@@ -169,7 +170,7 @@ impl Opt {
         Opt { default: Some(value), ..self }
     }
 
-    /// It changes this setting, whose documentation it takes over up to the first semicolon.
+    /// Names the setting that it changes. The setting's documentation, up to the first semicolon, starts its help.
     pub(super) const fn setting(self, name: &'static str) -> Self {
         Opt { setting: Some(name), ..self }
     }
@@ -178,12 +179,12 @@ impl Opt {
         Opt { help, ..self }
     }
 
-    /// What else it does for a Python app.
+    /// Adds help that only a Python app shows.
     pub(super) const fn in_python(self, python_help: &'static str) -> Self {
         Opt { python_help, ..self }
     }
 
-    /// What else it does in a Rust program.
+    /// Adds help that only a Rust program shows.
     pub(super) const fn in_rust(self, rust_help: &'static str) -> Self {
         Opt { rust_help, ..self }
     }

@@ -1,4 +1,7 @@
 //! The declarations of the options, with the names of Celery 5.7 (`celery/bin/celery.py`, `celery/bin/worker.py`).
+//!
+//! `.hidden()` hides an option that a Rust program ignores or refuses. `.read_by_worker()` marks one that celeriac does
+//! not pass to Celery for a Python app. `environment` is the prefix of the variables that set a Python app's options.
 
 use super::option::Takes::{
     Autoscale, Concurrency, Folder, Level, List, NodeName, OneOf, Pool, Seconds, Small, Text, Umask, Whole,

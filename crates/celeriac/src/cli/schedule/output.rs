@@ -1,4 +1,4 @@
-//! Prints the entries of a schedule as a table or as JSON.
+//! Prints the entries of a schedule, its periodic tasks, as a table or as JSON.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ pub(super) fn table(entries: &[Listed]) -> String {
         ["app", "id", "queue", "name", "task", "schedule", "last run", "next run", "runs", "missed", "state"];
     let rows: Vec<_> = entries.iter().map(row).collect();
     let distinct = |column: usize| rows.iter().map(|row| &row[column]).collect::<BTreeSet<_>>().len();
-    let [apps, _, queues, names] = [0, 1, 2, 3].map(distinct);
+    let [apps, _, queues, names] = [0, 1, 2, 3].map(distinct); // the first four columns of `head`
     // The app, the id and the queue are only shown where they tell entries apart.
     let is_shown = |title: &str| match title {
         "app" => apps > 1,

@@ -15,7 +15,7 @@ use super::popup::Popup;
 use super::view::View;
 
 const KEYS: &str = "j:down k:up i:info t:traceback r:result c:revoke l:rate limit q:quit";
-/// The frame and heading of a table.
+/// The lines that the border and the heading of a table take.
 const MARGIN: u16 = 3;
 
 /// Draws the view at `now`, in seconds since 1970.
@@ -76,11 +76,11 @@ fn draw_workers(view: &View, workers: &[&Worker], frame: &mut Frame, area: Rect,
 fn draw_tasks(view: &mut View, frame: &mut Frame, area: Rect) {
     let shown = usize::from(area.height.saturating_sub(MARGIN)).max(1);
     let tasks = view.state.tasks_by_time();
-    let place = view.place(&tasks);
-    let last = tasks.len().saturating_sub(shown);
+    let selected = view.place(&tasks);
+    let last_top = tasks.len().saturating_sub(shown);
     // The selected task stays visible; without a selection the newest tasks are shown.
-    let top = match place {
-        Some(place) => view.top.clamp((place + 1).saturating_sub(shown), place).min(last),
+    let top = match selected {
+        Some(index) => view.top.clamp((index + 1).saturating_sub(shown), index).min(last_top),
         None => 0,
     };
     let rows = tasks.iter().enumerate().skip(top).take(shown).map(|(index, task)| {
@@ -90,7 +90,7 @@ fn draw_tasks(view: &mut View, frame: &mut Frame, area: Rect) {
             state if state.is_exception() || *state == TaskState::Rejected => colored(view, Color::Red),
             _ => Style::new(),
         };
-        let style = if Some(index) == place { style.add_modifier(Modifier::REVERSED) } else { style };
+        let style = if Some(index) == selected { style.add_modifier(Modifier::REVERSED) } else { style };
         let text = |text: Option<&str>| clean(text.unwrap_or("*NONE*")).into_owned();
         Row::new([
             text(Some(&task.uuid)),
