@@ -1,8 +1,8 @@
 //! The worker: its configuration by a program, and its life from the start to the end. No other folder uses this one.
 //!
 //! A *step* is what Celery calls a bootstep, and a *native* task is written in Rust. `assemble.rs` builds the state
-//! that the steps share, the [`Consumer`]. `run.rs` runs the steps of `builtin_steps.rs` in the order of `blueprint.rs`,
-//! through the states of `shared/lifecycle.rs`. `statedb.rs` keeps the *state file* of `--statedb`.
+//! that the steps share, the [`Consumer`]. `run.rs` runs the steps of `builtin_steps.rs` in the order of
+//! `blueprint.rs`, through the states of `shared/lifecycle.rs`. `statedb.rs` keeps the *state file* (`--statedb`).
 
 mod assemble;
 mod blueprint;
