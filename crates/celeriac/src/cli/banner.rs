@@ -41,7 +41,8 @@ impl Banner<'_> {
     pub(super) fn text(&self) -> String {
         let queues = self.queues.iter().enumerate().map(|(index, queue)| {
             let (line_break, name) = (if index == 0 { "" } else { "\n" }, queue.name());
-            format!("{line_break}.> {name:<16} exchange={name}({}) key={name}", queue.exchange.kind.as_str())
+            let (exchange, kind) = (&queue.exchange.name, queue.exchange.kind.as_str());
+            format!("{line_break}.> {name:<16} exchange={exchange}({kind}) key={}", queue.routing_key)
         });
         let concurrency = match self.autoscale {
             Some((max, min)) => format!("{{min={min}, max={max}}}"),
@@ -110,6 +111,9 @@ mod tests {
         };
         let scaled = Banner { autoscale: Some((10, 3)), ..banner.clone() };
         assert!(scaled.text().contains("> concurrency: {min=3, max=10} (tokio)\n"), "{}", scaled.text());
+        let mut routed = banner.clone();
+        (routed.queues[1].exchange.name, routed.queues[1].routing_key) = ("media".into(), "video".into());
+        assert!(routed.text().contains("> hipri            exchange=media(direct) key=video\n"));
         let text = banner.text();
         let facts: Vec<_> = text.lines().map(|line| line.chars().skip(17).collect::<String>()).collect();
         assert_eq!(facts[1], format!("w1@box v{}", env!("CARGO_PKG_VERSION")));
