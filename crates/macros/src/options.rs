@@ -168,7 +168,8 @@ fn unknown(option: &Ident) -> Error {
         .into_iter()
         .chain(FIELDS.iter().map(|(name, _)| *name))
         .chain(LIMITS[..3].as_flattened().iter().copied())
-        .chain(["unique_period", "resumable"])
+        .chain(LIMITS[3..].iter().map(|[_, option]| *option))
+        .chain(["resumable"])
         .collect();
     let message = format!("unknown option `{option}`; the options are {}", known.join(", "));
     Error::new(option.span(), message)
