@@ -103,9 +103,7 @@ fn queue(options: &mut Arguments, defaults: Queue, flags: Flags) -> Result<Queue
 pub(super) fn name(arguments: &mut Arguments, of: &str) -> Result<Option<String>, CommandError> {
     let name = arguments.optional_text(of)?.filter(|name| !name.is_empty());
     match name {
-        Some(name) if name.len() > NAME => {
-            Err(invalid(format!("{of} is longer than {NAME} bytes")))
-        }
+        Some(name) if name.len() > NAME => Err(invalid(format!("{of} is longer than {NAME} bytes"))),
         name => Ok(name),
     }
 }
