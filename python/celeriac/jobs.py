@@ -76,7 +76,7 @@ class Jobs:
         """An exception that escapes the tracer ends the job by `put`."""
         self.begin(token)
         outcome = guards.trace_job(*call)
-        self.end(token, True, outcome)
+        self.end(token, True, outcome)  # True: the tracer has returned
 
     def begin(self, token: int) -> None:
         """Names the job on the page, so that signals reach it and the messenger knows what a crash has hit."""
@@ -99,7 +99,7 @@ class Jobs:
         while self.page[UNACKNOWLEDGED] == token and (waited := monotonic_ns() - self.began) < ACK_TIMEOUT:
             # The messenger's packet `wake` ends the poll. If another unread packet ends it, a sleep avoids spinning.
             if self.poll.poll(5) and self.page[UNACKNOWLEDGED] == token:
-                sleep(min(waited / 4e9, 0.005))
+                sleep(min(waited / 4e9, 0.005))  # a quarter of the time waited so far, in seconds
             self.page[SINCE] = monotonic_ns()  # its time limits begin afterwards
 
     def end(self, token: int, returned: bool, value: Any) -> None:
@@ -164,6 +164,7 @@ class Jobs:
         self.poll.poll()
 
     def receive(self, wait: bool = True) -> None:
+        """Reads a packet: `("run", jobs)` with file descriptors for large jobs, or `wake`. All else ends the loop."""
         message = self.packets.receive(wait)
         if message and message[0][0] == "run":
             self.waiting = completed(message[0][1], message[1])[::-1]
@@ -176,7 +177,7 @@ class Jobs:
             self.give_back()
             return None
         job = self.waiting.pop()
-        self.measured = job[1] if self.page[MEASURES] else None
+        self.measured = job[1] if self.page[MEASURES] else None  # `job[1]` is the task's name
         return job
 
     def give_back(self) -> None:

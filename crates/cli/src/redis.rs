@@ -42,7 +42,7 @@ pub fn run(command: &Command, broker: Option<String>) -> Result<ExitCode> {
     let transport: RedisTransport = url.as_deref().unwrap_or(DEFAULT).parse()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the async runtime")?.block_on(async {
-        celeriac_redis::serve_here();
+        celeriac_redis::serve_here(); // the connections use this runtime, and need no thread of their own
         let doctor = Doctor::open(&transport).await?;
         let report = doctor.examine().await?;
         let done = if *fix { doctor.mend(&report).await? } else { Vec::new() };
@@ -55,7 +55,6 @@ pub fn run(command: &Command, broker: Option<String>) -> Result<ExitCode> {
     })
 }
 
-/// Prints the report as tables and a list of findings.
 fn show(report: &Report, fix: bool, done: &[String]) {
     let server = &report.server;
     let mebibytes = server.used_memory >> 20;
@@ -109,7 +108,7 @@ fn table(head: &[String], rows: impl Iterator<Item = Vec<String>>) {
     let mut table = vec![head.to_vec()];
     table.extend(rows.map(|row| row.iter().map(|cell| clean(cell)).collect()));
     if table.len() > 1 {
-        say(&format!("\n{}", align_columns(&table, Align::Right, usize::MAX).join("\n")));
+        say(&format!("\n{}", align_columns(&table, Align::Right, /* max_width */ usize::MAX).join("\n")));
     }
 }
 
@@ -152,6 +151,7 @@ fn as_json(report: &Report, done: &[String]) -> Result<String> {
     ]);
     let all = object([
         ("server", server),
+        // Whether nobody else is connected to this database.
         ("alone", report.alone.into()),
         ("partial", report.is_partial.into()),
         ("queues", Value::List(queues.collect())),

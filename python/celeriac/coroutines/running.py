@@ -74,7 +74,7 @@ def run_on(loop: Loop, call: Call, functions: TracerThread | None) -> None:
     def start(turns: int) -> None:
         if turns:
             loop.call_soon(start, turns - 1)
-        elif call.tracer is not None:  # else the caller has stopped waiting for the call
+        elif call.tracer is not None:  # `tracer` identifies the caller, and is `None` once that has stopped waiting
             call.start(loop).add_done_callback(end)
 
     def end(task: Any) -> None:

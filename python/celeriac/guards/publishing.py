@@ -1,6 +1,8 @@
 """Wraps the sending of messages, so that an outage of the broker loses no retry, next step or errback.
 
 These belong to their task's *end*. If one fails, the task's `Ending` keeps it for a later attempt (`ending.py`).
+`end.is_writing` says that the running code belongs to the end, and `end.holds()` that `celeriac_hold_results` is on, so
+that writes wait through any outage. `ending.unhurried` calls a function with the task's time limits paused.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ def carry_out(worker: Any, name: str, task_id: str, call: tuple[Any, ...], reaso
     except Exception as error:
         if isinstance(error, OperationalError):  # the broker
             raise
-        if reachability.can_be_asked(backend):
+        if reachability.can_be_asked(backend):  # false without a store that workers can read, as with `rpc://`
             if not probes.can_read(backend):
                 raise
             needs_result = not versions.ignores_result(task, call[0])
@@ -59,6 +59,7 @@ def fail(worker: Any, actions: Any, task: Any, task_id: str, call: tuple[Any, ..
     if task and is_readable:
         dead = SimpleNamespace(app=worker.app, hostname=call[0]["hostname"])
         request = lost.request_of(dead, actions, task.name, *call)
+        # `last_delivery` has Celery store the failure although a late task's options would requeue its message.
         with lost.last_delivery(task) if task.acks_late else nullcontext():
             lost.failed(request, error)
     else:  # another version of the app had the task

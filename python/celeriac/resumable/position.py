@@ -7,6 +7,9 @@ has steps or loops of its own, and is not finished. Its scope is stored in the t
 A *scope* holds the checkpoints of the task or of one item. The *cursor* is the key of the last finished item, and the
 *states* are the values of `loop.state` of this loop and those around it. The source's `order` says what a cursor means,
 and its `ends` are the last keys that existed when the loop began.
+
+`run.cursors` is an ordered set of the loops that the next checkpoint has to `write`. `run.resumed` lists the scopes of
+items that an earlier run has begun. Such a scope's `awaited` is the step or loop at which that run has stopped.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ class Position:
             raise CheckpointError(f"{name!r}: a loop cannot run beside a step")
         self.data = self.scope.data
         self.states = States([*(run.loops[-1].states if run.loops else ()), *own_state])
-        self.has_ended = name in self.data["loops"]
+        self.has_ended = name in self.data["loops"]  # the table of finished loops
         if self.has_ended or self.data["cursors"].get(name) is not None or name in self.data["inner"]:
             self.resume()
         #: The key of the current item, and its scope if it has steps or loops.
@@ -65,6 +68,7 @@ class Position:
         self.states.restore(self.run.copy(self.name, states))
 
     def open(self, iterator: Callable[[], Any]) -> None:
+        """Registers the loop as the innermost one of the run. `iterator` is a weak reference to its generator."""
         self.iterator = iterator
         self.run.loops.append(self)
         WITHIN_LOOPS.set(tuple(self.run.loops))
@@ -105,6 +109,7 @@ class Position:
         """Counts the current item as finished, and returns whether a checkpoint is due."""
         run = self.run
         is_due = monotonic() >= run.due
+        # `finish_item` is true if the item may have left a database transaction open.
         if is_due or not self.is_routine or run.transactions.finish_item():
             self.check_end_of_item()
         self.finished = self.key, self.states.snapshot() if self.states else b""
@@ -124,8 +129,8 @@ class Position:
             run.loops.pop().is_routine = False
         run.require_commit(self.name)
         self.states.check_arguments()
-        if not run.is_in_handler():
-            run.on_progress(self.scope, self.name)
+        if not run.is_in_handler():  # the task is not handling an exception
+            run.on_progress(self.scope, self.name)  # warns if the run has skipped an `awaited` step or loop
         if self.name in self.data["inner"]:  # an earlier run may have begun this item
             self.scope_of_item()
         self.is_routine = self.name not in self.data["inner"]
@@ -139,7 +144,7 @@ class Position:
         if inner in self.run.resumed:
             first = self.run.resumed.index(inner)
             for scope in self.run.resumed[first:]:
-                scope.on_end()
+                scope.on_end()  # warns if the item has not reached its `awaited`
             del self.run.resumed[first:]
 
     def finish(self) -> bool:
@@ -176,7 +181,7 @@ class Position:
     def discard(self) -> None:
         """The cursor cannot be trusted, so a retry starts the loop anew."""
         self.run.cursors.pop(self, None)
-        self.run.keep_cursors()
+        self.run.keep_cursors()  # writes the other loops
         for table in "cursors", "states", "inner":
             self.data[table].pop(self.name, None)
         self.run.renew_record(self.name)

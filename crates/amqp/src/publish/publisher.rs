@@ -13,7 +13,6 @@ use crate::io;
 use crate::link::{GRACE, Link, REQUEST_TIMEOUT};
 use crate::wire::method;
 
-/// A channel in confirm mode.
 pub(super) struct Publisher {
     channel: Channel,
     unconfirmed: Arc<Mutex<Unconfirmed>>,
@@ -23,7 +22,6 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
-    /// Opens a channel.
     pub(super) async fn open(link: Link) -> Result<Self, Error> {
         io::run(async move {
             let unconfirmed = Arc::<Mutex<Unconfirmed>>::default();
@@ -63,7 +61,7 @@ impl Publisher {
         tracing::warn!("Publishing on a new channel: {reason}");
         let mut unconfirmed = lock(&self.unconfirmed);
         unconfirmed.has_given_up = true;
-        unconfirmed.complete(number, true, || Err(Error::Lost(reason.clone()).into()));
+        unconfirmed.complete(number, /* multiple */ true, || Err(Error::Lost(reason.clone()).into()));
     }
 
     /// Fails all unconfirmed messages, and those of the future.

@@ -46,6 +46,7 @@ impl Sessions {
         // Dropping these receivers tells the handle and the connection that the task has ended.
         let guards = (running.subscribe(), self.running.subscribe());
         let driver = Driver::new(prefetch, events);
+        // The task tells its handle whether a queue limits redeliveries, and until when the leases surely hold.
         let (counts_deliveries, claim) = (driver.counts_deliveries.clone(), driver.claim.clone());
         let driver = driver.run(received, self.ended.clone(), self.close_timeout);
         self.runtime.spawn(async move {

@@ -58,6 +58,7 @@ fn fixed_delivery(policy: &Policy) -> &'static str {
     if policy.is_adaptive {
         "adaptive, but this app has a fixed prefetch count; the manual's page on prefetching says when"
     } else if policy.has_preset {
+        // The *preset* is `celeriac_delivery = "celery"`.
         "celery; every cure that can change a task's outcome is off, unless the app switches it on"
     } else {
         "standard; the worker prefetches as Celery's does"
@@ -68,6 +69,7 @@ fn fixed_delivery(policy: &Policy) -> &'static str {
 fn adaptive_prices(broker: &dyn Transport) -> Vec<&'static str> {
     let mut prices = Vec::new();
     let quirks = broker.quirks();
+    // The first two come from prefetching less than Celery, unless the broker itself tracks revokes or countdowns.
     if !quirks.prefetch_only_grows && !quirks.flags_revoked {
         prices.push("long tasks stay in their queue, so a worker that has missed their revoke may run them");
     }

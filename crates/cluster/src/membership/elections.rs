@@ -1,6 +1,7 @@
 //! Elections: one of several candidates runs an action (`app.control.election`).
 //!
 //! To *stand* means to become a candidate. The *leader* is the cluster's, except in `Elected::leader`, the winner.
+//! `Decision::stood` says that this worker was a candidate, and `Stand::again` that a candidate reuses a decided id.
 //!
 //! A candidate tells the cluster's leader, which orders the candidates by (clock, `HOSTNAME.PID`), decides when no new
 //! one has appeared for half a second, and announces the winner to all. Every worker remembers an announcement for a

@@ -32,7 +32,6 @@ pub(super) struct Terms {
     current: u64,
     /// The highest term in which this worker took part.
     highest: u64,
-    /// The number of beats that this worker has sent.
     beats_sent: u64,
     /// The last leader that was reported, and its term.
     reported: Option<(NodeId, u64)>,
@@ -76,7 +75,6 @@ impl Terms {
         self.follow(next(term));
     }
 
-    /// The number of this worker's next beat.
     pub(super) fn next_beat(&mut self) -> u64 {
         self.beats_sent += 1;
         self.beats_sent

@@ -40,7 +40,6 @@ pub enum SchemaState {
 }
 
 impl Installation {
-    /// Looks at the schema and at the role's permissions.
     pub async fn state(&self, session: &Session) -> Result<SchemaState, Fault> {
         let found = self.look(session, Occasion::Start).await?;
         if found.is_outdated {

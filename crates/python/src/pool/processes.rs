@@ -16,11 +16,9 @@ pub(super) struct Processes {
     by_id: HashMap<ChildId, Process>,
     /// Exit codes by process id, of processes that ended before they were registered here.
     early_exits: HashMap<i32, i32>,
-    /// How many jobs were sent to processes that have ended.
     sent_to_ended: u64,
 }
 
-/// A child process.
 pub(super) struct Process {
     pub child: Arc<Child>,
     /// An interrupt ends it together with what it runs, so its exit is expected.
@@ -62,7 +60,6 @@ impl Processes {
         exited
     }
 
-    /// Forgets a process that has ended.
     pub(super) fn remove(&mut self, id: ChildId) -> Option<Process> {
         let process = self.by_id.remove(&id)?;
         self.sent_to_ended += process.sent;
@@ -89,19 +86,17 @@ impl Processes {
         self.by_id.keys().copied().collect()
     }
 
-    /// The jobs that a process runs.
     pub(super) fn running(&self, id: ChildId) -> Vec<Running> {
         self.by_id.get(&id).map(Process::running).unwrap_or_default()
     }
 
-    /// One of these jobs, without listing all of them.
+    /// One job that a process runs, without listing all of them.
     pub(super) fn running_job(&self, id: ChildId, token: Token) -> Option<Running> {
         let process = self.by_id.get(&id)?;
         let reported = process.reported.get(&token).map(|since| Running { token, since: *since });
         reported.or_else(|| process.child.running().ok().flatten().filter(|running| running.token == token))
     }
 
-    /// Jobs were sent to a process.
     pub(super) fn sent(&mut self, id: ChildId, count: usize) {
         if let Some(process) = self.by_id.get_mut(&id) {
             process.sent += count as u64;
@@ -116,7 +111,6 @@ impl Processes {
         }
     }
 
-    /// A process has answered a job.
     pub(super) fn answered(&mut self, id: ChildId, token: Token) {
         if let Some(process) = self.by_id.get_mut(&id) {
             process.reported.remove(&token);
@@ -148,7 +142,7 @@ impl Processes {
     /// Kills a child with its process group, if it leads one. The main process is spared.
     pub(super) fn kill(&self, id: ChildId) {
         if let Some(child) = self.get(id).filter(|child| !child.is_main_process())
-            && !child.signal_group(Signal::KILL, 0)
+            && !child.signal_group(Signal::KILL, /* token of no job */ 0)
         {
             let _ = child.kill(); // it may have ended by itself
         }

@@ -27,15 +27,12 @@ pub struct Report {
     /// The names of the settings that the app sets.
     pub(super) changed: HashSet<String>,
     pub worker: WorkerOptions,
-    /// The app's tasks, by name.
     pub tasks: HashMap<String, TaskOptions>,
     /// For each task, its limits for the cluster and whether it is resumable.
     declarations: HashMap<String, Declaration>,
     /// Which time limits are floats.
     pub floats: FloatLimits,
-    /// The queues to consume.
     pub consume: Vec<TaskQueue>,
-    /// The queues that the app knows.
     pub known: Vec<TaskQueue>,
     /// The names of kombu's `Broadcast` queues.
     broadcasts: HashSet<String>,
@@ -207,7 +204,6 @@ impl Report {
         self.versions.get(package).map(String::as_str).unwrap_or_default()
     }
 
-    /// A setting that is a duration.
     pub fn seconds(&self, setting: &str) -> Result<Option<Duration>, ReportError> {
         Fields::new("conf", &self.conf).seconds(setting)
     }
@@ -217,17 +213,14 @@ impl Report {
         self.conf.get(setting).is_some_and(|value| !value.is_null())
     }
 
-    /// A setting as the app has it.
     pub fn value(&self, setting: &str) -> Option<&Value> {
         self.conf.get(setting)
     }
 
-    /// A setting that is a boolean.
     pub fn flag(&self, setting: &str) -> Option<bool> {
         self.conf.get(setting).and_then(Value::as_bool)
     }
 
-    /// A setting that is text.
     pub fn text(&self, setting: &str) -> Option<&str> {
         self.conf.get(setting).and_then(Value::as_str)
     }

@@ -55,8 +55,8 @@ impl Report {
             pool_restarts: options.pool_restarts,
             events: self.events(&conf)?,
             control: control(&conf, &options.accept)?,
-            conf: self.shown(true),
-            conf_defaults: self.shown(false),
+            conf: self.shown(/* changed */ true),
+            conf_defaults: self.shown(/* changed */ false),
             ..settings
         })
     }
@@ -119,7 +119,6 @@ impl Report {
     }
 }
 
-/// The policy of an app with these settings.
 pub(crate) fn policy(conf: &Map) -> Result<Policy, ReportError> {
     Policy::of_python(&config(conf)?).map_err(ReportError::invalid_setting)
 }

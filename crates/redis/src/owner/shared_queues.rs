@@ -22,7 +22,7 @@ const BATCH: usize = 50;
 /// Sweeps the queues of all owners, unless an owner has done so within the interval.
 pub(super) async fn sweep(connection: &ConnectionState) -> Result<(), Error> {
     let client = &connection.client;
-    // The lock is kept after a success, so its expiry times the next sweep.
+    // The lock of sweeps is the key `aired`. It is kept after a success, so its expiry times the next sweep.
     if let Some(lock) = RedisLock::acquire(client, client.keys.own("aired"), INTERVAL).await?
         && let Err(error) = sweep_all(connection).await
     {
@@ -50,7 +50,7 @@ async fn sweep_all(connection: &ConnectionState) -> Result<(), Error> {
         if_permitted(client.call_with(&client.scripts.forget_empty_lists, &mut lists, |call| call).await)?;
     }
     // Redis does not notify a connection of its own changes, and has stopped tracking these lists for it.
-    connection.sessions.lists_changed(None);
+    connection.sessions.lists_changed(/* all lists */ None);
     for queue in &queues {
         if_permitted(client.call(&client.scripts.untrack_bindings, |call| call.arg(queue)).await)?;
     }
@@ -62,11 +62,12 @@ async fn sweep_all(connection: &ConnectionState) -> Result<(), Error> {
 /// Moves the messages of a queue's handover list to its front. Returns whether there were any.
 pub(crate) async fn empty_handover(connection: &ConnectionState, queue: &str) -> Result<bool, Error> {
     let client = &connection.client;
+    // A queue has a list for each priority, and the messages go to the first.
     let mut keys = client.keys.lists(queue).take(1).chain([client.keys.handover(queue)]).collect();
     let moved = client.call_with(&client.scripts.empty_handover, &mut keys, |call| call).await;
     let has_moved = if_permitted(moved)? != Value::Int(0);
     if has_moved {
-        connection.sessions.lists_changed(None);
+        connection.sessions.lists_changed(/* all lists */ None);
     }
     Ok(has_moved)
 }

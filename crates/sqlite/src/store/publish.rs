@@ -97,7 +97,7 @@ impl Transaction<'_> {
         let priority = max_priority.map_or(0, |max| priority.min(max));
         let ttl = [expiration.filter(|ttl| *ttl >= 0), ttl].into_iter().flatten().min();
         let expires_at = ttl.map(|ttl| self.now.saturating_add(ttl));
-        let due = self.mark_for(eta, expires_at);
+        let due = self.mark_for(eta, expires_at); // the ETA, if it is distant and before the expiry
         self.execute(
             "INSERT INTO kombu_message (visible, timestamp, payload, version, queue_id, celeriac_due) \
              VALUES (1, NULL, ?1, 1, ?2, ?3)",

@@ -50,7 +50,7 @@ impl Transaction<'_> {
     }
 
     /// Takes back the count of a delivery whose task will not start, so that it does not look redelivered after a
-    /// requeue. It adds the header only if the lease still exists.
+    /// requeue. It also sets `header`, a name and a number, in the message if the lease still exists.
     pub(crate) fn keep_fresh(
         &mut self,
         session: u64,

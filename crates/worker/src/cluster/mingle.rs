@@ -84,7 +84,7 @@ impl Step for Mingle {
     async fn stop(&mut self) {
         self.late.shutdown().await;
         if let Some(consumer) = self.started.take() {
-            consumer.cluster.keep_mailbox(None);
+            consumer.cluster.keep_mailbox(None); // closes the queue that `watchers::ask` has left for gossip
         }
     }
 }
@@ -106,7 +106,9 @@ async fn sync(
     let knows_strangers =
         consumer.cluster.with_watch(|watch| watch.roster().has_classic_members()) == Some(true);
     Ok(match watchers::ask(consumer, occasion).await? {
+        // The broker refuses the exchange by which the watchers are asked.
         Found::Refused => greet(None, None).await?,
+        // No watcher has received the question. With `Silence`, one has received it and has not answered.
         Found::Nobody => greet(Some(false), None).await?,
         Found::Answer(Answer { strangers, news, .. }) => {
             let others = match strangers || knows_strangers {
@@ -124,6 +126,7 @@ async fn sync(
             }
             synced.filter(|synced| synced.replied > 0)
         }
+        // After a reconnect, all known members may be reconnecting too.
         Found::NoPeer => {
             tracing::info!("mingle: no member has answered; tasks revoked meanwhile arrive through gossip");
             let strangers =

@@ -6,6 +6,9 @@
 //! nothing. [`Queue::wanted`] has the decision.
 //!
 //! A *surplus* is more tasks than the worker needs now. A *poll* asks the broker for a queue's messages and consumers.
+//!
+//! A [`Tally`] counts tasks by state. *Exempt* tasks, such as countdowns, take nothing from the prefetch count. Other
+//! unsettled tasks are *counted*, and those among them that neither have a slot nor wait for one are *blocked*.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +44,6 @@ pub(super) struct Need {
     pub is_crowded: bool,
 }
 
-/// A consumed queue.
 #[derive(Default)]
 pub(super) struct Queue {
     pub rules: QueueRules,
@@ -122,7 +124,7 @@ impl Queue {
             return is_needed.then(|| self.fitting(need));
         }
         match need.count {
-            // An ordered queue would lose its position by a renewal, so it gets one only if it must.
+            // A renewal loses the position in a stream, or as the single active consumer, so it comes only if it must.
             count if self.rules.is_ordered || count == Some(UNLIMITED) => {
                 Some(count.unwrap_or(need.slots)).filter(|count| self.limit != *count || self.usable() == 0)
             }
@@ -182,6 +184,7 @@ impl Queue {
         // So many tasks would wait for a slot if the consumer used all its credit, and `most` of them are acceptable.
         let supply = self.usable().saturating_sub(running + self.current[State::Throttled]);
         let most = need.spare + if self.acks_late && need.takes_surplus { need.slots } else { need.free };
+        // `Settling` tasks are still being read or will not run, so they do not count as waiting.
         let is_too_large = supply > most.max(1) + self.current[State::Settling];
         if is_too_large {
             return Some(if self.all.with_executor() == 0 { 1 } else { self.fitting(need).min(most.max(1)) });

@@ -57,7 +57,7 @@ pub trait Executor: Send + Sync {
 
     /// The shortest time limit that it enforces for a request. By default, it enforces both the soft and the hard one.
     fn time_limit(&self, info: &RequestInfo) -> Option<Duration> {
-        info.policy.first_limit(true, true)
+        info.policy.first_limit(/* has_soft */ true, /* has_hard */ true)
     }
 
     /// The number of requests that wait or run.
@@ -186,7 +186,7 @@ impl ExecutorContext {
                 keeper.keep_with_retries(&outbox, kept.message(), failed).await;
             }
         };
-        // A settlement has to wait for the write. After one, the write may go on in the background.
+        // An unsettled task waits for the write in its slot. After a settlement, the write may go on in the background.
         if !info.is_settled() {
             return self.outbox.in_slot(keep).await.is_some();
         }

@@ -58,6 +58,7 @@ impl Lag {
             let Ok(connection) = log.broker.current() else { continue };
             let now = Instant::now();
             let is_lagging = lock(&self.since).is_some_and(|since| now - since >= pulse(lost_after));
+            // A log in which this worker has never written cannot lack the end of a recorded task.
             if log.has_written() && is_lagging {
                 if *declare_at.get_or_insert(now) <= now && is_final(connection.declare(&topology).await) {
                     tracing::debug!("the queue {name} shows that the log is behind");

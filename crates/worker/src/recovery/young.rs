@@ -1,6 +1,6 @@
 //! Writes a *record* of each early task to the recovery log as it starts, because nothing else remains of it once it is
 //! acknowledged. A task is *young* until it has run for [`YOUTH`]. To *leave* means to be written to the broker's
-//! socket.
+//! socket. An *entry* is one message of the log, with any number of records.
 //!
 //! No task waits for the broker's answer. A kill between a record and its acknowledgement leaves both the record and the
 //! message, so whoever gets a redelivered task tells the judge.
@@ -53,7 +53,7 @@ pub(super) fn record_young<'a>(
     let returns_soon = log.settings.policy.returns_early && Arc::ptr_eq(&consumer.broker, &log.broker);
     let needed = if returns_soon { Transit::Sent } else { Transit::Safe };
     let budget = Budget { bytes: BURST, at: Instant::now() };
-    consumer.requests.starts.follow(returns_soon);
+    consumer.requests.starts.follow(/* may_withhold */ returns_soon);
     Recorder { log, heartbeats, needed, budget, opened: Vec::new(), writes: JoinSet::new() }.run(consumer)
 }
 
@@ -91,6 +91,7 @@ impl Recorder<'_> {
                 }
                 Some(end) => drop(timeout_at(end, starts.changed.notified()).await),
             }
+            // Each of these tasks comes with a guard that withholds its acknowledgement until the guard is dropped.
             let waiting = starts.take_waiting();
             for (info, _) in waiting.iter().filter(|(info, _)| needs_record(info)) {
                 self.open(info.clone());
@@ -133,7 +134,7 @@ impl Recorder<'_> {
         let (log, heartbeats) = (self.log.clone(), self.heartbeats.clone());
         let (leaving, left) = oneshot::channel::<()>(); // nothing is sent: the sender lives until the entry has left
         // Usually the entry has left after one yield. If a connection has to open first, or another thread writes the
-        // broker's file, only the broker's answer shows that.
+        // broker's file, only the broker's answer shows that. `need_mark` means that a connection may have to open.
         let is_first = heartbeats.need_mark() && self.writes.is_empty();
         let awaits_answer = is_first || log.broker.transport.quirks().is_file;
         self.writes.spawn(async move {
@@ -152,7 +153,8 @@ impl Recorder<'_> {
     }
 }
 
-/// Whether the task still runs and has no record. A spared one needs none, since it may have sent its retry already.
+/// Whether the task still runs and has no record. A *spared* task needs none: it may have sent its retry already, so no
+/// other worker may fail it.
 fn needs_record(info: &RequestInfo) -> bool {
     info.progress.end().is_none() && !info.progress.is_recorded() && !info.progress.is_spared()
 }

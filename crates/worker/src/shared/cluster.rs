@@ -260,11 +260,11 @@ impl Cluster {
             (None, Some(_)) => watches(hostname),
             // Without a leader, few answer, because a thousand workers may start at once and greet each other.
             (Some(_), None) if size < 2 => knows_revokes,
-            (Some(_), None) => is_next(true),
-            // The sender has the leader's ids already.
+            (Some(_), None) => is_next(/* with_watchers */ true),
+            // The watchers have answered, so the sender has the revoked ids already.
             (Some(true), Some(_)) => false,
             // The watchers may be lost: the workers after them in the roster answer.
-            (Some(false), Some(_)) => is_next(false),
+            (Some(false), Some(_)) => is_next(/* with_watchers */ false),
         }
     }
 }

@@ -54,6 +54,7 @@ class Destination:
     def ask_broker(self) -> None:
         """Fetches the broker's identity. After `MAX_WAIT` it clears that, and leaves the query to a thread."""
         broker = self.broker
+        # *Chores* are postponed calls to the server. `commits.start` starts or wakes the thread that runs them.
         if "identity" in broker.chores.waiting:
             return broker.commits.start()
 

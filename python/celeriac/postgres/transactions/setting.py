@@ -124,10 +124,10 @@ def join(task: Any, send: Any, is_optional: bool = False) -> bool:
     try:
         call.run(Django(connection), send)
     except Overdue:  # `MAX_WAIT` has passed
-        if not call.is_stored:
+        if not call.is_stored:  # after the insert, the tasks are sent whatever else is late
             raise
-    if call.rows and call.delay:
-        restart_at_commits()
+    if call.rows and call.delay:  # `rows` are the messages that `send` has produced
+        restart_at_commits()  # the delay is a short countdown, which has to count from the commit
         connection.on_commit(call.delay)
     if not call.rows and len(connection.run_on_commit) > callbacks:
         warn_once(f"{SETTING} has no effect on {task.name}, whose own method waits for the commit before it sends")

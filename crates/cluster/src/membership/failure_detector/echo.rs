@@ -76,7 +76,6 @@ impl EchoMonitor {
         is_first
     }
 
-    /// An event of another worker has arrived.
     pub(super) fn on_other(&mut self, now: f64) {
         self.others += 1;
         self.last_other = now;
@@ -119,7 +118,6 @@ impl EchoMonitor {
         self.since().is_some_and(|since| now - self.sent.unwrap_or(since) > interval + JUDGE_MAX_DELAY)
     }
 
-    /// When the subscription became active.
     pub(super) fn since(&self) -> Option<f64> {
         self.since.map(|since| since.steady)
     }
@@ -148,7 +146,6 @@ impl EchoMonitor {
         self.sent
     }
 
-    /// Seconds for which an event waits in our queue.
     pub(super) fn lag(&self) -> f64 {
         self.lag
     }

@@ -101,7 +101,6 @@ impl Drop for Subscriber {
     }
 }
 
-/// The task that listens.
 struct ListenTask {
     listen: Option<Box<Listen>>,
     idle: Arc<Idle>,

@@ -47,7 +47,6 @@ pub(in crate::cluster) async fn greet(consumer: Arc<Consumer>) {
     while late.join_next().await.is_some() {}
 }
 
-/// Logs the workers whose answers were invalid.
 pub(super) fn log_errors(synced: &Synced) {
     for (node, error) in &synced.errors {
         tracing::error!("mingle: sync with {node} failed: {error}");
@@ -78,7 +77,7 @@ pub(super) async fn send_hello(
             });
             return Ok(Some(synced));
         }
-        Ok(Published::Returned) => Ok(Some(Synced::default())),
+        Ok(Published::Returned) => Ok(Some(Synced::default())), // no queue has received it
         Err(Error::NotAccepted(_)) => {
             tracing::warn!("{NOT_ACCEPTED}");
             Ok(None)
@@ -94,7 +93,7 @@ async fn publish_hello(
     question: &Question,
     Greeting { watched, news }: Greeting,
 ) -> Result<Published, Error> {
-    let mut arguments = consumer.revokes.look_at_ids(false, |revoked| {
+    let mut arguments = consumer.revokes.look_at_ids(/* changes */ false, |revoked| {
         revoked.purge(now());
         mingle::hello(consumer.hostname(), news.as_ref().unwrap_or(revoked), monotonic())
     });
@@ -146,7 +145,7 @@ async fn gather(consumer: &Consumer, mailbox: &mut Mailbox, ticket: &str, silenc
 
 async fn on_reply(consumer: &Consumer, message: &Message, synced: &mut Synced) {
     let settings = &consumer.settings.control;
-    settings.hear(message);
+    settings.hear(message); // advances the logical clock
     let replies =
         match decode(consumer.codec.as_deref(), message, &settings.accept).await.map(|(body, _)| body) {
             Ok(Value::Map(replies)) => replies,

@@ -36,8 +36,8 @@ impl Receiver {
         self.discarding.spawn(async move {
             backend.unregistered(&info.message(), &info.origin).await;
             let exception = format!("NotRegistered({})", repr::value(&info.headers.task.as_str().into()));
-            unrun.keep_request(&info, &exception, true).await;
-            ack.refuse(false);
+            unrun.keep_request(&info, &exception, /* may_reject */ true).await;
+            ack.refuse(/* requeue */ false);
         });
     }
 
@@ -65,8 +65,8 @@ impl Receiver {
                 backend.invalid(&message, &origin, &reason).await;
             }
             let exception = format!("InvalidTaskError({})", repr::value(&reason.into()));
-            unrun.keep(message, &origin, &exception, true).await;
-            ack.refuse(false);
+            unrun.keep(message, &origin, &exception, /* is_rejected */ true).await;
+            ack.refuse(/* requeue */ false);
         });
     }
 
@@ -96,7 +96,7 @@ impl Receiver {
 
     /// Ends a request that its limits keep from running.
     pub(in crate::consume) async fn dismiss(&mut self, request: Box<Request>, why: Dismissal) {
-        self.announcer.announce(&request.info, false).await;
+        self.announcer.announce(&request.info, /* may_return */ false).await;
         let backend = self.consumer.pool.backend.clone();
         self.discarding.spawn(async move { backend.dismiss(request, why).await });
     }
