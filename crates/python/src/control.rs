@@ -15,7 +15,6 @@ use crate::host::{HostError, MainProcess};
 use crate::report::Report;
 use crate::task_call::body::decompressed;
 
-/// The app's serializers.
 pub struct AppCodec {
     main: Arc<MainProcess>,
     accept: Accept,
@@ -152,7 +151,8 @@ impl Codec for AppCodec {
             match self.main.check_task(&decompress(body, &self.accept).await?, is_protocol_1).await {
                 Ok(Some(converted)) => converted,
                 Err(HostError::Refused(exception)) => return Err(exception),
-                // A task is not discarded for a failure of the serializer's process. The pool decodes it again.
+                // `None` needs no conversion. A failure of the serializer's process discards no task either, because
+                // the pool decodes it again.
                 Ok(None) | Err(_) => return Ok(()),
             };
         let headers = codec::carry_json(&headers.data).map_err(|error| error.to_string())?;

@@ -50,7 +50,6 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// A source of credentials.
 #[derive(Clone)]
 pub(crate) struct Provider(Arc<dyn Fn() -> BoxFuture<'static, Result<Credentials, String>> + Send + Sync>);
 

@@ -39,6 +39,7 @@ impl Endpoint {
 pub(crate) struct LostOwner {
     /// The name under which the lost connection was registered and held its leases.
     pub name: String,
+    /// The numbers of the leases that Redis may still have for it.
     pub taken: Arc<TakenLeases>,
     /// A value from the time of connecting that a restart of Redis erases (`client/marks.rs`).
     pub mark: Option<String>,
@@ -61,7 +62,8 @@ pub(crate) struct LostSession {
     pub prefixes: Vec<String>,
     /// Asks the worker which of the deliveries are acknowledged by now, and which still run.
     pub unsettled: AskUnsettled,
-    /// Three facts from the time of connecting. They reveal a restart, a loss of all data, and another server.
+    /// From the time of connecting: `mark` changes with a restart of Redis, `epoch` with a loss of all its data
+    /// (`owner/vanished.rs`), and `display_url` with another server.
     pub mark: Option<String>,
     pub epoch: Option<String>,
     pub display_url: String,

@@ -16,7 +16,6 @@ use tokio::sync::{mpsc, watch};
 
 use crate::{Error, ResultStore};
 
-/// What a waiter is told.
 #[derive(Debug, Clone)]
 pub(crate) enum Notice {
     /// Nothing yet. The waiter does not fetch before it is told to.
@@ -68,7 +67,6 @@ impl Waiters {
         Arc::new(Waiters { by_id: Mutex::default(), first: Notice::Idle, changes: None })
     }
 
-    /// Adds a waiter for a task.
     pub(crate) fn watch(self: &Arc<Self>, id: &str) -> Waiter {
         let mut by_id = self.lock();
         let notices = match by_id.get(id) {
@@ -83,14 +81,12 @@ impl Waiters {
         Waiter { id: id.to_owned(), notices, waiters: Arc::clone(self) }
     }
 
-    /// Notifies the waiters of a task.
     pub(crate) fn notify(&self, id: &str, notice: Notice) {
         if let Some(sender) = self.lock().get(id) {
             sender.send_replace(notice);
         }
     }
 
-    /// Notifies all waiters.
     pub(crate) fn notify_all(&self, notice: &Notice) {
         for sender in self.lock().values() {
             sender.send_replace(notice.clone());
@@ -102,7 +98,6 @@ impl Waiters {
         self.lock().is_empty()
     }
 
-    /// The tasks that have waiters.
     #[cfg(any(feature = "postgres", feature = "redis"))]
     pub(crate) fn ids(&self) -> Vec<String> {
         self.lock().keys().cloned().collect()

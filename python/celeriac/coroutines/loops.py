@@ -144,7 +144,7 @@ def close(loop: Loop, origin: Origin = Origin.CREATED, since: float | None = Non
 
 
 def close_lifespans(loop: Loop, deadline: float) -> None:
-    database.attach_again(loop)
+    database.attach_again(loop)  # undoes `detach`, so that lifespans use the tasks' threads for `sync_to_async`
     wait(loop, {closing := loop.create_task(lifespans.close_all())}, deadline)
     if not closing.done():
         worker_logger.warning("A lifespan has not closed within %d s", CLOSE_TIMEOUT)

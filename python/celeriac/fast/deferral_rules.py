@@ -34,7 +34,7 @@ class Rules:
         self.app_has_receivers = True
         #: Whether a task has `on_success` or `after_return`, by its tracer, which keeps the hooks that it had.
         self.has_hooks: dict[Any, bool] = {}
-        #: `deferred.py` moves these: the end of a pause after a refusal, and of the trust in Redis's last reply.
+        #: `deferred.py` sets these: deferring pauses after Redis refuses a write, and needs a recent reply of Redis.
         self.paused_until = self.trusted_until = 0.0
 
     def allow(self, request: Any) -> bool:
@@ -62,6 +62,7 @@ class Rules:
         return self.app_has_receivers or has_hooks or (self.is_sentry_sending() and sentry.is_sampled())
 
     def is_sentry_sending(self) -> bool:
+        # `is_watched` means that Sentry has wrapped a function which this fast path bypasses.
         return self.path.is_watched and sentry.is_sending()
 
 

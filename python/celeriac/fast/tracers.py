@@ -61,6 +61,7 @@ class Tracers:
             self.fill_cells()
             return self.unshared
 
+        # If the number of tasks has changed since the tracers were built, the child builds all of them itself.
         if len(self.tasks) == self.count:
             self.tasks.items = items
 
@@ -131,6 +132,7 @@ def may_run_at_fork(app: Any) -> bool:
 def may_run_in_initializer(app: Any) -> bool:
     """Whether code of the app runs in Celery's initializer, before that builds the tracers."""
     sent = (signals.setup_logging, signals.after_setup_logger, signals.after_setup_task_logger)
+    # With `%i` in the name of the log file, each child sets up logging again, which sends these signals.
     if "%i" in os.environ.get("CELERY_LOG_FILE", "").lower() and any(signal.receivers for signal in sent):
         return True
     called = (

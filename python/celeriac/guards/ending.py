@@ -120,7 +120,7 @@ def calling(function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
 
 
 def unhurried(function: Callable[..., Any], /, *args: Any) -> Any:
-    """Calls a function with the task's time limits paused, by moving its start time on the page forward."""
+    """Pauses time limits for a call: the task's start (`SINCE`) moves by `GRACE`, and in the end by the time taken."""
     if page is None or not page[limits.RUNNING]:
         return function(*args)
     since, begun = page[limits.SINCE], monotonic_ns()

@@ -56,9 +56,11 @@ class Sharing:
 def needs_tracer_thread(task: Any) -> bool:
     """Whether the app's code may have left something in the tracer's thread for the functions of `sync_to_async`.
 
-    Other tasks are better off without that thread: they can end at a time limit while a function still runs.
+    If so, these functions run in that thread, where they find its thread-local values. Other tasks are better off
+    without that thread: they can end at a time limit while a function still runs.
     """
     option = getattr(task, "shares_thread", None)
+    # `has_one_thread`: with `celeriac_django_connections=1`, all tasks of a loop run their functions in one thread.
     if option or not database.has_asgiref() or database.has_one_thread(task.app):
         return False
     return option is False or has_code_around(task)
@@ -84,6 +86,6 @@ def warn_of_time_limits(worker: Any) -> None:
 
 
 def name_of(function: Any) -> str:
-    """`functools.wraps` gives a decorator's function the name of the task."""
+    """Names a hook by its code, because `functools.wraps` gives a decorator's function the `__name__` of the task."""
     code = getattr(function, "__code__", None)
     return f"{code.co_name} ({code.co_filename}:{code.co_firstlineno})" if code else type(function).__qualname__

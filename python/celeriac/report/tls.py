@@ -34,7 +34,7 @@ REDIS_TLS = {
 #: The transport option that, if false, leaves Redis only the authorities that the app names. kombu ignores it.
 TRUST_DEFAULTS = "trust_default_authorities"
 
-TLS_1_0, TLS_1_2, TLS_1_3 = 769, 771, 772
+TLS_1_0, TLS_1_2, TLS_1_3 = 769, 771, 772  # the numbers of `ssl.TLSVersion`
 #: The values of `ssl_version` that allow one version only: `PROTOCOL_TLSv1`, `PROTOCOL_TLSv1_1`, `PROTOCOL_TLSv1_2`.
 ONE_VERSION = {3: 769, 4: 770, 5: 771}
 

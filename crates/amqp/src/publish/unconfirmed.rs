@@ -9,7 +9,6 @@ use tokio::sync::{Notify, oneshot};
 
 pub(super) type Outcome = Result<Published, PublishError>;
 
-/// Why a message was not confirmed.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum PublishError {
     /// The broker has refused this message, or the connection is lost.
@@ -69,7 +68,6 @@ impl Unconfirmed {
         self.messages.remove(&number);
     }
 
-    /// The sequence number of the oldest message.
     pub(super) fn oldest(&self) -> Option<u64> {
         self.messages.keys().next().copied()
     }
@@ -143,7 +141,6 @@ impl Refusal {
         Some(Refusal { reason: reason.clone(), error })
     }
 
-    /// Whether this message was refused.
     fn concerns(&self, message: &UnconfirmedMessage) -> bool {
         match self.error {
             Error::TooLarge { size, .. } => size == message.size,

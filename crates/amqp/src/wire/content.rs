@@ -20,7 +20,7 @@ pub(crate) fn read_header(payload: &[u8]) -> Option<(u64, Message)> {
     let size = input.u64()?;
     let mut list = Present { bits: input.u16()?, input };
     let (content_type, content_encoding) = (list.text(), list.text());
-    let mut headers = list.next(|input| read_table(input, 0)).unwrap_or_default();
+    let mut headers = list.next(|input| read_table(input, /* depth */ 0)).unwrap_or_default();
     let properties = Properties {
         content_type,
         content_encoding,
@@ -71,7 +71,6 @@ fn text<'a>(name: &'static str, text: &'a Option<String>) -> Option<Property<'a>
     Some(Property::Text(name, text.as_deref()?))
 }
 
-/// Encodes the content header of a message.
 pub(crate) fn header(Message { headers, properties, body }: &Message) -> Result<Vec<u8>, Error> {
     // As in py-amqp, other properties that AMQP does not have are left out.
     let cluster_id =

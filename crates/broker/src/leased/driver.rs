@@ -149,7 +149,6 @@ impl Driver {
         }
     }
 
-    /// Delivers messages, and starts the calls that are due.
     fn act(&mut self) {
         let now = Instant::now();
         self.table.sources.retain(|_, source| !source.is_finished());
@@ -159,7 +158,7 @@ impl Driver {
                 self.claim.forfeit(self.table.last_tag);
                 source.leases.release_undelivered(now);
             }
-            source.advance(now);
+            source.advance(now); // ends reservations, releases messages without a slot, and extends leases
         }
         let counts = self.table.sources.values().any(|source| source.queue.counts_deliveries());
         self.counts_deliveries.store(counts, Ordering::Relaxed);

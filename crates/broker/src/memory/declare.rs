@@ -62,7 +62,6 @@ impl State {
         self.bindings.values().flatten().cloned().collect()
     }
 
-    /// Deletes a queue and notifies its consumers.
     pub(super) fn delete_queue(&mut self, name: &str) {
         let Some(queue) = self.queues.remove(name) else { return };
         for id in queue.consumers {

@@ -217,7 +217,6 @@ impl Listener {
     }
 }
 
-/// Closes a connection when it is dropped.
 struct CloseOnDrop(Arc<dyn Connection>);
 
 impl Drop for CloseOnDrop {

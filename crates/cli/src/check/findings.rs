@@ -115,7 +115,6 @@ impl About<'_> {
 }
 
 impl Finding {
-    /// Says what to do.
     pub fn advise(&mut self, advice: impl Into<String>) {
         self.advice = Some(advice.into()).filter(|advice| !advice.is_empty());
     }

@@ -103,7 +103,6 @@ struct Heartbeats {
 /// What an event of another worker means for the roster.
 #[derive(Debug)]
 pub(super) enum Observation {
-    /// Nothing new.
     Unchanged,
     /// An unknown worker is alive.
     New(Member),
@@ -224,6 +223,7 @@ impl FailureDetector {
         if self.offline.is_before(event, sender.incarnation) {
             return Observation::Unchanged;
         }
+        // A sign of life answers the roll call.
         if self.may_be_recent(event, cx.now) {
             self.attendance.excuse(&event.hostname);
         }
@@ -234,6 +234,7 @@ impl FailureDetector {
         if known.incarnation == sender.incarnation {
             self.on_heartbeat(event, &known, cx.now.steady);
         } else if !self.duplicates.is_successor(event, &sender, &known, is_leader) {
+            // The sender is no restart of the member, so two live processes (*twins*) share the hostname.
             if self.duplicates.report(&known.hostname) {
                 cx.act(Action::Twins(known.hostname.clone()));
             }
@@ -250,6 +251,7 @@ impl FailureDetector {
         self.of(&member.hostname).left = None;
         if !self.is_replay() {
             if !self.has_heard(&member.hostname) {
+                // This member has only just come back, so a busy broker may keep further ones waiting.
                 self.reconnect_grace.extend(now);
             }
             self.record(&member.hostname, now);
@@ -288,12 +290,10 @@ impl FailureDetector {
         (is_drift && self.drifted.insert(drift.hostname.clone())).then_some(drift)
     }
 
-    /// Records that a member is alive.
     pub(super) fn record(&mut self, hostname: &Arc<str>, now: f64) {
         self.of(hostname).last = Some(now);
     }
 
-    /// A member is gone.
     pub(super) fn on_departed(&mut self, hostname: &str, now: f64) {
         self.last_departure = now;
         self.forget(hostname);
@@ -307,6 +307,7 @@ impl FailureDetector {
         for (hostname, heartbeats) in &mut self.members {
             let is_restarted =
                 roster.member(hostname).map(|member| member.incarnation) != heartbeats.incarnation;
+            // These heartbeats came from another process than the roster's, whose silence counts from now.
             if is_restarted && heartbeats.last.is_some() {
                 heartbeats.last = Some(now);
             }

@@ -71,7 +71,6 @@ struct Link {
     first_counted: Option<Instant>,
 }
 
-/// What a request does.
 #[derive(Clone, Copy, PartialEq)]
 enum Access {
     Read,

@@ -97,7 +97,7 @@ impl Client {
         let Some(store) = &self.limits else { return Ok(Listing::default()) };
         let (mut listing, publisher) = (store.list(query).await?, self.producer().publisher());
         let broker = self.broker.get_or_init(|| Broker::new(&**publisher.transport()));
-        broker.recall(store).await?;
+        broker.recall(store).await?; // loads the name that this machine has adopted for the broker earlier
         let names: Vec<_> = listing
             .backlogs
             .iter()
@@ -115,6 +115,7 @@ impl Client {
     pub(crate) async fn lanes_of(&self, key: &str) -> Result<Vec<String>, celeriac_limits::Error> {
         let Listing { brokers, locks, .. } =
             self.own_limited(Query { locks: SEARCHED_LOCKS, ..Query::default() }).await?;
+        // `brokers` is oldest first, so index 0 is the first user of the store. `SCOPE` is the `#`.
         let own =
             brokers.iter().position(|name| self.broker.get().is_some_and(|broker| broker.has(Some(name))));
         let end =

@@ -102,7 +102,6 @@ impl Worker {
         }
     }
 
-    /// Reads its answer to `stats`.
     pub(super) fn read_stats(&mut self, stats: &Value) {
         let get = |part: &str, name: &str| stats.as_map()?.get(part)?.as_map()?.get(name);
         let size = |part, name| u64::try_from(get(part, name)?.as_i64()?).ok();

@@ -19,6 +19,7 @@ use crate::monitor::{Live, Monitor};
 const STILL_KEYS: u32 = 100;
 
 /// Each round looks for new queues, reads the limit store, samples each queue's depth, and stores the depths.
+/// `queues.name` notes that a queue is in use, so that it is sampled.
 pub(super) async fn follow(monitor: Arc<Monitor>) {
     let (mut next_search, mut limited) = (Instant::now(), Listing::default());
     // A failure of the limit store is reported only if the app is known to use it.
@@ -51,6 +52,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
         store(&monitor).await;
         // Many queues take at most a fifth of the time.
         tokio::time::sleep((start.elapsed() * 4).min(Duration::from_secs(20))).await;
+        // The seconds while somebody watches the monitor, and while nobody does.
         monitor.pause(2, if monitor.is_scraped() { 5 } else { 20 }).await;
     }
 }
@@ -107,7 +109,7 @@ async fn store(monitor: &Monitor) {
     }
 }
 
-/// Whether a queue has messages, and the monitor gets a timely event for each that leaves it.
+/// Whether a queue has messages, and the monitor gets an event for each that leaves it, and is under 5 s behind.
 fn is_counted(live: &Live, queue: &str) -> bool {
     let mut consumers =
         live.cluster.online().filter(|(_, worker)| worker.queues.is_none() || worker.consumes(queue));

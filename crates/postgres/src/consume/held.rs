@@ -18,7 +18,6 @@ pub(super) enum Place {
     Nowhere,
 }
 
-/// A delivery that has ended.
 #[derive(Debug)]
 pub(super) struct Ended {
     pub tag: u64,
@@ -103,7 +102,6 @@ impl Held {
         ended
     }
 
-    /// Returns all deliveries to their queues.
     pub(super) fn return_all(&mut self) -> Vec<Ended> {
         self.counted.clear();
         let all = std::mem::take(&mut self.deliveries).into_iter();

@@ -36,6 +36,7 @@ pub(super) struct State {
     sessions: BTreeMap<u64, SessionState>,
     /// The server marks revoked tasks by a header. It is removed for consumers other than workers, who might resend it.
     is_worker: bool,
+    /// Whether the owner gets PostgreSQL's notifications of new messages, so that it can poll less often.
     listens: bool,
     strategy: Strategy,
     /// The settlements that the server has yet to confirm, oldest first.
@@ -115,6 +116,7 @@ impl State {
         let mut again = Vec::new();
         for Ended { tag, queue, place, returns } in ended {
             match place {
+                // With `fresh`, a JSON object of headers to add, the row returns without counting as redelivered.
                 Place::Row { id, fresh, .. } => {
                     let end =
                         if returns { fresh.map_or(End::Requeued, End::Fresh) } else { End::Acknowledged };
@@ -196,7 +198,6 @@ impl State {
         Ok(round)
     }
 
-    /// Delivers the answer to a poll.
     pub(super) fn apply(&mut self, round: Round, answer: Answer, now: Instant) {
         let Round { poll, takers, asked, last_id } = round;
         self.confirmed += self.unconfirmed.drain(..poll.ends.len()).count() as u64;
@@ -210,7 +211,7 @@ impl State {
         for (((queue, _), (session, source)), ((messages, wait), found)) in requests.zip(answers) {
             let taker = self.sessions.get_mut(&session).and_then(|session| session.sources.find(source));
             let Some(taker) = taker else {
-                // The subscription has ended during the poll, so its rows return without counting as redelivered.
+                // The subscription has ended during the poll, so its rows return as undelivered, with no headers added.
                 for id in messages.iter().filter_map(|message| message.id) {
                     self.end_row(id, End::Fresh("{}".to_owned()));
                 }

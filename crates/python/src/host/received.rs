@@ -7,7 +7,6 @@ use chrono::{DateTime, Utc};
 use super::error::HostError;
 use super::message::{Answer, AnswerState, Bye, parts, unexpected, unsigned};
 
-/// A message of a child.
 #[derive(Debug, PartialEq)]
 pub enum Received {
     /// It can take jobs.

@@ -23,7 +23,6 @@ const BUFFER: usize = 1 << 20;
 /// processes.
 pub(super) const MAX_FDS: usize = 32;
 
-/// Splits a stream into its two directions.
 pub(crate) fn split(stream: UnixStream) -> (Sender, Receiver) {
     let stream = Arc::new(stream);
     (Sender(stream.clone()), Receiver { stream, inbox: Vec::new() })
@@ -43,7 +42,6 @@ fn length_of(message: &[u8]) -> io::Result<[u8; 4]> {
 pub(crate) struct Sender(Arc<UnixStream>);
 
 impl Sender {
-    /// Sends a marshalled message with descriptors.
     pub(crate) async fn send(&self, message: &[u8], mut fds: &[BorrowedFd<'_>]) -> io::Result<()> {
         // A small message takes one write, and a large one is not copied.
         let (start, end) = message.split_at(message.len().min(BUFFER));
@@ -128,7 +126,6 @@ impl Receiver {
     }
 }
 
-/// Reads the bytes that have arrived.
 fn read(stream: &UnixStream, inbox: &mut Vec<u8>) -> io::Result<()> {
     let mut buffer = [0; 16 << 10];
     match recv(stream, &mut buffer, RecvFlags::DONTWAIT)? {

@@ -16,7 +16,6 @@ use crate::host::{Answer, Stage};
 /// How long a second answer may take before the store is asked. The time doubles with each attempt.
 pub(super) const LOOK_UP_AFTER: Duration = Duration::from_millis(50);
 
-/// The tasks that wait for their second answer.
 #[derive(Default)]
 pub(super) struct Unconfirmed {
     pub tasks: HashMap<Token, Task>,

@@ -42,7 +42,6 @@ impl Queries {
         call.await
     }
 
-    /// Runs a command.
     pub(super) async fn query(&self, words: &[&str]) -> Result<Value, Error> {
         self.connection.client.query(Cmd::new().arg(words)).await
     }
@@ -109,7 +108,6 @@ pub(super) fn texts(value: Value) -> Vec<String> {
     }
 }
 
-/// 0 for anything that is not a number.
 pub(super) fn number(value: &Value) -> i64 {
     reply::number(value).unwrap_or(0)
 }

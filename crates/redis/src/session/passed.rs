@@ -34,7 +34,7 @@ const PER_RUN: Duration = Duration::from_millis(250);
 const FIRST_NUMBER: u64 = 1 << 50;
 
 pub(super) struct PassedCountdowns {
-    /// Whether the receiver has asked for this.
+    /// Whether the session's consumer wants countdowns to be passed.
     pub is_enabled: bool,
     connection: Arc<ConnectionState>,
     session: u64,
@@ -79,7 +79,8 @@ impl PassedCountdowns {
         leases
     }
 
-    /// Counts received countdowns. They show as deliveries that the worker exempts from its prefetch count.
+    /// Counts received countdowns. `changes` has, by queue, how many more deliveries the worker exempts from its
+    /// prefetch count, as it does for each countdown.
     pub(super) fn note(&mut self, changes: &[(Arc<str>, isize)]) {
         for (queue, change) in changes.iter().filter(|(_, change)| self.is_enabled && *change > 0) {
             *self.received.entry(queue.clone()).or_default() += change.unsigned_abs();
@@ -100,6 +101,7 @@ impl PassedCountdowns {
         held: &HeldDeliveries,
         polling: &Polling,
     ) -> Result<(), Error> {
+        // `polling.is_due` means that the lists may have messages. An idle worker finds none, although it has room.
         let is_idle =
             |name: &str| !polling.is_due && queues.get(name).is_some_and(|queue| held.has_room(queue));
         // Returning comes before passing. Otherwise the run would land in front of the task that a pass has uncovered.
@@ -153,6 +155,7 @@ impl PassedCountdowns {
             call.arg(first).arg(RUN).arg(distant.as_secs())
         });
         let answer: Vec<_> = array(call.await?).iter().filter_map(number).collect();
+        // The script answers with the run's length, and the priority step of its list.
         let [count @ (0..), step] = answer[..] else {
             return Err(Error::Lost("unexpected reply from Redis".to_owned()));
         };

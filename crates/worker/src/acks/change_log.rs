@@ -12,7 +12,6 @@ use super::message_key::MessageKey;
 /// have written to disk yet (`queue_index_max_journal_entries`).
 const CAPACITY: usize = 65_536;
 
-/// What happened to a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
     /// It is back in its queue as if it had never been delivered.
@@ -64,7 +63,6 @@ impl ChangeLog {
         self.changes.push_back((key, change));
     }
 
-    /// Starts a new connection.
     pub(super) fn reconnected(&mut self) {
         self.connected = self.next();
     }

@@ -56,7 +56,6 @@ pub struct Outbox {
     is_closed: AtomicBool,
 }
 
-/// What has become of an end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Finish {
     Done,
@@ -148,6 +147,7 @@ impl Outbox {
     /// Whether no further task may start.
     pub(crate) fn is_full(&self) -> bool {
         let room = self.room.available_permits();
+        // Unsent messages stop tasks only if some end has left its slot, that is, takes room.
         let has_many_unsent = || room < ROOM as usize && self.writes.waiting().for_broker >= MAX_UNSENT;
         // A broker that is only slow stops no tasks: it may have a memory alarm, which only consuming ends.
         room == 0 || (has_many_unsent() && self.writes.is_broker_away())
@@ -180,13 +180,14 @@ impl Outbox {
         load: impl Fn() -> usize,
         before: impl Fn() -> F,
     ) -> ! {
-        self.writes.advance();
+        self.writes.advance(); // ends the pause before the next attempts
         let (mut progress, mut since) = (0, Instant::now());
         loop {
             sleep(CHECK).await;
             let before_check = std::mem::replace(&mut progress, self.writes.progress.load(Relaxed));
             let waiting = self.writes.waiting();
             let retry_time = Duration::from_secs(if waiting.for_broker > 0 { retries.into() } else { 0 });
+            // The wait starts over if a write has progressed, none waits, or a task has yet to reach its end.
             if progress != before_check || waiting.total() == 0 || load() > self.in_slots.load(Relaxed) {
                 since = Instant::now();
             } else if since.elapsed() >= GRACE.max(retry_time) {
@@ -207,7 +208,7 @@ impl Outbox {
 
     /// Waits a moment for the ends that have left their slots. Each write that is dropped from now on is logged.
     pub(crate) async fn last_chance(&self) {
-        self.writes.advance();
+        self.writes.advance(); // ends the pause before the next attempts
         drop(timeout(LAST_CHANCE, self.empty()).await);
         self.writes.is_giving_up.store(true, Relaxed);
     }

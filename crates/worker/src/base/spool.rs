@@ -82,7 +82,6 @@ struct State {
     second: Option<Second>,
 }
 
-/// The text of one write.
 struct Piece {
     destination: Arc<dyn Destination>,
     text: String,

@@ -58,7 +58,7 @@ impl Finisher {
         (finisher, task)
     }
 
-    /// Stores the result and settles the message, or arranges for that.
+    /// Passes the task to the background if it may leave its slot. Otherwise stores its result and settles it here.
     pub(super) async fn finish(&self, tracer: &Tracer, mut running: Running, success: Success) {
         if may_leave_slot(tracer, &running, &success)
             && let Ok(place) = self.sender.try_reserve()
@@ -117,6 +117,8 @@ async fn finish(tracer: &Tracer, progress: &Mutex<Progress>, finishing: Finishin
     let (mut running, success, _counted) = *finishing;
     let span = running.span.clone();
     let finished = async move { span.around(pin!(running.finish(tracer, success))).await };
+    // The task has left its slot, but is still in the executor's load. So the outbox counts it as `in_slot`, and a
+    // shutdown does not mistake it for a task whose code still runs.
     if AssertUnwindSafe(tracer.outbox.in_slot(finished)).catch_unwind().await.is_err() {
         tracing::error!("storing a result panicked");
     }

@@ -75,6 +75,7 @@ class SelectPager(Pager):
             for load in getattr(option, "_to_bind", None) or getattr(option, "context", None) or ():
                 if "eager_from_alias" not in getattr(load, "local_opts", ()):
                     continue
+                # This is the relationship at the end of the option's path. `uselist` marks a collection.
                 if (load.path[-1].property if isinstance(load.path, tuple) else load.path[-2]).uselist:
                     self.refuse("a page could end within a collection of contains_eager(); use selectinload()")
 
@@ -183,14 +184,16 @@ class SelectPager(Pager):
 
     def unfiltered(self) -> Any:
         """The query without the conditions that only choose rows. Those that join tables or affect a group stay."""
-        select, terms = self.select.where(), {term.expression for term in self.terms}
+        select, terms = self.select.where(), {term.expression for term in self.terms}  # `where()` makes a copy
         whole = {table for table, _ in tables(self.froms) if is_within(table.primary_key, terms)}
         keyed = {table for table, _ in tables(self.froms) if len(table.primary_key)}
 
         def shapes_rows(condition: Any) -> bool:
             used = set(tables_in(condition))
+            # A condition on tables whose primary keys are among the terms keeps or drops whole groups.
             if select._group_by_clauses:
                 return not is_within(used, whole)
+            # In a query of several tables, a condition stays if it may join them, or uses one without a primary key.
             is_join = len(self.froms) > 1 and len(used) != 1
             return is_join or len(list(tables(self.froms))) > 1 and not used <= keyed
 

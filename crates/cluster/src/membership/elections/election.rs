@@ -15,7 +15,6 @@ const ELECTION_TIMEOUT: f64 = 60.0;
 /// Seconds for which a decision is remembered.
 const DECISION_VALIDITY: f64 = 60.0;
 
-/// One election, as this worker sees it.
 #[derive(Debug)]
 pub(super) struct Election {
     pub(super) opened: f64,
@@ -26,7 +25,6 @@ pub(super) struct Election {
     pub(super) ballot: Option<Ballot>,
 }
 
-/// Our candidacy.
 #[derive(Debug)]
 pub(super) struct Candidacy {
     pub(super) stand: Stand,
@@ -80,7 +78,6 @@ impl Election {
         self.candidacy.is_some() || self.decision.is_some() || self.opened + ELECTION_TIMEOUT > now
     }
 
-    /// The number of candidates that are kept.
     pub(super) fn candidates(&self) -> usize {
         self.ballot.as_ref().map_or(0, Ballot::len)
     }
@@ -103,7 +100,6 @@ impl Election {
 }
 
 impl Candidacy {
-    /// When the leader has to be told again.
     pub(super) fn retry_due(&self) -> f64 {
         self.told + RETRY
     }

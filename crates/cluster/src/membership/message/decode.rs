@@ -204,13 +204,11 @@ fn ids(value: &Value) -> Option<Vec<(String, f64)>> {
     })
 }
 
-/// A list of at most `limit` valid items.
 fn list<T>(value: &Value, limit: usize, read: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> {
     let items = value.as_list().filter(|items| items.len() <= limit)?;
     items.iter().map(read).collect()
 }
 
-/// A value that may be null.
 fn option<'a, T>(value: &'a Value, read: impl FnOnce(&'a Value) -> Option<T>) -> Option<Option<T>> {
     if value.is_null() { Some(None) } else { read(value).map(Some) }
 }

@@ -40,13 +40,16 @@ fn waiting(row: &Row<'_>) -> Result<Waiting> {
 }
 
 impl Lanes<'_> {
-    /// Chooses the front of a lane. Returns its turn: a head that was passed has kept its own.
+    /// Chooses the front of a lane. `running` counts the lane's permits. Returns the lane's turn: the one that was
+    /// saved for the head if nothing passes the head any more, or else `turn`.
     pub(super) fn arrange(&self, lane: &str, running: i64, turn: Option<i64>) -> Result<Option<i64>> {
+        // After `max_passed` seconds of being passed, a head may be protected for `window` seconds.
         let (db, now, (max_passed, window)) = (self.db, self.now, CONSTANTS.passing);
         // A recent search can be resumed, unless a change among the workers has set `review` to 0.
         let sql = "SELECT cursor, searched FROM celeriac_limit_passing WHERE lane = ?1 AND searched > ?2 AND review > 0";
         let mut resumed = db.one(sql, params![lane, now - RESUMED.0], |row| row.try_into())?;
         let passed = self.undo_passing(lane)?;
+        // A lane with fewer than two groups needs no passing.
         let Some(group) = self.next_group(lane, None)? else { return Ok(turn) };
         if self.next_group(lane, Some(&group))?.is_none() {
             return Ok(turn);
@@ -69,7 +72,7 @@ impl Lanes<'_> {
                 front = self.search(lane, &mut resumed)?.filter(|(sooner, _)| *sooner < due);
             }
             if front.is_some() || self.interval(&head.source)? > 0.0 {
-                // The more lanes need reviews, the later each comes, which bounds the reviews per second.
+                // The more lanes need reviews, the later each comes, which keeps them within `reviews.1` a second.
                 let count: f64 = db.value("SELECT count(*) FROM celeriac_limit_passing", [])?.unwrap_or(0.0);
                 review =
                     front.as_ref().map_or(due, |(sooner, _)| *sooner) + window + count / CONSTANTS.reviews.1;
@@ -84,6 +87,7 @@ impl Lanes<'_> {
             )?;
         }
         let ((since, kept), (cursor, searched)) = (passed.unzip(), resumed.unzip());
+        // Columns: lane, review, front, position (the front's original one), head, since, turn, cursor, searched.
         let sql = "INSERT INTO celeriac_limit_passing VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)";
         db.change(sql, params![lane, review, front, position, head.id, since, kept, cursor, searched])?;
         Ok(kept.filter(|_| front.is_none()).or(turn))
@@ -116,6 +120,7 @@ impl Lanes<'_> {
         if let Some((cursor, _)) = resumed {
             for entry in self.entries_from(lane, *cursor, RESUMED.1)? {
                 if self.due(&entry)? <= self.now {
+                    // The first entry of this one's group is due too, and goes first to keep the group's order.
                     *cursor = entry.position;
                     return Ok(self
                         .group_from(lane, &entry.source, &entry.rate)?
@@ -134,7 +139,7 @@ impl Lanes<'_> {
         Ok(best)
     }
 
-    /// When its rate and its workers allow a start, from now on.
+    /// When its rate allows a start, from now on. [`NEVER`] if its source `is_passed`: no worker runs or wants it.
     fn due(&self, entry: &Waiting) -> Result<f64> {
         let sql = "SELECT interval / 1e6 FROM celeriac_limit_source WHERE name = ?1 AND NOT is_passed";
         let Some(interval) = self.db.value(sql, [&entry.source])? else { return Ok(NEVER) };

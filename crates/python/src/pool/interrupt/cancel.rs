@@ -10,7 +10,7 @@
 //!   │                      │                                                     │
 //!   ├─ cold shutdown ─────▶│ all tasks, again and again until all children       │
 //!   │                      │ have exited                                         │
-//!   │                      ├─ as above, 3 s if early; threads are abandoned ────▶│
+//!   │                      ├─ as above, but early tasks get 3 s until SIGKILL ──▶│ threads are abandoned
 //!   │                      ├─ ("exit",) ────────────────────────────────────────▶│
 //!   │                      ├─ after 5 s: SIGKILL ───────────────────────────────▶│
 //! ```
@@ -35,7 +35,6 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a cold shutdown checks whether the last child has exited.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Cancels running tasks.
 pub(crate) struct Cancellation {
     pub kind: Kind,
     pub settler: Arc<MainSettler>,
@@ -51,7 +50,8 @@ impl Cancellation {
         }
     }
 
-    /// A cold shutdown: ends all tasks, and returns when all children have exited. `turn` carries out what the scheduler wants.
+    /// A cold shutdown: ends all tasks, and returns when all children have exited. `turn` lets the pool's
+    /// scheduler act on the changed state, and so tell the children to exit.
     pub(crate) async fn cancel_all(&self, shared: &SharedState, turn: impl Fn() + Send + Sync) {
         {
             let mut state = shared.lock();
@@ -108,6 +108,7 @@ impl Cancellation {
         for id in state.processes.ids() {
             let mut coroutines = Vec::new();
             for token in state.processes.running(id).into_iter().map(|running| running.token) {
+                // The job's start may not be noted yet. This notes it, and acknowledges an early task at once (`true`).
                 state.started(id, token, true);
                 let held = state.requests.get_mut(token);
                 let Some(held) = held.filter(|held| !held.is_unwinding && is_affected(&held.request)) else {

@@ -6,7 +6,8 @@
 //! a slot changes hands or the others have gone, and returns its tasks.
 //!
 //! The *line* is the tasks that wait for a slot. A task is *ahead* if the executor has it before a slot is free. The
-//! worker is *paced* if it keeps no task that will not start soon. [`Broker::Credit`] is RabbitMQ.
+//! worker is *paced* if it keeps no task that will not start soon. [`Broker::Credit`] is RabbitMQ. `credit.rs` explains
+//! the fields of a [`Queue`]; its `limit` is 0 while the worker stands back.
 
 use std::time::Duration;
 
@@ -48,6 +49,7 @@ impl<T: Task> Machine<T> {
 
     /// Takes tasks back from the executor when those before them have turned out to be long.
     pub(super) fn recall(&mut self) {
+        // The executor keeps `depth().kept` tasks in any case. `self.ahead` has the times at which it got the others.
         let ahead = self
             .busy()
             .saturating_sub(self.facts.slots)
@@ -57,7 +59,7 @@ impl<T: Task> Machine<T> {
         // Tasks also come back when the executor stops asking for a higher prefetch count (its boost).
         let was_boosted = std::mem::replace(&mut self.link.is_boosted, self.facts.boost > 0);
         if is_late || self.is_stuck() {
-            self.pace.stall(&self.facts);
+            self.pace.stall(&self.facts); // resets the estimate of how many tasks can start soon
         }
         if is_late || (was_boosted && !self.link.is_boosted) {
             self.ahead.clear();
@@ -80,6 +82,7 @@ impl<T: Task> Machine<T> {
             return None;
         }
         if is_overdue && !is_rabbitmq {
+            // The surplus is what counts against the prefetch limit and exceeds it, without tasks starting in a slot.
             let ahead = self.busy().saturating_sub(self.facts.slots);
             let held = self.session.counted() - self.session[State::Starting].saturating_sub(ahead);
             self.return_last(held.saturating_sub(self.limit()), None);
@@ -168,6 +171,7 @@ impl<T: Task> Machine<T> {
 
     /// Removes the first due countdown of this queue that may leave, to return it.
     fn take_due(&mut self, id: QueueId) -> Option<T> {
+        // The keys are (queue, rank, arrival), so this range is one queue's.
         let mut due = self.waiting.due.range((id, 0, 0)..(id + 1, 0, 0)).take_while(|_| self.is_paced());
         let key = *due.find(|(_, (_, task))| self.may_leave(task, None))?.0;
         self.waiting.due.remove(&key).map(|task| self.let_go(task))
@@ -209,12 +213,14 @@ impl<T: Task> Machine<T> {
             self.actions.extend(tasks.map(Action::Return));
             return None;
         }
+        // Others want tasks if they consume an empty queue, and the worker awaits no redelivery of a task from an
+        // earlier connection. The worker is slow if it expects no task to start soon.
         let (is_wanted, is_slow) =
             (has_others && messages == 0 && self.awaited() == 0, self.pace.ahead() == 0);
         let movable = || self.waiting.line.iter().filter(|(_, task)| self.may_leave(task, Some(id)));
         let is_late = is_slow || movable().any(|(since, _)| self.has_waited(*since));
         if is_wanted && is_late && limit > 0 && rules.can_pause {
-            self.renew(id, 0);
+            self.renew(id, 0); // stands back: a limit of 0 cancels the consumer
             self.queues.get_mut(&id)?.has_news = true;
             return Some(SOON);
         }

@@ -16,7 +16,7 @@ impl<T: Task> Machine<T> {
         if !ticket.is_from_store() {
             self.queues.entry(ticket.queue).and_modify(|queue| queue.acks_late |= ticket.acks_late);
             // Like a countdown, a task that joins those waiting for a rate limit needs no slot now. `pace` counts such
-            // deliveries.
+            // deliveries: after a streak of them, the worker may take many messages at once.
             let joins_backlog =
                 self.session[State::Backlogged] > 0 && self.free() > 0 && task.rate().is_some();
             self.pace.note(&ticket, eta.is_some() || joins_backlog, self.is_limited(&task), self.facts.now);
@@ -43,6 +43,7 @@ impl<T: Task> Machine<T> {
             let task = first.remove();
             self.admit(task);
         }
+        // The limit applies to all unsettled deliveries but those that are parked or in a rate limit's backlog.
         let others =
             self.session.unsettled() - self.session[State::Scheduled] - self.session[State::Backlogged];
         while others + self.waiting.scheduled.len() > self.rules.eta_task_limit
@@ -57,8 +58,8 @@ impl<T: Task> Machine<T> {
         self.rules.has_store && task.has_limits()
     }
 
-    /// Sends a due task on: to the limit store unless it comes from there (`has_turn`), to its rate limit, or to the
-    /// line.
+    /// Sends a due task on: to the limit store unless it has waited for its limit (`has_turn`), to its rate limit, or
+    /// to the line.
     fn admit(&mut self, mut task: T) {
         if !task.ticket().has_turn && self.is_limited(&task) {
             self.shift(&mut task, State::Offered);
@@ -66,7 +67,7 @@ impl<T: Task> Machine<T> {
         } else if let Some(rate) = task.rate().filter(|_| self.rules.obeys_rates) {
             self.throttle(task, &rate);
         } else {
-            self.line_up(task, false);
+            self.line_up(task, /* again */ false);
         }
     }
 
@@ -95,7 +96,6 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// Removes and returns the countdowns that `is_taken` chooses.
     pub(crate) fn take_scheduled(&mut self, is_taken: impl Fn(&T) -> bool) -> Vec<T> {
         let (taken, left): (Schedule<T>, _) =
             std::mem::take(&mut self.waiting.scheduled).into_iter().partition(|(_, task)| is_taken(task));

@@ -19,7 +19,6 @@ const BATCH: usize = 500;
 const PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// The revoked tasks that wait for the result store.
 #[derive(Default)]
 pub(crate) struct RevokedResults(Arc<watch::Sender<Queue>>);
 

@@ -18,7 +18,7 @@ const MAX_SIZE: usize = 256 << 10;
 #[derive(Clone, Copy)]
 pub(crate) struct Level<'a> {
     pub(super) checkpoints: &'a Checkpoints,
-    /// The level and the name of that loop, and what identifies its item.
+    /// For an item: the level that has its loop, the loop's name, and the item's key. `None` for the task itself.
     pub(super) within: Option<(&'a Level<'a>, &'a str, &'a Value)>,
     /// The states, such as totals, that the loops around it store with their checkpoints, outermost first.
     pub(super) states: &'a [SharedState],
@@ -63,7 +63,7 @@ impl<'a> Level<'a> {
             if !scope.names.insert(name.to_owned()) {
                 return Err(misuse(name, "the name is used twice"));
             }
-            scope.reach(name); // notes how far this run has come
+            scope.reach(name); // lets `scope.rs` warn if this run misses the step where the last one stopped
             Ok(read(scope))
         })
     }

@@ -28,7 +28,7 @@ pub(super) struct Record {
     pub sender: Option<String>,
     /// The prefix of the keys that `Task::idempotency_key` returns.
     pub key: String,
-    /// The retries and handovers of the message whose run has written it.
+    /// The retries and handovers of the message whose run has written it. A run gives way to a greater pair.
     pub message: (u32, u32),
     /// For the monitor: how often it has stopped, the name of its last checkpoint, and the repr of that cursor.
     pub handovers: u32,
@@ -56,7 +56,7 @@ impl Record {
         record.scope = from_value(value).ok()?;
         // `place` is the step or loop at which the last run stopped. Where it is missing, the last checkpoint serves.
         record.scope.place = record.scope.place.or(record.step.clone());
-        record.scope.enter();
+        record.scope.enter(); // from now on, the scope expects this run to get back to `place`
         Some(record)
     }
 
@@ -89,6 +89,7 @@ pub(super) struct Store(pub Arc<dyn ResultStore>);
 impl Store {
     /// The record unless it is missing or unreadable, and whether it is final, as after a failure of its task.
     pub(super) async fn read(&self, task: &str) -> Result<(Option<Record>, bool), Error> {
+        // `fetch_part` keeps values that only Python has as JSON text. An invalid result counts as final.
         let meta = match self.in_time(self.0.fetch_part(&checkpoint_id(task))).await {
             Err(Error::Invalid { .. }) => return Ok((None, true)),
             meta => meta?,
