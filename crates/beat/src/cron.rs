@@ -17,12 +17,10 @@ const DAY: SignedDuration = SignedDuration::from_hours(24);
 /// How far the search for a run looks ahead. February 29 may take 40 years to fall on the same weekday again.
 const MAX_YEARS: i16 = 41;
 
-/// A time zone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Zone(TimeZone);
 
 impl Zone {
-    /// UTC.
     pub const UTC: Zone = Zone(TimeZone::UTC);
 
     /// The zone with an IANA name such as `Europe/Berlin`, or that of the system for `local`.

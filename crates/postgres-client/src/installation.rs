@@ -31,7 +31,6 @@ pub enum Occasion {
     Command,
 }
 
-/// What a look at the schema has found.
 pub struct Found {
     /// 0 if it is not installed.
     pub version: i32,

@@ -126,7 +126,6 @@ impl Target {
         &self.sockets
     }
 
-    /// Whether sentinels name the server.
     pub fn is_sentinel(&self) -> bool {
         matches!(self.place, Place::Sentinel(_))
     }
@@ -186,7 +185,7 @@ impl Target {
 /// The TLS options, if the URL asks for TLS: by `rediss://`, or for `sentinel://` by its `ssl*` parameters.
 fn tls(urls: &Urls) -> Result<Option<Tls>, UrlError> {
     let is_requested = match urls.kind {
-        Kind::Sentinel => tls::is_requested(urls, ""),
+        Kind::Sentinel => tls::is_requested(urls, /* prefix of parameters */ ""),
         Kind::Server | Kind::Cluster => urls.first.scheme.starts_with("rediss"),
         Kind::Socket => false,
     };

@@ -55,7 +55,6 @@ pub struct Request {
     /// The details, shared with remote control.
     pub info: Arc<RequestInfo>,
     pub(crate) ack: AckHandle,
-    /// The entry in the list of held requests.
     pub(crate) listing: Listing,
 }
 
@@ -70,6 +69,7 @@ impl Request {
     }
 
     /// Whether it is a late task from the broker, which is delivered again if the connection is lost.
+    /// An early task whose acknowledgement is postponed to its end has `acks_late` too, but does not count.
     pub fn needs_broker(&self) -> bool {
         self.info.policy.acks_late && !self.info.policy.is_ack_postponed && self.ack.is_from_broker()
     }

@@ -61,7 +61,7 @@ def comparable(value: Any) -> Any:
     if plain_form and type(value) in (*SCALARS, list, tuple, dict):
         return plain_form[0]
     try:
-        content = pickle.dumps(value, 4)
+        content = pickle.dumps(value, 4)  # 4 is the version of pickle's format
     except Exception:
         content = os.urandom(16)
     return {OBJECT: [type(value).__name__, hashlib.sha256(content).hexdigest(), *plain_form]}
@@ -104,6 +104,7 @@ class Serializer:
         if isinstance(body, dict) and isinstance(arguments := body.get("arguments") or {}, dict):
             if body.get("method") in self.commands:
                 body["arguments"] = {**{name: carried.seal(value) for name, value in arguments.items()}, FOREIGN: True}
+            # `NATIVE` lists the serializers that the messenger has itself.
             elif body.get("method") == "election" and self.conf.event_serializer not in carried.NATIVE:
                 arguments["action"] = carried.seal(arguments.get("action"))
         return as_json(body)
@@ -115,6 +116,7 @@ class Serializer:
         return content_type, content_encoding, bounded(bytes(compression.decompress(body, method)))
 
     def arguments(self, *task: Any) -> Encoded:
+        """A body of protocol 2 in JSON, without its callbacks. `task` is a body, its content type and its encoding."""
         args, kwargs, _ = load(self.conf, *task)
         return "application/json", "utf-8", bounded(json.dumps(comparable([args or [], kwargs or {}, None])).encode())
 

@@ -140,7 +140,7 @@ class Channel(base.StdChannel):
         broker.catch_up()  # makes the declarations that senders in transactions have postponed
         if declaration := broker.topology.queues.get(queue):
             declaration.warn_of_ignored()
-            broker.topology.declare_queue(declaration, replaces=True)
+            broker.topology.declare_queue(declaration, replaces=True)  # only a consumer replaces its arguments
 
         def receive(delivery: Delivery) -> None:
             callback(self.message_of(delivery, no_ack))
@@ -221,7 +221,7 @@ class Channel(base.StdChannel):
         if self.closed and not all(map(broker.owner.holds, deliveries)):
             raise Lost("The channel is closed, and its messages are back in their queues")
         broker.end(deliveries, end)
-        if any(delivery.id is not None for delivery in deliveries):
+        if any(delivery.id is not None for delivery in deliveries):  # a transient message has no id and no row
             broker.poller.settle(self.window)
         broker.poller.hurry()
 

@@ -184,7 +184,7 @@ class Owner:
         wanted = ([queue for queue, _ in requests], [room for _, room in requests])
         self.needs_heir, self.polled_at = True, monotonic()
         answer = self.server.call("CALL @schema@.poll($1, $2, $3, $4, $5, $6)", self.id, *settled, *wanted)
-        is_alive, counts, waits, *columns, consumed = answer[:9]
+        is_alive, counts, waits, *columns, consumed = answer[:9]  # five columns: `Delivery`'s, from `id` to `body`
         if not is_alive:
             raise Lost("The lease of this process has ended")
         for row in ends:
@@ -219,6 +219,7 @@ class Owner:
         self.id = secrets.randbits(63)
         self.wants_notifications = any(one.wants_notifications for one in self.subscriptions)
         terms = (self.lapses_after, self.lost_after, is_direct and self.wants_notifications)
+        # The two NULLs are `_place` and `_process`, by which others could check whether this process lives.
         (self.may_listen,) = self.server.call("CALL @schema@.register($1, $2, $3, $4, NULL, NULL)", self.id, *terms)
         self.polled_at = monotonic()
         if not all(self.enter(subscription) for subscription in list(self.subscriptions)):
@@ -241,6 +242,7 @@ class Owner:
 
     def enter(self, subscription: Subscription) -> bool:
         """Tells the server of a subscription, and returns whether the owner is alive. A refusal ends only this one."""
+        # `false` is the parameter `_exclusive`.
         call = ("CALL @schema@.subscribe($1, $2, $3, false)", self.id, subscription.session, subscription.queue)
         (outcome,) = self.server.call(*call)
         if outcome == "no queue" and subscription.declaration:

@@ -76,14 +76,13 @@ pub(super) struct Decision<'a> {
     /// Whether another running scheduler defines this entry differently. It is only copied into the record.
     pub has_rival: bool,
     pub rules: &'a Rules,
-    /// When this scheduler has started.
     pub started: Time,
     pub now: Time,
 }
 
 impl Decision<'_> {
     /// Applies the table above. `record.after` is the time up to which all runs are sent or skipped, and
-    /// `schedule.pass` counts the runs between two times.
+    /// `schedule.pass` counts the runs between two times, and also returns the next `after`.
     pub(super) fn when_due(mut self) -> Step {
         let (after, now) = (self.record.after, self.now);
         if let Some(requested) = self.record.requested.take() {

@@ -77,7 +77,7 @@ impl State {
         let mut connections: Vec<u64> = self.connections.keys().copied().collect();
         connections.sort_unstable();
         for connection in connections {
-            self.disconnect(connection, Error::Lost(reason.to_owned()), true);
+            self.disconnect(connection, Error::Lost(reason.to_owned()), /* lost */ true);
         }
     }
 

@@ -22,7 +22,6 @@ pub const FILES: usize = 500;
 const APP: &str = include_str!("../../demo/celeriac_demo.py");
 const QUEUE: &str = "python";
 
-/// The result of the Python tasks.
 pub struct WordCount {
     celery: String,
     words: u64,
@@ -58,7 +57,7 @@ async fn celery(python: &Path) -> Option<String> {
 /// Sends a task for each file, and returns the number of all words and the time that this took. A first task
 /// waits for the start of the worker.
 async fn count_words(dir: &Path, files: &[PathBuf]) -> Result<(u64, Duration)> {
-    let app = app(dir, false)?;
+    let app = app(dir, /* is_monitored */ false)?;
     let words = async |path: PathBuf| -> Result<u64> {
         let call = TaskCall::<u64>::new("demo.words").arg(&path).queue(QUEUE);
         match app.send(call).await?.get().await {

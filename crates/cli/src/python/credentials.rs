@@ -57,7 +57,6 @@ struct State<T> {
 }
 
 impl<T: Clone + Send + Sync + 'static> Provider<T> {
-    /// The credentials for a new connection.
     fn credentials(self: &Arc<Self>) -> Answer<T> {
         let mut state = lock(&self.state);
         let answer = state.pending.get_or_insert_with(|| self.clone().ask().shared()).clone();

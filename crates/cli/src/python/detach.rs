@@ -25,9 +25,6 @@ pub fn is_faked() -> bool {
 /// Starts the process in the background and waits until its worker has started or failed. Returns the exit
 /// code of this process; `None` in the process in the background. That process reports errors on the standard
 /// error that both share.
-///
-/// # Errors
-/// When a system call fails.
 pub fn detach() -> Result<Option<ExitCode>> {
     if is_faked() {
         return Ok(None);
@@ -52,9 +49,6 @@ pub fn detach() -> Result<Option<ExitCode>> {
 
 /// Called in the background when the worker has started: the first process ends, and this one leaves the
 /// terminal.
-///
-/// # Errors
-/// When a system call fails.
 pub fn started() -> io::Result<()> {
     if is_faked() {
         return Ok(());

@@ -19,7 +19,7 @@ const MAX_PAUSES: usize = 1000;
 
 pub(super) async fn pause(monitor: &Monitor, queue: &str) -> Result<String, Error> {
     let _alone = monitor.pausing.lock().await;
-    // What the monitor knows of a worker's queues may be old.
+    // What the monitor knows of a worker's queues may be old. An empty list of names asks all workers.
     monitor.inspect(&[], "active_queues").await?;
     check_queue(monitor, queue)?;
     let before = consumers(monitor, queue);
@@ -51,7 +51,7 @@ pub(crate) async fn follow_pauses(monitor: &Monitor) -> Result<(), Error> {
     changes.retain(|(queue, is_paused)| {
         let is_change = monitor.live().paused.contains_key(queue) != *is_paused;
         // A pause of another app's queue is ignored, while a resume always counts.
-        is_change && (!is_paused || scope.owns(None, queue))
+        is_change && (!is_paused || scope.owns(/* app */ None, queue))
     });
     for (queue, is_paused) in &changes {
         if *is_paused {
@@ -148,7 +148,7 @@ pub(super) async fn purge(monitor: &Monitor, queue: &str) -> Result<String, Erro
     if let Some(store) = &monitor.client.limits {
         let filter = Filter { queue: vec![queue.to_owned()], ..Filter::default() };
         let mut removal = Removal::new(&monitor.client, store, &filter, Fate::Delete);
-        removal.run(|| false).await?;
+        removal.run(/* is_stopping */ || false).await?;
         purged += removal.removed;
     }
     monitor.live().queues.sample(queue, Some(0), now());

@@ -50,7 +50,7 @@ pub(super) async fn follow(monitor: Arc<Monitor>) {
             }
             if last_ping.is_none_or(|last| is_read && is_small && now() - last > AGE) {
                 last_ping = Some(now());
-                monitor.inspect(&[], "ping").await?;
+                monitor.inspect(&[], "ping").await?; // no names means all workers
             }
             Ok::<_, Error>(())
         };
@@ -153,16 +153,17 @@ pub(super) async fn follow_opened(monitor: Arc<Monitor>) {
 }
 
 async fn describe_opened(monitor: &Monitor) -> Result<(), Error> {
+    // `opened` is when its own page last showed it. That page counts as open for 3 s afterwards.
     let is_due = |worker: &Worker| now() - worker.opened < 3.0 && !worker.answers.contains_key("registered");
     let due = |(name, worker): (&String, &Worker)| is_due(worker).then(|| name.clone());
     let names: Vec<_> = monitor.live().cluster.online().filter_map(due).take(AT_ONCE).collect();
-    if !names.is_empty() && monitor.lets_page_ask(2, names.len()) {
+    if !names.is_empty() && monitor.lets_page_ask(/* questions */ 2, names.len()) {
         tokio::try_join!(monitor.inspect(&names, "registered"), monitor.inspect(&names, "conf"))?;
     }
     Ok(())
 }
 
-/// Any worker with linear gossip knows the leader and the watchers.
+/// Any worker with *linear* gossip, which is celeriac's own, knows the leader and the watchers.
 async fn ask_for_leader(monitor: &Monitor) -> Result<(), Error> {
     let asked = {
         let live = monitor.live();

@@ -32,7 +32,6 @@ const OVERHEAD: usize = 18;
 /// Makes a child show the stacks of its threads (`python/celeriac/process.py`).
 const STACKS: Signal = Signal::TRAP;
 
-/// How a coroutine is cancelled.
 #[derive(Debug, Clone, Copy)]
 pub enum Cancel<'a> {
     /// The task ends with `SoftTimeLimitExceeded`.
@@ -73,7 +72,6 @@ impl PendingChild {
         [self.packets.theirs(), self.page.as_fd()]
     }
 
-    /// The main process has forked the child.
     pub(super) fn forked(self, process: Arc<Process>, is_main_process: bool) -> Child {
         let PendingChild { packets, page } = self;
         Child { process, is_main_process, packets, page, reported: Mutex::default() }
@@ -318,7 +316,6 @@ impl Child {
     }
 }
 
-/// A memfd with these bytes.
 fn memfd_with(bytes: &[u8]) -> io::Result<OwnedFd> {
     let mut file = File::from(memfd_create("celeriac-body", MemfdFlags::CLOEXEC)?);
     file.write_all(bytes)?;

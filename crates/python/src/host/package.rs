@@ -51,6 +51,7 @@ pub fn package_file() -> io::Result<PathBuf> {
             folder.display()
         )));
     }
+    // If a launcher's own `sitecustomize` hides this one, the app's `import celery` runs the second copy.
     let content =
         zip(&[FILES, PLUGIN, &[("sitecustomize.py", SITE), ("fallback/celery/__init__.py", SITE)]].concat())?;
     let path = folder.join(format!("{}-{:08x}.zip", env!("CARGO_PKG_VERSION"), crc32fast::hash(&content)));

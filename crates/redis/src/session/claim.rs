@@ -33,7 +33,6 @@ const MAX_BUFFER: usize = 1 << 20;
 pub(super) struct Claim {
     pub list: String,
     pub handover: String,
-    /// The tag of the lease.
     pub tag: String,
     /// A lease is `[message, "", queue]`, and this is the part after the message.
     pub suffix: Vec<u8>,
@@ -44,7 +43,6 @@ pub(super) struct Claim {
     lease: (u64, u64),
 }
 
-/// How a wait has ended.
 pub(super) struct Turn {
     /// The socket, if the next wait may reuse it.
     pub socket: Option<Connection>,
@@ -99,6 +97,7 @@ impl Claim {
         let time = time.saturating_add(keys.options.socket_timeout);
         let answers = within(time, socket.send_packed_commands(&commands, 0, 2)).await?;
         let answers = Value::Array(answers).extract_error()?;
+        // Both replies are read. The script's says whether it has found a message or a lease, and counts the consumers.
         let (moved, (is_found, consumers)): (Value, (bool, usize)) = redis::from_redis_value(answers)?;
         let is_large = matches!(&moved, Value::BulkString(message) if message.len() > MAX_BUFFER);
         Ok(Turn {

@@ -1,7 +1,8 @@
 //! Drives the dispatch machine for one connection: it gathers the machine's inputs, and `actions.rs` does what it decides.
 //!
 //! The *inbox* is the channel on which a session passes on its deliveries. A session is *void* once it is lost, so that
-//! the broker delivers its messages again.
+//! the broker delivers its messages again. `rescue.rs` runs tasks from memory whose messages the broker has lost; their
+//! handles are *detached*. `worn.rs` replaces a countdown by a copy before its queue's delivery limit drops it.
 
 mod actions;
 mod queues;
@@ -95,7 +96,7 @@ struct Stuck {
 }
 
 impl DeliveryLoop {
-    /// Waits for any input, and then advances the machine. Returns the state that outlives the connection.
+    /// Advances the machine after each input, until `quiet` says to stop. Returns what outlives the connection.
     pub(super) async fn run(
         mut self,
         mut inbox: Inbox,
@@ -156,7 +157,7 @@ impl DeliveryLoop {
         // messages. So they are taken back first, and `rescue` can keep them.
         let recalled = self.consumer.pool.executor.take_waiting();
         self.sessions.void();
-        self.give_back_with(recalled, true);
+        self.give_back_with(recalled, /* may_be_lost */ true);
         self.reporter.report(error);
         self.dispatcher.end()
     }
@@ -227,7 +228,7 @@ impl DeliveryLoop {
 
     /// Returns all tasks that have not started to their queues.
     fn give_back(&mut self) {
-        self.give_back_with(Vec::new(), false);
+        self.give_back_with(Vec::new(), /* may_be_lost */ false);
         self.dispatcher.unknown.give_back(&mut self.dispatcher.machine, &*self.session);
     }
 
@@ -255,7 +256,7 @@ impl DeliveryLoop {
         let has_more = deliveries.len() == asked;
         for delivery in deliveries {
             self.watchdog.delivered();
-            self.receive(delivery, (queue, false)).await;
+            self.receive(delivery, (queue, false)).await; // a fetched message has come by no consumer
         }
         self.dispatcher.handle(Input::Fetched(queue, has_more));
         Ok(())

@@ -1,7 +1,7 @@
 //! Turns a delivery into a request (`celery/worker/strategy.py`).
 //!
 //! [`Receiver::receive`] reads the message, settles it if it is invalid or its task has run, and looks up that task.
-//! `discard.rs` ends the tasks that do not run.
+//! `discard.rs` ends the tasks that do not run. Only a Python app has a `codec`, which calls the app's serializers.
 
 mod discard;
 
@@ -85,7 +85,7 @@ impl Receiver {
             let id = delivery.message.headers.get("id").map_or_else(|| "?".to_owned(), repr::value);
             tracing::warn!("The process that decompresses task {id} has failed: the message is requeued");
             tokio::time::sleep(REQUEUE_DELAY).await;
-            ack.refuse(true);
+            ack.refuse(/* requeue */ true);
             return None;
         }
         let checked = match &decompressed {
@@ -96,7 +96,7 @@ impl Receiver {
             Ok(_) => self.check(&mut delivery.message).await,
         };
         let (origin, read) = if has_large_old_body(&delivery.message) {
-            let settings = self.consumer.settings.clone();
+            let settings = self.consumer.settings.clone(); // for another thread, which `true` asks for
             Box::pin(offload::run(true, move || request::read(delivery, &settings.accept))).await
         } else {
             request::read(delivery, &self.consumer.settings.accept)
@@ -118,7 +118,7 @@ impl Receiver {
             if would_return {
                 ack.ack()
             } else {
-                ack.refuse(false)
+                ack.refuse(/* requeue */ false)
             }
             return None;
         }
@@ -165,7 +165,7 @@ impl Receiver {
         if is_from_broker && self.postpones_acks() {
             info.policy.postpone_ack();
         }
-        // The late task of a dead worker may have to wait for the visibility timeout.
+        // `abandoned_at` marks a dead worker's task. A late one may wait for the visibility timeout (`abandoned.rs`).
         if let Some(last_seen) = abandoned_at
             && let Some(time) = Box::pin(abandoned::restart_time(&self.consumer, &info, last_seen)).await
         {
@@ -242,13 +242,14 @@ impl Receiver {
             return None;
         }
         let may_run_elsewhere = info.policy.acks_late && info.origin.redelivered;
+        // A limited task leaves for the limit store, if there is one.
         let stays = if is_limited {
             limiter.is_none()
         } else {
             self.keeps_tasks && is_from_broker && !may_run_elsewhere
         };
         if eta.is_some() || stays {
-            self.announcer.announce(&info, false).await;
+            self.announcer.announce(&info, /* may_return */ false).await;
         }
         Some(Received::Task(request, eta))
     }
@@ -260,7 +261,7 @@ impl Receiver {
             request.info.label()
         );
         tokio::time::sleep(REQUEUE_DELAY).await;
-        request.ack.refuse(true);
+        request.ack.refuse(/* requeue */ true);
     }
 
     /// Undoes a compression that only the Python app knows. Returns false if the process that does so has failed.
@@ -309,7 +310,7 @@ impl Receiver {
     }
 }
 
-/// Whether a large body may be of protocol 1, which is decoded on receipt.
+/// Whether a large body may be of protocol 1 (a JSON object, or no header `task`), which is decoded on receipt.
 pub(super) fn has_large_old_body(Message { headers, body, .. }: &Message) -> bool {
     (body.starts_with(b"{") || headers.get("task").is_none())
         && (body.len() > offload::SMALL || headers.get("compression").is_some_and(Value::is_true))

@@ -83,7 +83,7 @@ struct Waiting<T: Task> {
 }
 
 type Schedule<T> = BTreeMap<(DateTime<Utc>, u64), T>;
-/// A queue, a rank, and a serial number.
+/// A queue, a rank (the priority, lowest first), and a serial number.
 type DueKey = (QueueId, u8, u64);
 
 /// The task about which the judge is asked.
@@ -180,7 +180,6 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// Begins a connection.
     pub(crate) fn connect(&mut self, rules: Rules) {
         self.orphans.merge(std::mem::take(&mut self.session));
         self.last_consumer += 1;
@@ -192,7 +191,7 @@ impl<T: Task> Machine<T> {
     }
 
     /// Counts a delivery, and returns its ticket. `from` is its queue and whether that queue's current consumer has
-    /// delivered it, or `None` for the limit store.
+    /// delivered it, or `None` for the limit store. A task that `has_turn` has waited for its limits already.
     pub(crate) fn deliver(&mut self, from: Option<(QueueId, bool)>) -> Ticket {
         let mut ticket = Ticket { has_turn: from.is_none(), ..Ticket::default() };
         if let Some((id, is_current)) = from {
@@ -230,6 +229,7 @@ impl<T: Task> Machine<T> {
             Input::StoreIsDue(is_due) => self.link.store_is_due = is_due,
             Input::StoreHadTurn => self.link.is_stores_turn = false,
             Input::Judged(fate) => self.judged(fate),
+            // With `true`, each goes to the front of the line, so the reverse keeps their order.
             Input::Recalled(tasks) => tasks.into_iter().rev().for_each(|task| self.line_up(task, true)),
             Input::Polled(id, load) => self.polled(id, load),
             Input::Fetched(id, has_more) => self.fetched(id, has_more),
@@ -257,9 +257,11 @@ impl<T: Task> Machine<T> {
         }
         let Waiting { scheduled, parked, .. } = &self.waiting;
         let eta = scheduled.keys().take(1).chain(parked.keys().take(1)).min().map(|(eta, _)| {
+            // Due countdowns wait until the broker has confirmed that they are still this worker's (`has_claim`).
             let least = if has_claim { Duration::ZERO } else { TICK };
             now + (*eta - wall).to_std().unwrap_or_default().clamp(least, CLOCK_CHECK)
         });
+        // `is_held_back`: no task may start while too many writes wait for their servers.
         let tick =
             (!self.is_idle() || self.facts.is_held_back || self.pace.is_active()).then_some(now + TICK);
         [eta, self.throttled.next_turn().filter(|_| self.room_for_turns() > 0), refill, poll, tick]
@@ -277,6 +279,7 @@ impl<T: Task> Machine<T> {
     /// only while many short tasks flow, and no waiting task or limit depends on the exact number of free slots.
     pub(crate) fn awaits_reports(&self) -> bool {
         self.pace.ahead() < 2 * self.facts.slots
+            // These two limit the waiting tasks: `worker_disable_prefetch`, and the cap of some pools.
             || self.rules.is_disabled
             || self.rules.beyond_slots.is_some()
             || self.orphans.total() > 0
@@ -306,6 +309,7 @@ impl<T: Task> Machine<T> {
         if ticket.state.is_with_executor() && next != Some(State::Acknowledged) {
             self.progress = self.facts.now;
         }
+        // A task in `Writing` has ended, and is exempt until its result and its messages are written.
         if let Some(queue) = queue.filter(|_| is_of_session) {
             let change =
                 isize::from(next == Some(State::Writing)) - isize::from(ticket.state == State::Writing);
@@ -327,7 +331,7 @@ impl<T: Task> Machine<T> {
         }
     }
 
-    /// Tells the broker of a change in a queue's exempt deliveries. RabbitMQ has no such notion.
+    /// Tells the broker of a change in a queue's exempt deliveries. RabbitMQ (`Credit`) has no such notion.
     fn exempt(&mut self, queue: &Arc<str>, change: isize) {
         if change != 0 && self.rules.broker != Broker::Credit {
             self.actions.push_back(Action::Exempt(queue.clone(), change));

@@ -52,8 +52,8 @@ impl Running {
         // The expiration is relative: it is the remaining time from now on.
         let left = message.headers.expires.map(|expires| (expires - now).to_std().unwrap_or_default());
         message.properties.expiration = message.properties.expiration.and(left).and_then(expiration);
-        self.info.note_retry();
-        self.info.note_retry_eta(eta);
+        self.info.note_retry(); // if this worker dies from now on, others must not fail the task
+        self.info.note_retry_eta(eta); // a unique task keeps its key until then
         let (origin, write) =
             (&self.info.origin, Write::to_queue(&self.info.origin.queue, "retry", self.headers()));
         // `insist` repeats the write while the broker is away.

@@ -18,7 +18,6 @@ use tokio::time::{Instant, sleep_until};
 use crate::request::{RequestInfo, Termination};
 use crate::task::{BlockingCode, Caught, Failure, Run, Task, TaskError};
 
-/// How a run ended.
 pub(super) enum Exit {
     /// The code returned, panicked or was dropped at the soft time limit.
     Returned(Result<Value, TaskError>),
@@ -38,13 +37,13 @@ pub(super) enum StartedCode {
 }
 
 impl StartedCode {
+    /// Keeps the wait at the gate of [`start`] from counting against the time limits.
     pub(super) fn restart_clock(&mut self) {
         if let StartedCode::Blocking(_, since) = self {
             *since = Instant::now();
         }
     }
 
-    /// When it started.
     pub(super) fn since(&self) -> Instant {
         match self {
             StartedCode::Async(_) => Instant::now(),
@@ -54,7 +53,7 @@ impl StartedCode {
 }
 
 /// Starts the code of a task. Blocking code waits for a free thread, and there until the sender of `gate` is dropped.
-/// Returns `None` if the task is terminated before it has a thread.
+/// There an early task awaits its acknowledgement. Returns `None` if the task is terminated before it has a thread.
 pub(super) async fn start(
     run: Run,
     gate: Option<oneshot::Receiver<()>>,
@@ -101,7 +100,7 @@ pub(super) async fn run(
             within_limits(task, info, soft_limit, !blocks, Instant::now(), guarded).await
         }
         StartedCode::Blocking(thread, since) => {
-            within_limits(task, info, soft_limit, false, since, thread.join()).await
+            within_limits(task, info, soft_limit, /* can_be_dropped */ false, since, thread.join()).await
         }
     }
 }

@@ -119,7 +119,8 @@ impl Keeper {
         self.max_count > 0 && !self.is_forbidden.load(Ordering::Relaxed)
     }
 
-    /// Returns when the broker has the copy, or it is logged why it never will.
+    /// Returns when the broker has the copy, or it is logged why it never will. Without `celeriac_hold_results`
+    /// (`writes.holds`), it makes only one attempt.
     pub(crate) async fn keep_with_retries(&self, outbox: &Outbox, message: TaskMessage, failed: Failed<'_>) {
         if !outbox.writes.holds {
             self.keep(message, failed).await;
@@ -302,7 +303,7 @@ impl Keeper {
 /// How far a check reads. A reader deletes the expired tasks on its way.
 #[derive(Clone, Copy, PartialEq)]
 enum Depth {
-    /// To the first task that has not expired.
+    /// To the first task that has not expired. The reader then fetches one task at a time.
     Expired,
     /// Until the rest fits into `celeriac_failed_max_count`.
     Count,

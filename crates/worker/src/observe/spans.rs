@@ -20,7 +20,6 @@ pub fn install(recorder: impl Recorder + 'static) {
     RECORDER.get_or_init(|| Box::new(recorder));
 }
 
-/// Starts spans.
 pub trait Recorder: Send + Sync {
     /// Starts the span in which a task is sent, and writes its context into the message's headers.
     fn sending(&self, task: &mut TaskMessage, address: &Address) -> Arc<dyn Span>;
@@ -34,13 +33,10 @@ pub trait Span: Send + Sync {
     /// Makes it the current span of this thread, until the returned guard is dropped.
     fn enter(&self) -> Box<dyn Any>;
 
-    /// Records the state in which the task has ended.
     fn set_state(&self, state: &State);
 
-    /// Records an error.
     fn set_failure(&self, failure: &Failure);
 
-    /// Records why the task runs again.
     fn set_retry_reason(&self, reason: &str);
 }
 

@@ -76,6 +76,7 @@ struct Turn<'a> {
     heard: Instant,
     /// The number of ignored entries, of which ever fewer are logged.
     complaints: u64,
+    /// The running verdicts. Each returns its record, and false if it has to be tried again.
     verdicts: JoinSet<(RecordId, bool)>,
     /// The writes of ticks and of answers to workers. A tick that fails for the moment returns its id and the error.
     sending: JoinSet<Option<(String, Error)>>,
@@ -196,8 +197,8 @@ impl Turn<'_> {
                 let (connection, worker) = (self.connection.clone(), id.0.clone());
                 let search = self.searches.of(&consumer, &log, &task, self.judge.lost_tasks());
                 self.verdicts.spawn(async move {
-                    // A worker that could not write to the log has left a queue or a file. Its task may then have
-                    // ended.
+                    // A worker that could not write to the log has left a sign of that: a queue (`lag.rs`) or a file
+                    // (`unrecorded.rs`). Its task may then have ended without a record.
                     let Ok(is_behind) = lag::is_shown(&*connection, &worker).await else {
                         return (id, false);
                     };
@@ -216,6 +217,7 @@ impl Turn<'_> {
         }
     }
 
+    /// Acknowledges the entries whose tags the judge has put into `settled`, one tag for each finished piece.
     async fn settle(&mut self) -> Result<(), Error> {
         let is_last_piece = |tag: &u64| {
             let left = self.pieces.remove(tag).map_or(0, |pieces| pieces - 1);

@@ -90,6 +90,7 @@ impl Policy {
         let wait_for_unknown = if has_preset { Duration::ZERO } else { WAIT_FOR_UNKNOWN };
         Policy {
             has_preset,
+            // Only a Rust program has `None`. The settings of a Python app replace it by `Standard`.
             is_adaptive: matches!(config.celeriac_delivery, None | Some(DeliveryMode::Adaptive)),
             recovers,
             lost_after: if detects_deaths { config.celeriac_lost_after } else { Duration::ZERO },

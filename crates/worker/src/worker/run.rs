@@ -130,7 +130,7 @@ async fn consume(consumer: &Arc<Consumer>, blueprint: &mut Blueprint) -> Result<
         blueprint.stop().await;
         // After a loss of data, the worker keeps its tasks, because the broker cannot deliver them again.
         if !error.is_data_loss() {
-            discard_undelivered(consumer);
+            discard_void_requests(consumer);
         }
         if !error.is_recoverable() || !reconnects {
             return Err(error.into());
@@ -159,10 +159,11 @@ async fn start(consumer: &Arc<Consumer>, blueprint: &mut Blueprint, was_ready: b
         };
         consumer.lifecycle.enter(State::Connecting);
         // The step that failed may come after the one that consumes.
-        discard_undelivered(consumer);
+        discard_void_requests(consumer);
         let may_retry = was_ready || settings.connection_retry_on_startup;
         let has_tries = !counts || settings.connection_max_retries.is_none_or(|limit| tries < limit);
         first_refusal = is_refused_login(&error).then(|| first_refusal.unwrap_or_else(Instant::now));
+        // `installed.exists` means that the worker runs a Python app.
         let needs_restart =
             consumer.installed.exists && first_refusal.is_some_and(|at| at.elapsed() >= REFUSAL_TIMEOUT);
         if !error.is_recoverable() || !may_retry || !has_tries || needs_restart {
@@ -188,7 +189,7 @@ fn is_refused_login(error: &Error) -> bool {
 }
 
 /// Discards requests that the broker delivers again because their connection is lost.
-fn discard_undelivered(consumer: &Consumer) {
+fn discard_void_requests(consumer: &Consumer) {
     let executor = &consumer.pool.executor;
     executor.discard_waiting();
     if consumer.settings.cancel_on_connection_loss {
@@ -228,7 +229,7 @@ async fn drain_and_stop(
     outbox.last_chance().await;
     // What still runs or waits now is cancelled.
     if executor.load() > 0 || !outbox.is_empty() {
-        executor.poll_started();
+        executor.poll_started(); // an executor may not have noticed the latest starts yet
         abandon_early(consumer);
     }
     consumer.pool.cancel().await;

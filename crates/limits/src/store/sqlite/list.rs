@@ -24,6 +24,7 @@ pub(super) fn run(connection: &mut Connection, wall: f64, query: &Query) -> Resu
         name,
     )?;
     // The newest unique keys: those of entries, then other locks, then those in the period after a success (`memo`).
+    // `at` only sorts: an entry has now (?2) plus the time at which it was stored, a lock has now, and a memo has 0.
     let sql = "SELECT key FROM (
                    SELECT key, ?2 AS at FROM celeriac_limit_lock
                    UNION ALL SELECT unique_key, ?2 + since FROM celeriac_limit_entry WHERE unique_key IS NOT NULL
@@ -36,6 +37,7 @@ pub(super) fn run(connection: &mut Connection, wall: f64, query: &Query) -> Resu
     let named = query.named.iter().chain(found.iter().map(|entry| &entry.lane));
     let lanes = longest.iter().chain(&still).chain(named.clone());
     Ok(Listing {
+        // An operator's client has no hostname.
         workers: db.all("SELECT hostname FROM celeriac_limit_client WHERE hostname != ''", [], name)?,
         client_count: db.value("SELECT count(*) FROM celeriac_limit_client", [])?.map_or(0, count),
         backlogs: backlogs(&db)?,
@@ -69,6 +71,7 @@ pub(super) fn backlogs(db: &Connection) -> Result<Vec<Backlog>> {
 }
 
 fn entries(db: &Connection, condition: &str, params: impl Params, now: f64) -> Result<Vec<Entry>> {
+    // The last column is when it started, or else when a worker got it: `age` seconds before the store did (`since`).
     let columns = "id, task_id, source, lane, unique_key, rate, worker, coalesce(started, since - age)";
     db.all(&format!("SELECT {columns} FROM celeriac_limit_entry WHERE {condition}"), params, |row| {
         let (id, task_id, source, lane, unique, rate, worker, since): (_, _, String, _, _, _, _, f64) =

@@ -140,7 +140,6 @@ impl<'a> Reader<'a> {
         copy
     }
 
-    /// Clones a value, within the limits.
     fn copy(&mut self, value: &Value, depth: usize) -> Result<Value, DecodeError> {
         let (weight, height) = measure(value);
         if depth + height > self.max_depth {

@@ -22,7 +22,6 @@ pub(crate) trait CallHandler: Send + Sync {
     async fn call(&self, method: &str, arguments: &Map) -> Result<Value, String>;
 }
 
-/// Who answers which call.
 #[derive(Default)]
 pub(super) struct Handlers {
     by_name: Mutex<HashMap<&'static str, Function>>,

@@ -8,7 +8,8 @@
 //! | receipt | the broker's report that a message has a receiver. Some brokers always give one. |
 //! | greeter | another starting worker that has found no leader. It asks all workers, and then leads. |
 //!
-//! [`Reach`] says whether a question has arrived, and [`Phase`] whom this worker waits for.
+//! [`Reach`] says whether a question has arrived, and [`Phase`] whom this worker waits for. The evidence grows from
+//! `Nobody` (no receipt) by `Unknown` (receipts prove nothing) and `Reported` (a receipt) to `Proven` (a reply).
 
 mod channel;
 mod states;
@@ -38,7 +39,6 @@ pub(super) const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a greeter may take to become the leader.
 const GREETER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A complete answer.
 pub(super) struct Answer {
     /// Whether there are workers that do not share their revoked ids with the worker that has answered.
     pub(super) strangers: bool,
@@ -230,5 +230,5 @@ impl<'a> Talk<'a> {
 /// Begins a comparison. Its message is the question, with the digests of the ids that this worker has now.
 fn begin(consumer: &Consumer) -> (Reconciliation, Message) {
     let (node, clock) = (consumer.cluster.node, consumer.clock().forward());
-    Reconciliation::begin(node, true, &consumer.revokes.ids(), clock, now())
+    Reconciliation::begin(node, /* starts */ true, &consumer.revokes.ids(), clock, now())
 }

@@ -36,7 +36,6 @@ pub(super) struct Holders {
     count: usize,
 }
 
-/// What is asked about a holder.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
     HasEnded,
@@ -146,11 +145,12 @@ fn find_out(
 
 async fn has_ended(consumer: &Consumer, task: &str, id: &str) -> Option<bool> {
     if consumer.app.recovery.as_ref().is_some_and(|settings| settings.replies) {
-        sleep(AFTER_REPLY).await;
+        sleep(AFTER_REPLY).await; // `replies` means that the result store is `rpc://`
     }
     timeout(ANSWER, consumer.pool.backend.has_ended(task, id)).await.ok()?
 }
 
+/// Asks the broker for the holder's retry. Only PostgreSQL, whose tasks are `rows`, can answer.
 async fn has_countdown(consumer: &Consumer, id: &str) -> Option<bool> {
     let connection = consumer.connection().ok()?;
     timeout(ANSWER, connection.rows()?.has_countdown(id)).await.ok()?.ok()

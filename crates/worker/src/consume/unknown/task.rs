@@ -88,6 +88,7 @@ impl Unknown {
     }
 
     /// Requeues the message. Where the broker can, it gets the stamp instead of the flag `redelivered`.
+    /// That needs a message that is certainly still this worker's (`is_claimed`).
     pub(super) fn put_back(mut self, session: &dyn Session) {
         if let Some(tag) = self.ack.tag().filter(|_| self.ack.is_claimed())
             && let Some(polling) = session.polling()
@@ -110,6 +111,7 @@ fn can_wait_in(task_queue: &TaskQueue, returns: i64) -> bool {
     let limit = task_queue.delivery_limit().unwrap_or(DELIVERY_LIMIT);
     // Other workers have got a broadcast or the message of a stream already.
     let is_shared = exchange.kind != ExchangeKind::Fanout && queue.kind != QueueKind::Stream;
+    // A delivery limit from 0 to `returns` is used up. A negative one means no limit.
     let would_be_dropped = queue.exclusive || queue.auto_delete || (0..=returns).contains(&limit);
     is_shared && !would_be_dropped && !queue.name.ends_with(".fifo")
 }

@@ -79,11 +79,12 @@ impl Worker {
     }
 
     /// Whether this worker explains a redelivery of the call without a death: it has given the message back, was
-    /// shutting down, or has the first run and may still live.
+    /// shutting down, or has the first run and may still live. A `call` is a hash that all deliveries of a task share.
     pub(super) fn has_returned(&self, call: &String) -> bool {
         self.records.values().any(|Held { record, .. }| match &record.task {
             Task::Returned(calls) => calls.contains(call),
             Task::Late(late) if late.call == *call && record.state == State::Open => {
+                // A record with `reply_to` is a question to the judge, so its task has not started yet.
                 let is_first_run = late.deaths == 0 && late.reply_to.is_none();
                 self.is_draining() || (is_first_run && self.may_live(record))
             }
@@ -98,7 +99,8 @@ impl Worker {
             // The worker may have been unable to write the task's end.
             _ if self.was_refused || (self.is_gone && self.was_cut_off) => Evidence::Incomplete,
             (_, Some(Heartbeat { mark: Some(mark), .. })) => Evidence::IfMarked(mark.clone()),
-            // A restart of the broker has erased the heartbeat. Releases whose records lack `needs` kept none anyway.
+            // A restart of the broker has erased the heartbeat. Records lack `needs` only in releases
+            // before 0.4.0, whose judges keep no heartbeats, so that a missing one proves nothing.
             (Task::Early(Early { needs: Some(_), .. }), None) => Evidence::Incomplete,
             _ => Evidence::Complete,
         }
