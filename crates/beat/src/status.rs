@@ -40,7 +40,6 @@ pub struct EntryStatus {
     pub runs: u64,
     /// The number of runs that were missed.
     pub missed: u64,
-    /// Whether it is paused.
     pub is_paused: bool,
     /// Whether its last attempt has failed.
     pub is_failing: bool,
@@ -60,7 +59,6 @@ impl EntryStatus {
 pub struct Status(Mutex<(Role, BTreeMap<String, EntryStatus>)>);
 
 impl Status {
-    /// What the instance does now.
     pub fn role(&self) -> Role {
         lock(&self.0).0
     }

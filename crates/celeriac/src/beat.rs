@@ -63,7 +63,7 @@ impl Beat {
             tracing::warn!("beat: Running standalone, so start only one instance: {reason}");
         }
         // Standalone: the ledger is in memory, so this cannot fail.
-        let _ = self.run_on(Arc::new(MemoryTransport::new()), true, stop).await;
+        let _ = self.run_on(Arc::new(MemoryTransport::new()), /* is_second */ true, stop).await;
     }
 
     /// Runs as one of several schedulers that share a ledger. Fails if no broker keeps a ledger for this app.
@@ -111,7 +111,7 @@ pub fn ledger_broker(
 impl App {
     /// Creates a scheduler for the periodic tasks of the app.
     pub fn beat(&self) -> Beat {
-        note_scheduler(self);
+        note_scheduler(self); // keeps a worker of this process from warning that no scheduler runs
         Beat { app: self.clone(), status: Arc::default() }
     }
 

@@ -16,7 +16,6 @@ use celeriac_protocol::clock::LamportClock;
 use celeriac_protocol::revoked::{REVOKES_MAX, Revoked};
 use celeriac_protocol::{Map, Value};
 
-/// The most errors that are reported.
 const MAX_ERRORS: usize = 100;
 
 /// A part of a peer's message has another type than in Celery. The other parts are still used.
@@ -146,8 +145,7 @@ fn on_clock_event(clock: &LamportClock, theirs: Option<&Value>) -> Result<(), Mi
     Ok(())
 }
 
-/// Adds another worker's revocations. If there are too many, only the newest are added, which are last in
-/// Python's dict.
+/// Adds another worker's revocations. If there are too many, only the newest, the last in Python's dict, are added.
 fn on_revoked_received(revoked: &mut Revoked, theirs: Option<&Value>, now: f64) -> Result<(), MingleError> {
     let ids: Vec<&str> = match theirs {
         None | Some(Value::Null) => return Ok(()),

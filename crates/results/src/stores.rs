@@ -112,7 +112,6 @@ const STORES: &[Entry] = &[
     },
 ];
 
-/// A store in the list.
 struct Entry {
     /// The beginnings of its URLs, for error messages.
     urls: &'static [&'static str],
@@ -121,7 +120,6 @@ struct Entry {
     open: fn(Source<'_>) -> Result<Arc<dyn ResultStore>, Error>,
 }
 
-/// What a store is opened with.
 struct Source<'a> {
     url: &'a str,
     settings: Settings,

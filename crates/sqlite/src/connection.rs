@@ -39,7 +39,7 @@ impl Connection for SqliteConnection {
     }
 
     async fn publish(&self, address: &Address, message: Message) -> Result<Published, Error> {
-        let is_persistent = message.properties.delivery_mode == Some(2);
+        let is_persistent = message.properties.delivery_mode == Some(2); // AMQP's code for persistent
         // Encodes the message here, to save time on the database thread.
         let encoded = EncodedMessage::new(address.clone(), message)?;
         self.engine.store(is_persistent, move |tx| tx.publish(&encoded)).await

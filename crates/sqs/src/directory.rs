@@ -1,4 +1,4 @@
-//! Finds and creates queues.
+//! Finds and creates queues. A *lease* is a message's visibility timeout. `predefined` is kombu's `predefined_queues`.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU32;

@@ -71,7 +71,7 @@ def broker_rights(app: Any, role: str, url: str, host: str, port: int | None, us
     """Returns the missing rules of `ACL SETUSER`, and facts about the server, for `crates/cli/src/check/rights.rs`.
 
     `basics` has the rules that every worker needs. Each of `uses` is one use of the broker, given as a list of steps,
-    and gets its own list. `role` chooses the connection: `read`, `write` or `control`.
+    and gets its own list. `role` chooses the connection: `read`, `write` or `control` (`celeriac_control_url`).
     """
     if role == "control":
         connection = Connection(url)
@@ -139,7 +139,7 @@ def denied_basics(redis: Rehearsal, channel: Any) -> Iterator[str]:
 def denied_steps(
     redis: Rehearsal, channel: Any, topics: Callable[..., list[str]], steps: Iterable[list[str]]
 ) -> Iterator[str]:
-    """The missing rules for steps on a queue's `lists`, an exchange's `table` of bindings, or a fanout's channel."""
+    """The missing rules to use a queue's `lists` or an exchange's `table` of bindings, or to `publish` or subscribe."""
     prefix = channel.global_keyprefix
     for action, name, key in steps:
         if action == "lists":
@@ -157,7 +157,7 @@ def denied_steps(
 def channel_names(channel: Any, has_old_names: bool, exchange: str, key: str) -> list[str]:
     """The channels of a fanout exchange. `has_old_names` adds kombu's old one for sentinels, with `{db}` unfilled."""
     rest = channel._get_publish_topic(exchange, key).removeprefix(channel.keyprefix_fanout).replace("#", "*")
-    given = channel.fanout_prefix
+    given = channel.fanout_prefix  # a transport option: a prefix, true for kombu's default, or false for none
     old = given if isinstance(given, str) else type(channel).keyprefix_fanout if given else ""
     new = old.replace("{db}", str(channel.pool.connection_kwargs.get("db", 0)))
     return [channel.global_keyprefix + prefix + rest for prefix in ([new, old] if has_old_names else [new])]

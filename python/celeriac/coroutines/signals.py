@@ -45,8 +45,8 @@ class Handler:
         self.original: Any = signal.getsignal(number)
         #: The exception of the pool's handler, until the loop delivers it to the coroutine.
         self.error: BaseException | None = None
-        self.is_repeated = False
-        self.repeating = allocate_lock()
+        self.is_repeated = False  # whether the next signal comes from `repeat`
+        self.repeating = allocate_lock()  # keeps `repeat` from sending a signal after `remove`
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         if self.is_repeated:
@@ -77,6 +77,7 @@ class Handler:
                 os.kill(os.getpid(), self.number)
 
     def is_function_interrupted(self) -> bool:
+        """Whether the running function of `sync_to_async` has yet to get its exception."""
         return bool(self.call.tracer_thread and self.call.tracer_thread.is_interrupted())
 
     def raise_if_blocked(self, frame: FrameType | None) -> None:
@@ -93,7 +94,7 @@ class Handler:
         if error is None or module.startswith(("asyncio.", __package__)) or (module == "selectors" and task is None):
             return
         if task is not None and task is self.call.task:
-            self.error = None
+            self.error = None  # the Celery task's own coroutine gets it here, so `deliver` must not repeat it
         raise error
 
     def remove(self) -> None:

@@ -47,6 +47,7 @@ def store_call(backend: Any, name: str, method: str, arguments: dict[str, Any]) 
         arguments = {**arguments, "result": portable(arguments["result"], backend.serializer)}
     kind = FAILURE if arguments.get("state") in states.PROPAGATE_STATES else STATE
     request = arguments.get("request") if task is None else task.request
+    # The second item says whether the task has a backend of its own.
     return Write(kind, dumps((name, backend is not backend.app.backend, request, method, arguments)))
 
 
@@ -54,7 +55,7 @@ def hand_over(app: Any, name: str, task_id: Any, writes: list[Write]) -> None:
     """Gives writes to the messenger and waits for its receipt, so that it has them before their task's outcome."""
     try:
         with closing(wire.Stream(socket(AF_UNIX, SOCK_STREAM).detach())) as stream:
-            stream.socket.connect(f"\0{app.celeriac_writes}")
+            stream.socket.connect(f"\0{app.celeriac_writes}")  # the messenger's abstract Unix socket
             stream.send((name, str(task_id), [tuple(write) for write in writes]))
             if stream.receive() is None:
                 raise ConnectionResetError

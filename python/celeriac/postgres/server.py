@@ -30,7 +30,7 @@ class Server:
         self.is_calling = False
         #: Whether its database is about to be dropped.
         self.is_retired = False
-        self.has_logged_in = False
+        self.has_logged_in = False  # after a first login, a refused one is retried: the password may be changing
         #: When the last attempt to connect has failed, and why.
         self.failure = (-math.inf, "")
 
@@ -68,7 +68,7 @@ class Server:
         """Connects unless it is connected, and returns whether no pooler is in between."""
         with self.turn():
             link = self.link if self.is_calling else self.open_link()
-            return link is not None and link.process is not None
+            return link is not None and link.process is not None  # a pooler hides the server's process id
 
     def close_if_unused(self) -> None:
         if not self.users and self.lock.acquire(blocking=False):

@@ -1,7 +1,8 @@
 """Loads, saves and removes a resumable task's checkpoints, its *record*. The store may fail, and have other writers.
 
 A *call* is one send of a task, with all its messages: the original, retries and handovers. `message.number` orders
-them. A *final* record is that of a call that has ended. It expires like a result.
+them. A *final* record is that of a call that has ended. It expires like a result. A record's `call`
+is a digest of the task's id, name and arguments, and its `sender` tells calls with the same digest apart.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from .run import logger
 from .store import Store
 from .transactions import django_connections
 
-#: The seconds between two writes of a cursor.
+#: The seconds between two writes of a cursor, a loop's position.
 INTERVAL = 2.0
 
 
@@ -62,6 +63,7 @@ class Saver:
                     source = message.failed_id
                     found, has_ended = self.store.read(source)
                 break
+            # The read has failed. Waiting is useless without an earlier run, or if no other process shares the store.
             if message.is_first or not self.store.is_shared:
                 return message.new_record()
             while_waiting()
@@ -91,7 +93,7 @@ class Saver:
             sender = {"sender": message.token} if message.token else {}
             return {**found, **sender, "call": message.call}
         text = f"has {reason}, so it starts from the beginning"
-        if not found and not message.is_original:
+        if not found and not message.is_original:  # a retry or a handover
             self.warn(text)
         elif not message.is_first:  # it may only have been prefetched, or have retried with other arguments
             logger.warning("Task %s %s", message.label, text)

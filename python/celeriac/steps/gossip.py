@@ -50,7 +50,7 @@ class Gossip(gossip.Gossip):
         for method in MESSENGERS_METHODS:
             if getattr(type(self), method) is not getattr(gossip.Gossip, method):
                 raise Unsupported(f"it overrides Gossip.{method}, which the worker does not call")
-        previous = c._gossip
+        previous = c._gossip  # `c` is the consumer, which creates an instance when the app first uses `c.gossip`
         # Without `without_gossip`, Celery would import the broker's library to see whether it is compatible.
         super().__init__(c, without_gossip=True, **options)
         self.enabled = not without_gossip
@@ -75,7 +75,7 @@ class Gossip(gossip.Gossip):
         for name in ("on", "state", "update_state", "members", "election_handlers", "event_handlers", "subscriptions"):
             setattr(self, name, getattr(previous, name))
         self.event_handlers.subscribe = self.subscribe
-        if self.election_handlers.get("task") == previous.call_task:
+        if self.election_handlers.get("task") == previous.call_task:  # Celery's default handler
             self.election_handlers["task"] = self.call_task
         previous.enabled = False
 

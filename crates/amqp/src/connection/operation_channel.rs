@@ -60,12 +60,12 @@ impl OperationChannel {
     }
 
     pub(super) async fn declare_exchange(&self, exchange: &Exchange) -> Result<(), Error> {
-        self.declare(method::declare_exchange(exchange, false, self.no_wait)?).await
+        self.declare(method::declare_exchange(exchange, /* passive */ false, self.no_wait)?).await
     }
 
     /// Fails with [`Error::NotFound`] unless the exchange exists. The declaration is passive, so it creates nothing.
     pub(super) async fn find_exchange(&self, exchange: &Exchange) -> Result<(), Error> {
-        self.declare(method::declare_exchange(exchange, true, self.no_wait)?).await
+        self.declare(method::declare_exchange(exchange, /* passive */ true, self.no_wait)?).await
     }
 
     pub(super) async fn declare_queue(&self, queue: &Queue) -> Result<(), Error> {

@@ -31,7 +31,6 @@ use crate::wire::method::{self, Method};
 /// How long the broker may take to close the channel. The program then continues.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The channel of a session, with its consumers.
 pub(super) struct ConsumingChannel {
     /// `None` once the session is closed.
     channel: RwLock<Option<Channel>>,
@@ -143,7 +142,7 @@ impl ConsumingChannel {
         let (set, consumed) = join(OptionFuture::from(qos), consume).await;
         let deliveries = set.transpose().and(consumed)?;
         let (draining, drained) = oneshot::channel();
-        // The credit counts what the broker may still send to this consumer, which needs a limit of its own.
+        // The credit counts what the broker may still send to this consumer. It gets 0 without a limit of its own.
         let credit = Arc::new(Credit::new(if subscription.no_ack || limits.is_shared { 0 } else { limit }));
         let consumer =
             Consumer { tag, queue: name.clone(), limit, exempt: 0, credit: credit.clone(), drained };
@@ -174,7 +173,7 @@ impl ConsumingChannel {
 
     /// Cancels a consumer, and waits until its last delivery is in the inbox.
     async fn end(&self, consumer: Consumer) -> Result<(), Error> {
-        let cancel = method::cancel(&consumer.tag, false)?;
+        let cancel = method::cancel(&consumer.tag, /* no_wait */ false)?;
         self.ask("basic.cancel", async |channel| channel.call(cancel).await).await?;
         let _ = consumer.drained.await;
         Ok(())
@@ -242,8 +241,7 @@ impl ConsumingChannel {
         Ok(())
     }
 
-    /// Changes how many deliveries of each consumer do not count towards the limit, such as tasks that wait for their
-    /// ETA.
+    /// Changes how many deliveries of each consumer do not count towards the limit, such as tasks with an ETA.
     pub(super) async fn exempt(&self, changes: Vec<(Arc<str>, isize)>) -> Result<(), Error> {
         let mut limits = self.limits.lock().await;
         let mut changed: Vec<&str> = Vec::new();
@@ -272,7 +270,8 @@ impl ConsumingChannel {
         }
         let methods = settlements.iter().map(|settlement| self.method_for(*settlement));
         self.channel.read().await.as_ref().ok_or_else(closed)?.send(methods)?;
-        // Only `AckThrough` shows that all deliveries of an ended consumer are settled.
+        // A consumer that the broker has ended is cancelled only once its deliveries are settled. Only `AckThrough`,
+        // which covers all tags up to its own, shows that.
         if self.queues.have_ended.load(Ordering::Relaxed) {
             for settlement in settlements {
                 if let Settlement::AckThrough(tag) = *settlement {
@@ -287,12 +286,12 @@ impl ConsumingChannel {
     fn method_for(&self, settlement: Settlement) -> Method {
         match settlement {
             // `Keep` would acknowledge without freeing the place. AMQP cannot do that, so callers never use it.
-            Settlement::Ack(tag) | Settlement::Keep(tag) => method::ack(tag, false),
-            Settlement::AckThrough(tag) => method::ack(tag, true),
+            Settlement::Ack(tag) | Settlement::Keep(tag) => method::ack(tag, /* multiple */ false),
+            Settlement::AckThrough(tag) => method::ack(tag, /* multiple */ true),
             // `basic.reject` counts towards a quorum queue's delivery limit. Since RabbitMQ 4.3, `basic.nack` does not.
             Settlement::Requeue(tag) if lock(&self.failed).remove(&tag) => method::reject(tag, true),
-            Settlement::Requeue(tag) => method::requeue(tag, false),
-            Settlement::Reject(tag) => method::reject(tag, false),
+            Settlement::Requeue(tag) => method::requeue(tag, /* multiple */ false),
+            Settlement::Reject(tag) => method::reject(tag, /* requeue */ false),
         }
     }
 
@@ -329,9 +328,9 @@ impl ConsumingChannel {
     async fn requeue_and_close(&self, channel: Channel) -> Result<(), Error> {
         let consumers = std::mem::take(&mut *self.queues.lock());
         for consumer in consumers.into_values().flat_map(Consumers::into_all) {
-            channel.send([method::cancel(&consumer.tag, true)?])?;
+            channel.send([method::cancel(&consumer.tag, /* no_wait */ true)?])?;
         }
-        channel.send([method::requeue(0, true)])?;
+        channel.send([method::requeue(0, /* multiple */ true)])?; // the tag 0 means all
         channel.close().await
     }
 }

@@ -43,7 +43,7 @@ pub(super) fn global(mut app: AppBuilder, options: &Given) -> Result<AppBuilder,
     Ok(app)
 }
 
-/// Builds the app again with the environment and with `words`, the options that stand before a command.
+/// Builds the app again with the environment and with `words`, the *global* options, which stand before a command.
 ///
 /// # Errors
 /// When an option or a setting is invalid.
@@ -153,7 +153,6 @@ pub fn autoscale_keepalive() -> Result<Duration, Error> {
     Ok(seconds("AUTOSCALE_KEEPALIVE")?.unwrap_or(Duration::from_secs(30)))
 }
 
-/// A time from a variable of the environment.
 fn seconds(name: &str) -> Result<Option<Duration>, Error> {
     let Some(seconds) = number::<f64>(name)? else { return Ok(None) };
     let wrong = |_| Error::Usage(format!("{name}: expected a number of seconds, 0 or more, not {seconds}"));

@@ -79,7 +79,7 @@ impl Options {
         app: Option<&str>,
         queues: Option<&[String]>,
     ) -> Result<(), Error> {
-        let console = Console::new(true, false);
+        let console = Console::new(/* no_color */ true, /* quiet */ false);
         let entries = entries(connection, app).await?;
         let (operation, Chosen { name, format }) = match &self.command {
             Command::List(format) => {
@@ -109,7 +109,7 @@ impl Options {
 
 /// The entries of one app, or of all. An app with a scheduler class of its own has none in the broker, and gets a note.
 async fn entries(connection: &dyn Connection, app: Option<&str>) -> Result<Vec<Listed>, Error> {
-    let mut apps = operations::apps(connection).await?;
+    let mut apps = operations::apps(connection).await?; // each with its own scheduler class, if any
     if let Some(app) = app {
         apps = [(app.to_owned(), apps.remove(app).flatten())].into();
     }

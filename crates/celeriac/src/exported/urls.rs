@@ -45,8 +45,7 @@ impl Secrets {
         hidden
     }
 
-    /// Returns the name of the variable for a secret. If the name has another value already, it gets `_2`, `_3` and so
-    /// on.
+    /// Returns the name of the variable for a secret. A name that has another value already gets `_2`, `_3` and so on.
     fn variable(&mut self, prefix: &str, name: &str, value: &str) -> String {
         let base = format!("{prefix}_{name}")
             .replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")

@@ -39,12 +39,10 @@ impl Roster {
         self.digest
     }
 
-    /// The number of members.
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether there is no member.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -60,7 +58,6 @@ impl Roster {
         self.classic > 0
     }
 
-    /// The member with a hostname.
     pub fn member(&self, hostname: &str) -> Option<&Arc<Member>> {
         self.members.get(hostname)
     }
@@ -75,7 +72,6 @@ impl Roster {
         self.member(hostname).is_some_and(|member| member.node == Some(node))
     }
 
-    /// The hostname of a node.
     pub(super) fn hostname(&self, node: NodeId) -> Option<Arc<str>> {
         self.iter().find(|member| member.node == Some(node)).map(|member| member.hostname.clone())
     }

@@ -31,7 +31,7 @@ pub(super) struct Sqlite {
     path: PathBuf,
     /// The value of `PRAGMA synchronous`.
     synchronous: &'static str,
-    /// Its value for a request that stores tasks. The broker then forgets them, so a power cut must not undo the write.
+    /// Its value for a request with *offers*, tasks to store. The broker forgets them, so a power cut must not undo it.
     with_offers: &'static str,
     connection: Arc<Mutex<Option<Open>>>,
 }
@@ -103,7 +103,8 @@ impl Backend for Sqlite {
         .await
     }
 
-    /// The name that a machine uses for its broker in place of `own`. The column `kept` says when that record expires.
+    /// Stored tasks carry a name of their broker. This returns the name that a machine has adopted in place of `own`,
+    /// which follows from its hostname. The table's columns are `own`, `name`, and `kept`, when the row expires.
     async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
         if !self.exists().await {
             return Ok(None);

@@ -115,7 +115,7 @@ impl<'a> Selection<'a> {
                 "Left out {} of other apps, or of queues that this app does not name: {}. Name its further queues \
                  with --queue. With -b URL instead of the app, the command reaches all tasks.",
                 counted(self.foreign.len() as u64, "task"),
-                printable(&cut(&queues, 500), false)
+                printable(&cut(&queues, 500), /* has_lines */ false)
             )
         })
     }
@@ -124,7 +124,7 @@ impl<'a> Selection<'a> {
     pub(super) fn check_ids(&self) -> Result<(), Error> {
         let missing = self.ids.iter().filter(|id| !self.selected.contains(**id));
         let missing = Vec::from_iter(missing.map(|id| id.as_str()).collect::<BTreeSet<_>>());
-        let ids = printable(&missing.join(", "), false);
+        let ids = printable(&missing.join(", "), /* has_lines */ false);
         let task = if self.foreign.is_empty() { "task" } else { "task of this app" };
         let reason = format!("no {task} is kept with the id {ids}; see `failed list`");
         missing.is_empty().then_some(()).ok_or(Error::Refused(reason))

@@ -127,8 +127,9 @@ impl Carried {
         if self.marks.is_replicated || self.marks.timeline == now.timeline {
             acknowledged.extend(provisional);
         }
-        // A `failed` task may have failed because the server was away, and then runs again. A lapsed lease alone does
-        // not rule that out, since behind a pooler a restart looks the same. So the mark must be unchanged too.
+        // A `failed` task may have failed because the server was away, and then runs again. It is acknowledged only if
+        // the server stayed up: the lease has lapsed, with no broken connection, and the mark is unchanged, since
+        // behind a pooler a restart looks like a lapse too.
         if self.has_lapsed && self.marks.mark == now.mark {
             acknowledged.extend(failed);
         }

@@ -178,8 +178,7 @@ impl TaskHeaders {
     }
 }
 
-// Where Python sends None, clients in other languages may send "", 0, false or []. All of these are false in
-// Python.
+// Where Python sends None, clients in other languages may send "", 0, false or []. All of these are false in Python.
 
 fn text(field: &str, value: Value) -> Result<Option<String>, TaskError> {
     match value {

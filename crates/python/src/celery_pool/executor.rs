@@ -1,4 +1,7 @@
 //! Implements the worker's `Executor` for the pool in which Celery's own classes run the tasks in Python.
+//!
+//! A *strategy* is Celery's handler of a task's messages (`Task.Strategy`). A task's own strategy gets each request at
+//! once, without a slot. A *token* is the number of a request.
 
 use async_trait::async_trait;
 use celeriac_protocol::{Map, Value};
@@ -76,7 +79,7 @@ impl Executor for CeleryPool {
 
     async fn idle(&self) {
         let _ = self.load.subscribe().wait_for(|load| *load == 0).await; // `self` is the sender
-        let mut settling = self.settling.subscribe();
+        let mut settling = self.settling.subscribe(); // tasks that have left their slots, and still write
         let _ = settling.wait_for(|count| *count == 0).await;
     }
 

@@ -77,8 +77,7 @@ impl Stacks {
     }
 }
 
-/// Adds a process that has connected, and forgets those that have disconnected. A locked one is being asked, so it
-/// stays.
+/// Adds a process that has connected, and forgets disconnected ones. A locked one is being asked, so it stays.
 async fn register(socket: UnixStream, reporters: Weak<Reporters>) -> Option<()> {
     let (pid, reporter) = Reporter::greet(socket).await?;
     let reporters = reporters.upgrade()?;

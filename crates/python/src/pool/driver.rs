@@ -1,5 +1,5 @@
 //! Runs the pool: carries out what the scheduler decides, and waits for timers, children and the main process. A *job*
-//! is a request as a child gets it, and a *token* is its number.
+//! is a request as a child gets it, and a *token* is its number. A *child* is a process that runs jobs.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +18,6 @@ use super::scheduler::Action;
 use super::state::{SharedState, State};
 use crate::host::{Child, Event, Events, HostError, MainProcess, Received, Signal, stacks};
 
-/// Connects the scheduler with the processes.
 pub(super) struct Driver {
     pub kind: Kind,
     pub state: Arc<SharedState>,
@@ -67,7 +66,7 @@ impl Driver {
     }
 
     /// Submits the requests that wait for the receivers of `task_received`. The main process handles its messages in
-    /// order, so the answer to a ping shows that these receivers have run.
+    /// order, so the answer to a ping shows that these receivers have run for a *batch*, the requests announced so far.
     pub(super) fn wait_for_receivers(self: &Arc<Self>) {
         let Some(batch) = self.state.lock().announced.end_batch() else { return };
         let (driver, handled) = (self.clone(), self.main.ping());
@@ -122,7 +121,8 @@ impl Driver {
         }
     }
 
-    /// Asks for the stack of a job that has reached its hard time limit, before the job is ended.
+    /// Asks for the stack of a job that has reached its hard time limit, before the job is ended. In a *shared* pool,
+    /// one child runs all jobs at once.
     async fn locate(self: Arc<Self>, token: Token, info: Arc<RequestInfo>) {
         let (pid, id) = (info.progress.pid().unwrap_or(0), &info.headers.id);
         let timeout = if self.kind.is_shared() { stacks::TIMEOUT } else { stacks::TIMEOUT_BEFORE_KILL };
@@ -170,6 +170,7 @@ impl Driver {
                 if !matches!(error, HostError::Gone) {
                     tracing::error!("Cannot start a child process: {error}");
                 }
+                // The child has no running jobs, and has begun none.
                 self.state.lock().scheduler.ended(id, &[], 0, Instant::now());
                 self.turn();
             }
@@ -188,7 +189,7 @@ impl Driver {
 
     /// Handles the messages of a child until it has ended, and then those that it has left behind.
     async fn follow(self: &Arc<Self>, id: ChildId, child: Arc<Child>, mut exited: oneshot::Receiver<i32>) {
-        // Only adaptive delivery sends jobs ahead, and only it batches acknowledgements.
+        // Only adaptive delivery sends jobs to a child that is still busy, and only it batches acknowledgements.
         let acks_at_once = !self.state.lock().scheduler.sends_ahead;
         let status = loop {
             let mut next = std::pin::pin!(child.receive());

@@ -39,6 +39,7 @@ async fn carry_out(queries: &Queries, repair: &Repair) -> Result<Option<String>,
             let requeued = reap_owner(connection, owner, last_seen).await?;
             requeued.map(|count| format!("{owner}: {count} messages are back in their queues"))
         }
+        // A registered owner keeps its leases. In `owners`, each name is followed by the time of its last heartbeat.
         Repair::RequeueLeases(owner)
             if queries.owners().await?.iter().step_by(2).any(|known| known == owner) =>
         {
@@ -46,7 +47,7 @@ async fn carry_out(queries: &Queries, repair: &Repair) -> Result<Option<String>,
         }
         Repair::RequeueLeases(owner) => {
             let leases = leases_of(client, owner).await?;
-            let count = requeue(connection, leases, None).await?;
+            let count = requeue(connection, leases, /* limit */ None).await?;
             Some(format!("{owner}: {count} messages are back in their queues"))
         }
         Repair::RemoveOwner(owner) => {

@@ -1,5 +1,6 @@
 //! The leases, rows and notes of [ledgers](celeriac_broker::ledger). *Rows* are a ledger's keys and values. A lease has
-//! the token and the deadline of its `holder`, and of the process that is `next`.
+//! the token and the deadline of its `holder`, and of the process that is `next`. The table `celeriac_ledger_row` has
+//! the columns (ledger, key, value), and `celeriac_ledger` has (name, expires, holder, holder_until, next, next_until).
 
 use celeriac_broker::ledger::polled::Lease;
 use celeriac_broker::ledger::{Leave, MAX_NOTES, Note, Rows, UNUSED};
@@ -13,8 +14,8 @@ fn notes_of(ledger: &str) -> String {
 }
 
 impl Transaction<'_> {
-    /// Stores a note, and drops the oldest beyond [`MAX_NOTES`]. `Leave::IfRead` stores it only if a process has read
-    /// or left notes of this ledger before.
+    /// Stores a note, and drops the oldest beyond [`MAX_NOTES`]. A repeated text keeps the later time. `Leave::IfRead`
+    /// stores the note only if a process has read or left notes of this ledger before.
     pub(crate) fn leave_note(&self, ledger: &str, note: &Note, when: Leave) -> rusqlite::Result<()> {
         let notes = notes_of(ledger);
         let count = "SELECT count(*) FROM celeriac_ledger_row WHERE ledger = ?1";

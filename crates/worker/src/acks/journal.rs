@@ -28,9 +28,8 @@ pub(super) static SPOOL: Spool = Spool::new("celeriac-acks");
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Line {
-    /// A message was acknowledged.
     Acknowledged(MessageKey),
-    /// Several messages have this key.
+    /// Several messages have this key, so it cannot show that one of them has run.
     Twins(MessageKey),
 }
 

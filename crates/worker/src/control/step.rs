@@ -30,8 +30,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first and the longest time between two attempts to open a mailbox that is in use.
 const MAILBOX_RETRY: Duration = Duration::from_millis(500);
 const LONGEST_MAILBOX_RETRY: Duration = Duration::from_secs(8);
-/// The longest ticket that an answer repeats, in bytes: a header that is too large would close the
-/// connection.
+/// The longest ticket that an answer repeats, in bytes: a header that is too large would close the connection.
 const TICKET: usize = 1024;
 /// After this time, later commands may *overtake* a slow one, which goes on in the background. A revoke is overtaken as
 /// soon as it has to wait.
@@ -106,9 +105,8 @@ async fn open(consumer: &Consumer) -> Result<Mailbox, Error> {
     consumer.control_broker().listen(&topology).await
 }
 
-/// Whether the mailbox is exclusive to another connection or has other options (errors 405 and 406). It may
-/// be the one of this worker's earlier connection: the broker deletes it when it notices that the connection
-/// is lost.
+/// Whether the mailbox is exclusive to another connection or has other options (errors 405 and 406). It may be the one
+/// of this worker's earlier connection: the broker deletes it when it notices that the connection is lost.
 fn is_taken(error: &Error) -> bool {
     matches!(error, Error::AccessRefused { .. } | Error::Precondition(_)) && !error.is_recoverable()
 }
@@ -174,6 +172,7 @@ async fn accept(consumer: &Consumer, commands: &Commands, delivery: &Delivery) -
         }
     };
     consumer.traffic.received(&format!("control.{}", commands.known(&request.method)));
+    // The keeper stores revokes and pauses for workers that start later, and takes the requests that are its own.
     let request = commands.keeper.hear(consumer, request, &delivery.message)?;
     request.is_for(consumer.hostname()).then_some((request, foreign))
 }
@@ -191,8 +190,7 @@ async fn handle(
     let Request { method, arguments, ticket, reply_to, destination, .. } = request;
     let shown = ticket.as_deref().map_or("none", cut);
     tracing::debug!("pidbox received method {} [ticket:{shown}]", cut(&method));
-    // Only some workers answer a `hello`. An answer has all revoked ids, which is too expensive if nobody
-    // needs it.
+    // Only some workers answer mingle's `hello`. An answer has all revoked ids, too expensive if nobody needs them.
     let is_unanswered = method == "hello"
         && (has_expired(&delivery.message)
             || (destination.is_none() && !answers_hello(consumer, &arguments)));
@@ -208,6 +206,7 @@ async fn handle(
             reply(consumer, &reply_to, ticket, outcome, foreign).await;
         }
     };
+    // A command `is_own` if the program has registered it, which replaces a built-in one of that name.
     if is_unanswered && !commands.is_own(method) {
         answer(inspect::learn_from_hello(consumer, &arguments).map(|()| Value::Null)).await;
     } else if PAUSING.contains(&method) && !commands.is_own(method) && !is_broadcast {
@@ -236,8 +235,7 @@ fn answers_hello(consumer: &Consumer, arguments: &Map) -> bool {
     consumer.cluster.answers_hello(consumer.hostname(), watched(arguments), has_ids, settings.gossip_watchers)
 }
 
-/// Sends an answer. It only goes to the exchange for answers: publishing to a missing exchange would close
-/// the channel.
+/// Sends an answer. It only goes to the exchange for answers: publishing to a missing exchange would close the channel.
 async fn reply(
     consumer: &Consumer,
     reply_to: &ReplyTo,

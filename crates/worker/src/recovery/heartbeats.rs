@@ -48,12 +48,11 @@ impl Heartbeats {
         closings != lock(&self.written).closings
     }
 
-    /// Whether the last write has failed.
     pub(super) fn are_failing(&self) -> bool {
         lock(&self.written).has_failed
     }
 
-    /// Whether the next one needs a new mark, and perhaps a new connection.
+    /// Whether the next heartbeat needs a new mark, and perhaps a new connection.
     pub(super) fn need_mark(&self) -> bool {
         lock(&self.written).marked_at.is_none_or(|at| at.elapsed() > RENEWAL)
     }
@@ -62,12 +61,12 @@ impl Heartbeats {
         lock(&self.written).marked_at = None;
     }
 
-    /// When a worker with open records owes the next one. `None` before the first.
+    /// When a worker with open records owes the next heartbeat. `None` before the first.
     pub(super) fn next_pulse(&self) -> Option<Instant> {
         lock(&self.written).written_at.map(|at| at + pulse(self.log.settings.lost_after))
     }
 
-    /// Returns false if one is due, and is not written.
+    /// Returns false if a heartbeat is due, and is not written.
     pub(super) async fn write_if_due(&self) -> bool {
         !self.is_due() || self.write(Entry::Heartbeat).await
     }
@@ -77,7 +76,7 @@ impl Heartbeats {
         let worker = self.log.worker.clone();
         let starts = |heartbeat| Entry::Starts { worker, heartbeat, records, redelivered };
         if self.log.records().are_few() || self.is_pulse_due() {
-            self.log.records().update();
+            self.log.records().update(); // closes the records that the log no longer needs
             self.write(|heartbeat| starts(Some(heartbeat))).await;
         } else if self.log.write(&starts(None)).await.is_err() {
             lock(&self.written).has_failed = true;
@@ -160,8 +159,8 @@ impl Heartbeats {
         if !is_empty {
             return self.is_pulse_due() || is_draining != lock(&self.written).was_draining;
         }
-        // A write that got no answer may still arrive, and reopen a closed record. The judge ignores it only while it
-        // remembers a later heartbeat, so heartbeats go on meanwhile.
+        // A *straggler*, a write that got no answer, may still arrive and reopen a closed record. The judge ignores it
+        // only while it remembers a later heartbeat, so heartbeats go on meanwhile, three times as often as needed.
         let is_older = |age| lock(&self.written).written_at.is_none_or(|at| at.elapsed() >= age);
         log.may_have_stragglers()
             && log.settings.lost_after.is_some_and(|silence| is_older(silence.min(REMEMBERED) / 3))

@@ -34,7 +34,7 @@ class Greenlets(Threads):
         self.waiting: set[int] = set()  # the tokens, or numbers, of the jobs that have not begun
         self.running: dict[int, GreenJob] = {}
         self.by_greenlet: dict[Any, GreenJob] = {}
-        self.prepared: set[str] = set()
+        self.prepared: set[str] = set()  # the names of the tasks whose functions `track_body` has wrapped
 
     def start(self, processes: Processes) -> None:
         plugins.install()
@@ -46,6 +46,7 @@ class Greenlets(Threads):
         return greenlet.getcurrent() in self.by_greenlet
 
     def follow_backend(self, backend: Any) -> None:
+        """Has the current job close the connections of a Redis backend that its task has created."""
         self.by_greenlet[greenlet.getcurrent()].connections.append(OwnConnections(backend, self.library.spawn))
 
     def update_tasks(self) -> None:
@@ -57,6 +58,7 @@ class Greenlets(Threads):
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
         self.page = child.page_of(page)
+        # If the signal arrives during a call to the messenger, the handler waits for the end of that call.
         platforms.signals["SIGURG"] = lambda *_: calls.outside_of_calls(self.interrupt)
         self.library.spawn(self.read_jobs)
 

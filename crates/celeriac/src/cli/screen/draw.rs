@@ -152,7 +152,6 @@ fn draw_popup(popup: &mut Popup, frame: &mut Frame) {
     frame.render_widget(Paragraph::new(popup.lines(inner.width, inner.height)), inner);
 }
 
-/// One line about a task.
 fn summary(task: &Task) -> String {
     let words =
         task.info().iter().map(|(key, value)| format!("{key}={}", pretty::text(value))).collect::<Vec<_>>();

@@ -29,23 +29,21 @@ use crate::membership::action::Action;
 use crate::membership::context::Context;
 use crate::membership::message::{Key, Message};
 
-/// Seconds in which a leader has to answer a probe that the broker has delivered.
+/// Seconds in which a leader has to answer a probe that the broker has accepted.
 const ANSWER_TIMEOUT: f64 = 1.0;
-/// The answer may take this many times as long as the probe took to the broker: a slow broker is slow both
-/// ways.
+/// The answer may take this many times as long as the probe took to the broker: a slow broker is slow both ways.
 const ANSWER_FACTOR: f64 = 3.0;
 /// Seconds in which the broker has to accept a probe. While nothing can be published, nobody can lead.
 const PUBLISH_TIMEOUT: f64 = 10.0;
 /// Seconds in which a broker that is not busy answers a probe.
 const SOON: f64 = 0.1;
 
-/// The state of the search.
 #[derive(Debug)]
 pub(crate) struct Search {
     pub(super) step: Step,
     /// When the last probe was sent.
     probed: f64,
-    /// The broker has delivered the last probe.
+    /// Whether the broker has accepted the last probe to the leader. That need not mean that a leader has received it.
     pub(super) is_delivered: bool,
     /// When the first of the probes was sent that have had a receiver, and no answer.
     unanswered_since: Option<f64>,

@@ -42,7 +42,8 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     let (monitor, range, now) = (&site.monitor, Range::named(query.get("range")), now());
     let counts = monitor.history.counts();
     // Reads the totals of each bar, the times with missing events, and the facts for the findings at the top. The
-    // searches need no timeout, because they have no text.
+    // searches begin at the newest task (`i64::MAX`), and need no timeout (`ZERO`), because they have no text.
+    // `OF_A_KIND` is the most findings of one kind that the page shows.
     let read = move |db: &rusqlite::Connection| {
         let first = range.first_minute(now);
         let unknown = Filter(vec![Term::State(vec![TaskState::Unknown]), Term::Since(now - 3600.0)]);
@@ -72,7 +73,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     let live = monitor.live();
     let sum = |part: fn(&Totals) -> i64| periods.iter().map(part).sum::<i64>();
     let (succeeded, failed) = (sum(|totals| totals.succeeded), sum(|totals| totals.failed));
-    // The value and the remark of a tile with a mean duration.
+    // The value and the remark of a tile with a mean duration. A wait is known only for a run with a send time.
     let overall = |part: fn(&Totals) -> Times| {
         let add = |all: Times, one: Times| Times {
             count: all.count + one.count,

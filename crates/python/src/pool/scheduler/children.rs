@@ -1,4 +1,5 @@
-//! The children: starts and retires them until there are as many as there should be.
+//! Starts and retires the *children*, the pool's processes, until there are as many as there should be. A *job* is a
+//! task as a child gets it. A *retiring* child gets no more jobs, and a *dismissed* one was also told to exit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -29,7 +30,6 @@ pub(crate) struct Children {
 }
 
 impl Children {
-    /// For `limit` jobs at once.
     pub(crate) fn new(kind: Kind, limit: usize, startup_timeout: Duration, now: Instant) -> Self {
         let startup = Startup::new(startup_timeout, now);
         Children {
@@ -43,7 +43,6 @@ impl Children {
         }
     }
 
-    /// How many jobs may run at once.
     pub(crate) fn limit(&self) -> usize {
         self.limit
     }
@@ -73,7 +72,7 @@ impl Children {
     /// busy.
     pub(super) fn forked(&mut self, id: ChildId, timers: &mut Timers, now: Instant) {
         if let Some(child) = self.by_id.get_mut(&id).filter(|_| !self.kind.runs_in_main_process()) {
-            child.last_active = now;
+            child.last_active = now; // until the child is up, this is the time of its fork
             timers.insert((self.startup.first_check(now), Timer::CheckStartup(id)));
         }
     }
@@ -123,7 +122,8 @@ impl Children {
         self.by_id.get_mut(&id)
     }
 
-    /// The child that should get the next job: an idle one if there is one.
+    /// The child for the next job: an idle one, or else the one whose jobs should end first. `expected` is the job's
+    /// run time, if that is known to be short.
     pub(super) fn least_loaded(&mut self, expected: Option<Duration>) -> Option<(ChildId, &mut ChildQueue)> {
         let open = self.by_id.iter_mut().filter(|(_, child)| child.has_room(expected, self.limit));
         let child = open.min_by_key(|(_, child)| (!child.jobs.is_empty(), child.expected));

@@ -76,7 +76,6 @@ pub(super) fn weight(bytes: usize) -> usize {
     1 + bytes / 1000
 }
 
-/// Why this worker cannot keep revokes.
 pub(super) fn why_unsupported(consumer: &Consumer) -> Option<&'static str> {
     if !consumer.control_broker().transport.capabilities().ledgers {
         Some("it needs RabbitMQ, Redis, PostgreSQL or SQLite, also as celeriac_control_url")
@@ -90,7 +89,7 @@ pub(super) fn has_inbox(consumer: &Consumer) -> bool {
 }
 
 impl Keeper {
-    /// Takes note of a request to any worker. Returns it, unless it is the answer of the inbox's reader.
+    /// Takes note of a request to any worker. Returns it, unless it is the answer of the inbox's reader (`RECORD`).
     pub(in crate::control) fn hear(
         &self,
         consumer: &Consumer,
@@ -107,7 +106,7 @@ impl Keeper {
             return None;
         }
         let (is_kept, has_inbox) = (is_kept(&request.method), has_inbox(consumer));
-        // An inbox also fills with commands that are not kept.
+        // Only revokes, pauses and resumes are kept, but an inbox also fills with all other commands.
         if is_kept || has_inbox {
             self.grow(message);
         }
@@ -147,7 +146,8 @@ impl Keeper {
         *lock(&self.forgotten) = now();
     }
 
-    /// Stores a revoke again that has run before some earlier commands, if one of these may have forgotten it since.
+    /// Stores a revoke again after a recent forget. A revoke may overtake commands that arrived before it (`order.rs`),
+    /// and a forget by one of these must not undo it.
     pub(in crate::control) fn revoke_again(&self, ids: Value) {
         if self.has_just_forgotten() {
             self.add(Unstored::Own(request("revoke", [("task_id", ids)])));

@@ -42,7 +42,7 @@ pub(super) async fn message_of(consumer: &Consumer, request: Request) -> Result<
         // With a timeout, the header `expires` tells the time of the message.
         let message =
             control.request(request, Duration::from_millis(1)).map_err(|error| error.to_string())?;
-        encode(consumer.codec.as_deref(), message, &consumer.settings.accept, false).await
+        encode(consumer.codec.as_deref(), message, &consumer.settings.accept, /* foreign */ false).await
     };
     encoded.await.map_err(|reason| Error::NotAccepted(format!("cannot encode the revokes: {reason}")))
 }

@@ -46,7 +46,7 @@ struct Table {
     unreported: HashSet<String>,
     /// The number of [`Permit`]s.
     in_use: usize,
-    /// When the last one ended, and for how long it was held.
+    /// When the last permit ended, and for how long it was held.
     last_end: Option<(Instant, Duration)>,
     rejected: Vec<Rejected>,
     ended: Vec<Arc<RequestInfo>>,
@@ -90,12 +90,11 @@ impl Permits {
         }
     }
 
-    /// The number of requests that have one.
+    /// The number of requests that have a permit.
     pub(crate) fn in_use(&self) -> usize {
         lock(&self.table).in_use
     }
 
-    /// When the last one ended, and for how long it was held.
     pub(crate) fn last_end(&self) -> Option<(Instant, Duration)> {
         lock(&self.table).last_end
     }
@@ -139,7 +138,7 @@ impl Permits {
         }
     }
 
-    /// An exchange has failed.
+    /// Notes that an exchange has failed. The store counts as *away* until one succeeds.
     pub(crate) fn doubt(&self) {
         lock(&self.table).is_away = true;
     }
@@ -167,7 +166,8 @@ impl Permits {
         let table = &mut *lock(&self.table);
         let Some(held) = table.by_id.get_mut(id) else { return };
         held.hold.state = state;
-        // By default, a unique task keeps its lock for `RETRY_GAP` seconds after a retry. A long countdown needs more.
+        // By default, a unique task keeps its lock for `RETRY_GAP` seconds after a retry. A countdown of more than half
+        // of that extends the lock, so that the retry has time to pass through the broker.
         if state == HoldState::Retried
             && let Some(info) = held.request.as_ref().filter(|info| info.locks_retries())
             && let wait = f64::from(info.progress.retry_wait.load(Ordering::Relaxed))
@@ -257,8 +257,8 @@ impl Receipt for Permit {
         let (permits, id) = (self.0.permits.clone(), self.0.id.clone());
         AckProbe::Other(Box::new(move || {
             let table = lock(&permits.table);
-            // `Safe` does not wait for the store's reply. If the acknowledgement is lost, the store returns the task
-            // before the judge would fail it.
+            // `Safe` says that a kill of this worker does not undo the acknowledgement. Here it does not wait for the
+            // store's reply: if the acknowledgement is lost, the store returns the task before the judge would fail it.
             if table.is_away || table.unreported.contains(&id) { Transit::Unsent } else { Transit::Safe }
         }))
     }
@@ -276,6 +276,7 @@ impl Drop for Lease {
         table.last_end = Some((Instant::now(), self.since.elapsed()));
         let progress = table.by_id.get(&self.id).and_then(|held| Some(&held.request.as_ref()?.progress));
         // The final state follows from the settlement and from how far the task has come. Unsettled counts as requeued.
+        // `Returned` is `Requeued` without a start, and `Skipped` is `Ended` without a request.
         let state = match (*settled, progress) {
             (_, Some(progress)) if progress.is_handed_over() => HoldState::HandedOver,
             (None | Some(Settled::Requeued), Some(progress)) if progress.started().is_some() => {
