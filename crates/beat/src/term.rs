@@ -19,14 +19,11 @@ const ROWS: usize = 500;
 pub struct Outgoing {
     /// Its queue, or its exchange.
     pub needs: Topology,
-    /// Where it goes.
     pub address: Address,
-    /// The message.
     pub message: Message,
 }
 
 impl Outgoing {
-    /// Puts the parts together.
     pub fn new(needs: Topology, address: Address, message: Message) -> Self {
         Outgoing { needs, address, message }
     }
@@ -127,7 +124,7 @@ impl Term {
         for (outcome, committed) in outcomes.iter_mut().filter(|outcome| outcome.is_ok()).zip(committed) {
             *outcome = committed;
         }
-        // Such a refusal is reported as a lost connection, so that the caller tries the message again.
+        // A refusal that ends the term is reported as a lost connection, so that the periodic task stays due.
         for outcome in outcomes.iter_mut().filter(|_| self.ends_on_refusal) {
             if let Err(error @ Error::AccessRefused { .. }) = outcome {
                 self.end(error);

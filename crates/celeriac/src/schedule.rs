@@ -67,7 +67,8 @@ pub(crate) struct Periodic {
 }
 
 /// Checks and routes all periodic tasks: those of `#[task]` and those of the builder, which win if the names are equal.
-/// Of entries with one name and `destination`, only the newest runs. Those named in `separate` get none, so all run.
+/// Several schedulers may have versions of an entry, and of those with the same `destination` only the newest runs.
+/// Entries named in `separate` (`celeriac_beat_separate`) get no destination, so all their versions run.
 pub(crate) fn resolve(
     declared: &Declared,
     registry: &Registry,

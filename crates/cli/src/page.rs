@@ -72,16 +72,15 @@ const REFUSED: [&str; 3] = ["detach", "uid", "gid"];
 /// The rows of arguments so far, each with the first command that has it.
 type Shown = HashMap<String, String>;
 
-/// The whole page.
 fn page() -> String {
     let mut page = ABOUT.to_owned();
     for (name, about) in described() {
         page += &format!("| `{name}` | {about} |\n");
     }
     page += OTHERS;
-    page += &options(true);
+    page += &options(/* global */ true);
     page += WORKER;
-    page += &options(false);
+    page += &options(/* global */ false);
     let program = parts::command();
     let shown = &mut Shown::new();
     page += &section(&crate::check::options::command(), "check", shown);

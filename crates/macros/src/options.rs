@@ -10,7 +10,6 @@ use syn::{Error, Expr, ExprPath, Ident, Token};
 
 use self::setting::{Kind, Setting};
 
-/// The options of a task.
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) name: Option<TokenStream>,
@@ -61,7 +60,8 @@ const FIELDS: &[(&str, Kind)] = &[
     ("compression", Kind::Text),
 ];
 
-/// Pairs of a limit for the whole cluster, and an option that is valid only together with that limit.
+/// Pairs of a limit for the whole cluster, and an option that is valid only together with that limit. The first three
+/// pairs name each limit once, on which `unknown` relies.
 const LIMITS: [[&str; 2]; 6] = [
     ["concurrency_limit", "concurrency_key"],
     ["global_rate_limit", "global_rate_key"],

@@ -1,4 +1,5 @@
-//! What an operator can do. Each action returns a sentence about its outcome.
+//! What an operator can do. Each action returns a sentence about its outcome. A monitor with a *deployment*, an app and
+//! its queues, may change only what belongs to that. `scope.rs` checks it.
 
 pub(crate) mod queues;
 pub(crate) mod retry;
@@ -90,7 +91,7 @@ impl Action {
             Action::CancelKey(key) => {
                 let filter = Filter { key: Some(key), ..Filter::default() };
                 let mut removal = Removal::new(&monitor.client, limit_store(monitor)?, &filter, Fate::Cancel);
-                removal.run(|| false).await?;
+                removal.run(/* is_stopping */ || false).await?;
                 Ok(removal.report().join(" "))
             }
             Action::Grow(worker) => resize(monitor, worker, "pool_grow", "grows").await,

@@ -6,6 +6,7 @@ use redis::{ErrorKind, RedisError};
 
 /// An error of an open connection.
 pub(crate) fn error(broker: &str, error: &RedisError) -> Error {
+    // *Refused* is a wrong password, permission or certificate. *Misplaced* is a server that cannot serve these keys.
     let reason = error.to_string();
     if is_refused(error) {
         return refusal(broker, error);

@@ -96,6 +96,7 @@ class Lease:
         if term is None or self.link is None:
             return
         self.term, last_runs = term[0], dict(term[1])
+        # The scheduler is behind if a run is later than its knowledge. Without any last runs, `STALE` decides.
         is_behind = max(last_runs.values(), default=now() - STALE * entries.SECOND) > self.current_at
         if not self.current_at or (is_behind and not has_own_store(scheduler)):
             scheduler = self.replace(scheduler)
@@ -108,7 +109,7 @@ class Lease:
         if getattr(scheduler, "_heap", None):
             scheduler._heap = None
         if not isinstance(scheduler, beat.PersistentScheduler):
-            scheduler.sync_every_tasks = 1
+            scheduler.sync_every_tasks = 1  # the class stores its state after each run
         if not self.link.heard.get("publishes"):
             vars(scheduler)["producer"] = capturing(scheduler, self.send)
 

@@ -24,6 +24,7 @@ RECORDED = "Sentry records log lines"
 
 
 def install(app: Any, path: FastPath) -> None:
+    """`path` goes off if the app replaces a function that it `bypasses`. It `is_watched` if Sentry has wrapped one."""
     require_stock(trace, "build_tracer", "fast_trace_task", "info")
     path.bypasses(logging, "_logRecordFactory")
     path.bypasses(trace, "logger")

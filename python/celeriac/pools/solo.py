@@ -28,12 +28,13 @@ class Solo(InMainProcess):
     is_readable = False
 
     def shape(self) -> tuple[int, int]:
-        return 1, 1
+        return 1, 1  # processes, and tasks at once in each
 
     def start(self, processes: Processes) -> None:
         self.send_process_init()
 
     def take_jobs(self, packets: wire.Packets, page: int) -> None:
+        # A task's `SystemExit` ends no process here, so it is reported as an internal error.
         self.jobs = Jobs(packets, child.page_of(page), exit_state="internal")
         guards.install(self.app, packets, self.jobs.page)
         self.pid = os.getpid()
@@ -63,7 +64,7 @@ class Solo(InMainProcess):
         try:
             try:
                 jobs.begin(token)
-                outcome = True, guards.trace_job(*job[1:])
+                outcome = True, guards.trace_job(*job[1:])  # whether the tracer has returned, and its value
             finally:
                 jobs.page[limits.RUNNING] = 0  # no interrupt comes from here on
         except Interrupted:  # the messenger knows the reason, and stores the outcome

@@ -2,6 +2,8 @@
 
 It reports to `uncommitted.py`, and to the run's `Transactions`. An *owner* is a session or a connection. Its *work*,
 the changes in its current transaction, is kept in its attribute `celeriac_work`.
+
+`getattr(owner, name, bool)()` calls a method that not every version has, and is false without it.
 """
 
 from __future__ import annotations

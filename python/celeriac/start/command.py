@@ -39,7 +39,7 @@ def run(given: dict[str, Any]) -> None:
 
 
 def parse(app: Any, given: dict[str, Any]) -> Any:
-    """The context of the command, with the options that the app adds."""
+    """The context of the command, with the options that the app adds. `given["user"]` has the words for those."""
     words = [word for option in command.params for word in words_of(option, given)]
     for kind in ("worker", "preload"):
         # Celery's group has added them if a program runs `check` through it.
@@ -66,7 +66,7 @@ def adjust(values: dict[str, Any], conf: Any, given: dict[str, Any]) -> None:
     for name in ("logfile", "pidfile", "uid", "gid", "umask"):
         values[name] = values[name] or conf.get(f"worker_{name}")
     for name in ("logfile", "pidfile", "statedb"):
-        values[name] = path(name, values[name], [])
+        values[name] = path(name, values[name], [])  # makes text of a `Path`, and uses neither other argument
     # Celery's command expands `%` in these paths, and the worker does so again, so an escaped one is doubled.
     for name in ("pidfile", "statedb") if versions.IS_5_7 else ():
         values[name] = values[name] and values[name].replace("%%", "%%%%")

@@ -43,8 +43,7 @@ pub struct Quirks {
     pub kombu_sends_in_background: bool,
     /// Every version of kombu leaves a rejected message with the broker, which delivers it again.
     pub kombu_keeps_rejected: bool,
-    /// kombu does not tell it when a queue for remote control's replies expires, so each reply gets an expiry of its
-    /// own.
+    /// kombu does not tell it when a queue for remote control's replies expires, so each reply gets its own expiry.
     pub kombu_hides_expiry: bool,
     /// A task waits for its ETA in the broker, so no worker knows of it before.
     pub holds_countdowns: bool,

@@ -32,7 +32,7 @@ pub struct Worker {
     pub control_url: Option<String>,
 }
 
-/// The parts of the report that [`Report`] does not show.
+/// The parts of the main process's report that [`Report`] does not show.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Facts {

@@ -13,7 +13,6 @@ pub enum Input<'a> {
     Event {
         /// The routing key of its message: `worker.heartbeat`.
         routing_key: &'a str,
-        /// The event.
         event: &'a Event,
     },
     /// The time that `Gossip::next_timeout` stated has come.
@@ -45,11 +44,9 @@ pub enum Action {
         /// The number of workers that are remembered.
         limit: usize,
     },
-    /// Publish an event.
+    /// Publish an event of the type `kind`.
     Publish {
-        /// Its type.
         kind: &'static str,
-        /// Its fields.
         fields: Map,
     },
     /// An election in which we were a candidate is decided, or was before we heard of it.
@@ -61,10 +58,8 @@ pub enum Action {
         /// The topic and the action to run when we are the winner.
         run: Option<(String, Value)>,
     },
-    /// An election in which we were a candidate was not decided within a minute, or had to make room for
-    /// newer ones.
+    /// An election in which we were a candidate was not decided within a minute, or had to make room for newer ones.
     Expired(String),
-    /// Report something that was refused.
     Refused(GossipError),
 }
 
@@ -74,7 +69,6 @@ pub enum GossipError {
     /// An event of an election is invalid.
     #[error(transparent)]
     Field(#[from] InvalidField),
-    /// The id of an election is too long.
     #[error("an election id has {0} bytes; the limit is 1024")]
     LongId(usize),
     /// This worker is a candidate in too many undecided elections.

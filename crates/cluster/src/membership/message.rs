@@ -51,11 +51,8 @@ pub enum Key {
     Beat,
     /// Everything else for all workers.
     Change,
-    /// The leader.
     Lead,
-    /// All watchers.
     Watchers,
-    /// One worker.
     Node(NodeId),
 }
 
@@ -71,23 +68,21 @@ impl std::fmt::Display for Key {
     }
 }
 
-/// One message. The variants are named after the `type` that is sent.
+/// One message. The variants are named after the `type` that is sent. A field `node` is the sender, `version` is that
+/// of its roster, and `clock` is a logical clock.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Message {
     /// The leader is alive.
     Beat(Beat),
     /// The roster has changed.
     Change(Change),
-    /// The whole roster.
     Snapshot(Snapshot),
     /// A request for a [`Snapshot`], or the answer to a roll call.
     Ask {
-        /// The sender.
         node: NodeId,
     },
     /// The question whether there is a leader. Sent to all, it is a roll call.
     Probe {
-        /// The sender.
         node: NodeId,
     },
     /// A comparison of the sender's revocations with the receiver's.
@@ -99,26 +94,20 @@ pub enum Message {
         /// Task ids, each with its age in seconds.
         ids: Vec<(String, f64)>,
     },
-    /// A candidacy in an election.
     Stand(Stand),
-    /// The result of an election.
     Elected(Elected),
 }
 
 /// The leader's heartbeat to the cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Beat {
-    /// The leader.
     pub node: NodeId,
-    /// Its hostname.
     pub hostname: Arc<str>,
-    /// Its term.
     pub term: u64,
     /// The number of this node's beats, this one included.
     pub seq: u64,
     /// Seconds between its beats.
     pub interval: f64,
-    /// The version of its roster.
     pub version: u64,
     /// The number of members in its roster.
     pub size: usize,
@@ -130,16 +119,13 @@ pub struct Beat {
     pub sure: bool,
     /// The digest of its revocations.
     pub revoked: u64,
-    /// Its logical clock.
     pub clock: u64,
 }
 
 /// Changes of the roster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Change {
-    /// The leader.
     pub node: NodeId,
-    /// Its term.
     pub term: u64,
     /// The version of the roster after all steps. Each raises it by one.
     pub version: u64,
@@ -147,16 +133,13 @@ pub struct Change {
     pub steps: Vec<MemberChange>,
 }
 
-/// The whole roster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Snapshot {
     /// The leader, or the one that has just stepped down.
     pub node: NodeId,
-    /// Its term.
     pub term: u64,
-    /// The version of the roster.
     pub version: u64,
-    /// The members in the order of their numbers.
+    /// The members in the order of their joining.
     pub members: Vec<Arc<Member>>,
     /// The last departures, oldest first, each with the version that it led to.
     pub departures: Vec<(u64, Departure)>,
@@ -165,13 +148,11 @@ pub struct Snapshot {
 /// A comparison of revocations.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Compare {
-    /// The sender.
     pub node: NodeId,
     /// Whether the sender is starting. The leader then also sends it a beat, so that it knows who leads.
     pub starts: bool,
     /// The digest of each of the [`BUCKETS`](crate::membership::limits::BUCKETS) buckets.
     pub buckets: Vec<u64>,
-    /// The sender's logical clock.
     pub clock: u64,
 }
 
@@ -194,11 +175,9 @@ pub struct Revokes {
 /// A candidacy in an election.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stand {
-    /// The candidate.
     pub node: NodeId,
     /// The election.
     pub id: String,
-    /// Its topic.
     pub topic: String,
     /// The candidate's logical clock when it became one. The lowest wins.
     pub clock: u64,
@@ -224,7 +203,6 @@ pub struct Elected {
 /// A body that is no valid message; nothing has changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    /// It is not a dict.
     #[error("a cluster message must be a dict, not {0}")]
     NoDict(&'static str),
     /// Its type is unknown, perhaps because a later version sent it.
@@ -235,7 +213,6 @@ pub enum MessageError {
     Field {
         /// The message's type.
         kind: &'static str,
-        /// The field.
         field: &'static str,
     },
 }

@@ -24,8 +24,7 @@ pub(super) struct NotificationLog {
     present: HashMap<Arc<str>, Arc<Member>>,
     /// Those of them that are in no roster: when and why they are reported as gone.
     missing: HashMap<Arc<str>, (f64, Reason)>,
-    /// Reported as gone, but in the roster of a leader that may not know it: when they are reported as
-    /// joined.
+    /// Reported as gone, but in the roster of a leader that may not know it: when they are reported as joined.
     returned: HashMap<Arc<str>, (f64, Arc<Member>)>,
     /// The hostnames and incarnations of the last processes that were reported as gone.
     departed: VecDeque<(Arc<str>, u64)>,

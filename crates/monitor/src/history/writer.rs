@@ -4,7 +4,8 @@
 //! [`Writer::save`] keeps all of them in line. Throughout, `was` is the task's stored state, or `None` for a new task.
 //!
 //! A *label* is the number that stands for a text. A task is *kept* while the broker has its failed message. At its
-//! `check_at`, the monitor asks whether an unfinished task has ended without an event.
+//! `check_at`, the monitor asks whether an unfinished task has ended without an event. A *gap* is a time in which the
+//! monitor has missed events. A `Step` is what one event has changed in its task.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -159,7 +160,8 @@ impl Writer {
         let held: Vec<_> =
             self.db.prepare_cached(sql)?.query_map([&gone.worker], pair)?.collect::<Result<_>>()?;
         // The oldest received tasks may have started in the free slots without an event, so they become unknown. The
-        // others count as returned to their queue, unless events may be missing since their receipt.
+        // others count as returned to their queue, unless events may be missing since their receipt. No event is
+        // missing after `complete_since`, so `f64::MAX` makes a task unknown.
         let running = held.iter().filter(|(_, state)| *state == State::Started as i64).count();
         let mut free = gone.slots.saturating_sub(running as u64);
         let complete_since = timeline::complete_since(&self.db, now)?;
@@ -171,22 +173,20 @@ impl Writer {
             let complete_since = if may_have_started { f64::MAX } else { complete_since };
             task.abandon(&gone.worker, gone.before, gone.has_died, complete_since);
             if task.state() != was {
-                task.check_at = Some(0.0);
+                task.check_at = Some(0.0); // at once
                 self.save(&mut task, Some(was))?;
             }
         }
         Ok(())
     }
 
-    /// Plans a check of the newest pending (0) and retrying (3) tasks, which may have run while the monitor missed
-    /// events.
+    /// Plans a check of the newest pending (0) and retrying (3) tasks, which may have run during a gap.
     pub(crate) fn check_waiting(&mut self, now: f64) -> Result<()> {
         let sql = "UPDATE task SET check_at = ?1 WHERE seq IN (SELECT seq FROM task WHERE state IN (0, 3) ORDER BY seq DESC LIMIT ?2)";
         self.db.execute(sql, params![now, AT_ONCE]).map(drop)
     }
 
-    /// Deletes a batch of old tasks, and other outdated rows and unused labels. Returns whether more old tasks may be
-    /// left.
+    /// Deletes a batch of old tasks, other outdated rows and unused labels. Returns whether more old tasks may be left.
     pub(crate) fn enforce_age(&mut self, now: f64) -> Result<bool> {
         let deleted = self.delete("AND at < ?2", &[&AT_ONCE, &(now - self.limits.seconds)])?;
         timeline::prune(&self.db, now)?;
@@ -263,8 +263,10 @@ impl Writer {
     fn save(&mut self, task: &mut Task, was: Option<State>) -> Result<()> {
         let (name, queue) = (self.label(task.name.as_deref())?, self.label(task.queue.as_deref())?);
         let (worker, error) = (self.label(task.worker())?, self.label(task.exception_type().as_deref())?);
+        // The column `retried` is 1 for a retried task, 2 for a dismissed one, and otherwise 0.
         let retried = if task.retried_as.is_some() { 1 } else { 2 * u8::from(task.is_dismissed) };
         let (state, seq) = (task.state(), was.map(|_| task.seq));
+        // The values of each `INSERT` here are in the order of the table's columns. A `seq` of NULL gets a new number.
         let sql = "INSERT OR REPLACE INTO task VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)";
         let Task { at, is_kept, check_at, .. } = *task;
         let values = params![seq, state as u8, name, queue, worker, error, at, is_kept, retried, check_at];
@@ -321,7 +323,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The number that stands for a text. A missing text is the empty one.
+    /// A missing text has the label of the empty one.
     fn label(&mut self, text: Option<&str>) -> Result<i64> {
         let text = text.unwrap_or_default();
         if let Some(id) = self.labels.get(text) {

@@ -66,7 +66,6 @@ impl Process {
         }
     }
 
-    /// Returns when it has ended.
     pub(crate) async fn ended(&self) {
         match &self.handle {
             Handle::Pidfd(_, pidfd) => drop(pidfd.readable().await),

@@ -29,7 +29,6 @@ use crate::report::settings::policy;
 /// A main process that has set up its worker.
 #[derive(Debug)]
 pub struct Started {
-    /// The main process.
     pub main: MainProcess,
     pub events: Events,
     /// The app's settings, tasks and queues: `python/celeriac/report`.
@@ -153,8 +152,8 @@ async fn greet(
         None => String::new(),
     };
     // Returning closes the lifeline, which would kill a process that still prints why it has failed. So this waits
-    // until it ends or closes the link. With the link it lets go of the lifeline, and may then wait for the messenger
-    // to exit.
+    // until the process ends or closes the link. A process that closes the link gives up the lifeline too, so it is
+    // safe then, and may itself wait for the messenger to exit.
     while next_message(&mut receiver, &process).await?.is_some() {}
     if child.is_some() {
         process.ended().await;

@@ -42,7 +42,7 @@ fn events(actions: Vec<Action>) -> impl Iterator<Item = (String, Map)> {
 
 impl<R: HoldsRequests> AppBackend<R> {
     /// Stores and reports the failure of an invalid or unregistered task, whose message never became a request. With
-    /// `is_last`, the message is not delivered again.
+    /// `is_last`, the message is not delivered again, whatever the task's options say.
     async fn fail(
         &self,
         message: &TaskMessage,
@@ -93,6 +93,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
             // The caller rejects the message when this returns.
             return std::future::pending().await;
         }
+        // `is_final` is false if the worker imitates Celery, or the broker delivers a rejected message again.
         if let Err(error) = self.fail(message, origin, Lost::Unregistered, self.parts.unrun.is_final).await {
             tracing::error!("{}[{}] is not registered: {error}", headers.task, headers.id);
         }
@@ -100,7 +101,7 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
 
     async fn invalid(&self, message: &TaskMessage, origin: &Origin, reason: &str) {
         let headers = &message.headers;
-        if let Err(error) = self.fail(message, origin, Lost::Unreadable(reason), false).await {
+        if let Err(error) = self.fail(message, origin, Lost::Unreadable(reason), /* is_last */ false).await {
             tracing::error!("Cannot store the outcome of {}[{}]: {error}", headers.task, headers.id);
         }
     }
@@ -129,9 +130,8 @@ impl<R: HoldsRequests> Backend for AppBackend<R> {
 
     /// Whether the store has a final state of this task, or `None` if that cannot be found out now.
     async fn has_ended(&self, task: &str, id: &str) -> Option<bool> {
-        // With the pool `solo`, the main process answers only after its current task. If that is the task in question,
-        // it would seem to have ended before the question. So while a task blocks it, the answer comes from the pool's
-        // state.
+        // With the pool `solo`, the main process answers only after its current task, which would then seem to have
+        // ended before the question. So while a task blocks it, the answer is false for that task, else `None`.
         let runs_task = |child: &Child| child.is_main_process() && matches!(child.running(), Ok(Some(_)));
         let mut asked = pin!(self.main.has_ended(task, id));
         loop {

@@ -1,5 +1,6 @@
 //! Follows what the children do: which jobs have started, how they ended, and what is lost with a child. A *job* is a
 //! request as a child gets it, a *token* is its number, and an *answer* is the outcome that the child reports.
+//! `State::started` acknowledges an early task: `at_once`, or else in a batch with others.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,7 +30,6 @@ pub(super) struct ChildTracker {
 }
 
 impl ChildTracker {
-    /// A child has sent a message.
     pub(super) fn message(&self, state: &mut State, id: ChildId, message: Received) {
         match message {
             Received::Up => state.scheduler.children.started(id, Instant::now()),
@@ -42,7 +42,7 @@ impl ChildTracker {
             }
             // The child waits with this early task until its acknowledgement is sent, and is then told to continue.
             Received::Began { token, .. } if !self.kind.is_shared() => {
-                state.started(id, token, true);
+                state.started(id, token, /* at_once */ true);
                 if !state.scheduler.may_await_ack(id, token) {
                     return;
                 }
@@ -58,7 +58,7 @@ impl ChildTracker {
             // Threads and coroutines report each start, because the page can show only one job.
             Received::Began { token, since } => {
                 state.processes.began(id, token, since);
-                state.started(id, token, true);
+                state.started(id, token, /* at_once */ true);
             }
             // The task is about to send its retry, so it needs no verdict if this worker dies.
             Received::Retries(task_id, eta) => {
@@ -76,14 +76,13 @@ impl ChildTracker {
     }
 
     /// Reads the page of a child, to learn which jobs have started or ended. Jobs that wait behind a long one are taken
-    /// back: from the socket if the child has not read them, and otherwise by a *recall*, which asks the child for
-    /// them.
+    /// back: from the socket if the child has not read them, and otherwise by a *recall*, a request to the child.
     pub(super) fn check_progress(&self, state: &mut State, id: ChildId) {
         let Some(child) = state.processes.get(id).cloned() else { return };
         let Ok((running, begun)) = child.progress() else { return };
         let (running, now) = (running.map(|running| running.token), Instant::now());
         for token in state.scheduler.progressed(id, running, begun, now) {
-            state.started(id, token, true);
+            state.started(id, token, /* at_once */ true);
         }
         if state.scheduler.children.has_stuck_jobs(id) {
             state.take_back(id);
@@ -101,6 +100,7 @@ impl ChildTracker {
 
     /// Cleans up after a child has ended and all of its messages are handled. Jobs that it has not begun wait again,
     /// those that it ran are settled as lost, and results that the store has not confirmed are stored again.
+    /// An *unreported* job has finished, but its answer has died with the child.
     pub(super) fn ended(&self, state: &mut State, id: ChildId, child: &Child, status: i32) {
         state.take_back(id);
         self.message(state, id, Received::Done(child.held_replies()));
@@ -109,7 +109,7 @@ impl ChildTracker {
         let begun = child.progress().map_or(0, |(_, begun)| begun);
         let Ended { mut lost, unreported } = state.scheduler.ended(id, &running, begun, Instant::now());
         for token in lost.iter().chain(&unreported) {
-            state.started(id, *token, false);
+            state.started(id, *token, /* at_once */ false);
         }
         let process = state.processes.remove(id);
         // At the end of the worker, children that have not started yet are killed.
@@ -167,8 +167,7 @@ impl ChildTracker {
         let token = answer.token;
         state.processes.answered(id, token);
         if state.scheduler.child_of(token) == Some(id) {
-            // An early acknowledgement waits to be batched while the child has other jobs, since their answers follow
-            // soon.
+            // An early acknowledgement waits for a batch while the child has other jobs, whose answers follow soon.
             let is_last = state.scheduler.assigned(id).nth(1).is_none();
             state.started(id, token, is_last);
         }

@@ -7,8 +7,8 @@ use celeriac_worker::TaskQueue;
 use super::error::ReportError;
 use super::fields::{Fields, shown};
 
-/// Reads the queues to consume, and all that the app knows. With `has_types`, the broker may have another default type,
-/// so an explicit `classic` is kept.
+/// Reads the queues to consume, and all that the app knows. `has_types` says that the broker has types of queues. Its
+/// default may then be another one, so an explicit `classic` stays among the arguments.
 pub(crate) fn read(
     queues: &Fields<'_>,
     has_types: bool,

@@ -86,6 +86,7 @@ impl Polling {
             return sleep_until(self.polled + interval / factor).await;
         }
         // An idle session needs no timer: it polls with the heartbeat that comes within `INTERVAL` of its due time.
+        // `INTERVAL` is the time between a busy worker's heartbeats. An idle worker takes twice as long.
         let interval =
             self.pulse.doze.map_or(interval, |doze| if is_in_line { IN_LINE_INTERVAL } else { doze });
         while self.polled.elapsed() < interval + INTERVAL {
@@ -104,8 +105,9 @@ impl Polling {
             self.is_due = true;
             return Ok(());
         }
-        // Redis deletes an empty list, and a queue's set of consumers goes with the queue. So nothing has changed if
-        // exactly the sets exist. A new list and a deleted queue cancel out, so every second poll omits the sets.
+        // `EXISTS` counts existing keys. Redis deletes an empty list, and a queue's set of consumers goes with the
+        // queue. So the count equals the number of sets unless a message has come or a queue is gone. Both at once
+        // cancel out, so every second poll omits the sets.
         self.counted_queues = is_notified || !self.counted_queues;
         let counted = if self.counted_queues { queues } else { &[] };
         let lists = queues.iter().flat_map(|queue| queue.lists.iter().cloned());

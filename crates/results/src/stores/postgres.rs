@@ -101,6 +101,7 @@ impl ResultStore for PostgresStore {
     }
 
     async fn fetch_part(&self, id: &str) -> Result<TaskMeta, Error> {
+        // The result only passes on to the body of a chord, so values that Rust cannot represent stay JSON text.
         let settings = self.results.settings.for_parts();
         self.read(id, || self.results.fetch(id, &settings)).await
     }
@@ -118,6 +119,7 @@ impl ResultStore for PostgresStore {
     }
 
     async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
+        // `wait` repeats the call while another worker has the claim. It returns `None` if there is no body to call.
         Claim::wait(|| self.chords.count(part, claimant)).await
     }
 

@@ -114,7 +114,7 @@ async fn beat(consumer: &Consumer, input: Input) -> Option<Beat> {
 }
 
 async fn publish(consumer: &Consumer, beat: Beat) -> Option<Published> {
-    let publishing = consumer.events().publish_now(beat.kind.into(), beat.fields, true);
+    let publishing = consumer.events().publish_now(beat.kind.into(), beat.fields, /* mandatory */ true);
     let late = |_| Err(Error::Lost(format!("no confirmation within {STALE:?}")));
     let published = tokio::time::timeout(STALE, publishing).await.unwrap_or_else(late);
     published.inspect_err(|error| tracing::debug!("a heartbeat may not have arrived: {error}")).ok()

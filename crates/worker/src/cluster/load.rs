@@ -50,8 +50,8 @@ async fn ask(consumer: &Consumer) -> Option<Value> {
     let node = consumer.cluster.node.to_string();
     let question = Map::from_iter([("type", Value::from(QUESTION)), ("node", node.into())]);
     let answer = consumer.cluster.expect_load();
-    let encoded = consumer.cluster.exchange.encode_value(&question.into(), false).await;
-    match publish_encoded(consumer, Key::Lead, QUESTION, encoded, true).await {
+    let encoded = consumer.cluster.exchange.encode_value(&question.into(), /* is_large */ false).await;
+    match publish_encoded(consumer, Key::Lead, QUESTION, encoded, /* mandatory */ true).await {
         Ok(Published::Accepted) => answer.await.ok(),
         _ => None,
     }
@@ -94,7 +94,7 @@ impl Loads {
             self.answer = None;
         }
         if let Some(worker) = self.workers.get_mut(event.hostname.as_str()) {
-            worker.update(event, now(), 0.0);
+            worker.update(event, now(), /* lag */ 0.0);
         }
     }
 
@@ -132,7 +132,7 @@ fn row(worker: &Member, now: f64) -> Value {
     vec![ages, worker.clock.into(), worker.active.into(), worker.processed.into(), loadavg.into()].into()
 }
 
-/// Copies a [`row`] into a member. Only the first four numbers of a list count. `None` if the row is invalid.
+/// Copies a [`row`] into a member. `None` if the row is invalid. A member keeps four heartbeats, so lists are cut.
 fn read_row(row: &Value, member: &mut Member, now: f64) -> Option<()> {
     let [ages, clock, active, processed, loadavg, ..] = row.as_list()? else { return None };
     let numbers =

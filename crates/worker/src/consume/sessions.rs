@@ -88,7 +88,8 @@ impl Open {
             );
             self.flusher.abort();
         }
-        // The broker may lack settlements, so the transport's next connection takes them over, if it can.
+        // After a loss (`is_void`) or a failed flush, the broker may lack settlements. The transport's next connection
+        // takes them over, if it can.
         if self.acks.is_void() || !matches!(flushed, Ok(Ok(true))) {
             self.acks.clone().hand_over(&*self.session);
         }
@@ -109,7 +110,7 @@ pub(super) fn watch(
         while let Some(event) = inbox.recv().await {
             match event {
                 Event::Delivery(delivery) => {
-                    drop(acks.deliver(delivery.tag));
+                    drop(acks.deliver(delivery.tag)); // dropping the handle requeues the message
                     let _ = session.unsubscribe(&delivery.queue).await; // a lost session is reported
                 }
                 Event::Cancelled { .. } => {}

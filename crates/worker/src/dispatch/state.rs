@@ -66,11 +66,11 @@ pub(crate) struct Ticket {
     pub(super) was_scheduled: bool,
     /// Whether it comes from the limit store or has waited for its rate limit. Back in its queue, it would wait again.
     pub(super) has_turn: bool,
-    /// Whether its queue has counted several deliveries of it.
+    /// Whether its queue has counted several deliveries of it. It then never becomes [`State::Backlogged`].
     pub is_worn: bool,
     pub acks_late: bool,
     pub is_redelivered: bool,
-    /// Whether it has waited in a worker before.
+    /// Whether an earlier worker has received it and left it to others.
     pub was_passed_on: bool,
     /// Whether it may have started on another worker, so that the judge is asked first.
     pub is_suspect: bool,
@@ -78,6 +78,7 @@ pub(crate) struct Ticket {
     pub runs_alone: bool,
     /// Whether it fails if this worker dies too.
     pub is_last_attempt: bool,
+    /// Whether its body exceeds `MAX_LIGHT_BODY`.
     pub is_large: bool,
     pub can_expire: bool,
     /// Its priority in its queue, lowest first.
@@ -88,7 +89,7 @@ pub(crate) struct Ticket {
 #[derive(Debug, Clone)]
 pub(crate) struct Report {
     pub ticket: Ticket,
-    /// Its new state, if it still counts.
+    /// Its new state, or `None` if the machine no longer counts it in any state.
     pub next: Option<State>,
     /// The name of its queue, if either state is [`State::Writing`].
     pub queue: Option<Arc<str>>,
@@ -99,8 +100,8 @@ impl Ticket {
         self.consumer == 0
     }
 
-    /// Notes that the message is settled. Returns a report the first time: a task with the executor counts on, and any
-    /// other ends.
+    /// Notes that the message is settled. Returns a report the first time: a task with the executor becomes
+    /// `Acknowledged`, and any other leaves the machine.
     pub(crate) fn settle(&mut self) -> Option<Report> {
         let report =
             Report { next: self.state.is_with_executor().then_some(State::Acknowledged), ..self.end() };
@@ -111,7 +112,7 @@ impl Ticket {
         self.state == State::Acknowledged
     }
 
-    /// Notes that the task has left its slot while its writes wait. It counts on only if its message is not settled.
+    /// Notes that the task has left its slot while its writes wait. It leaves the machine if its message is settled.
     pub(crate) fn leave_slot(&mut self) -> Option<Report> {
         let next = (self.state != State::Acknowledged).then_some(State::Writing);
         let report = self.state.is_with_executor().then(|| Report { next, ..self.end() })?;

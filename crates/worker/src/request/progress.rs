@@ -18,7 +18,6 @@ pub enum Stage {
     Scheduled,
     /// It waits for its rate limit or a runner.
     Reserved,
-    /// It runs.
     Active,
 }
 
@@ -43,9 +42,9 @@ pub struct Progress {
     pub(crate) acknowledged: AtomicBool,
     /// [`ABANDONED`], [`RETRIED`], [`SUCCEEDED`], [`HANDED_OVER`], [`FAILED`], [`OTHER`], or 0 before its end.
     outcome: AtomicU8,
-    /// Whether it is a late task that was acknowledged only after its connection was lost. The methods explain the next
-    /// flags.
+    /// Whether it is a late task that was acknowledged only after its connection was lost.
     has_lost_ack: AtomicBool,
+    // The methods that set the following flags explain them.
     is_doubted: AtomicBool,
     has_sent_nothing: AtomicBool,
     is_dropped: AtomicBool,
@@ -253,6 +252,7 @@ impl Progress {
         self.has_lost_ack.store(true, Ordering::Relaxed);
     }
 
+    /// Says that the worker no longer holds the request.
     pub(super) fn dropped(&self) {
         self.is_dropped.store(true, Ordering::SeqCst);
     }

@@ -44,14 +44,12 @@ pub struct Revokes {
     any: AtomicBool,
     ids: Mutex<Revoked>,
     stamps: Mutex<Stamps>,
-    /// The number of changes of the ids.
+    /// The numbers of changes of the ids and of the stamps.
     pub(crate) id_changes: AtomicU64,
-    /// The number of changes of the stamps.
     pub(crate) stamp_changes: AtomicU64,
     /// Is told of undone revokes. The mutex keeps this type `UnwindSafe`.
     on_forget: Mutex<Option<OnForget>>,
-    /// Updates the table of revokes in a broker that has one (PostgreSQL), from which it flags revoked tasks at their
-    /// delivery.
+    /// Updates the broker's table of revokes, if it has one (PostgreSQL). By that, it flags revoked tasks at delivery.
     rows: Mutex<Option<Rows>>,
     /// Only in an app's tests, which may control tokio's clock: one moment, in seconds since 1970 and by that clock.
     test_epoch: Option<(f64, Instant)>,
@@ -65,9 +63,7 @@ pub enum Revocation {
     Id,
     /// A stamp that it carries was revoked.
     Stamp {
-        /// The header of the stamp.
         header: String,
-        /// The revoked value.
         value: Value,
     },
 }
@@ -224,7 +220,7 @@ impl Revokes {
     }
 
     pub(crate) fn change_ids<T>(&self, change: impl FnOnce(&mut Revoked) -> T) -> T {
-        self.look_at_ids(true, change)
+        self.look_at_ids(/* changes */ true, change)
     }
 
     /// Calls `look` with the revoked ids. Set `changes` if it may modify them without changing their number.

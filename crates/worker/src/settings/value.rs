@@ -11,7 +11,6 @@ use super::text;
 /// What `inspect conf` shows instead of a password (`celery/app/utils.py`, `filter_hidden_settings`).
 const MASK: &str = "********";
 
-/// A type of settings.
 pub trait SettingValue: Sized {
     /// What values there are, in words, for the documentation.
     const VALUES: &'static str;

@@ -75,13 +75,13 @@ impl Lanes<'_> {
             let sql = "SELECT id, source, home FROM celeriac_limit_entry WHERE lane = ?1 AND permit IS NULL ORDER BY position";
             for (id, source, home) in db.all(sql, [lane], |row| <(String, String, String)>::try_from(row))? {
                 self.shift(&id, &source, lane, &home)?;
-                self.place(&home, true)?;
+                self.place(&home, /* keeps_turn */ true)?;
             }
         }
         let sql = "DELETE FROM celeriac_limit_lane
                    WHERE name = ?1 AND NOT EXISTS (SELECT 1 FROM celeriac_limit_entry WHERE lane = ?1 AND permit IS NULL)";
         db.change(sql, [lane])?;
-        self.undo_passing(lane)?;
+        self.undo_passing(lane)?; // an entry that has moved ahead of others goes back (`passing.rs`)
         if db.change("UPDATE celeriac_limit_lane SET turn = NULL WHERE name = ?1", [lane])? > 0 {
             // Entries still wait. Look again soon, in case the running task vanishes without reporting its end.
             let sql = "INSERT INTO celeriac_limit_passing (lane, review) VALUES (?1, ?2)";
@@ -90,11 +90,11 @@ impl Lanes<'_> {
         Ok(())
     }
 
-    /// Places the lanes whose time for that has come.
+    /// Places the lanes whose time for that has come, but at most `reviews.0` of them.
     pub(super) fn review(&self) -> Result<()> {
         let sql = "SELECT lane FROM celeriac_limit_passing WHERE review <= ?1 ORDER BY review LIMIT +?2";
         let lanes = self.db.all(sql, params![self.now, CONSTANTS.reviews.0], |row| row.get(0))?;
-        lanes.iter().try_for_each(|lane: &String| self.place(lane, true))
+        lanes.iter().try_for_each(|lane: &String| self.place(lane, /* keeps_turn */ true))
     }
 
     /// Gives a changed lane a turn, if a permit is free. It goes behind all others unless it `keeps_turn`.
@@ -111,6 +111,7 @@ impl Lanes<'_> {
         let sql = "SELECT source, rate, position, concurrency FROM celeriac_limit_entry JOIN celeriac_limit_source ON name = source
                    WHERE lane = ?1 AND permit IS NULL ORDER BY position LIMIT 1";
         let front: Option<(String, String, i64, i64)> = db.one(sql, [lane], |row| row.try_into())?;
+        // An unused lane is deleted. A lane gets a turn only if its front has a free permit. A limit of 0 is no limit.
         match front {
             None if running == 0 => db.change("DELETE FROM celeriac_limit_lane WHERE name = ?1", [lane]),
             Some((source, rate, position, limit)) if limit == 0 || running < limit => {

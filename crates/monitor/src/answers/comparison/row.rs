@@ -66,6 +66,7 @@ impl Side {
 pub(crate) enum Finding {
     Worse,
     MaybeWorse,
+    /// Some runs are [`Counts::unawaited`].
     NotAwaited,
     Better,
     NotRunYet,

@@ -17,7 +17,7 @@ use crate::monitor::Live;
 const DOUBLINGS: u8 = 22;
 
 pub(super) async fn metrics(State(site): Shared) -> impl IntoResponse {
-    site.monitor.note_scrape();
+    site.monitor.note_scrape(); // the monitor counts due tasks only while somebody reads the metrics
     let overdue = site.monitor.history.read(|db| Ok(overdue(db, now())?.len())).await;
     let (live, mut out) = (site.monitor.live(), Exposition::default());
     live.metrics.write(&live.cluster, &mut out);

@@ -48,7 +48,6 @@ struct StateLink {
     is_current: bool,
 }
 
-/// A task in a list.
 pub(crate) struct Row {
     pub id: String,
     pub name: String,
@@ -116,6 +115,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
         let states = TaskState::ALL.into_iter().map(|(state, ..)| state).filter(is_chosen);
         states.map(|state| counts[state as usize]).sum::<u64>()
     });
+    // Returns the number of matches, whether the timeout has cut the search short, and the tasks of this page.
     let read = move |db: &rusqlite::Connection| {
         let Some(mut filter) = filter else { return Ok((0, false, Vec::new())) };
         // A pasted id is found at once, however old its task is.
@@ -141,6 +141,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     let path = tasks_path(text) + if is_thorough { "&all=1" } else { "" };
     let frame = frame.titled("Tasks", "/tasks");
     render(&Tasks {
+        // A *still* page does not reload itself, which would repeat the slow search.
         frame: if is_thorough { frame.still() } else { frame },
         filter: text.to_owned(),
         error,

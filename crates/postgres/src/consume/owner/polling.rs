@@ -41,6 +41,7 @@ impl Owner {
                     self.is_polling.send_replace(true);
                     let mut answer = self.poll(link, &mut round.poll, &mut warned_at).await?;
                     self.claim.extend((asked + CLAIM).into());
+                    // A renewal also tells whether commits wait for a standby. `lost.rs` needs that after a failover.
                     if let Some(is_replicated) = answer.is_replicated {
                         lock(&self.marks).is_replicated = is_replicated;
                     }
@@ -49,6 +50,7 @@ impl Owner {
                     self.is_polling.send_replace(false);
                     release_dead(link, suspects).await?;
                 }
+                // No poll is due before this time.
                 Err(due) => tokio::select! {
                     () = self.changed.notified() => {}
                     () = sleep_until(due.into()) => {}
@@ -74,7 +76,8 @@ impl Owner {
         }
     }
 
-    /// If this is a worker, calls [`mark_abandoned`] after each pause. After a failure, the next call can still be in time.
+    /// Calls [`mark_abandoned`] after each pause if this is a worker, which is an owner with `terms`. After a failure,
+    /// the next call can still be in time.
     pub(super) async fn keep_marking(&self, pause: Duration) -> ! {
         loop {
             sleep(pause).await;

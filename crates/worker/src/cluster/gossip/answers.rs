@@ -63,8 +63,7 @@ impl Answers {
         }
     }
 
-    /// Waits for the next comparison whose turn it is. The caller has to pass its pages to [`send`](Self::send) at
-    /// once.
+    /// Waits for the next comparison whose turn it is. The caller must pass its pages to [`send`](Self::send) at once.
     pub(super) async fn next(&mut self) -> Compare {
         loop {
             if !self.waiting.is_empty() && self.remind_at <= Instant::now() {
@@ -129,7 +128,7 @@ async fn send_all(consumer: &Consumer, pages: Vec<(NodeId, Arc<Message>)>) -> Re
         Ok(page)
     });
     let sending = paced.try_for_each_concurrent(None, |(asker, page)| async move {
-        publish(consumer, Key::Node(asker), &page, false).await.map(drop)
+        publish(consumer, Key::Node(asker), &page, /* mandatory */ false).await.map(drop)
     });
     sending.await.inspect_err(|error| tracing::debug!("gossip: revokes could not be sent: {error}"))
 }

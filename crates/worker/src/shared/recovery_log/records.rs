@@ -127,6 +127,7 @@ impl Records {
                     closed.extend((!is_leftover(info)).then_some(*serial));
                     return false;
                 }
+                // The task gets no outcome here; or it has finished, but its message is delivered again.
                 Some(End::Abandoned) => State::Abandoned,
                 Some(End::Unacknowledged) => State::Finished,
             };

@@ -35,7 +35,6 @@ const SCHEMA: &str = "
 /// The open file. No other process can use it.
 pub(crate) struct File(Connection);
 
-/// The content of a file.
 pub(super) struct Loaded {
     pub(super) clock: u64,
     /// The revoked ids with their times in seconds since 1970, oldest first.
@@ -49,7 +48,7 @@ pub(super) struct Loaded {
 #[derive(Default, Clone)]
 pub(super) struct Saved {
     clock: u64,
-    /// `Revokes::id_changes` at that time; `None` before the first save.
+    /// The counter `Revokes::id_changes` at that time; `None` before the first save. `stamp_changes` is alike.
     id_changes: Option<u64>,
     /// The newest time of the ids, and their number.
     newest: Option<f64>,
