@@ -39,7 +39,8 @@ pub(crate) enum Change {
 
 /// The tasks that have waiters. Waiters only see the latest notice of their task.
 pub(crate) struct Waiters {
-    by_id: Mutex<HashMap<String, watch::Sender<Notice>>>,
+    /// Each with the number of its waiters. The sender's own count changes outside the lock.
+    by_id: Mutex<HashMap<String, (watch::Sender<Notice>, usize)>>,
     /// The notice with which the first waiter of a task starts.
     first: Notice,
     /// Tells the Redis store which tasks' channels to subscribe to and unsubscribe from.
@@ -69,26 +70,22 @@ impl Waiters {
 
     pub(crate) fn watch(self: &Arc<Self>, id: &str) -> Waiter {
         let mut by_id = self.lock();
-        let notices = match by_id.get(id) {
-            Some(sender) => sender.subscribe(),
-            None => {
-                let (sender, receiver) = watch::channel(self.first.clone());
-                by_id.insert(id.to_owned(), sender);
-                self.report(Change::Added(id.to_owned()));
-                receiver
-            }
-        };
-        Waiter { id: id.to_owned(), notices, waiters: Arc::clone(self) }
+        let (sender, count) = by_id.entry(id.to_owned()).or_insert_with(|| {
+            self.report(Change::Added(id.to_owned()));
+            (watch::Sender::new(self.first.clone()), 0)
+        });
+        *count += 1;
+        Waiter { id: id.to_owned(), notices: sender.subscribe(), waiters: Arc::clone(self) }
     }
 
     pub(crate) fn notify(&self, id: &str, notice: Notice) {
-        if let Some(sender) = self.lock().get(id) {
+        if let Some((sender, _)) = self.lock().get(id) {
             sender.send_replace(notice);
         }
     }
 
     pub(crate) fn notify_all(&self, notice: &Notice) {
-        for sender in self.lock().values() {
+        for (sender, _) in self.lock().values() {
             sender.send_replace(notice.clone());
         }
     }
@@ -103,7 +100,7 @@ impl Waiters {
         self.lock().keys().cloned().collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, watch::Sender<Notice>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, (watch::Sender<Notice>, usize)>> {
         lock(&self.by_id)
     }
 
@@ -151,7 +148,9 @@ impl Waiter {
 impl Drop for Waiter {
     fn drop(&mut self) {
         let mut by_id = self.waiters.lock();
-        if by_id.get(&self.id).is_some_and(|sender| sender.receiver_count() <= 1) {
+        let Some((_, count)) = by_id.get_mut(&self.id) else { return };
+        *count -= 1;
+        if *count == 0 {
             by_id.remove(&self.id);
             self.waiters.report(Change::Removed(std::mem::take(&mut self.id)));
         }
