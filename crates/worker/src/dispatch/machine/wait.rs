@@ -81,6 +81,7 @@ impl<T: Task> Machine<T> {
         self.shift(&mut task, if is_due { State::Due } else { State::Ready });
         if is_due {
             self.serial += 1;
+            // Serial numbers start at 2⁶³, so the mirrored one of a recalled task is lower than all others.
             let order = if again { u64::MAX - self.serial } else { self.serial };
             self.waiting.due.insert((queue, rank, order), (since, task));
         } else if ticket.is_from_store() {
