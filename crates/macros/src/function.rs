@@ -6,11 +6,9 @@ use quote::ToTokens;
 use syn::ext::IdentExt;
 use syn::{Attribute, Error, Expr, FnArg, Ident, ItemFn, Pat, PatType, Path, ReturnType, Type};
 
-/// A function that can be a task.
 pub(crate) struct Function {
     /// The function, without the task's own attributes on its parameters.
     pub(crate) item: ItemFn,
-    /// All parameters, in their order.
     pub(crate) inputs: Vec<Input>,
     /// The types that may be extractors or the program's own, such as `State<Pool>`. Only the compiler knows.
     pub(crate) unresolved: Vec<Type>,
@@ -43,7 +41,6 @@ pub(crate) enum Absent {
     Default(Expr),
 }
 
-/// What the function returns.
 pub(crate) enum Output {
     Unit,
     Plain(Type),
@@ -146,7 +143,6 @@ fn check_signature(item: &ItemFn) -> syn::Result<()> {
     Ok(())
 }
 
-/// Checks the first parameter of a task with `bind`.
 fn check_bound(input: Option<&mut FnArg>, bind: &Ident) -> syn::Result<()> {
     let message = "`bind` needs a first parameter of type `celeriac::Task`";
     let input = typed(input.ok_or_else(|| Error::new_spanned(bind, message))?)?;
@@ -266,7 +262,6 @@ pub(crate) fn path(ty: &Type) -> String {
     ty.path.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>().join("::")
 }
 
-/// Whether the last segment of a path type is `name`.
 pub(crate) fn is_named(ty: &Type, name: &str) -> bool {
     match ty {
         Type::Path(path) => path.path.segments.last().is_some_and(|last| last.ident == name),

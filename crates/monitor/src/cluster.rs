@@ -121,16 +121,15 @@ impl Cluster {
             self.remove(&event.hostname, Change::LOST, event.timestamp, now);
         }
         let Some(worker) = self.join(&event.hostname, process, now) else { return };
-        // The monitor hears of all tasks of a worker whose start it has seen. A new process may have the command
-        // `stacks`.
+        // The monitor hears of all tasks of a worker whose start it has seen.
         worker.are_tasks_known |= event.subject() == "online";
-        worker.lacks_stacks &= worker.process == process;
+        worker.lacks_stacks &= worker.process == process; // a new process may support the command `stacks`
         let (freq, processed) = (worker.reported.freq, worker.reported.processed);
         (worker.process, worker.reported.celeriac) = (process, None);
         // Only the last heartbeat counts, also after this machine's clock was set back.
         worker.reported.heartbeats.clear();
-        worker.reported.update(event, now, 0.0);
-        // The answer to the command `heartbeat` has no load, and not the worker's interval.
+        worker.reported.update(event, now, /* lag */ 0.0);
+        // The answer to the command `heartbeat` lacks `active`, and its `freq` is not the worker's. The old one stays.
         if event.fields.get("active").is_none() {
             return (worker.reported.freq, worker.expires) = (freq, worker.expires.max(now + GRACE));
         }
@@ -138,12 +137,13 @@ impl Cluster {
             worker.reported.freq = USUAL_INTERVAL;
         }
         worker.expires = worker.reported.heartbeat_expires().unwrap_or(now) + MARGIN;
-        worker.note_held(event, now);
+        worker.note_held(event, now); // reads which tasks the worker holds
         worker.free_since = match worker.has_free_slot() {
             Some(true) => worker.free_since.or(Some(now)),
             _ => None,
         };
         // A worker whose count of processed tasks rises without any task event has those events switched off.
+        // `expires - now` is the time allowed until the next heartbeat, so it covers the time since the last one.
         let is_quiet = worker.last_task_event.is_none_or(|last| now - last > worker.expires - now);
         if is_quiet && processed.is_some() && worker.reported.processed > processed {
             worker.silent_since.get_or_insert(now);
@@ -160,6 +160,7 @@ impl Cluster {
         let known = self.workers.get(&event.hostname);
         let has_left =
             known.is_some_and(|worker| event.timestamp < worker.left + GRACE && !worker.is_online());
+        // An event that another worker has sent in this worker's name (`reported_by`) is no sign of life.
         let own = event.fields.get("celeriac").and_then(Value::as_map);
         let is_by_another = own.is_some_and(|own| own.get("reported_by").is_some());
         let is_of_run = matches!(event.subject(), "received" | "started" | "succeeded" | "failed");

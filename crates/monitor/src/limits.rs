@@ -116,7 +116,7 @@ impl LimitsCommand {
                 }
                 keys.whereabouts()
                     .iter()
-                    .try_for_each(|text| writeln!(out, "{}\n", printable(text, false)))?;
+                    .try_for_each(|text| writeln!(out, "{}\n", printable(text, /* has_lines */ false)))?;
                 keys.keys.iter().try_for_each(|key| show(key, out))?;
                 return list_unique(&keys, out);
             }
@@ -124,7 +124,7 @@ impl LimitsCommand {
                 let text = keys::free(client, store, key).await?;
                 return match self.json {
                     true => json(&serde_json::json!({ "freed": key }), out),
-                    false => Ok(writeln!(out, "{}", printable(&text, false))?),
+                    false => Ok(writeln!(out, "{}", printable(&text, /* has_lines */ false))?),
                 };
             }
             Command::Cancel { filter } => (filter, Fate::Cancel),
@@ -180,7 +180,7 @@ fn list_unique(keys: &Keys, out: &mut Vec<u8>) -> Result<(), Error> {
 }
 
 fn show(key: &Key, out: &mut Vec<u8>) -> Result<(), Error> {
-    let (name, limit) = (printable(&key.name, false), key.limit());
+    let (name, limit) = (printable(&key.name, /* has_lines */ false), key.limit());
     writeln!(out, "{name}, {limit}: {} running, {} waiting\n", count(key.running), count(key.waiting))?;
     let row = |task: &Task| {
         let state = task.worker.as_ref().map_or("waiting".to_owned(), |worker| format!("on {worker}"));

@@ -126,6 +126,7 @@ pub(crate) struct Foreign {
 }
 
 impl Foreign {
+    /// A running scheduler records a heartbeat periodically (`HEARTBEAT` in `crates/beat/src/instance.rs`).
     pub(crate) fn has_stopped(&self) -> bool {
         self.seen.is_some_and(|seen| now() - seen > 90.0)
     }

@@ -19,7 +19,6 @@ const TARGETS: [(&str, &[Option<&str>]); 6] = [
     ("prefer-standby", &[Some("pg_is_in_recovery()"), None]),
 ];
 
-/// Where a server listens.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Endpoint {
     Tcp(String, u16),

@@ -122,6 +122,7 @@ impl Session {
 
     /// Finds out whether a pooler is in between, and whether the server meets a condition.
     async fn examine(mut self, condition: Option<&str>) -> Result<Self, Fault> {
+        // `ON_PRIMARY` is an SQL comment that keeps Pgpool-II from sending the query to a standby.
         let sql = format!("{ON_PRIMARY}SELECT pg_backend_pid(), {}", condition.unwrap_or("true"));
         let row = self.client.query_typed_one(&sql, &[]).await?;
         if !row.try_get::<_, bool>(1)? {

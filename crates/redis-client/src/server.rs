@@ -90,6 +90,7 @@ impl Server {
             }
             drop(open);
         });
+        // A harmless write to this sorted set fails on a read-only replica, which is then refused.
         if let Some(sorted_set) = &self.access.write_probe {
             dialer.step(replica::refuse(&mut commands, sorted_set)).await?;
         }

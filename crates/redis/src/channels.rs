@@ -2,7 +2,6 @@
 
 use crate::options::Options;
 
-/// Derives channel names from the options of a transport.
 #[derive(Debug, Clone)]
 pub(crate) struct Channels {
     key_prefix: String,
@@ -17,7 +16,6 @@ pub(crate) struct Channels {
 /// What a binding of a fan-out exchange subscribes to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Channel {
-    /// One channel.
     Exact(String),
     /// All channels that match a glob.
     Pattern(String),

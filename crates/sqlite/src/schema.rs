@@ -1,5 +1,8 @@
 //! The tables of the file: those of kombu, as SQLAlchemy creates them (`kombu/transport/sqlalchemy/models.py`),
 //! and the additions of celeriac, whose names begin with `celeriac_`.
+//!
+//! An `owner` is a connection to this broker (`owner.rs`). `declared` describes a declaration, for comparing it with
+//! later ones. A ledger has the token and the deadline of its `holder`, and of the process that is `next`.
 
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -127,7 +130,7 @@ fn try_open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Connectio
     db.busy_handler(Some(back_off))?;
     db.set_prepared_statement_cache_capacity(64);
     db.pragma_update_and_check(None, "journal_mode", "wal", |_| Ok(()))?;
-    db.execute_batch(synchronous.pragma(false))?;
+    db.execute_batch(synchronous.pragma(/* has_persistent_message */ false))?;
     db.pragma_update(None, "journal_size_limit", 64 << 20)?;
     // A negative size is in KiB. The pages of a large batch fit in, so each is written once.
     db.pragma_update(None, "cache_size", -8192)?;

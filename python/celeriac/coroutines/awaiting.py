@@ -60,6 +60,7 @@ class Awaiting(Wrapper):
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         task = args[0] if self.task is None else self.task
         with blocks.watching(task) if self.has_blocks else NO_WATCH as watch:
+            # The app must run the coroutine itself, so `call_checked` fails the task if the app drops it.
             if self.is_outermost and getattr(task, "celeriac_awaited_by", None) == APP:
                 value = unawaited.call_checked(task, self.__wrapped__, args, kwargs)
             else:
@@ -114,7 +115,7 @@ def wrap_function(task: Any, is_outermost: bool) -> None:
         if not is_wrapped(cell.cell_contents):
             cell.cell_contents = Awaiting.around(cell.cell_contents, task, is_outermost)
     elif not is_wrapped(function):
-        name = "_orig_run" if hasattr(task, "_orig_run") else "run"
+        name = "_orig_run" if hasattr(task, "_orig_run") else "run"  # `autoretry_for` moves the function there
         setattr(task, name, Awaiting.around(function, task, is_outermost))
 
 
@@ -163,7 +164,7 @@ def outcome_of(task: Any, awaitable: Any) -> Any:
     call = Call(task, awaitable)
     try:
         database.prepare(task, call)
-        for wait_for in () if CURRENT.get(None) else WAITERS:
+        for wait_for in () if CURRENT.get(None) else WAITERS:  # a call within a coroutine stays in this thread
             if wait_for(call):
                 break
         else:

@@ -24,7 +24,8 @@ STORED, COUNTED, OLDER, OLDER_IS_LARGE = b"s", b"c", b"o", b"l"
 UNANSWERED = b"?"
 
 #: The arguments are the value, its lifetime, and what it replaces.
-#: Compression or a signature could hide an older success. The words `SUCCESS` and `status` show that neither does.
+#: An older value without `SUCCESS` is no success, unless compression or a signature hides the word. Neither does if
+#: `SUCCESS` is readable in the new value, and `status` in the old one.
 #: The right to `STRLEN` is optional. Asking first keeps a denial out of the server's log.
 STORE = f"""
     local key, value, call = KEYS[1], ARGV[1], redis.call
@@ -39,7 +40,8 @@ STORE = f"""
     if ARGV[2] == '0' then call('SET', key, value) else call('SETEX', key, ARGV[2], value) end
     call('PUBLISH', key, value)
 """
-#: Adds a part to its chord (`Part`), except for the last part: Celery counts that one and sends the body.
+#: Adds a part to its chord, except for the last part: Celery counts that one and sends the body.
+#: `KEYS[2]` to `KEYS[4]` are `Part.keys`, `ARGV[4]` is the part's value, and `ARGV[5]` its position.
 COUNT = """
     local size, added = tonumber(call('GET', KEYS[4])), tonumber(call('GET', KEYS[3])) or 0
     if not size or call('ZCOUNT', KEYS[2], '-inf', '+inf') + 1 < size + added then

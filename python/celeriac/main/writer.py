@@ -47,7 +47,7 @@ class Writer:
         for fixup in filter(None, self.app._fixups):  # Django's connections belong to the main process
             if hasattr(fixup, "worker_fixup"):
                 fixup.worker_fixup.on_worker_process_init()
-        guards.install(self.app, None)
+        guards.install(self.app, None)  # without a socket to the messenger
         self.serve()
 
     def serve(self) -> None:
@@ -72,9 +72,9 @@ class Writer:
             return "failed", answers.cut(repr(failure)), answers.cut(format_exc())
 
     def attempt(self, write: Write) -> Ending:
-        """Makes the write under the guards. What fails for now is in the `writes` of the returned `Ending`."""
-        end = Ending(self.app, "", None)
-        end.is_writing = end.is_repeated = True
+        """Makes the write under the guards (`guards/`), which add what fails for now to the returned `end.writes`."""
+        end = Ending(self.app, "", None)  # without a task's name and id
+        end.is_writing = end.is_repeated = True  # a failed write is held, and may have arrived in part before
         token = ending.CURRENT.set(end)
         try:
             if write.kind == writes.MESSAGE:

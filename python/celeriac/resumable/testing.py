@@ -40,7 +40,7 @@ class Interrupter(Store):
     def __init__(self, message: dict[str, Any]) -> None:
         self.id, self.message = str(uuid4()), message
         self.has_stopped = self.is_running = False
-        self.arguments = 0
+        self.arguments = 0  # the digest of the last run's arguments
         self.record: Record | None = None
 
     def perform(self, task: Any, call: Callable[[], Any]) -> Any:
@@ -52,8 +52,8 @@ class Interrupter(Store):
             self.record = None
         self.arguments = digest(request.args, request.kwargs)
         self.message = deepcopy({name: request.get(name) for name in ("args", "kwargs", "retries")})
-        run, self.is_running = StoredRun(task, self, self), True
-        run.pause = 0.0
+        run, self.is_running = StoredRun(task, self, self), True  # as its store and its worker
+        run.pause = 0.0  # even a fast loop has a checkpoint at each item
         try:
             return asyncio.run(value) if iscoroutine(value := perform_stored(run, call)) else value
         finally:
@@ -70,7 +70,7 @@ class Interrupter(Store):
         return Ignore()
 
     def read(self, task_id: str) -> tuple[Record | None, bool]:
-        return self.record, False
+        return self.record, False  # the call has not ended
 
     def write(self, task_id: str, record: Record, is_final: bool) -> None:
         self.record = record

@@ -34,7 +34,6 @@ pub(crate) const GET_EMPTY: Id = (60, 72);
 pub(crate) const ACK: Id = (60, 80);
 pub(crate) const NACK: Id = (60, 120);
 
-/// The id of the answer to a request.
 pub(crate) const fn ok((class, method): Id) -> Id {
     (class, method + 1)
 }
@@ -74,7 +73,7 @@ impl Method {
     }
 
     pub(crate) fn table(mut self, table: &Map) -> Result<Self, Error> {
-        put_table(&mut self.payload, table.iter(), 0).map(|()| self)
+        put_table(&mut self.payload, table.iter(), /* depth */ 0).map(|()| self)
     }
 
     /// Appends up to eight flags as one byte, with the first in the lowest bit.
@@ -96,7 +95,7 @@ impl Method {
 }
 
 pub(crate) fn open_channel() -> Method {
-    Method::new("channel.open", (20, 10)).bytes(&[0])
+    Method::new("channel.open", (20, 10)).bytes(&[0]) // an unused, empty string
 }
 
 /// Closes a connection or a channel with the code for success, and without a text or a method that has failed.
@@ -123,7 +122,7 @@ pub(crate) fn declare_queue(queue: &Queue, no_wait: bool) -> Result<Method, Erro
 
 /// A passive declaration, which only checks that the queue exists, and counts its messages and consumers.
 pub(crate) fn find_queue(queue: &str) -> Result<Method, Error> {
-    Ok(Method::new("queue.declare", (50, 10)).queue(queue)?.flags(&[true]).long(&[]))
+    Ok(Method::new("queue.declare", (50, 10)).queue(queue)?.flags(&[/* passive */ true]).long(&[]))
 }
 
 pub(crate) fn bind(
@@ -148,7 +147,7 @@ pub(crate) fn qos(count: u16) -> Method {
 
 /// The limit of all consumers of the channel together.
 pub(crate) fn global_qos(count: u16) -> Method {
-    Method::new("basic.qos", QOS).bytes(&[0; 4]).u16(count).flags(&[true])
+    Method::new("basic.qos", QOS).bytes(&[0; 4]).u16(count).flags(&[/* global */ true])
 }
 
 pub(crate) fn get(queue: &str) -> Result<Method, Error> {
@@ -195,7 +194,7 @@ pub(crate) fn reject(tag: u64, requeue: bool) -> Method {
 
 /// Requeues a delivery. With `multiple`, the tag 0 means all. Since RabbitMQ 4.3, this does not count towards a limit.
 pub(crate) fn requeue(tag: u64, multiple: bool) -> Method {
-    Method::new("basic.nack", NACK).bytes(&tag.to_be_bytes()).flags(&[multiple, true])
+    Method::new("basic.nack", NACK).bytes(&tag.to_be_bytes()).flags(&[multiple, /* requeue */ true])
 }
 
 pub(crate) fn select_confirms() -> Method {

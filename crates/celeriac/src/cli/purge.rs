@@ -42,7 +42,8 @@ pub async fn purge_at_start(broker: &dyn Transport, queues: &[String]) -> Result
     let erased = erase(broker, queues).await?;
     if erased > 0 {
         let messages = plural(erased, "message");
-        Console::new(true, false).say(&format!("purge: Erased {erased} {messages} from the queue.\n"));
+        Console::new(/* no_color */ true, /* quiet */ false)
+            .say(&format!("purge: Erased {erased} {messages} from the queue.\n"));
     }
     Ok(())
 }
@@ -58,7 +59,7 @@ fn confirm(console: Console, queues: &[String]) -> Result<(), Error> {
     let question = format!(
         "{}:This will remove all tasks from {}: {}.\n         There is no undo for this operation!\n\n\
          (to skip this prompt use the -f option)\nAre you sure you want to delete all tasks? [y/N]: ",
-        console.paint("WARNING", "31"),
+        console.paint("WARNING", "31"), // ANSI red
         plural(queues.len() as u64, "queue"),
         queues.join(", "),
     );

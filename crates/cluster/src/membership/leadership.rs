@@ -1,7 +1,7 @@
 //! Whether this worker leads or follows, and the transitions between the two. The leader keeps the *roster*, the list
 //! of members, and broadcasts periodic *beats*. A *term* is the numbered time in which one worker leads. A *probe* asks
 //! whether there is a leader, and a *roll call* asks all members for a sign of life. A new leader is *established* when
-//! no rival has objected to its first beat.
+//! no rival has objected to its first beat. `members.detector` finds the members whose heartbeats have stopped.
 //!
 //! A follower becomes the leader ([`Leadership::claim`]) when the search for a silent leader finds none, or
 //! at once when the leader has named it as its successor and announces that it stops. A leader becomes a
@@ -27,11 +27,11 @@ const LEADER_SUBSCRIPTIONS: Subscriptions = Subscriptions { events: true, watche
 /// What a leader consumes until it is established.
 const NEW_LEADER_SUBSCRIPTIONS: Subscriptions = Subscriptions { events: false, ..LEADER_SUBSCRIPTIONS };
 
-/// This worker's role in the current term.
 #[derive(Debug)]
 pub(super) struct Leadership {
     pub(super) role: Role,
     pub(super) terms: Terms,
+    /// Decides when a follower compares its revoked task ids with the leader's.
     pub(super) revocations: RevocationSync,
     /// What [`Action::Listen`] asked for last.
     pub(super) subscriptions: Subscriptions,
@@ -68,7 +68,7 @@ impl Leadership {
         }
     }
 
-    /// Takes the leadership in a new term. A watcher goes on at once; others first wait for objections.
+    /// Takes the leadership in a new term. A watcher subscribes as the leader at once; others in `on_echo`.
     pub(super) fn claim(&mut self, members: &mut Members, cx: &mut Context<'_>) {
         self.terms.claim();
         members.on_claim(self.terms.current(), cx);
@@ -108,6 +108,7 @@ impl Leadership {
         };
         self.terms.record(beat);
         cx.local.clock.adjust(beat.clock);
+        // Against a rival, a leader yields, shows that it leads (`Oppose`), or goes on in a higher term (`Raise`).
         match (&mut self.role, verdict) {
             (Role::Follower(_), _) | (_, Verdict::Yield) => return Ok(self.follow(beat, members, cx)),
             (Role::Leader(leader), Verdict::Oppose) => leader.beat_soon(cx.now),
@@ -145,7 +146,7 @@ impl Leadership {
         self.terms.follow(beat.term);
         members.detector.end_roll_call();
         if is_new_leader {
-            members.hold_reports(cx);
+            members.hold_reports(cx); // the new leader may not have heard all members yet
         }
         let is_up_to_date = members.compare(beat, is_new_leader);
         if let Role::Follower(follower) = &mut self.role {
@@ -190,11 +191,12 @@ impl Leadership {
             return false;
         };
         follower.ask_for_snapshot(cx);
+        // A *starved* leader is too slow to notice a crash, so this follower replaces it.
         let is_leader_starved = follower.watch_leader(members, cx);
         self.revocations.tick(follower.leader_key(), cx);
-        let calls = follower.call_roll(members, cx);
+        let calls_roll = follower.call_roll(members, cx);
         let claims = is_leader_starved || follower.look_for_leader(members, &self.terms, cx);
-        if calls {
+        if calls_roll {
             self.subscribe(Subscriptions { events: true, ..self.subscriptions }, members, cx);
         }
         if claims {
@@ -205,6 +207,7 @@ impl Leadership {
 
     fn tick_leader(&mut self, members: &mut Members, cx: &mut Context<'_>) {
         let hears_itself = members.hears_itself(cx);
+        // `settle` is true at the moment when this leader becomes established.
         if let Role::Leader(leader) = &mut self.role
             && leader.tenure.settle(cx.now.steady)
         {
@@ -251,7 +254,8 @@ impl Leadership {
         }
     }
 
-    /// A probe had no receiver. Returns whether this worker has taken the leadership.
+    /// A probe had no receiver. Returns whether this worker has taken the leadership. If it starts alone on an idle
+    /// broker, it waits less long for objections (`settles_early`).
     pub(super) fn on_returned(&mut self, members: &mut Members, cx: &mut Context<'_>) -> bool {
         let Role::Follower(follower) = &mut self.role else { return false };
         let is_alone =
@@ -266,7 +270,6 @@ impl Leadership {
         claims
     }
 
-    /// Changes of the roster.
     pub(super) fn on_change(
         &mut self,
         change: &Change,

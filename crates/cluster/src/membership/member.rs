@@ -45,11 +45,8 @@ pub enum MemberChange {
 /// The end of a member.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Departure {
-    /// Its hostname.
     pub hostname: Arc<str>,
-    /// Its incarnation.
     pub incarnation: u64,
-    /// Why it is gone.
     pub reason: Reason,
 }
 

@@ -87,6 +87,7 @@ impl Timings {
         let (name, queue) =
             (task.name.as_deref().unwrap_or_default(), task.queue.as_deref().unwrap_or_default());
         match step {
+            // A wait is known at the start, or afterwards if `task-sent` arrives late (`Waited`).
             Step::Started { waited: Some(waited), .. } | Step::Waited(waited) => {
                 self.of(name, queue).wait.add(waited)
             }
@@ -116,7 +117,7 @@ impl Timings {
     }
 }
 
-/// Allocates the key only if it is new.
+/// Like `map.entry(key).or_default()`, but allocates the key only if it is new.
 pub(crate) fn entry<'a, T: Default>(map: &'a mut BTreeMap<String, T>, key: &str) -> &'a mut T {
     if !map.contains_key(key) {
         return map.entry(key.to_owned()).or_default();

@@ -98,9 +98,9 @@ fn rules(start: &Fields<'_>) -> Result<Rules, ReportError> {
     })
 }
 
-/// Reads `(name, task, details, kind, schedule, zone, destination, queue, start, last run, runs)`. The last two come
-/// from Celery's schedule file. Of the entries with the same name and destination only one runs, so those that
-/// `celeriac_beat_separate` names (`separate`) get no destination.
+/// Reads a tuple: 0 name, 1 task, 2 details, 3 kind, 4 schedule, 5 zone, 6 destination, 7 queue, 8 start, 9 last run,
+/// 10 runs. The last two come from Celery's schedule file. Of the entries with the same name and destination only one
+/// runs, so those that `celeriac_beat_separate` names (`separate`) get no destination. [`Entry`] explains its fields.
 fn entry(entry: &Value, separate: &[String]) -> Entry {
     let part = |index: usize| entry.as_list().and_then(|parts| parts.get(index)).unwrap_or(&Value::Null);
     let text = |index| part(index).as_str().unwrap_or_default().to_owned();

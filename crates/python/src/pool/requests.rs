@@ -23,7 +23,6 @@ pub(crate) struct Requests {
 /// A request that the pool has to settle.
 pub(crate) struct HeldRequest {
     pub request: Box<Request>,
-    /// A child has started it.
     pub is_started: bool,
     /// A cold shutdown has interrupted it, and gives it time to reach an outcome, such as a retry.
     pub is_unwinding: bool,
@@ -68,7 +67,6 @@ impl Requests {
         self.load.subscribe()
     }
 
-    /// Adds a request and makes a job of it.
     pub(crate) fn insert(&mut self, mut held: HeldRequest) -> (Token, Job) {
         (held.is_started, held.findings) = (false, Map::new());
         let info = &held.request.info;
@@ -95,7 +93,6 @@ impl Requests {
         self.held.remove(&token)
     }
 
-    /// Removes all requests.
     pub(crate) fn remove_all(&mut self) -> impl Iterator<Item = HeldRequest> + use<> {
         std::mem::take(&mut self.held).into_values()
     }
@@ -104,7 +101,6 @@ impl Requests {
         self.held.get(&token).map(|held| held.request.info.clone())
     }
 
-    /// The token of the request that has this `RequestInfo`.
     pub(crate) fn token_of(&self, info: &RequestInfo) -> Option<Token> {
         let is_same = |held: &HeldRequest| std::ptr::eq(&*held.request.info, info);
         self.held.iter().find(|(_, held)| is_same(held)).map(|(token, _)| *token)
@@ -115,7 +111,6 @@ impl Requests {
         !self.held.is_empty()
     }
 
-    /// Whether a task with this id runs.
     pub(crate) fn is_running(&self, id: &str) -> bool {
         let is_it = |info: &RequestInfo| info.headers.id == id && info.progress.stage() == Stage::Active;
         self.held.values().any(|held| is_it(&held.request.info))

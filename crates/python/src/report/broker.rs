@@ -67,7 +67,6 @@ impl Broker {
         (self.alternatives.is_empty() && Self::credential_provider(&self.url).is_none()).then_some(&self.url)
     }
 
-    /// All URLs, in order.
     pub fn urls(&self) -> impl Iterator<Item = &str> {
         std::iter::once(&self.url).chain(&self.alternatives).map(String::as_str)
     }

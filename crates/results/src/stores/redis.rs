@@ -67,7 +67,6 @@ pub struct RedisStore {
     chords: Chords,
     waiters: Arc<Waiters>,
     subscriber: Subscriber,
-    /// Set to true when the store is closed.
     closing: watch::Sender<bool>,
 }
 

@@ -70,6 +70,7 @@ fn own_stats(consumer: &Consumer) -> Map {
 }
 
 /// The prefetch limit and the counts of the messages that fill it, which show why a worker gets no more.
+/// `orphaned` are the tasks of earlier connections that still run.
 fn prefetching(consumer: &Consumer) -> Map {
     let Prefetching { limit, scheduled, rate_limited, orphaned, .. } = consumer.queues.prefetching();
     let held = consumer.requests.unsettled();

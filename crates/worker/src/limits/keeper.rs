@@ -103,7 +103,7 @@ impl Keeper<'_> {
         let (limiter, mut quick_until) = (self.limiter, Instant::now());
         let mut backoff = Backoff::new(Duration::from_millis(50), PULSE);
         loop {
-            let is_answered = self.exchange(false).await;
+            let is_answered = self.exchange(/* leaves */ false).await;
             let mut pause = Duration::ZERO;
             if is_answered {
                 if limiter.view().is_some_and(|view| !view.backlogs.is_empty()) {
@@ -127,12 +127,13 @@ impl Keeper<'_> {
         }
         self.reject();
         let _ = timeout(END_TIMEOUT / 2, async { while self.rejecting.join_next().await.is_some() {} }).await;
-        self.exchange(true).await
+        self.exchange(/* leaves */ true).await
     }
 
     /// Returns when the next exchange is due, by the first two rows of the table above.
     async fn wait_for_work(&mut self) {
         let limiter @ Limiter { permits, outbox, asked, is_labelled, .. } = self.limiter;
+        // The worker *registers* its broker's name in the store, once it has left a label on the broker (`brokers.rs`).
         let must_register = || is_labelled.load(Ordering::Relaxed) && !limiter.is_registered();
         let has_round = || must_register() || lock(outbox).round.is_some() || permits.is_urgent();
         let news = async || {
@@ -166,7 +167,7 @@ impl Keeper<'_> {
         let (round, answer) = round.filter(|(_, answer)| !answer.is_closed()).unzip();
         let Round { offers, wants, room } = round.unwrap_or_default();
         let (was_away, room) = (limiter.permits.is_store_away(), if now < self.takes_at { 0 } else { room });
-        // The store may learn the broker's name only after `brokers.rs` has left a label with it on the broker.
+        // Other workers look for the label as soon as the store has the name, so the name is not sent earlier.
         let is_labelled = limiter.is_labelled.load(Ordering::Relaxed);
         // A complete exchange lists all permits, so that a store which has lost some gets them back.
         let is_complete =
@@ -216,8 +217,7 @@ impl Keeper<'_> {
                 }
                 self.completed = self.completed.filter(|_| !is_complete).or(Some(now));
                 if holds_countdowns && !retries.is_empty() {
-                    // The retries keep their locks, but this worker does not hold them: only the broker knows if they
-                    // exist.
+                    // The retries keep their locks, but this worker does not hold them: they wait in the broker.
                     limiter.forget_retries();
                 }
                 limiter.permits.confirm(now, &ended, &reply.lost);
@@ -281,11 +281,11 @@ impl Keeper<'_> {
         }
     }
 
-    /// Turns a task from the store into a delivery, its permit, the seconds that it has waited, and the limited task's
-    /// name.
+    /// Turns a task from the store into a delivery, its permit, the seconds that it has waited, and its name.
     fn accept(&self, taken: Taken) -> Option<(Delivery, Permit, f64, String)> {
         let (permits, queue) = (&self.limiter.permits, Arc::<str>::from(taken.source.queue));
         let has_dead_letters = self.consumer.broker.transport.capabilities().dead_letters;
+        // The permit keeps a copy of the message, so that `reject` can send it if the task is rejected.
         let kept = has_dead_letters.then(|| (queue.clone(), taken.message.clone()));
         match Envelope::decode(taken.message) {
             Ok(Envelope { message, exchange, routing_key, redelivered, .. }) => {

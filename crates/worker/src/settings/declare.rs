@@ -28,7 +28,6 @@ impl HonouredBy {
 #[derive(Debug, Clone, Copy)]
 pub struct Declared {
     pub name: &'static str,
-    /// The lines of its documentation.
     pub doc: &'static [&'static str],
     /// What values it takes, in words.
     pub values: &'static str,

@@ -10,7 +10,6 @@ use super::super::pretty;
 use super::popup::Popup;
 use crate::control::Reply;
 
-/// The state of the screen.
 #[derive(Default)]
 pub(super) struct View {
     pub broker: String,
@@ -20,7 +19,6 @@ pub(super) struct View {
     pub selected: Option<String>,
     /// The first visible task; drawing sets it, since it depends on the screen's height.
     pub top: usize,
-    /// The popup in front of the tables.
     pub popup: Option<Popup>,
     /// The rate limit that the user is typing.
     pub input: Option<String>,
@@ -46,7 +44,6 @@ impl View {
         View { broker, colours, ..View::default() }
     }
 
-    /// Handles an event.
     pub(super) fn event(&mut self, event: Event, at: f64) {
         let _ = self.state.event(event, at);
     }
@@ -59,7 +56,6 @@ impl View {
         self.lost = Some(error.to_string());
     }
 
-    /// Shows the replies of the workers.
     pub(super) fn replies(&mut self, replies: Result<Vec<Reply>, String>) {
         let lines = match replies {
             Err(error) => vec![error],
@@ -74,7 +70,6 @@ impl View {
         self.state.task(self.selected.as_deref()?)
     }
 
-    /// Handles a key.
     pub(super) fn key(&mut self, key: KeyEvent) -> Option<Action> {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             return matches!(key.code, KeyCode::Char('c' | 'C')).then_some(Action::Quit);
@@ -137,7 +132,6 @@ impl View {
         self.selected = tasks.get(place).map(|task| task.uuid.to_string());
     }
 
-    /// The position of the selected task.
     pub(super) fn place(&self, tasks: &[&Task]) -> Option<usize> {
         let selected = self.selected.as_deref()?;
         tasks.iter().position(|task| &*task.uuid == selected)

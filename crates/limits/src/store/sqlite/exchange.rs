@@ -8,6 +8,7 @@
 //! | want | a source that the client runs, with the number of entries that it takes |
 //! | hold | a permit, with what has become of its entry |
 //! | to place a lane | to work out again which entry is next in it, and its *turn* among the lanes that may start |
+//! | `place(lane, keeps_turn)` | with `false`, after a start, the lane goes behind all others |
 //! | to charge, to refund | to count a start against a rate limit, and to take that back |
 
 use std::collections::HashSet;
@@ -80,12 +81,14 @@ struct Entry {
 }
 
 impl Step<'_> {
-    /// Renews the sender's lease, and removes the clients whose leases have ended.
+    /// Renews the sender's lease, and removes the clients whose leases have ended. `lease` is the time on the clock
+    /// for leases, which nearly stands still during an outage. A client's `lease` is its deadline on that clock.
     fn renew(&mut self, &Clock { lease, wall, .. }: &Clock) -> Result<()> {
         let Sender { id, hostname, .. } = self.sender;
         // The store has lost data if it is behind the lease that it last gave the sender.
         let stored = self.db.value("SELECT lease FROM celeriac_limit_client WHERE id = ?1", [id])?;
         if stored.or(Some(lease)) < self.sender.lease {
+            // `lost` is the time of the last loss. Losses that are noticed within `one_loss` seconds count as one.
             let sql = "UPDATE celeriac_limit_state SET lost = ?1 WHERE coalesce(abs(lost - ?1) > ?2, 1)";
             self.db.change(sql, [wall, CONSTANTS.one_loss])?;
         }
@@ -180,7 +183,7 @@ impl Step<'_> {
             let sql = "UPDATE celeriac_limit_entry SET permit = ?2, worker = ?3, started = ?4,
                        unique_key = coalesce(unique_key, (SELECT key FROM celeriac_limit_lock WHERE entry = ?1)) WHERE id = ?1";
             self.db.change(sql, params![entry.id, hold.permit, self.sender.hostname, self.now])?;
-            self.lanes.count(&entry.source, &hold.lane, -1, 1)?;
+            self.lanes.count(&entry.source, &hold.lane, /* waiting */ -1, /* running */ 1)?;
             if entry.unlocks {
                 self.locks.unlock(&entry.id)?;
             }
@@ -218,11 +221,11 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Deletes an entry that has ended.
+    /// Deletes an entry that has ended. Its id is remembered, unless it is `Removed` so that it can be stored anew.
     fn finish(&self, entry: &Entry, state: HoldState) -> Result<()> {
         self.locks.end(&entry.id, &entry.task_id, state)?;
         self.db.change("DELETE FROM celeriac_limit_entry WHERE id = ?1", [&entry.id])?;
-        self.lanes.count(&entry.source, &entry.lane, 0, -1)?;
+        self.lanes.count(&entry.source, &entry.lane, /* waiting */ 0, /* running */ -1)?;
         if state == HoldState::Removed {
             self.db.change("DELETE FROM celeriac_limit_stored WHERE id = ?1", [&entry.id])?;
         } else {
@@ -231,7 +234,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Ends a permit. Depending on the hold's state, its entry returns to its lane or is deleted.
+    /// Ends a permit. Its entry returns to its lane or is deleted, as [`HoldState`] describes for each state.
     fn release(&self, hold: &Hold) -> Result<()> {
         use HoldState::{HandedOver, Requeued, Returned, Skipped};
         self.db.change("DELETE FROM celeriac_limit_permit WHERE id = ?1", [&hold.permit])?;
@@ -255,7 +258,7 @@ impl Step<'_> {
                         [&entry.id],
                     )?;
                 }
-                self.lanes.count(&entry.source, &entry.lane, 1, -1)?;
+                self.lanes.count(&entry.source, &entry.lane, /* waiting */ 1, /* running */ -1)?;
             } else {
                 self.finish(&entry, hold.state)?;
             }
@@ -341,7 +344,7 @@ impl Step<'_> {
         self.remember(id)?;
         self.remember(&offer.delivery)?;
         sources::claim(self.db, &source, brokers)?;
-        self.lanes.count(&source, &keys.lane, 1, 0)?;
+        self.lanes.count(&source, &keys.lane, /* waiting */ 1, /* running */ 0)?;
         Ok(Verdict::Stored)
     }
 
@@ -375,6 +378,7 @@ impl Step<'_> {
         } else {
             want.count -= 1;
             // The charge comes before `take`, which places the lane, because it decides which entry can start next.
+            // A late start counts from when it was due, at most `catch_up` ago, so that the next ones can catch up.
             self.lanes.charge(id, source, rate, due.max(self.now - CONSTANTS.catch_up).max(*since))?;
             self.take(&entry)?;
             self.lanes.look_again(source, rate, self.now)?;

@@ -67,6 +67,7 @@ pub(crate) async fn show(
     };
     let (waiting, depths, gaps) = monitor.history.read(read).await?;
     let depths = depths.into_iter().map(|depth| [depth as f64]);
+    // The chart has one series, with the CSS class `received` for its colour, and the name "largest".
     let chart = Axis { range, now, gaps }
         .chart("Depth", [("received", "largest")], depths, |depth| count(depth as u64));
     let limited = monitor.live().limited.waiting_in(&name);

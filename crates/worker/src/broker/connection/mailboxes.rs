@@ -155,7 +155,6 @@ impl Mailbox {
     }
 }
 
-/// Passes deliveries on to the mailboxes.
 async fn route(
     mut inbox: Inbox,
     session: Arc<dyn Session>,

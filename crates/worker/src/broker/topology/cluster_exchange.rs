@@ -90,10 +90,11 @@ impl ClusterExchange {
         Ok(encoded)
     }
 
+    /// The program's codec encodes the message again only if the receivers do not read JSON; `foreign` would force it.
     pub(crate) async fn encode_value(&self, value: &Value, is_large: bool) -> Result<Message, String> {
         let body = codec::encode(value, self.serializer, None).map_err(|error| error.to_string())?;
         let message = Message::transient(Map::new(), body);
-        let mut message = encode(self.codec.as_deref(), message, &self.accept, false).await?;
+        let mut message = encode(self.codec.as_deref(), message, &self.accept, /* foreign */ false).await?;
         if is_large {
             message.body =
                 Compression::Zlib.compress(&message.body).map_err(|error| error.to_string())?.into();

@@ -146,7 +146,6 @@ async fn run(consumer: &Arc<Consumer>, handlers: &Handlers, topic: &str, action:
     }
 }
 
-/// Sends the task of an election.
 async fn call_task(consumer: &Consumer, task: Value) {
     let signature = match Signature::from_value(task) {
         Ok(signature) => signature,

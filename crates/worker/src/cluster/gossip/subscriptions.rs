@@ -26,7 +26,6 @@ pub(super) enum Received {
     Delivery(u64, Delivery),
     /// The subscription with this number is open.
     Open(u64),
-    /// The broker refuses a subscription.
     Refused(Error),
 }
 
@@ -106,7 +105,6 @@ impl Subscriptions {
         self.own.number == number || others.into_iter().flatten().any(|open| open.number == number)
     }
 
-    /// Whether the subscription with this number receives the events of all workers.
     pub(super) fn is_events(&self, number: u64) -> bool {
         self.events.as_ref().is_some_and(|open| open.number == number)
     }
@@ -163,7 +161,6 @@ async fn subscribe_to_events(consumer: &Consumer, streams: bool) -> Result<Mailb
     consumer.control_broker().listen(&topology).await
 }
 
-/// Forwards the messages of a mailbox until it is closed.
 async fn forward(
     mut mailbox: Mailbox,
     number: u64,

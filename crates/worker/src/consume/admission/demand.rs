@@ -18,7 +18,8 @@ const HORIZON: f64 = 3_600.0;
 /// A source rests if its `rate_limit` allows no start within this time.
 const SOON: Duration = Duration::from_secs(1);
 
-/// What the worker asks for in its next exchange with the store.
+/// What the worker asks for in its next exchange with the store. A busy worker *yields* a source (`turns.rs`): it
+/// takes none of its tasks, so that others with the same limit key can pass them.
 #[derive(Default)]
 pub(super) struct Demand {
     /// For each source with waiting tasks: its limits on this worker, and how many of its tasks the worker would take.
@@ -59,8 +60,8 @@ impl Demand {
             };
             let is_consumed = consumer.queues.lock().iter().any(|queue| queue.name() == source.queue);
             // How many starts the task's `rate_limit` allows now, and if none, when it allows the next.
-            let (count, allowed) = machine.allowance(&task.name, task.rate());
-            if turns.yields(source) || allowed > Some(at + SOON) {
+            let (count, next_start) = machine.allowance(&task.name, task.rate());
+            if turns.yields(source) || next_start > Some(at + SOON) {
                 demand.rests.push(source.clone());
             }
             let want = Want {
@@ -73,7 +74,7 @@ impl Demand {
                 && let Some(wait) = backlog.and_then(|backlog| backlog.due_in)
                 && let Ok(wait) = Duration::try_from_secs_f64(wait.min(HORIZON))
             {
-                let due = allowed.map_or(at + wait, |allowed| allowed.max(at + wait));
+                let due = next_start.map_or(at + wait, |start| start.max(at + wait));
                 demand.due = Some(demand.due.map_or(due, |earlier| earlier.min(due)));
             }
             demand.wants.push(want);

@@ -2,7 +2,8 @@
 //! pauses that the broker keeps for workers that start later.
 //!
 //! Recent requests wait in a *backlog*, which a worker now and then *folds* into a summary. On RabbitMQ the backlog is
-//! a queue, the *inbox*. A starting worker puts a question there, and one worker, the *reader*, answers it.
+//! a queue, the *inbox*. A starting worker puts a question there, and one worker, the *reader*, answers it. Other
+//! brokers keep the backlog as notes at a ledger.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -106,6 +107,7 @@ impl Step for KeepRevokes {
 
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         let keeper = self.keeper.clone();
+        // When the program undoes the revokes of `ids`, the broker must forget them too. `left` ids stay revoked.
         consumer.revokes.on_forget(move |ids, left| keeper.forget(ids, left));
         self.keeper.is_refused.store(false, Ordering::Relaxed);
         let read_stalled = self.keeper.read_stalled.notified();
@@ -123,7 +125,7 @@ impl Step for KeepRevokes {
             self.keeper.until_stored(FLUSH).await;
         }
         self.running.shutdown().await;
-        lock(&self.keeper.heard).clear();
+        lock(&self.keeper.heard).clear(); // the pauses and resumes that this connection has received
     }
 }
 
@@ -172,6 +174,7 @@ async fn read(consumer: &Consumer, keeper: &Keeper) -> Result<(), Error> {
     };
     publisher.note_outcome(&connection, &read);
     read.inspect_err(|error| {
+        // The next read will probably fail too, as on a full broker, so `start` may stop waiting.
         if is_outage(error) && !matches!(error, Error::Lost(_)) {
             keeper.read_stalled.notify_waiters();
         }

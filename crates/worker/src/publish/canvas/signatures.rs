@@ -67,7 +67,6 @@ pub(super) fn tasks(signature: &Signature) -> Vec<Signature> {
     signatures(signature.kwargs.get("tasks").cloned())
 }
 
-/// The body of a chord.
 pub(super) fn body(signature: &Signature) -> Option<Signature> {
     Signature::from_value(signature.kwargs.get("body")?.clone()).ok()
 }
