@@ -31,7 +31,9 @@ pub trait LeasedQueue: Send + Sync {
 
     /// Whether it may harm a message to be released, for example because the broker counts its deliveries and moves it
     /// to a dead-letter queue after some. A session then keeps the messages that exceed its prefetch count.
-    fn counts_deliveries(&self) -> bool;
+    fn counts_deliveries(&self) -> bool {
+        true
+    }
 
     /// The group of a message, if the broker keeps the order within groups. A session delivers one message of a
     /// group at a time, and releases the later ones unless that one is acknowledged.
