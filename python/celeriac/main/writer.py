@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from contextlib import closing, nullcontext, suppress
 from traceback import format_exc
-from typing import Any
+from typing import Any, NoReturn
 
 from amqp.exceptions import MessageNacked
 from celery import states
@@ -79,6 +79,8 @@ class Writer:
         try:
             if write.kind == writes.MESSAGE:
                 self.send(write.load(self.app))
+            elif write.kind == writes.UNSENT:
+                self.fail(write.load(self.app), ConnectionError("the worker has ended without reaching its broker"))
             elif write.kind in (writes.STATE, writes.FAILURE):
                 self.call_store(end, *write.load(self.app))
             elif write.kind == writes.DEFERRED:
@@ -94,11 +96,15 @@ class Writer:
             with self.app.producer_or_acquire() as producer:
                 producer._publish(*arguments)
         except Exception as error:
-            headers = arguments[publishing.HEADERS]
-            if "task" in headers and not (headers.get("retries") or headers.get("ignore_result")):
-                with suppress(Exception):  # its caller waits for it, or for the chord whose body it is
-                    self.app.backend.store_result(headers["id"], error, states.FAILURE)
-            raise
+            self.fail(arguments, error)
+
+    def fail(self, arguments: tuple[Any, ...], error: Exception) -> NoReturn:
+        """Raises the error of a message that is never sent, and stores it for the task of that message."""
+        headers = arguments[publishing.HEADERS]
+        if "task" in headers and not (headers.get("retries") or headers.get("ignore_result")):
+            with suppress(Exception):  # its caller waits for it, or for the chord whose body it is
+                self.app.backend.store_result(headers["id"], error, states.FAILURE)
+        raise error
 
     def call_store(self, end: Ending, name: str, is_own: bool, request: Any, method: str, arguments: Any) -> None:
         """Repeats a call of the result backend for the task `name`. `is_own` says that the task has its own backend."""

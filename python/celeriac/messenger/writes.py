@@ -23,7 +23,7 @@ from .. import wire
 
 #: The kinds of writes (`crates/python/src/host/batch.rs`). `DEFERRED` is the result of a child that has died. A probe
 #: only tests whether the broker takes messages again, and no task starts until a blocking one succeeds.
-MESSAGE, STATE, FAILURE, DEFERRED = "message", "state", "failure", "deferred"
+MESSAGE, UNSENT, STATE, FAILURE, DEFERRED = "message", "unsent", "state", "failure", "deferred"
 PROBE, BLOCKING_PROBE = "probe", "blocking probe"
 
 

@@ -76,18 +76,19 @@ fn a_shutdown_names_what_waits_and_returns_late_tasks() {
 
 #[test]
 fn a_shutdown_without_its_broker_fails_the_early_tasks_whose_messages_wait() {
-    let (server, ways) = (Redis::start(), ["retry", "step"]);
+    let (server, ways) = (Redis::start(), ["body", "retry", "step"]);
     let mut project = Project::on_redis(APP);
     project.broker = server.url(0);
-    let worker = project.worker(Program::Celeriac, &["-c", "2", "--without-mingle"]);
-    project.in_app(&format!("send(*{ways:?})"));
+    let worker = project.worker(Program::Celeriac, &["-c", "3", "--without-mingle"]);
+    project
+        .in_app("send('retry', 'step')\nchord([first.s('body')], second.si('').set(task_id='body')).delay()");
     project.wait_for_notes("began", ways.len());
     server.kill();
     project.release("go");
     project.wait_for_notes("ended", ways.len());
     stop(&worker);
     let states = project.in_app(&format!("print(*(app.AsyncResult(way).state for way in {ways:?}))"));
-    assert_eq!(states, "FAILURE FAILURE", "{}", worker.log());
+    assert_eq!(states, "FAILURE FAILURE FAILURE", "{}", worker.log());
 }
 
 #[test]

@@ -23,6 +23,8 @@ pub(super) struct Write {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Message,
+    /// A message that a shutdown gives up. Python stores the failure of the task that it would have started.
+    Unsent,
     State,
     /// A state that says that a task has failed or is revoked.
     Failure,
@@ -34,8 +36,9 @@ pub(super) enum Kind {
     BlockingProbe,
 }
 
-const KINDS: [(Kind, &str); 6] = [
+const KINDS: [(Kind, &str); 7] = [
     (Kind::Message, "message"),
+    (Kind::Unsent, "unsent"),
     (Kind::State, "state"),
     (Kind::Failure, "failure"),
     (Kind::Deferred, "deferred"),
@@ -75,7 +78,7 @@ impl Write {
 
 impl Kind {
     pub(super) fn is_for_store(self) -> bool {
-        matches!(self, Kind::State | Kind::Failure | Kind::Deferred)
+        matches!(self, Kind::Unsent | Kind::State | Kind::Failure | Kind::Deferred)
     }
 
     /// Describes a write of this task to the worker's outbox, which logs and retries it. `what` is its name in the log.
@@ -84,6 +87,7 @@ impl Kind {
     pub(super) fn of_task<'a>(self, name: &'a str, id: &'a str) -> celeriac_worker::Write<'a> {
         let (what, queue) = match self {
             Kind::Message => ("message", Some("")),
+            Kind::Unsent => ("message", None),
             Kind::State | Kind::Failure | Kind::Deferred => ("result", None),
             Kind::Probe | Kind::BlockingProbe => ("calls", Some("")),
         };

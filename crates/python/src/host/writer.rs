@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use celeriac_broker::lock::lock;
-use celeriac_protocol::{TaskHeaders, Value, repr};
+use celeriac_protocol::{TaskHeaders, Value};
 use celeriac_worker::{Obstacle, Outbox, Shutdown, ShutdownHandle, WriteError};
 use tokio::net::UnixStream;
 use tokio::sync::oneshot;
@@ -160,10 +160,10 @@ impl Writer {
             let failure = match outbox.insist(kind.of_task(&name, &id), attempt).await {
                 Ok(()) => continue,
                 Err(Error::Failed(failure)) => failure,
-                // A shutdown has ended its wait.
-                Err(Error::Waits(_, reason)) => {
-                    left().pop_front();
-                    (format!("OperationalError({})", repr::value(&reason.into())), String::new())
+                // A shutdown has ended the wait of this message, so Python makes it fail.
+                Err(Error::Waits(..)) => {
+                    left().front_mut().into_iter().for_each(|write| write.kind = Kind::Unsent);
+                    continue;
                 }
             };
             tracing::error!("Cannot write {}: {}", kind.of_task(&name, &id), failure.0);

@@ -38,7 +38,7 @@ const OVERHEAD: usize = 4 << 10;
 const GRACE: Duration = Duration::from_secs(15);
 /// The same for a cold shutdown.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
-/// How long tasks have for the last attempt at their messages, and for storing their failures.
+/// How long tasks have to store their failures after [`Outbox::fail_messages`].
 const FAILING: Duration = Duration::from_secs(5);
 /// The time between two checks whether the writes make progress during a shutdown.
 const CHECK: Duration = Duration::from_millis(500);

@@ -76,7 +76,7 @@ pub(crate) struct Writes {
     pub(super) progress: AtomicU64,
     /// Whether a shutdown is the reason why writes are dropped.
     pub(super) is_giving_up: AtomicBool,
-    /// The ids of the tasks for whose messages a shutdown waits no longer. Their next failed attempt is the last.
+    /// The ids of the tasks whose messages a shutdown lets wait no longer. These fail with their last error.
     pub(super) out_of_time: watch::Sender<HashSet<String>>,
 }
 
@@ -142,7 +142,7 @@ impl Writes {
             let retry_time = if server == Server::Store { CELERY_RETRIES } else { Duration::ZERO };
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + retry_time);
             let is_last = max_retries.is_some_and(|max| retries >= max);
-            if (is_last && Instant::now() >= deadline) || write.is_message_of(&self.out_of_time.borrow()) {
+            if is_last && Instant::now() >= deadline {
                 break answer;
             }
             pending.count_as(Some(obstacle));
@@ -167,6 +167,9 @@ impl Writes {
             match is_last {
                 true => drop(timeout_at(deadline, joined.turn()).await),
                 false => self.turn(&joined, write).await,
+            }
+            if write.is_message_of(&self.out_of_time.borrow()) {
+                break answer;
             }
         };
         if let Some(lane) = lane
