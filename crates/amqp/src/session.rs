@@ -10,8 +10,6 @@
 //! ```text
 //!  broker ─▶ client ─▶ deliveries (one task for each consumer) ─▶ inbox
 //! ```
-//!
-//! The *inbox* is the channel of deliveries and other events from which the session's owner reads.
 
 mod claim;
 mod consumed_queues;
@@ -36,8 +34,7 @@ use crate::link::{Link, as_loss};
 /// A session on one channel, which does the work. It closes when it is dropped.
 pub(crate) struct AmqpSession {
     channel: Arc<ConsumingChannel>,
-    /// The time up to which the broker surely gives this session's deliveries to nobody else. A task keeps extending
-    /// it.
+    /// The time up to which the broker gives this session's deliveries to nobody else. `claim::keep` extends it.
     claim: Arc<Claim>,
 }
 

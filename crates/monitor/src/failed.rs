@@ -167,7 +167,7 @@ impl Guard<'_> {
         tracing::warn!(
             "Task {:?} needs --start-over: {}.",
             task.message.headers.id,
-            printable(&reason, false)
+            printable(&reason, /* has_lines */ false)
         );
         self.held.insert(task.message.headers.id.clone());
         false
@@ -306,7 +306,7 @@ async fn retry(
                 Ok(()) => {
                     reader.delete().await?;
                     sent.insert(id.clone());
-                    writeln!(out, "{} {new_id}", printable(id, false))?;
+                    writeln!(out, "{} {new_id}", printable(id, /* has_lines */ false))?;
                 }
                 Err(celeriac::SendError::Broker(error)) if error.is_recoverable() => return Err(error.into()),
                 Err(error) => {

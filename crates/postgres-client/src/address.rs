@@ -13,7 +13,6 @@ use crate::hosts::Hosts;
 use crate::methods::Methods;
 use crate::parameters::{self, Environment};
 
-/// All that a URL says.
 pub struct Address {
     pub(crate) hosts: Hosts,
     pub(crate) login: Config,
@@ -99,7 +98,6 @@ impl Address {
         self.hosts.endpoints.iter().map(ToString::to_string).collect()
     }
 
-    /// The value of a parameter.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.given.get(name).map(String::as_str)
     }

@@ -33,7 +33,6 @@ impl Dialect {
         }
     }
 
-    /// The number of the database.
     pub(crate) fn database(self, urls: &Urls) -> Result<i64, UrlError> {
         let (first, second) = match self {
             Dialect::Kombu => ("virtual_host", "db"),
@@ -49,7 +48,6 @@ impl Dialect {
         }
     }
 
-    /// User and password.
     pub(crate) fn credentials(self, urls: &Urls) -> RedisConnectionInfo {
         let choose = |part: &Option<String>, name| {
             let part = part.clone().filter(|part| !part.is_empty());

@@ -116,7 +116,6 @@ impl Monitor {
         out.finish()
     }
 
-    /// Watches a worker while it runs. Never returns.
     pub(crate) async fn watch(&self, consumer: &Arc<Consumer>) -> ! {
         let _ = self.consumer.set(Arc::downgrade(consumer));
         let pool = async {

@@ -24,7 +24,7 @@ TURN = 0.1
 MAX_REFUSALS = 120
 #: The seconds between two questions to a store that is away.
 PAUSE = 1.0
-#: Celery 5.7 overwrites only these.
+#: The only states that a revoke replaces in Celery 5.7, or after an outage, during which the task may have run.
 NOT_BEGUN = (states.PENDING, states.RECEIVED, states.RETRY, states.REJECTED)
 
 
@@ -42,6 +42,7 @@ class Revokes:
         if self.probe and self.probe.is_alive():
             return ids
         reachability.drop_closed_connections()
+        # Celery 5.7 stores the revoke of a task that this worker holds in the task's own backend, if it has one.
         has_own_backends = versions.IS_5_7 and any(task._backend for task in self.app.tasks.values())
         own = {id: request.task.backend for id, request in state.requests.items()} if has_own_backends else {}
         deadline, left = monotonic() + TURN, deque(ids if own else store_in_bulk(self.app.backend, ids))

@@ -21,7 +21,7 @@ class Prefork(Runner):
     has_forked = False
 
     def shape(self) -> tuple[int, int]:
-        return self.worker.concurrency, 1
+        return self.worker.concurrency, 1  # the processes, and the tasks that each runs at once
 
     def start(self, processes: Processes) -> None:
         self.processes = processes
@@ -46,6 +46,7 @@ class Prefork(Runner):
             fast.before_fork(self.worker)
             share_memory()
         target = child.Worker(self.worker, fds, os.getpid())
+        # The child calls `let_go`, which closes the pidfds that it inherits for the other processes.
         pid: int = process.forked(process.pool_process(ForkProcess, target, index), self.processes.let_go)
         return pid
 
@@ -76,7 +77,7 @@ def share_memory() -> None:
 
         libc = ctypes.CDLL(None)
         prctl = libc.prctl
-        # Where cffi is installed, billiard runs a parser of C for this system call, in each child.
+        # With cffi installed, billiard's version runs a C parser in each child. This replacement needs none.
         platforms._set_pdeathsig = lambda signum: prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signum))
         libc.malloc_trim(0)
     gc.freeze()

@@ -110,6 +110,7 @@ def change_connection(module: Any) -> None:
     wrap(module.Connection, "_establish_connection", connect_or_advise)
 
 
+#: The function that patches each of these modules when it is imported. `privacy/__init__.py` installs them.
 CHANGES = {
     "celery.backends.redis": lambda module: wrap(module.RedisBackend, "__init__", set_up_result_store),
     "kombu.connection": change_connection,

@@ -2,7 +2,8 @@
 
 `Run` tracks the open steps and loops, refuses those that could not be resumed, and keeps their values in `record`
 (`record.py`). `StoredRun` adds what only a worker does: it stores that record, and stops. A `Scope` has the checkpoints
-of the task, or of one item of a loop. A loop's *cursor* is the key of its last finished item.
+of the task, or of one item of a loop. A loop's *cursor* is the key of its last finished item. The *place* is the
+last step or loop that has begun. A `Scope` (`scope.py`) warns if a later run works before that place, or misses it.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ MAX_WARNINGS = 10
 PAUSE = 0.2
 
 CURRENT: ContextVar[Run] = ContextVar("run")
-WITHIN_STEP: ContextVar[Run] = ContextVar("within_step")
+WITHIN_STEP: ContextVar[Run] = ContextVar("within_step")  # set while the function of a step runs
 #: The loop that this coroutine or thread has opened last, and those around it. They tell nesting from concurrency.
 WITHIN_LOOPS: ContextVar[tuple[OpenLoop, ...]] = ContextVar("within_loops", default=())
 #: The runs in all threads of this process.
@@ -51,7 +52,7 @@ class Interrupted(BaseException):
 
 
 class OpenLoop(Protocol):
-    """What a run needs of a `Position`."""
+    """What a run needs of a `Position` (`position.py`), the progress of one loop."""
 
     name: str
     scope: Scope
@@ -148,7 +149,7 @@ class Run:
         return error is not None and error is not self.outer_error
 
     def is_idle(self) -> bool:
-        """Whether it could stop here. An interruption would replace an exception that the task is handling."""
+        """Whether the task may stop here. An interruption would replace an exception that the task is handling."""
         return not self.is_in_handler() and not any(self.steps.values())
 
     def raise_if_stopped(self) -> None:
@@ -156,7 +157,7 @@ class Run:
             raise Interrupted(self.stop)
 
     def require_commit(self, name: str) -> None:
-        if self.transactions.has_open(not self.steps):
+        if self.transactions.has_open(not self.steps):  # is_alone: no step is in progress
             raise CheckpointError(f"{name!r} is inside an open transaction; commit within each step or item")
 
     def copy(self, name: str, value: Any) -> Any:
@@ -180,7 +181,7 @@ class Run:
             elif scope.has_unfinished_loop():
                 scope.data["handlers"][name] = True  # cleanup after an error; a later run warns if it skips it
             if scope is self.scope:
-                scope.data.update(step=name, cursor=None)
+                scope.data.update(step=name, cursor=None)  # the position that the monitor shows
             try:
                 self.renew_record(name)
             except CheckpointError:
@@ -189,6 +190,7 @@ class Run:
             self.has_advanced = True
 
     def keep_cursors(self) -> None:
+        """Brings the record up to date with the cursors of the loops, and with the place."""
         with self.changing:
             place = self.scope.data["place"]
             if self.cursors or place != self.record.get("place"):
@@ -226,7 +228,7 @@ class Run:
         self.checkpoint(is_end)
 
     def start_over(self) -> None:
-        """It has stored nothing that it could discard."""
+        """Discards the stored checkpoints. A direct or eager call has none."""
 
 
 def current() -> Run:

@@ -38,7 +38,7 @@ class Transactions:
         self.listen()
         token = CURRENT.set(self)
         try:
-            # The writes of a direct call are the work of the task that makes it.
+            # A direct call notes no writes of its own: they count for the task that makes the call.
             noting = nullcontext() if self.has_caller else noted_by(self.uncommitted)
             with noting, sqlalchemy_hooks.following_loads(self.outer_sessions):
                 yield
@@ -54,11 +54,12 @@ class Transactions:
         if (is_alone and self.has_changes()) or self.is_in_own_atomic():
             return True
         if not self.has_caller:
+            # A lone checkpoint covers all writes, and `has_changes` has just shown that `owners` have none to flush.
             self.uncommitted.cover(is_alone, unchanged=self.owners if is_alone else ())
         return False
 
     def finish_item(self) -> bool:
-        """Returns whether the item needs `has_open` even if no checkpoint is due."""
+        """Ends a loop's item. Returns true if a transaction is in use, so that the caller must ask `has_open`."""
         if self.owners:
             return True
         if self.uncommitted.uncovered:
@@ -90,5 +91,5 @@ def django_connections() -> list[Any]:
 def django_depth() -> int:
     """The number of transactions and savepoints that code has opened in this thread, and not the setting AUTOCOMMIT."""
     connections = (one for one in django_connections() if not one.autocommit)
-    # A connection outside autocommit has an `atomic` block open only if its settings would have autocommit on.
+    # The outermost `atomic` turns autocommit off, so it counts 1 if the setting has it on. Inner ones are savepoints.
     return sum(bool(one.settings_dict["AUTOCOMMIT"]) + len(one.savepoint_ids) for one in connections)

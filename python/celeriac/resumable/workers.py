@@ -60,9 +60,9 @@ class Messenger:
         try:
             with closing(socket.socket(socket.AF_UNIX)) as link:
                 link.settimeout(1)
-                link.connect("\0" + self.address)
+                link.connect("\0" + self.address)  # an abstract socket
                 link.sendall(json.dumps([self.task_id, *parts]).encode() + b"\n")
-                return link.recv(64).decode() or None
+                return link.recv(64).decode() or None  # the reason to stop, if any
         except OSError:  # it is busy, or has ended
             return None
 
@@ -73,7 +73,7 @@ class Messenger:
 class CeleryWorker:
     """Celery's worker. It requeues the message as it is, so a task stops only where that cannot lose it."""
 
-    #: Set at a shutdown, for a task that runs in the main process. It may be all that keeps the event loop from ending.
+    #: Set at a shutdown. A task in the main process may block the event loop, so it cannot wait for `has_closed`.
     has_signal = False
     #: A shared byte, set when the event loop has ended. Forked tasks stop only then: billiard writes a `Reject` in two
     #: parts, and a loop that ends between them loses it. The worker would then hang for 30 s, and hold the message.
@@ -89,10 +89,10 @@ class CeleryWorker:
         setting = own_setting(app, "celeriac_handover_after")
         setting = setting.total_seconds() if hasattr(setting, "total_seconds") else setting
         self.longest = float(HANDOVER_AFTER if setting is None else setting or 0)
-        # `route` is the message's exchange and routing key. Either may name a queue that is deleted with its workers.
-        route = [(request.delivery_info or {}).get(name) for name in ("exchange", "routing_key")]
+        # The message's exchange or its routing key may lead to a queue that is deleted with its workers.
+        exchange, key = [(request.delivery_info or {}).get(name) for name in ("exchange", "routing_key")]
         temporary = (one for one in app.amqp.queues.consume_from.values() if one.auto_delete or one.exclusive)
-        is_temporary = any(one.name == route[1] or one.exchange and one.exchange.name == route[0] for one in temporary)
+        is_temporary = any(one.name == key or one.exchange and one.exchange.name == exchange for one in temporary)
         with app.connection_for_read() as connection:
             requeues = described(connection).requeues_as_new
         obstacles = {
@@ -127,7 +127,7 @@ class CeleryWorker:
         shared, conf = self.limits.get(self.task.name), self.app.conf
         of_task = LIMITS.unpack(shared) if shared else limits_of(self.task)
         of_worker = limits_of(self.worker) if self.worker else (conf.task_time_limit, conf.task_soft_time_limit)
-        sources = self.request.timelimit or (0, 0), of_task, of_worker
+        sources = self.request.timelimit or (0, 0), of_task, of_worker  # each is (hard, soft)
         # The request's limit comes before the task's and the worker's. gevent has no soft limit, and 0 means none.
         hard, soft = (next((float(one[kind]) for one in sources if one[kind]), 0) for kind in (0, 1))
         return hard if "celery.concurrency.gevent" in pool else min(hard or soft, soft or hard)

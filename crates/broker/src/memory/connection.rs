@@ -185,8 +185,7 @@ impl Session for MemorySession {
         broker.set_prefetch(self.id, prefetch)
     }
 
-    /// Changes the prefetch limit and settles under one lock, so that the freed places are refilled only up to the new
-    /// limit.
+    /// Changes the prefetch limit and settles under one lock, so that freed places refill only up to the new limit.
     async fn settle_within(&self, settlements: &[Settlement], limit: Prefetch) -> Result<(), Error> {
         let mut broker = self.broker.lock();
         broker.set_prefetch(self.id, limit)?;
@@ -206,12 +205,12 @@ impl Session for MemorySession {
     }
 
     async fn close(&self) {
-        self.broker.lock().close_session(self.id, None);
+        self.broker.lock().close_session(self.id, /* lost */ None);
     }
 }
 
 impl Drop for MemorySession {
     fn drop(&mut self) {
-        self.broker.lock().close_session(self.id, None);
+        self.broker.lock().close_session(self.id, /* lost */ None);
     }
 }

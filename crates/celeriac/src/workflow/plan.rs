@@ -43,7 +43,7 @@ impl Plan {
         Plan { group: Some(Vec::new()), ..Plan::default() }
     }
 
-    /// Adds a member to a group. As in Celery, a group adds its members instead.
+    /// Adds a member to a group. As in Celery, a member that is itself a group is replaced by its members.
     pub(super) fn and(mut self, member: Plan) -> Self {
         let members = self.group.get_or_insert_default();
         if member.steps.is_empty() {
@@ -62,6 +62,7 @@ impl Plan {
     /// Appends steps. A final group becomes the header of the next task, or gets `celery.accumulate` as its body if no
     /// plain task follows.
     pub(super) fn then(mut self, mut next: Plan) -> Self {
+        // Without steps, this plan is a bare group, so the result starts with a group.
         let is_chord = self.steps.is_empty();
         match next.steps.first_mut() {
             Some(Step { header: header @ None, .. }) => *header = self.group.take(),
@@ -173,8 +174,7 @@ impl Step {
         let (members, header) = header.map(|header| freeze_members(header, caller)).unzip();
         lineage.steps.push(StepIds { id: id.clone(), is_ignored, header: header.unwrap_or_default() });
         let Some(members) = members else { return task };
-        // The chord gets the id of its body, because Celery's worker stores an earlier step's failure under the chord's
-        // id.
+        // The chord shares its body's id, because Celery's worker stores an earlier step's failure under the chord's.
         with_id(canvas::chord(with_id(canvas::group(members), &new_id()), task), &id)
     }
 }

@@ -1,4 +1,4 @@
-//! PostgreSQL as the broker. A connection of the transport would install the schema, so this has one of its own.
+//! Checks PostgreSQL as the broker. The transport's connection would install the schema, so the check opens its own.
 
 use std::time::Duration;
 
@@ -136,6 +136,7 @@ fn schema(name: &str, state: Result<SchemaState, Error>, about: &mut About<'_>) 
     matches!(state, Ok(SchemaState::Ready(_)))
 }
 
+/// Reports a queue. `lengths` counts its due messages (`None` if the queue does not exist) and its countdowns.
 fn length(queue: &TaskQueue, lengths: Result<(Option<i64>, i64), Error>, about: &mut About<'_>) {
     let subject = uses::subject(queue);
     let counted = |count: i64, noun| match count {
@@ -214,6 +215,7 @@ fn settings(facts: &Facts, about: &mut About<'_>) {
         };
         about.warning(subject, format!("{name} is off, so {effect}")).advise(format!("Turn {name} on."));
     }
+    // Each `limit` is a text that begins with the name of a setting of the server.
     for limit in &facts.time_limits {
         about.warning("time limit", format!("{limit}, so a slow send can fail or be stored twice")).advise(
             format!("Give the broker a role with {} = 0.", limit.split(' ').next().unwrap_or_default()),

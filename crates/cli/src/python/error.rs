@@ -12,11 +12,9 @@ use celeriac_worker::spool::OUTPUT;
 pub enum Stop {
     /// The app's process has ended with this exit code, and has already reported why.
     Reported(u8),
-    /// The command line is invalid.
     Usage(String),
     /// An error of `celeriac::cli::parts`, the code that this command shares with the command line of Rust programs.
     Parts(parts::Error),
-    /// Any other error.
     Other(anyhow::Error),
 }
 

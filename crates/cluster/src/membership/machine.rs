@@ -4,6 +4,9 @@
 //!
 //! After a *stall*, in which this process did not run, it first reads the messages that have waited. Otherwise it would
 //! take its own pause for the silence of others.
+//!
+//! A *classic* member, such as a Python worker, lacks this protocol and so has no `node` id. The *elections* are those
+//! of `app.control.election`, which the leader decides. They do not choose the leader.
 
 use std::sync::Arc;
 
@@ -42,7 +45,6 @@ pub struct Membership {
     elections: Elections,
     /// The end of [`CATCH_UP`] after a stall.
     catching_up_until: Option<f64>,
-    /// When the last input was handled.
     last_input: Time,
 }
 
@@ -86,8 +88,8 @@ impl Membership {
             Input::Message(message) => self.on_message(message, cx),
             // Nobody has received our probe. After a stall that may be outdated, so it is ignored then.
             Input::Returned if self.catching_up_until.is_none() => {
-                let claims = self.leadership.on_returned(&mut self.members, cx);
-                self.on_leader(claims, cx);
+                let has_taken_lead = self.leadership.on_returned(&mut self.members, cx);
+                self.on_leader(has_taken_lead, cx);
             }
             Input::Accepted => self.leadership.on_accepted(cx),
             Input::Unblocked => self.on_unblocked(now),
@@ -128,7 +130,6 @@ impl Membership {
         &self.members.roster
     }
 
-    /// What this worker knows about the cluster as a whole.
     pub fn status(&self) -> Status {
         let (lead, watchers) = self.leadership.role.leader_and_watchers(self.roster(), &self.local);
         let roster = self.roster();
@@ -153,8 +154,9 @@ impl Membership {
         if self.is_catching_up(cx.now) {
             return;
         }
-        let claims = self.leadership.tick(&mut self.members, cx);
-        self.on_leader(claims, cx);
+        let has_taken_lead = self.leadership.tick(&mut self.members, cx);
+        self.on_leader(has_taken_lead, cx);
+        // Delayed reports of joins and departures go out only if our roster is that of a leader who knows who is alive.
         if self.members.next_timeout() <= cx.now.steady {
             let is_certain = self.leadership.is_certain(&self.members, cx);
             self.members.report_held(is_certain, cx);
@@ -191,6 +193,7 @@ impl Membership {
     }
 
     fn on_connected(&mut self, beat: Option<&Beat>, away: f64, cx: &mut Context<'_>) {
+        // Term 0 means that this worker has known no leader yet.
         if self.leadership.terms.current() > 0 {
             self.members.detector.on_reconnect(cx.now.steady, away);
         }
@@ -272,6 +275,7 @@ impl Membership {
         }
     }
 
+    /// Handles an event with our hostname, unless another process has sent it. A *replay* was sent before we listened.
     fn on_own_event(&mut self, event: &Event, cx: &mut Context<'_>) {
         if !self.members.detector.observe_own(event, cx) {
             return;
@@ -309,7 +313,7 @@ impl Membership {
             leader.remove(&member, Reason::Left, members, cx);
         } else if can_claim && self.leadership.role.is_successor(&event.hostname, &cx.local) {
             self.leadership.claim(members, cx);
-            self.on_leader(true, cx);
+            self.on_leader(/* is_new */ true, cx);
         }
     }
 

@@ -20,7 +20,7 @@ pub(super) const WORKER_LOST: &str = "WorkerLostError";
 pub(super) const WARNING: &str = "celeriac-warning";
 /// The field that the monitor adds to `task-received` of a worker with one queue.
 pub(crate) const ONLY_QUEUE: &str = "only_queue";
-/// The field that it adds to each `task-received` and `task-failed`.
+/// The field with the worker's software, which the monitor adds to each `task-received` and `task-failed`.
 pub(crate) const SOFTWARE: &str = "worker_software";
 
 /// A task. The fields that serde skips have columns; the others are stored as JSON.
@@ -49,7 +49,6 @@ pub(crate) struct Task {
     /// The time of its last event.
     #[serde(skip)]
     pub at: f64,
-    /// Whether the broker keeps its message.
     #[serde(skip)]
     pub is_kept: bool,
     /// Whether an operator has taken its failure off the list.
@@ -157,7 +156,6 @@ pub(crate) enum Step {
 }
 
 impl Task {
-    /// Whether an event is about a task.
     pub(crate) fn is_subject_of(event: &Event) -> bool {
         event.group() == "task" || event.kind == WARNING
     }
@@ -191,6 +189,7 @@ impl Task {
 
     /// The ETA for which it waits.
     pub(crate) fn scheduled_for(&self, now: f64) -> Option<f64> {
+        // "returned" means that a worker has received the task, and it went back to its queue without a start.
         let is_waiting = matches!(self.label_of_attempt(), "pending" | "received" | "returned");
         self.eta_time().filter(|eta| is_waiting && *eta > now)
     }
@@ -221,7 +220,6 @@ impl Task {
             && self.result.as_deref().is_some_and(|result| result.starts_with("<coroutine object "))
     }
 
-    /// Sets when to look for an end that no event has reported.
     pub(crate) fn plan_check(&mut self, now: f64) {
         self.check_at = match self.state() {
             State::Received => Some(self.eta_time().map_or(now, |eta| eta.max(now)) + FIRST_CHECK),
@@ -261,7 +259,7 @@ impl Task {
         self.traceback = traceback.filter(|text| !text.is_empty()).map(|text| tail(text, MAX_TRACEBACK));
     }
 
-    /// Takes the fields that `task-sent` and `task-received` have.
+    /// Takes the fields of `task-sent` or `task-received`. Those in the event's map `celeriac` take precedence.
     pub(crate) fn describe(&mut self, fields: &Map) {
         let (own, parent) = (fields.get("celeriac").and_then(Value::as_map), self.parent_id.clone());
         let get = |name| own.and_then(|own| own.get(name)).or_else(|| fields.get(name));
@@ -309,6 +307,7 @@ pub(super) fn text(value: Option<&Value>, limit: usize) -> Option<String> {
     }
 }
 
+/// A number from an event. A negative or implausibly large value is ignored.
 pub(super) fn number(value: Option<&Value>) -> Option<f64> {
     value?.as_f64().filter(|number| (0.0..1e12).contains(number))
 }

@@ -17,8 +17,7 @@ SELECT seq, id, json, (SELECT nullif(text, '') FROM label WHERE label.id = name)
     (SELECT nullif(text, '') FROM label WHERE label.id = queue), parent, args, kwargs, result, exception, at, kept, check_at,
     retried = 2
 FROM detail JOIN task USING (seq)";
-/// The most groups of failures.
-const MAX_GROUPS: u32 = 200;
+const MAX_FAILURE_GROUPS: u32 = 200;
 
 fn task(row: &Row<'_>) -> Result<Task> {
     Ok(Task {
@@ -206,7 +205,7 @@ pub(crate) fn failure_groups(db: &Connection) -> Result<Vec<FailureGroup>> {
             exception: row.get(6)?,
         })
     };
-    db.prepare_cached(sql)?.query_map([MAX_GROUPS], group)?.collect()
+    db.prepare_cached(sql)?.query_map([MAX_FAILURE_GROUPS], group)?.collect()
 }
 
 /// The time of the newest failure that nobody has retried or dismissed.

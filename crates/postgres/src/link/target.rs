@@ -13,7 +13,6 @@ use tokio_postgres::types::Type;
 /// Other processes may be installing the schema too, and a table may be locked.
 const SCHEMA_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Where the broker is.
 pub(crate) struct Target {
     pub address: Address,
     pub installation: Installation,

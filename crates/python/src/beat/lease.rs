@@ -70,7 +70,7 @@ impl Server<'_> {
     }
 
     /// Handles `("confirm", term)`, which checks that the lease is still held, and `("send", term, entry, lateness,
-    /// messages)`, which publishes a run and updates the entry's status.
+    /// messages)`, which publishes a run and updates the entry's status. The lateness is in microseconds.
     async fn handle(&mut self, request: &[Value]) -> Result<(), Refusal> {
         let is_current = request.get(1).and_then(Value::as_i64) == Some(self.number);
         let term = self.term.clone().filter(|_| is_current).ok_or(("lost", String::new()))?;
@@ -100,6 +100,7 @@ impl Server<'_> {
             self.last_runs.remove(&oldest);
             term.send(Change::new(oldest, None), None).await.map_err(refusal)?;
         }
+        // `outgoing` is `None` if `prepare` has published by itself. `afterwards` runs once the broker has the message.
         let (outgoing, afterwards) = match self.publishing.prepare(messages).await {
             Prepared::Ready(outgoing, afterwards) => (outgoing.map(|boxed| *boxed), afterwards),
             Prepared::Postponed(reason) | Prepared::Failed(reason) => return Err(("failed", reason)),

@@ -47,7 +47,8 @@
 //!
 //! # Coroutines: `asyncio`
 //!
-//! All tasks share one process, so an interrupt is a message that names the jobs.
+//! All tasks share one process (`is_shared`) and one event loop (`is_cooperative`), so an interrupt is a message that
+//! names the jobs.
 //!
 //! ```text
 //! interrupt.rs                                       child (python/celeriac/pools/coroutines.py)
@@ -61,7 +62,7 @@
 //!
 //! # Greenlets: `gevent`, `eventlet`
 //!
-//! Greenlets count as coroutines here, and get the same messages (`python/celeriac/pools/green/pool.py`). A hard limit ends a
+//! Greenlets are `Kind::Asyncio`, with the same messages (`python/celeriac/pools/green/pool.py`). A hard limit ends a
 //! greenlet together with its tracer, so it is answered by "ignore" like a revoke, and the main process stores it.
 //! A greenlet that never yields keeps its process from reading the message. So signals follow as for `solo`, until it answers.
 //!
@@ -100,6 +101,7 @@ pub(super) struct Interrupts {
     pub kind: Kind,
     /// Whether the pool is `gevent` or `eventlet`.
     pub is_green: bool,
+    /// Tells whether Python would print a time limit as `1.0` or as `1`.
     pub floats: FloatLimits,
     pub parts: Arc<ExecutorContext>,
     pub settler: Arc<MainSettler>,
@@ -150,7 +152,7 @@ impl Interrupts {
             state.scheduler.interrupt_at(token, interrupt, now + wait);
             return None;
         }
-        state.started(id, token, true);
+        state.started(id, token, /* at_once: no batching of its acknowledgement */ true);
         // A greenlet that has ignored the message of an earlier call gets a signal.
         if self.is_green && interrupt != Interrupt::SoftLimit {
             let held = state.requests.get(token)?;
@@ -185,7 +187,7 @@ impl Interrupts {
         }
     }
 
-    /// Notes where a job is at its hard limit, and has it ended.
+    /// Records the stack of a job at its hard limit, and schedules the interrupt that ends the job.
     pub(super) fn located(state: &mut State, token: Token, stack: &[String]) {
         if let Some(held) = state.requests.get_mut(token) {
             held.findings

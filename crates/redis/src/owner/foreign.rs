@@ -33,7 +33,7 @@ pub(super) struct LeaseSnapshot {
 }
 
 impl LeaseSnapshot {
-    /// `None` when no foreign owner holds a lease, or while the owners pause.
+    /// Runs the first scan. `None` if no foreign owner holds a lease, or while the key `scanned` pauses all scans.
     pub(super) async fn take(client: &RedisClient) -> Result<Option<Self>, Error> {
         let pause = client.keys.own("scanned");
         if client.query(redis::cmd("EXISTS").arg(&pause)).await? == Value::Int(1) {
@@ -55,13 +55,14 @@ impl LeaseSnapshot {
         }
         let (newest, _) = newest_leases(&connection.client).await?;
         let now = connection.client.query(&redis::cmd("TIME")).await?;
-        let (now, _): (f64, f64) = redis::from_redis_value(now).unwrap_or_default();
+        let (now, _micros): (f64, f64) = redis::from_redis_value(now).unwrap_or_default();
         let is_dead = |owner: &str, time: &f64| {
             self.newest.get(owner) == Some(time)
                 && now - time - RENEWAL >= allowed_silence(owner).as_secs_f64()
         };
         for (owner, time) in newest.iter().filter(|(owner, time)| is_dead(owner, time)) {
             let leases = leases_of(&connection.client, owner).await?;
+            // A lease that was renewed after `limit` stays. The requeued messages get `last_seen` as a header.
             let (limit, last_seen) = (time.to_string(), (time + RENEWAL) as u64);
             match requeue_abandoned(connection, leases, Some(&limit), Some(last_seen)).await {
                 Ok(0) => {}

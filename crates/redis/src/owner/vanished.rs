@@ -41,6 +41,7 @@ pub(super) async fn note_reaping(client: &RedisClient, owner: &str) {
 /// are requeued. After an error, another call begins anew.
 pub(super) async fn report(connection: &ConnectionState, session: &LostSession) -> Result<(), Error> {
     let tags = lock(&session.question).as_ref().map(|question| question.tags.clone());
+    // A lease's name is a prefix of the form `owner.session.`, and then the delivery's tag.
     let (Some(tags), Some(prefix)) = (tags, session.prefixes.first()) else { return Ok(()) };
     let (client, mut vanished) = (&connection.client, Vec::new());
     for batch in tags.chunks(BATCH) {
@@ -49,7 +50,8 @@ pub(super) async fn report(connection: &ConnectionState, session: &LostSession) 
             .extend(batch.iter().zip(are_leased).filter(|(_, is_leased)| !is_leased).map(|(tag, _)| *tag));
     }
     let owner = prefix.split('.').next().unwrap_or_default();
-    // Each line rules out a loss of data. The note is read last, since it is written before the owner is unregistered.
+    // Each condition means that no loss of data is proven. The note is read last, since it is written before the owner
+    // is unregistered.
     if session.epoch.is_none()
         || session.display_url != client.display_url
         || session.epoch == text(client.query(cmd("GET").arg(client.keys.own("epoch"))).await?)

@@ -74,7 +74,6 @@ impl SqliteStore {
         self.request(|reply| Request::Write(write, reply)).await
     }
 
-    /// Sends a request to the thread, and waits for the reply.
     async fn request<T>(&self, request: impl FnOnce(Reply<T>) -> Request) -> Result<T, Error> {
         let (sender, reply) = oneshot::channel();
         let closed = || Error::closed(&self.display_url);

@@ -32,8 +32,7 @@ pub(super) struct DeliveryTags {
     held: BTreeSet<u64>,
     /// The held tags whose acknowledgements wait until the recovery log has their tasks.
     pub withheld: BTreeSet<u64>,
-    /// Tags to acknowledge with the next flush, each with the reason, if any, to run its task again should that be
-    /// lost.
+    /// Tags to acknowledge with the next flush, each with any reason to run its task again if the ack is lost.
     done: BTreeMap<u64, Option<RerunReason>>,
     /// The acknowledged tags of the last flush, in order.
     flushed: Vec<(u64, Option<RerunReason>)>,
@@ -69,7 +68,7 @@ impl DeliveryTags {
         }
     }
 
-    /// Says why a task must run again, if at all, in case its acknowledgement has not arrived.
+    /// Updates the reason of an acknowledged tag when its task ends, which can be long after an early acknowledgement.
     pub(super) fn conclude(&mut self, tag: u64, rerun_reason: Option<RerunReason>) {
         if let Some(unsent) = self.done.get_mut(&tag) {
             *unsent = rerun_reason;
@@ -151,10 +150,11 @@ impl DeliveryTags {
         for (tag, rerun_reason) in self.flushed.iter().copied().chain(self.done.clone()) {
             match rerun_reason {
                 None => unsettled.acknowledged.push(tag),
+                // A replaced server may lack what the task has written. `provisional` tags are requeued only then.
                 Some(RerunReason::Rollback) => unsettled.provisional.push(tag),
                 Some(RerunReason::Failure) => unsettled.failed.push(tag),
                 Some(RerunReason::Running) => unsettled.held.push(tag),
-                // A tag in none of the lists returns to its queue.
+                // The task has no confirmed outcome. Its tag is in none of the lists, and so returns to its queue.
                 Some(RerunReason::Outcome) => {}
             }
         }

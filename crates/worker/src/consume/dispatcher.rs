@@ -28,10 +28,9 @@ const MAX_LIGHT_BODY: usize = 64 << 10;
 /// The assumed round trip to SQS and Pub/Sub. It is not measured, because each request is billed.
 const CLOUD_ROUND_TRIP: Duration = Duration::from_millis(50);
 
-/// What outlives a connection.
+/// The fields of a [`Dispatcher`] that outlive a connection.
 pub(super) type Dispatch = (Machine<Box<Request>>, Arc<Reports>, Rescue);
 
-/// The machine, and what feeds it.
 pub(super) struct Dispatcher {
     consumer: Arc<Consumer>,
     pub machine: Machine<Box<Request>>,
@@ -49,17 +48,19 @@ pub(super) struct Dispatcher {
 /// The prefetch count by Celery's rule; 0 is no limit.
 pub(crate) fn celery_count(consumer: &Consumer) -> u16 {
     let (slots, settings) = (consumer.pool.max_concurrency().max(1), &consumer.settings);
-    // Celery multiplies the option even for `solo`, and RabbitMQ delivers to a consumer that is blocked.
-    let follows_option = consumer.pool.executor.blocking() == Blocking::WhileRunning
+    // Celery multiplies `--concurrency` even for `solo`, which has one slot, and RabbitMQ delivers while `solo` blocks.
+    let counts_solo_option = consumer.pool.executor.blocking() == Blocking::WhileRunning
         && consumer.broker.transport.quirks().pushes_deliveries
         && !consumer.app.policy.is_adaptive;
-    let concurrency = if follows_option { settings.concurrency.max(slots) } else { slots };
+    let concurrency = if counts_solo_option { settings.concurrency.max(slots) } else { slots };
     let multiplied = concurrency.saturating_mul(settings.prefetch_multiplier.into());
     let count = consumer.queues.fixed_prefetch().map_or(multiplied, usize::from);
     count.min(settings.eta_task_limit.max(slots)).try_into().unwrap_or(u16::MAX)
 }
 
-/// Derives the machine's rules for one connection from the settings and the broker's abilities.
+/// Derives the machine's rules for one connection from the settings and the broker's abilities. [`Broker`] is the kind
+/// of prefetch limit: one for each consumer (`Credit`) or queue (`ByQueue`), or a shared one that may be zero (`Exact`)
+/// or may not (`Rough`).
 pub(super) fn rules(consumer: &Consumer, connection: &dyn Connection, session: &dyn Session) -> Rules {
     let (settings, transport) = (&consumer.settings, &consumer.broker.transport);
     let broker = if session.credit().is_some() {
@@ -137,7 +138,7 @@ impl Dispatcher {
         self.machine.handle(input);
     }
 
-    /// Brings the machine's facts and counts up to date.
+    /// Brings the machine's facts up to date, and tells it which deliveries were settled or dropped (`reports`).
     pub(super) fn measure(&mut self) {
         let consumer = &*self.consumer;
         self.machine.facts = Facts {
@@ -161,7 +162,7 @@ impl Dispatcher {
     /// Gives the machine the tasks that are to run from memory now.
     pub(super) fn release_rescued(&mut self) {
         while let Some(mut request) = self.rescue.take_due(self.machine.facts.wall) {
-            let mut ticket = self.machine.deliver(Some((NO_QUEUE, false)));
+            let mut ticket = self.machine.deliver(Some((NO_QUEUE, /* is_current */ false)));
             ticket.acks_late = request.info.policy.acks_late;
             request.ack.track(ticket, &self.reports);
             self.machine.handle(Input::Received(request, None));
@@ -191,6 +192,7 @@ impl Dispatcher {
         };
         let info = request.info.clone();
         describe(request.ticket_mut(), &info, &self.consumer, eta.is_some());
+        // The broker still has this countdown, so `rescue` must not also run it from memory.
         if from.is_some() && info.origin.redelivered && info.headers.eta.is_some() {
             self.rescue.note_redelivery(&info);
         }

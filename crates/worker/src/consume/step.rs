@@ -65,8 +65,7 @@ impl Step for ConsumeTasks {
         {
             polling.pass_countdowns();
         }
-        // Only at the first start, this checks that workers agree on the limit store, and that priorities have an
-        // order.
+        // Only the first start checks that workers agree on the limit store, and that priorities have an order.
         if self.dispatch.is_none() {
             ensure_one_store(consumer, &*connection).await?;
             explain_order(consumer);

@@ -108,8 +108,7 @@ impl Subscriber {
         self.consumer.settings.consumed().iter().any(|name| name == queue.name())
     }
 
-    /// Removes a queue that was added by remote control: it must not prevent the worker from consuming the
-    /// others.
+    /// Removes a queue that remote control has added: it must not prevent the worker from consuming the others.
     fn forget(&self, queue: &TaskQueue, error: &Error) {
         tracing::error!("Cannot consume from {}: {error}", queue.name());
         self.consumer.queues.lock().retain(|known| known.name() != queue.name());

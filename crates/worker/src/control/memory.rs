@@ -1,4 +1,4 @@
-//! The used memory (`celery/utils/debug.py`).
+//! The commands `memsample`, `memdump` and `objgraph` of remote control (`celery/utils/debug.py`).
 
 use std::collections::VecDeque;
 use std::fs;
@@ -12,10 +12,8 @@ use super::error::{Answer, invalid};
 use crate::base::main_pid;
 use crate::shared::Consumer;
 
-/// The most samples that are kept.
-const KEPT: usize = 1000;
-/// The number of samples that are shown.
-const SHOWN: usize = 10;
+const MAX_SAMPLES: usize = 1000;
+const SHOWN_SAMPLES: usize = 10;
 
 /// The samples so far, oldest first.
 #[derive(Default)]
@@ -24,7 +22,7 @@ pub(super) struct MemorySamples(Mutex<VecDeque<String>>);
 pub(super) fn memsample(samples: &MemorySamples) -> Answer {
     let Some(rss) = resident() else { return Ok(Value::Null) };
     let mut samples = lock(&samples.0);
-    if samples.len() >= KEPT {
+    if samples.len() >= MAX_SAMPLES {
         samples.pop_front();
     }
     samples.push_back(rss.clone());
@@ -37,8 +35,8 @@ pub(super) fn memdump(samples: &MemorySamples) -> Answer {
     let mut text = String::new();
     if !samples.is_empty() {
         text.push_str("- rss (sample):\n");
-        let step = (samples.len() / SHOWN).max(1);
-        for sample in samples.iter().step_by(step).take(SHOWN) {
+        let step = (samples.len() / SHOWN_SAMPLES).max(1);
+        for sample in samples.iter().step_by(step).take(SHOWN_SAMPLES) {
             text.push_str(&format!("-    > {sample},\n"));
         }
     }

@@ -46,7 +46,6 @@ pub struct TaskEntry {
     limits: RwLock<TaskLimits>,
 }
 
-/// The current limits of a task.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct TaskLimits {
     pub(crate) rate: Option<Rate>,

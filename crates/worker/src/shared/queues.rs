@@ -14,8 +14,7 @@ const MAX_PAUSES: usize = 1000;
 /// The longest name of such a queue, in bytes.
 const MAX_NAME: usize = 1024;
 
-/// Notes whether a queue is paused. Returns false if that exceeds the limits. A full map first drops its resumed
-/// queues.
+/// Notes whether a queue is paused. Returns false beyond the limits. A full map first drops its resumed queues.
 pub(crate) fn note_pause(pauses: &mut BTreeMap<String, bool>, queue: &str, is_paused: bool) -> bool {
     if pauses.len() >= MAX_PAUSES {
         pauses.retain(|name, is_paused| *is_paused && name != queue);
@@ -33,8 +32,9 @@ pub(crate) struct ConsumedQueues {
     pauses: Mutex<Pauses>,
     /// The channel to the delivery loop (`consume/delivery_loop.rs`), while it runs.
     changes: Mutex<Option<mpsc::UnboundedSender<Change>>>,
+    /// The current prefetch limit and its parts, for `inspect stats`.
     prefetching: Mutex<Prefetching>,
-    /// The prefetch count that a step has set.
+    /// The prefetch count that a bootstep has set.
     fixed_prefetch: Mutex<Option<u16>>,
 }
 
@@ -49,9 +49,7 @@ struct Pauses {
 /// A change by remote control that affects the delivery loop.
 #[derive(Debug)]
 pub(crate) enum Change {
-    /// Consume this queue too.
     AddQueue(Box<TaskQueue>),
-    /// Stop consuming the queue with this name.
     CancelQueue(String),
     /// Another number of tasks can run at once, or be prefetched.
     Concurrency,
@@ -141,8 +139,7 @@ impl ConsumedQueues {
         receiver
     }
 
-    /// Passes a change on to the delivery loop. While there is none, the next one starts with the changed
-    /// state.
+    /// Passes a change on to the delivery loop. While there is none, the next loop starts with the changed state.
     pub(crate) fn notify(&self, change: Change) {
         if let Some(changes) = &*lock(&self.changes) {
             let _ = changes.send(change);

@@ -29,7 +29,7 @@ pub(crate) struct Status {
     pub(super) runtime: Handle,
     /// The additional fields of results with `result_extended`.
     pub(crate) extended: Option<Box<Extended>>,
-    /// When the run began, if this is the message's first delivery. An older stored success is that of another call.
+    /// When the run began, on a first delivery. An older stored success is then another call's, and may be replaced.
     pub(crate) first_run: Option<Instant>,
     is_terminated: AtomicBool,
     /// False once the worker has stored the outcome, or is about to. It is locked while the task stores a state.
@@ -65,6 +65,7 @@ impl Status {
         }
     }
 
+    /// Stores a state that the task's code reports, unless the task has ended or is terminated.
     pub(super) async fn store(&self, meta: TaskMeta, headers: &TaskHeaders) -> Result<(), Error> {
         let may_store = self.may_store.lock().await;
         if !*may_store || self.is_terminated() {
@@ -83,12 +84,12 @@ impl Status {
         let writes = &self.outbox.writes;
         // Without `celeriac_hold_results`, nothing is delayed: the task waits for the write, which may fail.
         if !writes.holds {
-            let attempt = |_| self.report(&meta, headers, false);
+            let attempt = |_| self.report(&meta, headers, /* is_delayed */ false);
             return writes.insist(Write::to_store("state", headers), attempt).await;
         }
-        // The store gets a direct attempt only if no other write waits for it.
+        // A direct attempt is made only if no other write waits for the store. An outage or a timeout delays the state.
         if lock(&self.delayed).is_none() && writes.waiting().for_store == 0 {
-            match timeout(MAX_WAIT, self.report(&meta, headers, false)).await {
+            match timeout(MAX_WAIT, self.report(&meta, headers, /* is_delayed */ false)).await {
                 Ok(Err(error)) if error.is_recoverable() => {}
                 Ok(stored) => return stored,
                 Err(_) => {}
@@ -105,7 +106,7 @@ impl Status {
         while latest().is_some() {
             let attempt = |_| async {
                 let Some(meta) = latest() else { return Ok(()) };
-                let stored = self.report(&meta, headers, true).await;
+                let stored = self.report(&meta, headers, /* is_delayed */ true).await;
                 if !stored.as_ref().is_err_and(Error::is_recoverable) {
                     lock(&self.delayed).take_if(|latest| Arc::ptr_eq(latest, &meta));
                 }

@@ -22,7 +22,6 @@ impl Popup {
         Popup { title: title.into(), text: lines.join("\n"), top: 0, last: 0 }
     }
 
-    /// All information about a task.
     pub(super) fn info(task: &Task) -> Self {
         let text = |text: &str| clean(text).into_owned();
         let mut lines = vec![

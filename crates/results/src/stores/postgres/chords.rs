@@ -1,7 +1,7 @@
 //! Counts the parts of chords, and grants the *claim*: a lease on calling the body.
 //!
 //! Python's tables cannot say which parts are counted, or whether a body was sent. A [`Record`] in celeriac's own tables
-//! does. When a chord is complete depends on how it was started:
+//! does. A claim is `Needless` if parts are missing or the body was called. The start of a chord decides its end:
 //!
 //! | started with | complete when |
 //! |---|---|
@@ -59,8 +59,9 @@ impl Chords {
     pub(super) async fn set_size(&self, group: &str, size: usize) -> Result<(), Error> {
         let set = |session: Arc<Session>| async move {
             let mut record = self.begin(&session, group).await?;
+            // A finished chord that gets a size is being sent again under the same id.
             if record.is_done {
-                record.restart(None).await?;
+                record.restart(/* counter */ None).await?;
             }
             record.set_size(size.try_into().unwrap_or(i64::MAX)).await?;
             session.commit().await
@@ -158,7 +159,8 @@ impl Chords {
         }
         let meta = part.meta();
         // Python and `celery.chord_unlock` read the parts from the results, so even an ignored result must be there.
-        self.results.write(session, &meta, None, Protected::Final).await?;
+        // `Protected::Final` keeps a final state that is stored already.
+        self.results.write(session, &meta, /* headers */ None, Protected::Final).await?;
         // The record keeps its own copy of the result, except with Django's counter, where the result rows serve.
         let encoded = match (record.counter, record.size) {
             (Some(_), _) => None,

@@ -50,7 +50,6 @@ pub(super) struct Consume {
     pub(super) settings: Arc<Settings>,
     pub(super) replies: Arc<Replies>,
     pub(super) waiters: Arc<Waiters>,
-    /// The current connection.
     pub(super) connection: Mutex<Option<Arc<dyn Connection>>>,
 }
 

@@ -14,7 +14,7 @@ use crate::base::spool::OUTPUT;
 
 /// The pool is stuck when no task has started for this time.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
-/// The same on a broker that pushes deliveries. A returned message can expire there, so it stays as long as with Celery.
+/// The same on RabbitMQ, which pushes deliveries. A returned message can expire, so it is held as long as by Celery.
 const PUSHED_STUCK_AFTER: Duration = Duration::from_secs(120);
 const CHECK: Duration = Duration::from_millis(500);
 
@@ -30,7 +30,7 @@ impl DeliveryLoop {
         }
         let (started, now, stuck) =
             (self.consumer.counters.started.value(), Instant::now(), &mut self.open.stuck);
-        // The time starts anew whenever a task has started, or the log is only slow.
+        // The time starts anew if the count of started tasks has changed, or the log is behind but has not stalled.
         stuck.since.take_if(|(before, _)| *before != started || !OUTPUT.has_stalled());
         let (_, since) = *stuck.since.get_or_insert((started, now));
         let is_pushed = self.consumer.broker.transport.quirks().pushes_deliveries;
@@ -48,10 +48,12 @@ impl DeliveryLoop {
             return Ok(());
         }
         tracing::warn!("The log has stalled and no slot is free: waiting tasks return to their queues");
+        // Pending fetches and replacements of consumers end first, since a late one would bring new deliveries.
         self.finish_requests().await?;
         for queue in &queues {
             self.session.unsubscribe(queue.name()).await?;
         }
+        // The dispatch machine gets the deliveries left in the inbox, so that `give_back` requeues them too.
         self.take(&mut std::iter::from_fn(|| inbox.try_recv().ok()).collect()).await?;
         queues.iter().for_each(|queue| self.unsubscribed(queue.name()));
         self.step().await?;

@@ -27,23 +27,23 @@ pub(super) fn note(time: f64, message: &Message) -> Note {
     Note { time: (time * 1e3) as i64, text: text_of(message) }
 }
 
-/// Gives this worker all kept revokes.
+/// Applies all kept revokes and pauses to this worker. `keeper.folds` has the marks of the last reading.
 pub(super) async fn read(
     consumer: &Consumer,
     keeper: &Keeper,
     connection: &dyn Connection,
 ) -> Result<(), Error> {
     let name = ledger_name(&consumer.settings.control);
-    let (folds, backlog) = marks_and_backlog(notes_of(connection)?.notes(&name).await?);
-    let is_known = *lock(&keeper.folds) == folds;
-    let rows = if is_known { None } else { connection.peek(&name).await? };
+    let (marks, backlog) = marks_and_backlog(notes_of(connection)?.notes(&name).await?);
+    let has_same_marks = *lock(&keeper.folds) == marks;
+    let rows = if has_same_marks { None } else { connection.peek(&name).await? };
     let is_long = needs_fold(consumer, &backlog);
     let mut snapshot = Snapshot::load(consumer, &rows.unwrap_or_default()).await;
     replay(consumer, &mut snapshot, backlog).await;
     keeper.give(consumer, &mut snapshot.record);
-    *lock(&keeper.folds) = folds;
+    *lock(&keeper.folds) = marks;
     if is_long {
-        keeper.has_grown.notify_one();
+        keeper.has_grown.notify_one(); // asks for a fold
     }
     Ok(())
 }
@@ -89,7 +89,8 @@ fn marks_and_backlog(notes: Vec<Note>) -> (Vec<Note>, Vec<Note>) {
     notes.into_iter().partition(|note| note.time == MARK_TIME)
 }
 
-/// Whether the backlog has an expired request, or is half as long as [`LONG_BACKLOG`], at which workers check this.
+/// Whether the backlog has an expired request, or half the weight of [`LONG_BACKLOG`]. A worker checks this after it
+/// has heard requests of that whole weight. A short request weighs 1.
 fn needs_fold(consumer: &Consumer, backlog: &[Note]) -> bool {
     backlog.first().is_some_and(|oldest| has_expired(consumer, seconds(oldest)))
         || backlog.iter().map(|note| weight(note.text.len())).sum::<usize>() >= LONG_BACKLOG / 2

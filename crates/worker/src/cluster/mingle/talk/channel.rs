@@ -24,7 +24,6 @@ pub(in crate::cluster::mingle) enum Obstacle {
     Failed(Error),
 }
 
-/// A message, by its receivers.
 pub(super) enum Received {
     /// It is for this worker alone.
     Direct(Message),
@@ -53,7 +52,7 @@ impl<'a> Channel<'a> {
 
     /// Returns whether the broker reports a receiver.
     pub(super) async fn send(&self, key: Key, message: &Message) -> Result<bool, Obstacle> {
-        let publishing = publish(self.consumer, key, message, true);
+        let publishing = publish(self.consumer, key, message, /* mandatory */ true);
         match self.timeouts.confirmation(self.consumer, publishing).await {
             Ok(published) => Ok(published == Published::Accepted),
             Err(error) if is_refused(&error) => Err(Obstacle::Refused),
