@@ -36,7 +36,7 @@ MAX_WARNINGS = 10
 PAUSE = 0.2
 
 CURRENT: ContextVar[Run] = ContextVar("run")
-WITHIN_STEP: ContextVar[Run] = ContextVar("within_step")  # set while the function of a step runs
+WITHIN_STEP: ContextVar[Run] = ContextVar("within_step")  # set from the start of a step to its end
 #: The loop that this coroutine or thread has opened last, and those around it. They tell nesting from concurrency.
 WITHIN_LOOPS: ContextVar[tuple[OpenLoop, ...]] = ContextVar("within_loops", default=())
 #: The runs in all threads of this process.
