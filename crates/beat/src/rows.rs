@@ -31,9 +31,7 @@ const MAX_STOPPED: usize = 100;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
-    /// The name of the entry.
     pub name: String,
-    /// The name of its task.
     pub task: String,
     /// Its schedule, as text.
     pub schedule: String,

@@ -43,7 +43,6 @@ const SIGN_OFF: Duration = Duration::from_millis(400);
 pub struct Run {
     /// The index of its entry.
     pub entry: usize,
-    /// The id of its task.
     pub task_id: String,
 }
 
@@ -101,7 +100,7 @@ impl Scheduler {
     /// A scheduler that has started now.
     pub fn new(instance: &Instance, entries: Vec<Entry>, rules: Rules, sender: Arc<dyn Sender>) -> Self {
         let timetable = Timetable::new(&instance.app, entries, rules, now());
-        let (ledger, status) = (ledger_name(&instance.app, ""), instance.status.clone());
+        let (ledger, status) = (ledger_name(&instance.app, /* election */ ""), instance.status.clone());
         let (postponed, ready) = (HashMap::new(), HashMap::new());
         Scheduler { timetable, sender, ledger, status, postponed, ready, disagreement: None }
     }
@@ -112,7 +111,7 @@ impl Scheduler {
     /// When the broker cannot keep a schedule, or does not let this user do so.
     pub async fn run(&mut self, instance: &Instance, stop: impl Future<Output = ()>) -> Result<(), Error> {
         let version = self.timetable.version().to_owned();
-        instance.run(&version, "", self, stop).await
+        instance.run(&version, /* custom scheduler class */ "", self, stop).await
     }
 
     /// The record of each entry, in their order, as this instance knows them; none if it has never been the leader.
@@ -164,6 +163,7 @@ impl Scheduler {
                 () = sleep(pause.min(TICK)), if !pause.is_zero() => {}
                 () = std::future::ready(()), if pause.is_zero() => {}
             }
+            // The next turn loads the rows again, as when the clock was set back.
             if self.timetable.is_outdated(now()) {
                 break;
             }

@@ -16,7 +16,6 @@ pub struct BrokerUrl {
     pub password: Option<String>,
     /// The host name or address, without brackets. Empty if there is none.
     pub host: String,
-    /// The port.
     pub port: Option<u16>,
     /// The part after the slash behind the host, percent-decoded: a virtual host or a file. `sqlite:///a` gives
     /// `a`, `sqlite:////a` gives `/a`.
@@ -25,7 +24,6 @@ pub struct BrokerUrl {
     pub query: Vec<(String, String)>,
 }
 
-/// The reason why a URL is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid broker URL {url}: {reason}")]
 pub struct UrlError {

@@ -53,6 +53,7 @@ impl<T: Clone + Send + Sync + 'static> Extractor for State<T> {
 
     fn extract(task: &Task) -> Result<Self, TaskError> {
         let mut state = task.state::<T>().cloned().ok_or_else(|| missing::<T>(task, "state"))?;
+        // If the state is an `App`, the tasks that it sends become children of this task.
         if let Some(app) = (&mut state as &mut dyn Any).downcast_mut::<App>() {
             app.set_parent(task.request().headers.clone());
         }

@@ -93,6 +93,7 @@ enum Command {
 fn main() -> ExitCode {
     let args = help::rewrite_help(std::env::args_os().collect());
     let words: Vec<_> = args.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    // `commands::run` returns `None` for a command line that clap has to parse, as a `Cli`.
     if let Some(code) = commands::run(&args, &words) {
         return code;
     }
@@ -119,8 +120,7 @@ fn main() -> ExitCode {
     })
 }
 
-/// Adds the broker of the app to a command line of `redis` that has an app and no broker. `None` for all
-/// others.
+/// Adds the broker of the app to a command line of `redis` that has an app and no broker. `None` for all others.
 fn with_broker_of_app(words: &[String]) -> Option<Result<Vec<String>, ExitCode>> {
     let has_broker = |word: &String| word.starts_with("-b") || word.starts_with("--broker");
     let (at, name) = python::command(words)?;

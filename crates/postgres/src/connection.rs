@@ -113,7 +113,8 @@ impl Connection for PostgresConnection {
         }
         for queue in &wanted.queues {
             let exclusive_to = if queue.exclusive { Some(self.owner().await?.id) } else { None };
-            topology::declare_queue(&link, queue, exclusive_to, self.0.terms.is_some()).await?;
+            topology::declare_queue(&link, queue, exclusive_to, /* is_worker */ self.0.terms.is_some())
+                .await?;
         }
         for binding in &wanted.bindings {
             topology::bind(&link, binding).await?;
@@ -147,7 +148,7 @@ impl Connection for PostgresConnection {
     }
 
     async fn browse(&self, queue: &str, limit: usize) -> Result<Vec<Message>, Error> {
-        let messages = self.messages(queue, false, limit).await?;
+        let messages = self.messages(queue, /* are_countdowns */ false, limit).await?;
         if messages.is_empty() {
             self.queue_load(queue).await?; // fails if the queue does not exist
         }
@@ -161,6 +162,7 @@ impl Connection for PostgresConnection {
     async fn purge(&self, queue: &str) -> Result<u64, Error> {
         let (link, mut total) = (self.0.life.link()?, 0);
         loop {
+            // The procedure returns how many messages it has deleted, or null if there is no such queue.
             match link.value::<Option<i32>>("CALL @schema@.purge($1)", &[(&queue, Type::TEXT)]).await? {
                 None if total == 0 => return Err(no_queue(queue)),
                 Some(count @ PURGED_AT_ONCE..) => total += u64::from(count.unsigned_abs()),
@@ -286,7 +288,7 @@ impl TaskRows for PostgresConnection {
         let mut countdowns = Countdowns::default();
         countdowns.count = count.unsigned_abs();
         if count > 0 && limit > 0 {
-            countdowns.first = self.messages(queue, true, limit).await?;
+            countdowns.first = self.messages(queue, /* are_countdowns */ true, limit).await?;
         }
         Ok(countdowns)
     }

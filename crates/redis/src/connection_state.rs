@@ -73,7 +73,6 @@ pub(crate) struct ConnectionState {
     pub requeued: AtomicU64,
     /// Wakes a caller that waits for a ledger when the holder of a ledger has changed.
     pub holder_changed: Notify,
-    /// What the tasks of this connection run on.
     pub runtime: &'static Handle,
     /// What lost connections have left for the next one to clean up. All connections of the transport share both.
     pub lost_owners: watch::Sender<Vec<LostOwner>>,
@@ -170,9 +169,9 @@ impl ConnectionState {
         self.claim.extend(asked + CLAIM);
     }
 
-    /// The same, plus the request's latency. Otherwise a Redis that is always slow would confirm only expired claims.
+    /// Extends it by the request's latency too. Otherwise a slow Redis would confirm only expired claims.
     pub(crate) fn confirm_claim_again(&self, asked: Instant) {
-        self.claim.extend(asked + term(asked.elapsed(), self.lost_after));
+        self.claim.extend(asked + claim_length(asked.elapsed(), self.lost_after));
     }
 
     /// Waits until the connection ends, and returns why.
@@ -273,6 +272,7 @@ impl ConnectionState {
 
     /// Asks the next connection to reap this owner, and to take over the lost sessions whose leases this one has kept.
     fn note_lost(&self) {
+        // A `carrier` is the connection that has taken over the leases of a lost session.
         for session in lock(&self.lost_sessions).iter_mut() {
             session.carrier.take_if(|carrier| *carrier == self.owner);
         }
@@ -300,8 +300,8 @@ impl ConnectionState {
     }
 }
 
-/// The length of a claim: [`CLAIM`] plus the latency, which may extend it up to half of `lost_after`.
-fn term(latency: Duration, lost_after: Duration) -> Duration {
+/// [`CLAIM`] plus the latency, which may extend it up to half of `lost_after`.
+fn claim_length(latency: Duration, lost_after: Duration) -> Duration {
     CLAIM + latency.min((lost_after / 2).saturating_sub(CLAIM))
 }
 
@@ -312,7 +312,7 @@ mod tests {
     #[test]
     fn a_slow_answer_confirms_the_claim_unless_others_may_reap_its_owner() {
         let seconds = |(latency, lost_after)| {
-            term(Duration::from_secs(latency), Duration::from_secs(lost_after)).as_secs()
+            claim_length(Duration::from_secs(latency), Duration::from_secs(lost_after)).as_secs()
         };
         assert_eq!([(0, 60), (20, 60), (70, 60), (20, 1)].map(seconds), [5, 25, 30, 5]);
     }

@@ -28,7 +28,6 @@ const TEMPORARY: [&str; 7] = [
 const MISTIMED: [&str; 2] = ["Signature expired", "Signature not yet current"];
 const MISSING: [&str; 3] = ["QueueDoesNotExist", "NonExistentQueue", "NoSuchKey"];
 
-/// Why a request has failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum RequestError {
     /// There was no usable response. The request may have had its effect, and another try may succeed.
@@ -40,7 +39,6 @@ pub(crate) enum RequestError {
     /// The queue or the object does not exist.
     #[error("{0}")]
     Missing(String),
-    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
 }

@@ -82,6 +82,7 @@ def examine_redis(backend: Any, store: Store, timeout: float) -> None:
     if not redis.has_multi:
         store.add_rights("results", ["+multi"], "error")
         return
+    # Unused keys for a result and for a chord's parts (".j"). `missing` gets rules in the syntax of Redis's ACLs.
     key, group = backend.get_key_for_task(str(uuid4())), backend.get_key_for_group(str(uuid4()), ".j")
     write, count = ("SETEX", 2) if backend.expires else ("SET", 1)
     missing = denied(redis, {"GET": 0, write: count}, key, backend.task_keyprefix)
@@ -93,7 +94,7 @@ def examine_redis(backend: Any, store: Store, timeout: float) -> None:
         return
     store.add_rights("results", missing, "error")
     store.add_rights("chords", denied_for_chords(redis, backend, group), "warning")
-    store.refuses_scripts = redis.denies_key(key)
+    store.refuses_scripts = redis.denies_key(key)  # whether a script may not use this key
 
 
 def denied_for_chords(redis: Any, backend: Any, group: bytes) -> list[str]:
@@ -180,7 +181,7 @@ def examine_by_reading(backend: Any, store: Store, timeout: float) -> None:
 
 
 def examine_folder(backend: Any, store: Store, timeout: float) -> None:
-    store.server = backend.url
+    store.server = backend.url  # the backend's constructor has already tested the folder
     store.add("ok", "results", "the backend has written, read and deleted its test file")
 
 

@@ -148,8 +148,8 @@ class Coroutines(Threads):
         running = self.running[job[0]] = RunningJob(job)
         try:
             if self.sharing.applies_to(job[1]):
-                job = (*job[:4], *repeats.decoded(*job[4:]))
-                if not (job[4][2] or {}).get("errbacks"):  # in the embed; the tracer calls them, and they may block
+                job = (*job[:4], *repeats.decoded(*job[4:]))  # the body, `job[4]`, is now [args, kwargs, embed]
+                if not (job[4][2] or {}).get("errbacks"):  # the tracer calls errbacks, which could block the lane
                     return self.lanes[ignores_result(self.app.tasks[job[1]], job[3])].submit(job)
         except Exception:  # the tracer reports a body that cannot be decoded, and `Threads` a lack of threads
             pass
@@ -167,7 +167,7 @@ class Coroutines(Threads):
         try:
             if running.outcome is None:
                 return super().trace(job)
-            # It was cancelled before it began, so another worker may run it.
+            # The job was cancelled before it began. "left" tells the messenger that another worker may run it.
             return [wire.dumps(("left", (job[0],)))]
         finally:
             # A coroutine may outlast its hard limit. Answering before it ends would free its permit too early.
@@ -221,6 +221,7 @@ class Coroutines(Threads):
                 worker_logger.exception("Cannot start or cancel a coroutine")
 
     def cancel(self, tokens: tuple[int, ...], kind: str, argument: Any) -> None:
+        """`kind` is "soft" or "hard" for a time limit, or "revoke". `argument` goes into the hard limit's exception."""
         for job in filter(None, map(self.running.get, tokens)):
             job.outcome = limits.CANCELLED[kind](argument)
             if kind == "hard":

@@ -69,7 +69,8 @@ def why_not_shared(backend: Any) -> str | None:
 
 def is_sqlite_in_memory(backend: Any) -> bool:
     if hasattr(backend, "TaskModel") and (db := sys.modules.get("django.db")):
-        # The app's router may need a task or a tenant, so it is not asked.
+        # The app's router may need a task or a tenant, so all databases are checked. Only SQLite's have the
+        # method `is_in_memory_db`, and `bool()` gives false for the others.
         return all(getattr(one, "is_in_memory_db", bool)() for one in db.connections.all())
     return bool(SQLITE_IN_MEMORY.match(str(getattr(backend, "url", ""))))
 
@@ -101,7 +102,7 @@ class Store:
         try:
             meta = self.backend.get_task_meta(task_id + SUFFIX, cache=False)
         except (ContentDisallowed, DecodeError, KeyError, TypeError) as error:
-            if isinstance(error.__context__, SoftTimeLimitExceeded):
+            if isinstance(error.__context__, SoftTimeLimitExceeded):  # kombu wraps what interrupts its decoding
                 raise error.__context__ from None
             self.remove(task_id)  # Celery reads before each write, so an unreadable record would fail all writes
             return None, False
@@ -111,7 +112,7 @@ class Store:
         return record if is_whole else None, meta["status"] == states.SUCCESS
 
     def write(self, task_id: str, record: Record, is_final: bool) -> None:
-        """A final record is a success: some stores expire only ready states, and the other ones need an exception."""
+        """A final record is a SUCCESS: some stores expire only ready states, and the other ready ones need an error."""
         is_write_once = class_names(self.backend) & WRITE_ONCE
         if is_write_once and self.backend.get_task_meta(task_id + SUFFIX, cache=False)["status"] != states.PENDING:
             self.remove(task_id)

@@ -132,5 +132,6 @@ def install(archive: str) -> None:
         return Importer(folder)
 
     sys.path_hooks.insert(0, importer_of)
+    # Python may have cached its own importer for the zip, or for its folder `fallback` (see `sitecustomize.py`).
     for folder in (archive, f"{archive}/fallback"):
         sys.path_importer_cache.pop(folder, None)

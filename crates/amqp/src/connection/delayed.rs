@@ -40,7 +40,8 @@ pub(super) async fn declare_delayed(link: &Link, kind: QueueKind, queues: &Topol
 /// Stops delayed messages with the keys of these bindings from reaching the exchanges of these bindings.
 pub(super) async fn unbind_delayed(link: &Link, bindings: &[Binding]) -> Result<(), Error> {
     for Binding { exchange, routing_key, .. } in bindings {
-        // The byte 1 sets `no-wait`, because the answer's id is not the request's plus one, as the client expects. The
+        // The frame: AMQP's class and method id, a reserved 0, destination, source, key, flags, and no arguments.
+        // The flag 1 sets `no-wait`, because the answer's id is not the request's plus one, as the client expects. The
         // look-up of an exchange below waits instead, and reports a refusal.
         let unbind =
             Method::new("exchange.unbind", (40, 40)).u16(0).short("the exchange's name", exchange)?;
@@ -49,7 +50,7 @@ pub(super) async fn unbind_delayed(link: &Link, bindings: &[Binding]) -> Result<
         let channel = OperationChannel::take(link).await?;
         channel.channel.send([unbind])?;
         channel.find_exchange(&Exchange::new(EXCHANGE, ExchangeKind::Topic)).await?;
-        channel.keep();
+        channel.keep(); // for the next operation
     }
     Ok(())
 }
@@ -58,14 +59,14 @@ pub(super) async fn unbind_delayed(link: &Link, bindings: &[Binding]) -> Result<
 async fn bind_queue(link: &Link, queue: &str, queues: &Topology) -> Result<(), Error> {
     let channel = OperationChannel::take(link).await?;
     // celeriac's keys end with a word for the queue, in place of the last bit. Level 0 delivers them directly.
-    let own = queue_key(queue);
-    let short = key(0, &own);
+    let queue_word = queue_key(queue);
+    let level_key = key(0, &queue_word);
     // No message can have a longer key, so the bindings are of no use then.
-    if short.len() <= LONGEST_KEY {
-        channel.bind(&Binding::new(queue, level(0), short)).await?;
+    if level_key.len() <= LONGEST_KEY {
+        channel.bind(&Binding::new(queue, level(0), level_key)).await?;
         // If a Celery worker retries the task, its message has the bits of a new delay before this key, and
         // passes all levels.
-        channel.bind(&Binding::new(queue, EXCHANGE, pattern(&own))).await?;
+        channel.bind(&Binding::new(queue, EXCHANGE, pattern(&queue_word))).await?;
     }
     // Celery's delayed messages go through the queue's own exchanges. A direct exchange cannot match a key that begins
     // with a delay, so Celery's clients do not delay its messages.

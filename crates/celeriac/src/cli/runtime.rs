@@ -90,9 +90,6 @@ impl Drop for Done<'_> {
 }
 
 /// A runtime on the calling thread.
-///
-/// # Errors
-/// When the runtime cannot be started.
 pub(super) fn client() -> Result<Runtime, Error> {
     Builder::new_current_thread().enable_all().build().map_err(cannot_start)
 }

@@ -49,7 +49,6 @@ const SLOW_HEARTBEAT: f64 = 2.0;
 /// beats and the revocations for starting workers are more urgent, and one roster for all then replaces hundreds.
 const SLOWDOWN: f64 = 6.0;
 
-/// The state of a leader.
 #[derive(Debug)]
 pub(super) struct Leader {
     pub(super) tenure: Tenure,
@@ -76,6 +75,7 @@ impl Leader {
         Leader {
             tenure: Tenure::new(is_watching, now),
             changes: ChangeBatch::new(&members.roster),
+            // The time from which watchers may be named: now, or not until `on_echo` has set one.
             watchers: Watchers::new(&cx.local.config, if is_watching { now } else { f64::MAX }),
             requests: Requests::default(),
             interval: cx.local.config.beat,
@@ -160,7 +160,7 @@ impl Leader {
         }
     }
 
-    /// Adds a worker that was unknown, and starts its deadline.
+    /// Adds a worker that was unknown, and starts the deadline for its next heartbeat.
     pub(super) fn add_new(&mut self, member: Member, members: &mut Members, cx: &mut Context<'_>) {
         let hostname = member.hostname.clone();
         self.add(member, members, cx);
@@ -170,7 +170,6 @@ impl Leader {
         }
     }
 
-    /// Removes a member that has left or is lost.
     pub(super) fn remove(
         &mut self,
         member: &Member,
@@ -203,6 +202,7 @@ impl Leader {
     /// Has Celery's `hello` sent once if there are classic members, such as Python's workers, to learn their revoked
     /// ids. Workers that started before this leader knew of such members have not asked them.
     fn greet(&mut self, members: &Members, cx: &mut Context<'_>) {
+        // The detector is warmed up once it has listened long enough to have heard all members.
         if self.has_greeted || !members.detector.is_warmed_up(cx.now.steady) {
             return;
         }
@@ -239,7 +239,7 @@ impl Leader {
             size: roster.size,
             digest: roster.digest,
             watchers: std::iter::once(cx.local.id()).chain(self.watchers.iter()).collect(),
-            // While a loss is unsent, followers must not take their rosters for certain.
+            // Whether the leader knows who is alive. While a loss is unsent, followers must not trust their rosters.
             sure: members.is_certain(cx) && !self.changes.has_loss(),
             revoked: revocations.digest(cx),
             clock,
@@ -256,8 +256,8 @@ impl Leader {
     /// Our own beat came back. Returns whether it is the first one: then this worker has to become reachable
     /// as the leader.
     pub(super) fn on_echo(&mut self, now: Time) -> bool {
-        let Some(settles) = self.tenure.on_echo(now.steady) else { return false };
-        self.watchers.on_settle(settles);
+        let Some(listens_from) = self.tenure.on_echo(now.steady) else { return false };
+        self.watchers.on_settle(listens_from);
         true
     }
 

@@ -29,6 +29,7 @@ const MEANINGS: [(&str, &str); 3] = [
     ("autovacuum is off, so limited tasks get ever slower", "Set autovacuum and track_counts to on."),
 ];
 
+/// [`Link::ask`] runs a statement, with the schema's name for `@schema@`. A read gives `None` without the tables.
 pub(super) struct Postgres(Link);
 
 impl Postgres {
@@ -59,6 +60,7 @@ impl Backend for Postgres {
         // The answer is null if the store has already seen a later request of this sender.
         let json = json.ok_or_else(|| self.error("it has answered a later request"))?;
         let mut reply: Reply = text::from_json(json).map_err(|error| self.error(error))?;
+        // The second column has the messages of the tasks that the sender has taken, in the order of `reply.taken`.
         let messages: Vec<Option<Vec<u8>>> = answer.try_get(1).map_err(|error| self.error(error))?;
         for (taken, message) in reply.taken.iter_mut().zip(messages) {
             taken.message = message.unwrap_or_default().into();
@@ -78,7 +80,7 @@ impl Backend for Postgres {
         text::from_json(json).map_err(|error| self.error(error))
     }
 
-    /// The name that a machine uses for its broker in place of `own`.
+    /// The name that a machine uses for its broker in place of `own`, which follows from its hostname (`broker.rs`).
     async fn adopted(&self, own: &str) -> Result<Option<String>, Error> {
         let answer =
             self.0.ask("SELECT @schema@.limit_adopted($1)", &[(&own, Type::TEXT)], Access::Read).await?;

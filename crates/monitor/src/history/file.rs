@@ -22,8 +22,7 @@ pub(crate) struct History {
     idle: Arc<Mutex<Vec<Connection>>>,
     readers: Arc<Semaphore>,
     counts: Arc<Mutex<Counts>>,
-    /// A UUID that is stored in the file. It names the monitor's queue of events, so that a restart finds the same
-    /// queue.
+    /// A UUID stored in the file. It names the monitor's queue of events, so that a restart finds the same queue.
     pub id: String,
     /// Keeps a second monitor out. It is the last field, because closing any descriptor of a file ends the locks that
     /// SQLite has on it.

@@ -59,6 +59,7 @@ pub(crate) struct Task {
     pub name: String,
     pub queue: String,
     pub key: String,
+    /// The key under which its start counts for a rate limit.
     pub rate_key: String,
     pub unique_key: Option<String>,
     pub worker: Option<String>,
@@ -178,8 +179,8 @@ impl From<Entry> for Task {
 }
 
 impl Key {
-    /// Its limits in words.
     pub(crate) fn limit(&self) -> String {
+        // This lane has the calls that wait while another call of their unique key runs.
         if self.name.starts_with("unique:") {
             return "1 at once".to_owned();
         }

@@ -115,6 +115,7 @@ impl Session for PostgresSession {
     async fn exempt_from_prefetch(&self, changes: &[(Arc<str>, isize)]) -> Result<bool, Error> {
         self.0.owner.change(|state| {
             let held = &mut state.session(self.0.id)?.held;
+            // `held` counts the deliveries that are not exempt, so the sign is reversed.
             changes.iter().for_each(|(queue, change)| held.count(queue, change.saturating_neg()));
             Ok(true)
         })
@@ -124,7 +125,8 @@ impl Session for PostgresSession {
         self.settle_with(settlements, None).await
     }
 
-    /// A settlement may have to wait for the current poll, so a task that needs it sent must wait for `settle`.
+    /// True makes a task that needs its acknowledgement sent wait until `settle` returns. That is needed here, as
+    /// a settlement is not written at once while a poll is under way.
     fn settles_without_round_trip(&self) -> bool {
         true
     }

@@ -18,9 +18,7 @@ pub struct MonitorStart {
     pub words: Vec<String>,
     /// The broker of the tasks.
     pub broker: Broker,
-    /// `celeriac_control_url`.
     pub control_url: Option<String>,
-    /// `celeriac_limits_url`.
     pub limits_url: Option<String>,
     /// Whether the app has tasks with limits, or the command is about limits.
     pub needs_limits: bool,
@@ -28,7 +26,6 @@ pub struct MonitorStart {
     pub settings: Settings,
     /// The app's queues.
     pub producer: ProducerSettings,
-    /// Identifies the app's schedule.
     pub schedule_id: String,
     /// Identifies the app, as its workers do.
     pub app_id: String,
@@ -38,12 +35,10 @@ pub struct MonitorStart {
     pub routed_queues: Vec<String>,
     /// Whether the app has routes, or other queues than its default one.
     pub names_queues: bool,
-    /// The names of its tasks.
     pub tasks: HashSet<String>,
     /// Whether the monitor can read results: the app has a result backend, and that is not `rpc://`.
     pub has_results: bool,
-    /// Whether the app has replaced kombu's JSON serializer by one that cannot read plain JSON, such as an encrypting
-    /// one.
+    /// Whether the app has replaced kombu's JSON serializer by one that cannot read plain JSON, as for encryption.
     pub replaces_json: bool,
 }
 

@@ -15,7 +15,6 @@ pub struct WorkerOptions {
     pub pool: String,
     /// How many tasks run at once.
     pub concurrency: usize,
-    /// How many processes there are.
     pub processes: usize,
     /// How many tasks run at once in each process.
     pub(super) jobs: usize,
@@ -29,7 +28,6 @@ pub struct WorkerOptions {
     pub prefetch_multiplier: u16,
     /// Whether neither the app nor the command line sets the prefetch multiplier, so that adaptive delivery may choose.
     pub prefetch_is_open: bool,
-    /// The content types that are accepted.
     pub accept: Accept,
     /// Whether the app has not replaced kombu's JSON decoder, so that the messenger may decode JSON for the children.
     pub json_is_kombus: bool,
@@ -37,9 +35,7 @@ pub struct WorkerOptions {
     pub time_limit: Option<Duration>,
     /// The soft time limit of tasks without one of their own.
     pub soft_time_limit: Option<Duration>,
-    /// Whether task events are sent.
     pub task_events: bool,
-    /// Whether rate limits are ignored.
     pub(super) disable_rate_limits: bool,
     /// Whether remote control may restart the pool.
     pub pool_restarts: bool,

@@ -109,6 +109,7 @@ impl Candidate for RedisCandidate {
         let [holder, _, rows, row_keys] = &self.keys;
         // "set" and "begin" both write the row, but "set" fails if Redis has evicted the earlier rows. The winner of an
         // election skips that check: it has the rows in memory, whereas a successor would find nothing.
+        // A deletion may remove the last row, so it clears `has_rows` even if its answer gets lost.
         let is_checked =
             self.has_rows.fetch_and(value.is_some(), Relaxed) && self.purpose == Purpose::Storage;
         let action = match (value.is_some(), is_checked) {
@@ -116,6 +117,7 @@ impl Candidate for RedisCandidate {
             (true, false) => "begin",
             (false, _) => "delete",
         };
+        // The arguments of `commit.lua`, in its order.
         let row: [&str; 7] =
             [holder, rows, row_keys, &self.token, &key, action, value.as_deref().unwrap_or_default()];
         let (script, mut keys) =

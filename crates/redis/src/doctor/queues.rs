@@ -45,6 +45,7 @@ impl QueueNames {
 async fn add_declared(queries: &Queries, names: &mut QueueNames) -> Result<BTreeSet<String>, Error> {
     let mut scan = queries.scan(cmd("HSCAN").arg(queries.keys().own("queues")), PAGE);
     while let Some(page) = scan.next_page().await? {
+        // `HSCAN` returns fields and values in turn, and the fields are the names.
         page.iter().step_by(2).for_each(|name| names.add(name));
     }
     Ok(names.found.clone())
@@ -67,6 +68,7 @@ async fn add_with_messages(
                 continue;
             }
             let name = key.strip_prefix(&keys.options.global_keyprefix).unwrap_or(&key);
+            // A list's key may end with the separator and a priority.
             let queue = name.rsplit_once(&keys.options.sep).map_or(name, |(queue, _)| queue);
             names.add(queue);
         }
@@ -74,8 +76,8 @@ async fn add_with_messages(
     Ok(())
 }
 
-/// Adds the queues that have consumers, and reports leftovers. The script's check "owned" finds the queues of an
-/// unregistered owner, and "bound" finds the bindings of a deleted queue.
+/// Adds the queues that have consumers, and reports leftovers. In `doctor.lua`, the check "owned" finds the queues of
+/// an unregistered owner, and "bound" finds the bindings of a deleted queue.
 async fn examine_own_keys(
     queries: &Queries,
     report: &mut Report,
@@ -89,12 +91,12 @@ async fn examine_own_keys(
             if let Some(queue) = key.strip_prefix(&consumers) {
                 names.add(queue);
             } else if let Some(owner) = key.strip_prefix(&owner)
-                && number(&queries.ask("owned", false, &[owner]).await?) > 0
+                && number(&queries.ask("owned", /* repair */ false, &[owner]).await?) > 0
             {
                 let text = format!("{owner} is not registered, but its temporary queues remain");
                 report.add(text, Some(Repair::RemoveOwner(owner.to_owned())));
             } else if let Some(queue) = key.strip_prefix(&bound)
-                && number(&queries.ask("bound", false, &[queue]).await?) > 0
+                && number(&queries.ask("bound", /* repair */ false, &[queue]).await?) > 0
             {
                 let text = format!("{queue} has bindings made by celeriac, but the queue does not exist");
                 // A Python worker may use the queue while it is empty, so the repair needs all clients to be gone.
@@ -107,7 +109,7 @@ async fn examine_own_keys(
 }
 
 async fn examine_queue(queries: &Queries, report: &mut Report, name: String) -> Result<(), Error> {
-    let answer = numbers(queries.ask("queue", false, &[name.as_str()]).await?);
+    let answer = numbers(queries.ask("queue", /* repair */ false, &[name.as_str()]).await?);
     // An orphan is a temporary queue whose owner is gone. Next come the numbers of living and of dead consumers, and
     // the length of each priority's list, or -1 for a key that is not a list.
     let [orphan, consumers, dead, lengths @ ..] = &answer[..] else { return Ok(()) };
@@ -128,7 +130,6 @@ async fn examine_queue(queries: &Queries, report: &mut Report, name: String) -> 
     Ok(())
 }
 
-/// Examines the binding tables of all exchanges.
 async fn examine_bindings(
     queries: &Queries,
     report: &mut Report,
@@ -160,6 +161,7 @@ async fn examine_table(
     while let Some(page) = scan.next_page().await? {
         for member in page {
             count += 1;
+            // kombu joins the routing key, the pattern and the queue of a binding by the separator.
             let queue = member.rsplit(&queries.keys().options.sep).next().unwrap_or_default();
             if is_transient(queue) && !declared.contains(queue) {
                 transient.push(member);

@@ -139,6 +139,7 @@ impl ResultStore for MemoryStore {
 
     async fn claim_chord(&self, part: &ChordPart<'_>, claimant: &str) -> Result<Option<ChordHeader>, Error> {
         let (mut again, expires) = (part.again, self.settings.expires());
+        // The *claim* is a worker's lease on calling the body. `wait` repeats the closure while another worker has it.
         Claim::wait(|| {
             // The first attempt counts the part, so all later ones say that it may be counted already.
             let part = ChordPart { again: std::mem::replace(&mut again, true), ..*part };

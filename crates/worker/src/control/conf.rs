@@ -9,7 +9,6 @@ use super::arguments::Arguments;
 use super::error::{Answer, ok};
 use crate::shared::Consumer;
 
-/// Replaces a secret.
 const MASK: &str = "********";
 /// Settings whose names contain one of these are secret (`HIDDEN_SETTINGS`).
 const HIDDEN: [&str; 9] =

@@ -26,9 +26,9 @@ pub(super) fn hello(consumer: &Arc<Consumer>, arguments: Arguments) -> Answer {
     let arguments = arguments.rest();
     learn_from_hello(consumer, &arguments)?;
     let hostname = consumer.hostname();
-    let answer = consumer
-        .revokes
-        .look_at_ids(false, |ids| mingle::answer(hostname, &arguments, consumer.clock(), ids, now()));
+    let answer = consumer.revokes.look_at_ids(/* changes */ false, |ids| {
+        mingle::answer(hostname, &arguments, consumer.clock(), ids, now())
+    });
     let Some(reply) = answer.map_err(|error| CommandError::Argument(error.to_string()))? else {
         return Ok(Value::Null);
     };
@@ -38,8 +38,8 @@ pub(super) fn hello(consumer: &Arc<Consumer>, arguments: Arguments) -> Answer {
 
 /// Adds the revoked ids that a starting worker sends with its `hello`. A worker that does not answer does only this.
 pub(super) fn learn_from_hello(consumer: &Consumer, arguments: &Map) -> Result<(), CommandError> {
-    // If the sender has synchronized with the watchers, gossip brings its ids here with their true age. The `hello`
-    // would make them look new.
+    // If the watchers have answered the sender (`watched`), and this worker gossips by watchers too (`standing`),
+    // gossip brings the ids here with their true age. The `hello` would make them look new.
     if watched(arguments) == Some(true) && consumer.cluster.standing().is_some() {
         return Ok(());
     }

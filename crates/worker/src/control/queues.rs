@@ -51,6 +51,7 @@ pub(super) fn cancel_consumer(consumer: &Arc<Consumer>, mut arguments: Arguments
     let name = arguments.text("queue")?;
     tracing::info!("Canceling queue {}", cut(&name));
     let answer = ok(format!("no longer consuming from {}", cut(&name)));
+    // With Celery 5.7, the name may be an alias of a queue. `queue_to_cancel` resolves that.
     consumer.queues.cancel(&consumer.installed.queue_to_cancel(&name));
     answer
 }

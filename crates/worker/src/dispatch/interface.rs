@@ -1,6 +1,7 @@
 //! The inputs and outputs of the dispatch machine, which decides when tasks start and how many the worker holds.
 //!
-//! An *exempt* delivery, such as a countdown, does not count against the prefetch limit.
+//! An *exempt* delivery, such as a countdown, does not count against the prefetch limit. *Celery's count* is the
+//! limit that Celery's worker would set. A task *returns* when the worker puts it back into its queue without a run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ pub(crate) trait Task {
     /// What remains of a *parked* countdown: beyond `worker_eta_task_limit`, the worker keeps only the right to settle
     /// it.
     type Parked;
-    /// What the judge is told.
+    /// What the judge is told when the worker asks whether another worker has run a redelivered task.
     type Question;
 
     fn ticket(&self) -> &Ticket;
@@ -166,7 +167,7 @@ impl Facts {
 }
 
 pub(crate) enum Input<T> {
-    /// Further deliveries come by a new session.
+    /// Further deliveries come by a new session. The value says whether its queues share one prefetch limit.
     Opened(SharedPrefetch),
     /// A queue has a new consumer, with the limit that `Machine::opening` has returned.
     Subscribed(QueueId, QueueRules),
@@ -186,7 +187,7 @@ pub(crate) enum Input<T> {
     StoreHadTurn,
     /// Another worker has started, and may want a share of the tasks that wait for a rate limit.
     Joined,
-    /// The answer to [`Action::Ask`], if there is one.
+    /// The answer to [`Action::Ask`], if there is one: whether the redelivered task runs, waits, or ends without a run.
     Judged(Option<Fate>),
     /// The answers to [`Action::Recall`], [`Action::Renew`] and [`Action::Poll`].
     Recalled(Vec<T>),
@@ -211,7 +212,7 @@ pub(crate) enum Action<T: Task> {
     Return(Vec<T>),
     /// Requeue a parked countdown that is due, so that the broker delivers it again.
     Unpark(T::Parked),
-    /// So many more deliveries of a queue are exempt from the limit.
+    /// So many more deliveries of the named queue are exempt from the limit, or fewer if the number is negative.
     Exempt(Arc<str>, isize),
     /// Set the limit of the session, and how many settlements may wait for each other.
     Limit(Prefetch, usize),

@@ -18,8 +18,7 @@ const OTHER: &str = "other";
 /// The most kinds that a log line names.
 const NAMED: usize = 8;
 
-/// Counts messages by kind, such as `worker-heartbeat`, `beat` and `hello`. Tasks and results are not
-/// counted.
+/// Counts messages by kind, such as `worker-heartbeat`, `beat` and `hello`. Tasks and results are not counted.
 #[derive(Debug)]
 pub struct ClusterTraffic {
     started: Instant,
@@ -54,8 +53,7 @@ impl ClusterTraffic {
         lock(&self.counts).received.count(kind);
     }
 
-    /// Counts a received event. Its sender chose the kind, which appears in the log: only plain ones are
-    /// shown.
+    /// Counts a received event. Its sender chose the kind, which appears in the log: only plain ones are shown.
     pub(crate) fn received_event(&self, kind: &str) {
         let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
         let is_known = (kind.starts_with("worker-") || kind.starts_with("task-"))

@@ -64,7 +64,6 @@ pub enum Period {
     Cron(&'static str, Option<&'static str>),
 }
 
-/// A registered task.
 pub struct Registered {
     pub task: Arc<dyn NativeTask>,
     /// The options that apply. They include those inherited from a Python task with the same name.
@@ -213,7 +212,6 @@ impl Registry {
         self.names().into_iter().map(|name| (name, &*self.tasks[name]))
     }
 
-    /// All names, sorted.
     pub fn names(&self) -> Vec<&str> {
         let mut names: Vec<_> = self.tasks.keys().map(String::as_str).collect();
         names.sort_unstable();

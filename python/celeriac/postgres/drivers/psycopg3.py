@@ -1,4 +1,4 @@
-"""psycopg 3, by its wrapper of libpq."""
+"""psycopg 3, by its wrapper of libpq. `wait(False)` waits until the socket is readable, `wait(True)` until writable."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ use crate::python::{control_url, failover, link};
 const FIRST_REPORT: Duration = Duration::from_secs(2);
 const REPORT: Duration = Duration::from_secs(180);
 
-/// Runs until the app's process stops it or has ended.
+/// Runs until the app's process stops it or has ended. `words[at]` is the command, and the link's descriptor follows.
 pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     link::run(words.get(at + 1), "beat", serve)
 }
@@ -56,7 +56,7 @@ async fn work(link: &Arc<AppLink>, start: Value) -> Result<Value, Stop> {
         let options = ScheduleOptions::try_parse_from(words).map_err(|error| anyhow!(error))?;
         let broker = brokers.as_ref().map(|brokers| &*brokers.ledger).map_err(String::clone);
         options.run(broker, Some(&start.app), start.own_queues.as_deref()).await?;
-        return Err(Stop::Reported(0));
+        return Err(Stop::Reported(0)); // a success: `serve` tells Python to exit with this code
     }
     let logger = link.clone();
     let lines = Lines::new(Level::from_number(start.loglevel), move |event: &tracing::Event<'_>| {
@@ -65,6 +65,7 @@ async fn work(link: &Arc<AppLink>, start: Value) -> Result<Value, Stop> {
     tracing::subscriber::set_global_default(lines).context("cannot start the log")?;
     let status = Arc::new(Status::default());
     let health = Arc::new(BeatHealth::new(status.clone()));
+    // Unless a worker embeds the scheduler, this serves health checks. `|_| None` gives them no command line options.
     let _served = match start.is_embedded {
         true => None,
         false => Some(Health::of_beat(|_| None, health.clone()).await?),

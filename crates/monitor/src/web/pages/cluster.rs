@@ -17,8 +17,7 @@ use crate::web::site::Site;
 
 const ROWS: usize = 50;
 const CHANGES: usize = 8;
-/// The defaults of celeriac's linear gossip: the number of watchers, and the leader's messages to each worker per
-/// second.
+/// The defaults of celeriac's linear gossip: the watchers, and the leader's messages to each worker per second.
 const WATCHERS: usize = 2;
 const BEATS: f64 = 0.2;
 
@@ -104,6 +103,7 @@ impl Traffic {
         };
         let all = [("Now, at most", linear), ("With Celery's gossip", 0), ("With linear gossip", workers)]
             .map(|(name, linear)| (name, deliveries(linear)));
+        // 0.1 prevents a division by zero, and a share of at least 0.5% keeps each bar visible.
         let top = all.iter().map(|(_, deliveries)| *deliveries).fold(0.1, f64::max);
         let bars =
             all.map(|(name, deliveries)| (name, rate(deliveries), (deliveries / top * 100.0).max(0.5)));
@@ -119,6 +119,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, frame: Frame, query: Par
     let read =
         move |db: &rusqlite::Connection| Ok((timeline::changes(db, since)?, timeline::gaps(db, since)?));
     let (changes, gaps) = site.monitor.history.read(read).await?;
+    // For each bar of the chart: the numbers of workers that have joined, left, and been lost.
     let mut periods = vec![[0.0; 3]; range.bars];
     for change in &changes {
         let kind = [Change::JOINED, Change::LEFT].iter().position(|kind| *kind == change.kind).unwrap_or(2);

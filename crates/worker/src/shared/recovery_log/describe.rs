@@ -49,7 +49,8 @@ pub(super) fn late(info: &RequestInfo, reply_to: Option<&str>) -> Late {
     }
 }
 
-/// The record of an early task, with its message. `None` if JSON cannot represent that.
+/// The record of an early task, with its message. `None` if JSON cannot represent that. `hides_retries`, `is_young` and
+/// `call` get their values later, in `recovery_log.rs`.
 pub(super) fn early(info: &RequestInfo, embed: Option<Part<'_>>, needs: Needs) -> Option<Early> {
     let mut task = info.message();
     // A body that is too large loses its arguments, and keeps its `embed` if that is readable and small enough. The
