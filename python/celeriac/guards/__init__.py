@@ -42,15 +42,23 @@ def install(app: Any, messenger: wire.Packets | None, page: Any = None) -> None:
 
 def install_for_celery_pool(app: Any) -> None:
     """Guards Celery's own pool. Its requests call the tracers without `trace_job`, so only writes are guarded."""
-    from celery.worker import request
-
     global served
     served = app
     publishing.install(None)
     backend.install(app.backend)
-    for name in ("fast_trace_task", "trace_task", "trace_task_ret"):
-        if not isinstance(function := getattr(request, name), partial):
-            setattr(request, name, partial(trace_guarded, function))
+
+
+def guard_tracers(pool: Any) -> None:
+    """Gives each task that Celery's own pool runs an `Ending`. Strategies keep `apply_async`, so this precedes them."""
+    from celery.worker import request
+
+    functions = request.fast_trace_task, request.trace_task_ret, trace.fast_trace_task, trace.trace_task_ret
+
+    def apply_async(target: Any, *args: Any, **options: Any) -> Any:
+        return apply(partial(trace_guarded, target) if target in functions else target, *args, **options)
+
+    apply, pool.apply_async = pool.apply_async, apply_async
+    request.trace_task = partial(trace_guarded, trace.trace_task)  # `Request.execute` needs no pool
 
 
 def trace_guarded(function: Any, task: Any, task_id: Any, *call: Any, **options: Any) -> Any:

@@ -51,6 +51,7 @@ class CeleryPool(Runner):
         classes = str(worker.pool_cls.__mro__)
         if worker.pool_cls.is_green or "celery.concurrency.thread." in classes or "celery.concurrency.solo." in classes:
             self.pool.apply_async = partial(self.apply_watched, self.pool.apply_async)
+        guards.guard_tracers(self.pool)
         self.strategies: dict[str, Callable[..., Any]] = {}
         #: The unfinished requests by their *tokens*, the messenger's numbers. Each has its `Delivery` in
         #: `message.actions`.
