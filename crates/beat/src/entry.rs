@@ -7,14 +7,11 @@ use uuid::Uuid;
 use crate::schedule::Schedule;
 use crate::time::Time;
 
-/// A periodic task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// Its name, which is unique in its schedule.
     pub name: String,
-    /// The name of its task.
     pub task: String,
-    /// When it is due.
     pub schedule: Schedule,
     /// Tells it from an entry of the same name, task and schedule with other arguments or another queue.
     pub details: String,

@@ -13,7 +13,6 @@ use crate::{check, export, monitor, postgres};
 /// Runs a command line, whose command is at this position.
 type Run = fn(&[String], usize) -> Result<ExitCode, Stop>;
 
-/// Who runs a command.
 #[derive(Clone, Copy)]
 enum Runner {
     /// This function, which may load a Python app.
@@ -57,6 +56,7 @@ const COMMANDS: &[(&str, Runner, &str)] = &[
     ("graph", Local, "Print a graph of a worker's steps, for dot; needs no broker"),
     ("run", Own, ""), ("demo", Own, ""), ("redis", Own, ""), ("help", Own, ""),
     ("demo-worker", Own, ""), ("demo-python", Own, ""),
+    // Another name of `check`; then the commands by which celeriac's own processes start this program again.
     (check::OTHER_NAME, Python(check::run), ""),
     ("check-loaded", Python(check::run_loaded), ""),
     (python::run::watcher::COMMAND, Python(python::run::watcher::run), ""),

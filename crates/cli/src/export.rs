@@ -63,7 +63,7 @@ pub fn run(words: &[String], at: usize) -> Result<ExitCode, Stop> {
     if !globals.has_app && !globals.has_config {
         return Err(Stop::Usage("export-config needs an app: celeriac -A proj export-config".to_owned()));
     }
-    python::beat::run(words, at)
+    python::beat::run(words, at) // not only for `beat`: Python replaces this process, and loads the app
 }
 
 pub fn run_messenger(words: &[String], at: usize) -> Result<ExitCode, Stop> {

@@ -39,8 +39,8 @@ pub(crate) struct Constants {
     pub lock_lifetime: f64,
     /// An entry's position in its lane is its rank times this, plus a serial number. A float holds that exactly.
     pub rank: i64,
-    /// Once a lane's first entry has been passed for the first time span, nothing passes it for the second one, if its
-    /// rate allows a start by then. So it cannot starve.
+    /// Two durations. Once a lane's first entry has been passed for `passing.0`, nothing passes it for `passing.1`, if
+    /// its rate allows a start by then. So it cannot starve.
     pub passing: (f64, f64),
     /// A review checks again which entry of a lane may start. These are the most reviews in one exchange, and the most
     /// routine reviews per second.
@@ -199,7 +199,6 @@ pub struct Hold {
     pub permit: String,
     /// The id of its entry.
     pub entry: String,
-    /// The entry's lane.
     pub lane: String,
     #[serde(default)]
     pub state: HoldState,
@@ -216,7 +215,6 @@ pub enum HoldState {
     Acknowledged,
     /// Its task has run without success.
     Ended,
-    /// Its task has succeeded.
     Succeeded,
     /// Its task has run and sent a retry, which gets its lock.
     Retried,

@@ -25,7 +25,7 @@ pub(crate) fn task(options: TokenStream, item: TokenStream) -> syn::Result<Token
         let function = Function::new(item.clone(), options.bind.as_ref(), own_types)?;
         check(&function, &options).map(|()| function)
     };
-    let function = read(&[])?;
+    let function = read(&[])?; // `own_types` are those to read as the program's own, and not as extractors
     let ItemFn { attrs, vis, sig, .. } = &function.item;
     let (ident, code) = (&sig.ident, code(&function));
     let docs = attrs.iter().filter(|attribute| attribute.path().is_ident("doc"));
@@ -53,7 +53,6 @@ pub(crate) fn task(options: TokenStream, item: TokenStream) -> syn::Result<Token
     })
 }
 
-/// Checks the options against the function.
 fn check(function: &Function, options: &Options) -> syn::Result<()> {
     let required = function.parameters.iter().find(|parameter| matches!(parameter.absent, Absent::Error));
     if let Some(((option, _), Parameter { ident, .. })) = options.period.as_ref().zip(required) {
@@ -139,6 +138,7 @@ fn call(
         parameters.iter().map(|Parameter { ident, ty, .. }| quote_spanned!(ty.span()=> .arg(&#ident)));
     let args = function.args.iter().map(|Parameter { ident, .. }| quote!(.args(#ident)));
     let kwargs = function.kwargs.iter().map(|Parameter { ident, .. }| quote!(.kwargs(#ident)));
+    // A call with all its arguments takes no input, so it becomes immutable when it is used as a callback.
     let is_complete = parameters.len() == function.parameters.len() && function.args.is_none();
     let complete = is_complete.then(|| quote!(.complete()));
     quote! {
@@ -149,7 +149,6 @@ fn call(
     }
 }
 
-/// The type of the result.
 fn value_type(output: &Output) -> TokenStream {
     match output {
         Output::Unit => quote!(()),

@@ -16,7 +16,6 @@ const POOLER_REFUSALS: [&str; 3] = ["authentication failed", "no such database",
 /// The advice when a pooler rejects a startup option. It does so because the setting would reach its other clients.
 const NO_OPTIONS: &str = "set it for the role instead, as by ALTER ROLE ... SET role";
 
-/// Why an operation has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// The server has refused the connection by `pg_hba.conf`.

@@ -26,7 +26,6 @@ use crate::host::{Child, MainProcess, PoolView};
 use crate::pool::{AppBackend, HoldsRequests, MainSettler, Requests, Token};
 use crate::report::Report;
 
-/// The executor for the app's own classes.
 pub struct CeleryPool {
     main: Arc<MainProcess>,
     parts: Arc<ExecutorContext>,
@@ -49,7 +48,6 @@ struct State {
     requeued: HashSet<Token>,
     /// Requests whose acknowledgement waits for their end.
     postponed: HashSet<Token>,
-    /// The tasks that have a strategy of their own.
     own_strategies: HashSet<String>,
     concurrency: usize,
     is_closed: bool,

@@ -25,7 +25,6 @@ use crate::error::{connect_error, denial, error, is_denied};
 use crate::keys::Keys;
 use crate::scripts::Scripts;
 
-/// A client with one open socket.
 pub(crate) struct RedisClient {
     socket: Connection,
     /// Opens further sockets to the same server.
@@ -123,7 +122,6 @@ impl RedisClient {
         }
     }
 
-    /// Runs a command.
     pub(crate) async fn query(&self, command: &Cmd) -> Result<Value, Error> {
         self.send(command).await.map_err(|failed| match is_denied(&failed) {
             true => self.command_denial(command, &failed),
@@ -225,7 +223,6 @@ impl RedisClient {
     }
 }
 
-/// Limits the time for an answer.
 pub(crate) async fn within<T>(
     time: Duration,
     answer: impl Future<Output = RedisResult<T>>,

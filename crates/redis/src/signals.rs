@@ -35,10 +35,8 @@ struct Pending {
     end: Option<EndReason>,
 }
 
-/// Why a session has to end.
 #[derive(Debug)]
 pub(crate) enum EndReason {
-    /// The connection is lost.
     Lost(Error),
     /// The connection closes: the session requeues what it holds, then drops the sender.
     Closing(mpsc::Sender<()>),
@@ -78,7 +76,6 @@ impl Signals {
         self.notify.notify_one();
     }
 
-    /// Accesses the buffered messages of fan-out exchanges.
     pub(crate) fn with_fanout<T>(&self, access: impl FnOnce(&mut FanoutBuffer) -> T) -> T {
         access(&mut self.pending().fanout)
     }

@@ -33,6 +33,7 @@ class TracerThread:
     """The queue of functions for the tracer's thread. `wake` makes that thread call `run_next`."""
 
     def __init__(self, call: Call, wake: Callable[[], None]) -> None:
+        # `session` is the task's use of Django's database connections, or None without any.
         self.name, self.session, self.wake = call.name, call.session, wake
         self.waiting: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
         self.is_open = True

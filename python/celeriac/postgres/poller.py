@@ -72,7 +72,7 @@ class Poller:
         if monotonic() < self.retries_at:
             raise Lost(f"The broker {self.server.address} is away; this is settled when it is back")
         with self.server.turn():
-            if self.owner.ended and not self.is_inside:
+            if self.owner.ended and not self.is_inside:  # `ended` has the settlements that are not confirmed yet
                 with self.turn():
                     twice(lambda: self.owner.poll(only=window))
 
@@ -125,7 +125,7 @@ class Poller:
             self.is_inside = False
 
     def forget_outage(self) -> None:
-        """Drops clients' unread errors of a past outage. A green worker needs its own to restart its mailbox."""
+        """Drops clients' unread errors of a past outage. A greenlet worker needs its own to restart its mailbox."""
         workers = {one.inbox for one in self.owner.subscriptions if not one.no_ack}  # only workers acknowledge
         for inbox in {one.inbox for one in self.owner.subscriptions} - workers:
             if isinstance(inbox.error, Lost):
@@ -151,10 +151,11 @@ class Poller:
                 for statement in LISTEN:
                     self.listener.call(statement, deadline=monotonic() + self.server.address.connect_timeout)
                 self.owner.listens = True
-                self.owner.wake("")
+                self.owner.wake("")  # all queues, since no notification has arrived until now
             for payload in self.listener.notifications() if self.listener else ():
                 quiet, _, queue = payload.partition(" ")
-                # A payload is the milliseconds until the next one, and a queue. Any other, from a stranger, wakes all.
+                # A payload is `QUIET QUEUE`: for QUIET ms, further messages of that queue come without a notification,
+                # so it is polled again then. Any other payload is from another program, and wakes all queues.
                 self.owner.wake(*((queue, float(quiet) / 1000) if quiet.isdecimal() else ("", 0.1)))
         except (Lost, Refused) as error:
             logger.info("Polling without notifications: %s", error)

@@ -47,7 +47,7 @@ class EmbeddedLoop(Loop):
 
     def report(self) -> Any:
         report = super().report()
-        memory.replace_in(report)
+        memory.replace_in(report)  # an SQLite file replaces URLs in memory, which the messenger cannot reach
         # The messenger passes on records from INFO at least, because a test may lower the log level at any time.
         report["worker"]["log_through_app"] = min(logging.INFO, report["worker"]["log_through_app"])
         report["worker"]["pool_restarts"] = True
@@ -67,12 +67,13 @@ class EmbeddedWorker(Worker, WorkController):
 
     def __init__(self, *args: Any, **options: Any) -> None:
         state.install()
+        # Tests may start several workers. `sockets.selected()` directs calls to the messenger of this one.
         self.sockets, self.is_ready = sockets.current(), Event()
         self.has_prefetch_option = options.get("prefetch_multiplier") is not None
         super().__init__(*args, **options)
         if self.runner.name == "spawn":
             raise ValueError("a new interpreter lacks the app of a test; use the pool prefork instead of spawn")
-        memory.share(self)
+        memory.share(self)  # moves a broker and results in memory into an SQLite file
 
     def note_log_level(self) -> None:
         """Notes whether "Task received" is logged. Celery decides that only when it builds a task's strategy."""

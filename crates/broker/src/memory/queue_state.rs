@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use crate::Queue;
 
-/// A queue with its messages.
 pub(super) struct QueueState {
     pub declared: Queue,
     /// The connection that an exclusive queue belongs to.

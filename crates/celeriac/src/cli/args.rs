@@ -37,7 +37,6 @@ struct Cli {
     command: Command,
 }
 
-/// A command line.
 pub(super) struct Parsed {
     /// The options before the command.
     pub global: Given,

@@ -15,7 +15,6 @@ use tokio::sync::mpsc;
 use super::workers::{end, spawn};
 
 const COUNT: usize = 3;
-/// The worker that is killed.
 pub const VICTIM: &str = "w3@demo";
 /// How long the demo waits for a worker to start, or to report a loss.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -93,7 +93,7 @@ async fn held(monitor: &Monitor, due: &[Task]) -> Result<HashMap<String, BTreeSe
     if workers.is_empty() {
         return Ok(HashMap::new());
     }
-    monitor.turn(1, workers.len()).await;
+    monitor.turn(/* questions */ 1, workers.len()).await; // waits for the rate limit of questions
     let replies =
         monitor.ask(&Vec::from_iter(workers), "query_task", Map::from_iter([("ids", ids.into())])).await?;
     let mut held = HashMap::new();
@@ -124,7 +124,7 @@ fn settle(task: &mut Task, Finding { seen, is_held, stored, asks_again }: &Findi
     } else if *is_held == Some(false) {
         let worker = task.worker().unwrap_or_default().to_owned();
         // All of this worker's open attempts become unknown, whenever they began.
-        task.abandon(&worker, f64::MAX, false, f64::MAX);
+        task.abandon(&worker, f64::MAX, /* has_died */ false, /* complete_since */ f64::MAX);
         // `replace` sends a task with the same id, and then ends without an event and without a result.
         let has_replaced =
             seen.state() == State::Started && seen.replaced_at > seen.last(|attempt| attempt.started);

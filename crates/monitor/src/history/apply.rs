@@ -111,6 +111,7 @@ impl Task {
         let Some(time) = replacements.map(Attempt::begin).reduce(f64::max) else { return };
         for attempt in self.attempts.iter_mut().filter(|attempt| attempt.begin() < time) {
             attempt.retries = 0;
+            // An attempt that has started counts as replaced, unless its end or its worker's death is known.
             if attempt.state == State::Started
                 || (attempt.state == State::Unknown && attempt.started.is_some() && !attempt.is_lost)
             {
@@ -138,6 +139,7 @@ impl Task {
             self.describe(&event.fields);
         }
         // `keeps` says whether the worker keeps the message after a failure, for a retry. False means too large.
+        // Without that field, the worker lacks `celeriac_keep_failed`, or is Celery's. `unkept` records the reason.
         self.is_kept_on_failure = celeriac_field(event, "keeps") == Some(&Value::Bool(true));
         self.unkept = match celeriac_field(event, "keeps") {
             _ if self.is_kept_on_failure => None,
@@ -147,6 +149,7 @@ impl Task {
         };
         self.deaths =
             celeriac_field(event, "deaths").and_then(|count| count.as_i64()?.try_into().ok()).unwrap_or(0);
+        // An operator's dismissal of a failure, and the progress, belong to an earlier attempt.
         if is_newest {
             (self.is_dismissed, self.progress) = (false, None);
         }
@@ -249,7 +252,7 @@ impl Task {
         if state == State::Failed && self.is_kept_on_failure && !self.was_kept {
             (self.is_kept, self.was_kept) = (true, true);
         }
-        self.is_from_store &= !state.is_final();
+        self.is_from_store &= !state.is_final(); // an event now confirms what only the result store has said
         Step::Ended { state, ran, growth: celeriac_field(event, "growth").and_then(Value::as_i64) }
     }
 

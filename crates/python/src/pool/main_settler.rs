@@ -7,6 +7,9 @@
 //!    with [`Action`]s: events, and an acknowledgement or a rejection.
 //! 3. The message of a task that has failed for good is kept, for `celeriac failed`.
 //! 4. The actions are carried out.
+//!
+//! Despite its name, `outbox.in_slot` takes no slot here. It awaits a future, and returns `None` if a shutdown gives
+//! that up. `is_ack_postponed` marks an early task that is acknowledged only at its end, as with Celery's pool `solo`.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -23,9 +26,8 @@ use crate::host::writer::{Failure, Writes};
 use crate::host::{About, Action, Answer, HostError, MainProcess};
 use crate::task_call::{CallError, TaskCall};
 
-/// Settles requests with the help of the main process.
 pub(crate) struct MainSettler {
-    /// `None` for Celery's own pools.
+    /// The kind of pool; `None` for Celery's own pools.
     kind: Option<Kind>,
     parts: Arc<ExecutorContext>,
     main: Arc<MainProcess>,
@@ -45,7 +47,6 @@ impl MainSettler {
         MainSettler { kind, parts, main }
     }
 
-    /// Settles a request in the background.
     pub(crate) fn settle_soon(self: &Arc<Self>, held: HeldRequest, why: Unfinished) {
         let settler = self.clone();
         tokio::spawn(async move { settler.settle(held, why).await });
@@ -78,7 +79,6 @@ impl MainSettler {
         self.settle_soon(held, Unfinished::Unreadable(error.to_string()));
     }
 
-    /// Hands a resumable task over in the background.
     pub(crate) fn hand_over_soon(&self, held: HeldRequest) -> tokio::task::JoinHandle<()> {
         let parts = self.parts.clone();
         tokio::spawn(async move {
@@ -155,6 +155,7 @@ impl MainSettler {
                 settle::add_findings(fields, held.findings.clone());
             }
         }
+        // The limit of deliveries applies only if it is reached, or if the message would be requeued.
         match fatal.filter(|fatal| fatal.is_counted(&actions)) {
             Some(fatal) => fatal.settle(parts, request, actions).await,
             None => act(parts, request, &stored.why, held.is_started, actions),
@@ -182,6 +183,7 @@ impl MainSettler {
     }
 
     /// Has the main process store the outcome. If Python cannot decode the body, it may be asked a second time.
+    /// `is_last` means that the message has reached `celeriac_max_deliveries`, and does not come again.
     async fn store(&self, call: TaskCall, mut why: Unfinished, is_last: bool) -> Stored {
         let mut actions = self.main.lost(&call.as_call(), why.as_lost(), is_last).await;
         let mut unrun = match &why {
@@ -254,7 +256,7 @@ impl MainSettler {
         }
     }
 
-    /// Rejects a request whose failure is not stored.
+    /// Rejects a request whose failure is not stored. `true` tells `keep_request` that a reject may follow.
     async fn reject(&self, request: &mut Request, reason: &str) {
         let (parts, exception) = (&self.parts, invalid_task(reason));
         if parts.outbox.in_slot(parts.unrun.keep_request(&request.info, &exception, true)).await.is_some() {

@@ -53,14 +53,15 @@ impl Sweeper {
         connection: &ConnectionState,
         report: &Report,
     ) -> Result<(), Error> {
-        // The watch restarts when this owner's heartbeat is delayed. The cause may have delayed foreign renewals too.
+        // `watch` is this owner's observation of the others' heartbeats, which restarts when its own one is delayed.
+        // The cause may have delayed foreign renewals too, so the earlier scan proves nothing.
         self.foreign.take_if(|_| !report.watch.has_begun());
         // With `blocks_at` leases, the pool of Celery's worker would block its event loop, and so its checks.
         let is_blocked = connection.blocks_at.is_some_and(|most| connection.taken.count() >= most);
         let looks_as_celery = !connection.renews && !is_blocked && !report.dozes;
         if looks_as_celery && Instant::now() >= self.due_as_celery {
             self.due_as_celery = Instant::now() + CELERY_INTERVAL;
-            requeue_overdue(connection, true).await?;
+            requeue_overdue(connection, /* of_living */ true).await?;
         }
         // An idle owner *dozes* (pauses its heartbeats) only while no lease exists, so only its bindings need a sweep.
         if Instant::now() < self.due || (report.dozes && self.refreshed.elapsed() < REFRESH_INTERVAL) {
@@ -85,7 +86,7 @@ impl Sweeper {
             client.call(&scripts.expire_bindings, |call| call).await?;
         }
         if is_hour_over {
-            shared_queues::sweep(connection).await?;
+            shared_queues::sweep(connection).await?; // cleans up after dead owners in queues that others use too
         }
         self.sweep_leases(connection, Duration::from_millis(oldest_lease), snapshot).await
     }
@@ -117,10 +118,11 @@ impl Sweeper {
             None if turn.is_some() => LeaseSnapshot::take(client).await?,
             None => None,
         };
+        // A worker that renews no leases requeues overdue ones on Celery's schedule, in `sweep_if_due`.
         if turn.is_none() || !connection.renews || oldest < options.visibility_timeout {
             return Ok(());
         }
-        requeue_overdue(connection, false).await
+        requeue_overdue(connection, /* of_living */ false).await
     }
 }
 

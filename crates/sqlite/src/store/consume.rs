@@ -52,7 +52,7 @@ impl Transaction<'_> {
     pub(crate) fn delete_queue_named(&mut self, name: &str) -> Result<(), TransactionError> {
         match self.queue_id(name) {
             Ok(id) => self.delete_queue(id),
-            Err(TransactionError::Refused(_)) => Ok(()),
+            Err(TransactionError::Refused(_)) => Ok(()), // there is no such queue
             Err(error) => Err(error),
         }
     }

@@ -127,7 +127,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// The queries that serve a source now, in their order.
+    /// The queries that serve a source now, in their order. Only with `passes_countdowns` may messages overtake others.
     fn queries(
         &self,
         session: &Session,
@@ -136,7 +136,7 @@ impl Transaction<'_> {
         if !session.passes_countdowns || session.horizon().is_none() && !self.has_backlog(source.queue_id)? {
             return Ok(if source.priorities { &[BY_PRIORITY, BY_AGE] } else { &[BY_AGE] });
         }
-        self.unmark_due(source.queue_id)?;
+        self.unmark_due(source.queue_id)?; // countdowns that are due become ordinary messages
         // Countdowns and other messages go first in turns. A worker must hold a countdown to act on its revoke.
         Ok(match source.is_countdowns_turn.replace(!source.is_countdowns_turn.get()) {
             true => &[COUNTDOWNS, DUE_BY_PRIORITY, DUE_BY_AGE],

@@ -1,4 +1,5 @@
-//! Deletes received messages and changes their visibility, also through a short outage.
+//! Deletes received messages and changes their visibility, also through a short outage. A *lease* is the time for which
+//! the worker hides a message, and which it renews. A *receipt* has the handle of one delivery.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::receipt::{Backoff, Receipt};
 use crate::error::RequestError;
 use crate::queue::{Outcomes, SqsQueue};
 
-/// How long acknowledgements wait at most for the deletion of large bodies in S3. A short lease lowers this.
+/// How long acknowledgements wait at most for the deletion of large bodies in S3. A twelfth of the lease caps this.
 const MAX_CLEANUP: Duration = Duration::from_secs(10);
 /// The least time for an attempt, however short a lease is.
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);

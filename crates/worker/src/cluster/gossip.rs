@@ -67,7 +67,7 @@ impl Step for Gossip {
     async fn start(&mut self, consumer: &Arc<Consumer>) -> Result<(), Error> {
         let mode = match consumer.settings.gossip_mode {
             GossipMode::Classic => classic(consumer).await?,
-            GossipMode::Watch => watch(consumer, false).await?,
+            GossipMode::Watch => watch(consumer, /* streams */ false).await?,
             GossipMode::Stream => {
                 let has_streams = consumer.control_broker().transport.capabilities().streams;
                 if !has_streams && !std::mem::replace(&mut self.is_streamless_logged, true) {
@@ -116,7 +116,6 @@ impl Step for Gossip {
     }
 }
 
-/// The mode of gossip on this connection.
 enum Mode {
     Classic(Mailbox),
     Watch(Box<open::Open>),

@@ -2,7 +2,7 @@
 //!
 //! A worker holds as many as its slots finish within the *horizon*, a short time, by the mean duration of the last
 //! tasks. It holds no more than have ended in one of the last *periods*, so a worker with little to do takes nothing
-//! that it might have to return.
+//! that it might have to return. The *count* is the prefetch count that follows from this estimate.
 
 use std::time::Duration;
 
@@ -88,7 +88,7 @@ impl Pace {
         self.ahead > 0 || self.streak_at.is_some()
     }
 
-    /// Notes a delivery. One that needs a slot ends the streak of those that do not.
+    /// Notes a delivery. One that waits neither for its ETA (`is_scheduled`) nor for its limits ends the streak.
     pub(super) fn note(&mut self, ticket: &Ticket, is_scheduled: bool, is_limited: bool, now: Instant) {
         if ticket.is_large {
             self.large_until = Some(now + EFFECT);
@@ -136,8 +136,8 @@ impl Pace {
         let needed = self.periods.into_iter().fold(ended, usize::max);
         let soon = self.horizon.as_micros() * facts.slots as u128 / facts.mean.as_micros().max(1);
         let wanted = if needed < FEW { 0 } else { needed.min(soon.try_into().unwrap_or(needed)) };
-        // The estimate is the maximum, divided by `STEP` until it fits. It rises at once, and falls only when less than
-        // half of it is wanted.
+        // The estimate is `MAX_AHEAD` for each slot, divided by `STEP` until it is within `wanted`. It rises at once,
+        // and falls only when less than half of it is wanted.
         let mut step = facts.slots * MAX_AHEAD;
         while step > wanted {
             step /= STEP;

@@ -41,7 +41,6 @@ const MAX_TASKS: usize = 10_000;
 /// The most concurrent requests to the broker about countdowns. The worker's own requests wait behind them.
 const AT_ONCE: usize = 64;
 
-/// Whether an id has another run.
 pub(super) enum OtherRun {
     None,
     /// A worker holds one, or the broker holds its countdown.

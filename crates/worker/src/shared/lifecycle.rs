@@ -42,13 +42,11 @@ pub(crate) enum State {
     Connecting,
     /// It starts the step with this label.
     Starting(&'static str),
-    /// All steps run.
     Consuming,
     /// All steps run, but the broker delivers nothing although the queues have messages.
     Stalled,
     /// It takes no more tasks, and waits for the running ones.
     Draining,
-    /// All steps are stopped.
     Stopped,
 }
 

@@ -123,7 +123,6 @@ impl Limiter {
         lock(&self.view).as_ref().is_some_and(|view| view.is_registered)
     }
 
-    /// Sets the sources that the worker does not start soon.
     pub(crate) fn set_rests(&self, rests: Vec<Source>) {
         lock(&self.outbox).rests = rests;
     }

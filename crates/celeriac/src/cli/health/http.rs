@@ -26,7 +26,6 @@ const OK: &str = "200 OK";
 const PLAIN: &str = "text/plain; charset=utf-8";
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What a request asks for.
 enum Route {
     Probe(Probe),
     Metrics,

@@ -1,8 +1,8 @@
 //! When a rate key, the key under which starts count for a rate limit, allows the next start. If tasks with different
 //! rates share a key, each keeps to its own rate, and all together keep to the fastest.
 //!
-//! The table `rate` has the last start of each key, and the table `start` has it for each interval that is used with
-//! the key. A row is deleted at the time `kept`.
+//! The table `rate` (key, last, kept) has the last start of each key, and the table `start` (rate, interval, last,
+//! kept) has it for each interval that is used with the key. A row is deleted at the time `kept`.
 
 use rusqlite::{Result, params};
 
@@ -66,6 +66,6 @@ impl Lanes<'_> {
             "UPDATE celeriac_limit_rate SET last = ?3 WHERE key = ?1 AND last = ?2",
             params![rate, charged, before],
         )?;
-        self.look_again(&source, &rate, self.now)
+        self.look_again(&source, &rate, self.now) // the key may allow a start at once
     }
 }

@@ -5,7 +5,10 @@
 //! about the holder, and offers the call again: it `follows` a holder without a result, and `overrides` one that has
 //! ended or is revoked. After *doubtful*, the worker repeats the offer later.
 //!
-//! The table `memo` has each key's last success, and the table `held` says which worker has a holder's retry.
+//! The table `memo` has each key's last success, and the table `held` says which worker has a holder's retry. An
+//! entry's `worker` is NULL while it waits, and empty while an operator has its permit, so `worker > ''` means that a
+//! worker has it. A row of `lock` has no `entry` while its task waits for a retry, and is then valid until `kept`.
+//! `offer.age` is the number of seconds since the call reached its worker.
 //!
 //! | the *holder* of the call's unique key | the verdict |
 //! |---|---|
@@ -87,7 +90,7 @@ impl Locks<'_> {
                    JOIN celeriac_limit_source ON name = source WHERE id = ?1";
         // A holder that expires before this time might never do the call's work.
         let soon = self.clock.now + offer.expires_in.unwrap_or(f64::MAX).min(CONSTANTS.retry_gap - offer.age);
-        // Its permit, whether an operator has that, whether its source is unserved, and whether it may expire.
+        // Its permit, whether an operator has that, whether no worker runs such tasks, and whether it may expire.
         let state: Option<(Option<String>, bool, bool, bool)> =
             self.db.one(sql, params![entry, soon], |row| row.try_into())?;
         match state {
@@ -123,7 +126,7 @@ impl Locks<'_> {
     }
 
     /// Duplicate if the holder's client has been heard since the offer reached its worker, and else doubtful. A silence
-    /// near `max_step` never counts as heard, since the lease clock shortens an outage of the store to that time.
+    /// near `max_step` never counts as heard, since `clock.lease` advances only that far in an outage of the store.
     fn by_life_of(&self, client: &str, offer: &Offer) -> Result<Kind> {
         let ends = self.db.value::<f64>("SELECT lease FROM celeriac_limit_client WHERE id = ?1", [client])?;
         let silence = ends.map_or(f64::MAX, |ends| self.clock.lease + CONSTANTS.lease - ends);
@@ -139,6 +142,7 @@ impl Locks<'_> {
     pub(super) fn lock(&self, offer: &Offer, entry: &str, expires: Option<f64>) -> Result<()> {
         self.unlock_retries(&offer.task_id)?;
         self.db.change("DELETE FROM celeriac_limit_held WHERE task_id = ?1", [&offer.task_id])?;
+        // Columns: key, task_id, entry, expires, kept.
         let sql = "INSERT OR REPLACE INTO celeriac_limit_lock VALUES (?1, ?2, ?3, ?4, NULL)";
         self.db.change(sql, params![offer.keys.unique, offer.task_id, entry, expires]).map(drop)
     }
@@ -154,6 +158,7 @@ impl Locks<'_> {
         for (task_id, seconds) in retries {
             let kept = self.clock.now + seconds;
             db.change("UPDATE celeriac_limit_lock SET kept = ?2 WHERE task_id = ?1", params![task_id, kept])?;
+            // Columns: task_id, client, term, kept.
             db.change(
                 "INSERT OR REPLACE INTO celeriac_limit_held VALUES (?, ?, ?, ?)",
                 params![task_id, client, term, kept],
@@ -166,7 +171,8 @@ impl Locks<'_> {
         self.db.change("DELETE FROM celeriac_limit_lock WHERE entry = ?1", [entry]).map(drop)
     }
 
-    /// Deletes the locks that a task has kept for its retry. A retry with other arguments has another key.
+    /// Deletes the locks that a task has kept for its retry. A retry with other arguments has another key. The `+`
+    /// keeps SQLite from using the index on `entry`.
     fn unlock_retries(&self, task_id: &str) -> Result<()> {
         self.db
             .change("DELETE FROM celeriac_limit_lock WHERE task_id = ?1 AND +entry IS NULL", [task_id])
@@ -182,6 +188,7 @@ impl Locks<'_> {
             return self.db.change(sql, params![entry, self.clock.now + CONSTANTS.retry_gap]).map(drop);
         }
         if state == HoldState::Succeeded {
+            // Columns: key, task_id, ends (the end of the period), kept (when the row is deleted).
             let sql = "INSERT OR REPLACE INTO celeriac_limit_memo
                        SELECT unique_key, task_id, coalesce(started + period, 0), ?2 + coalesce(period, 0)
                        FROM celeriac_limit_entry WHERE id = ?1 AND unique_key IS NOT NULL AND (period OR followed)";

@@ -52,7 +52,6 @@ pub(super) struct ChildQueue {
     started: usize,
     /// How long its jobs are expected to take.
     pub expected: Duration,
-    /// How many jobs it has answered.
     answered: u64,
     /// When it last answered, or got something to do when it was idle.
     pub last_active: Instant,
@@ -111,7 +110,6 @@ impl ChildQueue {
         (self.is_retiring, self.is_dismissed) = (true, true);
     }
 
-    /// Whether it has finished a job.
     pub(super) fn has_answered(&self) -> bool {
         self.answered > 0
     }
@@ -127,7 +125,6 @@ impl ChildQueue {
         is_open && (self.jobs.is_empty() || fits)
     }
 
-    /// Adds a job behind the others.
     pub(super) fn push(&mut self, token: Token, expected: Option<Duration>, now: Instant) {
         if self.jobs.is_empty() {
             let has_time = expected.is_none() || self.last_active + LOOKAHEAD <= now;

@@ -93,6 +93,7 @@ pub(super) async fn run(
                     driver.outbox.close().await;
                     return None;
                 };
+                // A worker with another serializer gossips on a separate exchange, and must tell the others too.
                 if let Some(candidacy) = separate::candidacy(consumer, &id, &topic) {
                     driver.outbox.send(candidacy);
                 }
@@ -114,6 +115,7 @@ struct Driver {
     handlers: Arc<Handlers>,
     subscriptions: Subscriptions,
     outbox: Outbox,
+    /// Queues other workers' requests to compare revoked ids, and sends the answers page by page.
     answers: Answers,
     /// The time of the last warning about ignored messages, by kind.
     warned: HashMap<Option<Discriminant<MembershipError>>, f64>,
@@ -145,6 +147,7 @@ impl Driver {
             .then(|| Refusal::new("used, since this worker refuses the messages of its leader", error))
     }
 
+    /// `number` identifies a subscription. What a closed one has still delivered is dropped.
     async fn receive(&mut self, received: Received) {
         match received {
             Received::Open(number) if self.subscriptions.is_events(number) => {
@@ -163,6 +166,8 @@ impl Driver {
         }
     }
 
+    /// Ignores a candidacy that is meant for another cluster exchange (`separate.rs`). A heartbeat keeps its `node`,
+    /// the sender's address, only if the sender is on this worker's exchange.
     fn on_event(&mut self, mut event: Event) {
         if separate::is_own_candidacy(&self.consumer, &event) {
             return;

@@ -4,6 +4,9 @@
 //! With a limit store, such tasks block no others: a worker with a free slot moves them to a *backlog*, which does not
 //! count against its prefetch count. From time to time it gives back the later ones, which is a *rotation*. So other
 //! workers get their share, and no delivery reaches RabbitMQ's `consumer_timeout`.
+//!
+//! `session` counts the tasks of this connection by state, and `stored` those from the limit store. `free()` is the
+//! number of free slots, and `line_up` lets a task wait for one. `Broker::Credit` is a broker like RabbitMQ.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -64,7 +67,7 @@ impl<T: Task> Machine<T> {
     pub(super) fn lift_rate(&mut self, name: &str) {
         for mut task in self.throttled.lift(name) {
             task.ticket_mut().has_turn = is_stored(&task);
-            self.line_up(task, false);
+            self.line_up(task, /* again */ false);
         }
     }
 
@@ -81,7 +84,7 @@ impl<T: Task> Machine<T> {
     pub(super) fn release_throttled(&mut self) {
         for _ in 0..self.throttled.next_turn().map_or(0, |_| self.room_for_turns()) {
             let Some(task) = self.throttled.pop(self.facts.now) else { return };
-            self.line_up(task, false);
+            self.line_up(task, /* again */ false);
         }
     }
 
@@ -101,7 +104,7 @@ impl<T: Task> Machine<T> {
     }
 
     /// Grows the backlog while a slot is free, and rotates it when that is due. The broker must take returns without
-    /// harm.
+    /// harm, and must have confirmed lately that the deliveries are still this worker's (`has_claim`).
     pub(super) fn pass_backlog(&mut self) {
         let can_give_back =
             matches!(self.rules.broker, Broker::Credit | Broker::Exact) && !self.facts.counts_deliveries;
@@ -120,7 +123,7 @@ impl<T: Task> Machine<T> {
     }
 
     /// Whether a task can safely go back to its queue. A quorum queue counts each return, and a policy of RabbitMQ may
-    /// drop a former countdown for its age.
+    /// drop a former countdown for its age. `keeps_consumer` marks a queue that is ordered or may be a quorum queue.
     fn may_return(&self, ticket: &Ticket) -> bool {
         let rules = self.queues.get(&ticket.queue).map(|queue| queue.rules).unwrap_or_default();
         let has_queue = !ticket.is_from_store() && ticket.queue != NO_QUEUE;
@@ -178,7 +181,7 @@ impl<T: Task> Machine<T> {
             let is_consumed =
                 lane.iter().all(|task| is_stored(task) || self.queues.contains_key(&task.ticket().queue));
             let most = match self.free() {
-                0 if self.is_paced() => 0,
+                0 if self.is_paced() => 0, // this worker holds no task that will not start soon
                 1.. if is_consumed => self.facts.celery_count.max(lane.len() / 2),
                 _ => self.facts.celery_count,
             };
