@@ -21,7 +21,6 @@ pub use self::socket::Socket;
 /// After this time the next address is tried as well (RFC 8305).
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// How to connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dialer {
     pub timeout: Duration,

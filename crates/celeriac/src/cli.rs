@@ -201,6 +201,7 @@ async fn schedule(app: &App, options: &schedule::Options) -> Result<(), Error> {
     let (broker, own_id) = (app.ledger_broker(), (!app.periodic().is_empty()).then(|| app.schedule_id()));
     let queues: Vec<_> = app.periodic().iter().filter_map(|periodic| periodic.entry.queue.clone()).collect();
     let broker = broker.as_ref().map(|(broker, _)| &**broker).map_err(String::clone);
+    // With periodic tasks of its own, the program changes only the entries for their queues.
     options.run(broker, own_id.as_deref(), own_id.is_some().then_some(&queues)).await
 }
 

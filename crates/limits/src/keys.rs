@@ -184,7 +184,7 @@ impl Limits {
         self.keys_of_parts(queue, (&Value::List(args.to_vec())).into(), (&Value::Map(kwargs.clone())).into())
     }
 
-    /// The same for arguments that may still be encoded.
+    /// The same for arguments that may still be encoded. A [`Part`] is such a piece of a message's body.
     ///
     /// # Errors
     /// Also when one that is needed cannot be decoded.

@@ -167,7 +167,6 @@ impl Link {
     }
 }
 
-/// A column of an answer.
 pub(crate) fn column<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, Error> {
     row.try_get(index)
         .map_err(|error| Error::Lost(format!("the schema's answer is invalid: {}", Fault::from(error))))

@@ -82,10 +82,10 @@ pub(crate) async fn requeue_abandoned(
             }
         };
         tags.truncate(tags.len() - done);
-        connection.requeued.fetch_add(1, Ordering::Relaxed);
+        connection.requeued.fetch_add(1, Ordering::Relaxed); // shows that this loop is not stuck
     }
     if count > 0 {
-        // Redis does not notify a connection of its own changes.
+        // Redis does not notify a connection of its own changes, so wake its sessions. `None` means all lists.
         connection.sessions.lists_changed(None);
     }
     // Large messages come last, so that their slow transfer does not delay the others.
@@ -115,7 +115,7 @@ async fn requeue_large(
     limit: Option<&str>,
     mark: Mark,
 ) -> Result<i64, Error> {
-    let socket = large::open_socket(&connection.client, size, 0).await?;
+    let socket = large::open_socket(&connection.client, size, /* failures */ 0).await?;
     let lease = large::fetch(&socket, &tag[0]).await?;
     let (name, keys) = (tag[0].clone(), connection.client.keys.clone());
     // Parsing so much JSON takes a while, and this thread also sends the heartbeats.
@@ -176,7 +176,8 @@ async fn requeue_batch(
     lists.dedup();
     let call = client.call_with(&client.scripts.requeue, &mut lists, |call| {
         for (tag, message) in messages {
-            // Without a limit, "" requeues a lease of celeriac at any age, and "0" never requeues one of Python.
+            // The script requeues a lease only if it was last renewed before its limit. The default is "" (any age)
+            // for a lease of celeriac, and "0" (never) for one of Python.
             let is_own = owner_of(tag).is_some();
             let limit = if is_own { limit.unwrap_or_default() } else { limit.unwrap_or("0") };
             call.arg(tag).arg(&message.exchange).arg(&message.routing_key).arg(message.step);
@@ -199,8 +200,8 @@ fn read(tag: &str, lease: Option<Vec<u8>>, keys: &Keys, mark: Mark) -> Option<Re
     message
 }
 
-/// Chooses the headers of a requeued message. It is marked as redelivered, unless the worker has listed its tag in
-/// `fresh`. That entry is used up here.
+/// Chooses the headers of a requeued message. It is marked as redelivered, unless its tag is in `fresh`: the leases
+/// that the worker returns as if they had never been delivered. That entry is used up here.
 fn take_mark(connection: &ConnectionState, tag: &str, last_seen: Option<u64>) -> Mark {
     let returned = last_seen.map_or(Mark::Redelivered, Mark::Abandoned);
     lock(&connection.fresh).remove(tag).map_or(returned, Mark::Fresh)
@@ -220,7 +221,7 @@ pub(crate) async fn leases_of_all(
     let glob = match owners {
         [] => return Ok(leases),
         [owner] => format!("{owner}.*"),
-        _ => "celeriac*".to_owned(),
+        _ => "celeriac*".to_owned(), // every owner's name starts so
     };
     let visit = |tag: String, _| {
         if let Some(tags) = tag.split_once('.').and_then(|(owner, _)| leases.get_mut(owner)) {

@@ -47,7 +47,7 @@ def is_possible() -> bool:
 def standing_in(call: Call, loop: Loop) -> Iterator[None]:
     """Surrounds one function in the owner, which has stopped the loop."""
     stand_in, current = StandIn(call, loop), current_loop()
-    call.loop_thread = None
+    call.loop_thread = None  # the thread that runs the loop shares the tracer's task stack (`call.py`, `ident`)
     try:
         with suppress(RuntimeError):  # the system allows no more threads, so the loop waits
             stand_in.thread.start()
@@ -99,6 +99,7 @@ class StandIn:
         if self.is_recalled.is_set() or self.was_signalled:
             return
         if job_signals.is_signalled():
+            # After a grace time, the query is cancelled unless the signal's handler has interrupted the call by then.
             self.call.tracer_thread.cancel_query_later(lambda: self.call.interruption is None)
         else:
             self.loop.call_later(WATCH_INTERVAL, self.watch_for_signal)

@@ -73,7 +73,7 @@ class Deferred:
         if len(value) > MAX_SIZE:
             return False
         key = redis_values.key_of(backend, request.id)
-        write = Write(self.page[limits.RUNNING], _task_stack.top, request, result, key)
+        write = Write(self.page[limits.RUNNING], _task_stack.top, request, result, key)  # the page has the job's token
         command = redis_script.command(key, value, backend.expires, REPLACES_NO_SUCCESS)
         if is_sent := self.pipeline.send(command, write):
             self.token, self.value = write.token, value
@@ -147,6 +147,7 @@ class Deferred:
                     self.backend.mark_as_done(write.request.id, write.result, write.request, True)
                 except Exception as error:
                     traced = (1, store_failure(write.task, write.request, error), None)  # failed, value, run time
+                    # The arguments: the token, whether the tracer has returned, its value, the start, the memory used.
                     return answers.answer(write.token, True, traced, monotonic_ns(), 0)
         except Exception:  # the failure cannot be stored either
             return answers.answer(write.token, False, ExceptionInfo(), monotonic_ns(), 0)

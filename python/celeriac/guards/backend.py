@@ -69,14 +69,16 @@ def guard(cls: type, name: str) -> None:
             call = partial(store_state, backend, call, arguments.get("task_id"), state)
         if (end := ending.current()) is None:
             return call()
+        # `retries.py` needs to know whether this run has stored its own final state.
         end.has_outcome |= state in states.READY_STATES and arguments.get("task_id") == end.id
-        if not (end.is_writing or state in ENDS):  # the write precedes the task's end
+        if not (end.is_writing or state in ENDS):  # the task's own code writes, before its end
             return make_own(end, backend, call, state)
+        # An unconfirmed message may yet fail the task, so its state waits for RabbitMQ's confirms.
         if end.confirms_first and state:  # only before a state: a chord's setup holds the connection
             end.confirm()
         if not reachability.can_be_asked(backend):  # a result of `rpc://` is a message
             return ending.writing(call)
-        arguments.pop("encoded", None)
+        arguments.pop("encoded", None)  # an option of `fast/`, which only the first attempt uses
         return ending.writing(make_or_keep, end, backend, call, name, arguments)
 
     method.__name__ = name
@@ -85,7 +87,7 @@ def guard(cls: type, name: str) -> None:
 
 def store_state(backend: Any, call: partial[Any], task_id: Any, state: Any) -> Any:
     """Stores a state, and counts for the health checks whether the store takes results, in any mode and pool."""
-    if retries.may_be_outdated(state):
+    if retries.may_be_outdated(state):  # a `RETRY` whose retry is due, and may have stored its outcome already
         call = partial(retries.store, backend, call, task_id)
     try:
         answer = reachability.on_primary(backend, call)
@@ -135,7 +137,7 @@ def may_wait(end: Ending, backend: Any, error: Exception) -> bool:
     """
     if reachability.is_in_transaction(backend):
         return False
-    if end.holds():
+    if end.holds():  # `celeriac_hold_results` is on
         return reachability.is_unreachable(error) or reachability.is_refused_for_now(error)
     return reachability.is_from_replica(error) or (reachability.is_full(error) and is_broker(backend))
 

@@ -194,7 +194,7 @@ def detach() -> None:
 
 
 def send_stamps() -> None:
-    """Passes on what the app has added to `revoked_stamps`, which is a plain dict."""
+    """Passes on what the app has added to `revoked_stamps`, a plain dict that cannot report changes itself."""
     if state.revoked_stamps != _sent_stamps and is_connected():
         _sent_stamps.clear()
         _sent_stamps.update(deepcopy(state.revoked_stamps))

@@ -30,7 +30,7 @@ class UnknownCode(BaseException):
 
 def samples(worker: Any) -> list[tuple[int, float, str, str]] | None:
     """The level, time, message and line of some records. `None` if only the app's own logging can handle them."""
-    if logs.is_configured(worker) or sys.getprofile():
+    if logs.is_configured(worker) or sys.getprofile():  # the app has changed Celery's logging, or uses the profile hook
         return None
     # A collection would run the app's finalizers within the probe.
     restore = gc.enable if gc.isenabled() else gc.disable
@@ -47,7 +47,7 @@ def written() -> Iterator[tuple[int, float, str, str]]:
     for name in ("celery.worker.strategy", "celery.worker", "multiprocessing"):
         for index, level in enumerate(LEVELS):
             created = int(time.time()) + index * SEASON + 1 / 32  # a fraction that is exact as a float
-            data = {"name": "größe", "id": "1"} if name.endswith("strategy") else {}
+            data = {"name": "größe", "id": "1"} if name.endswith("strategy") else {}  # it logs received tasks
             text = "Task größe[1] received"  # its letters show the stream's encoding
             yield level, created, text, line_of(logging.getLogger(name), level, text, data, created)
 

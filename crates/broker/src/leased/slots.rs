@@ -65,8 +65,8 @@ impl SlotTable {
             _ => 1,
         };
         let demands = asking().filter_map(|(key, source)| {
-            // Slots are also taken by all that this queue has asked for, and by the recent demands of other busy
-            // queues.
+            // Slots are also taken by all that this queue has asked for (`expected`), and by the recent demands of
+            // other busy queues (`reserved`). `room` takes the used slots of the session, and those of the queue.
             let taken = self.slots.len() + reserved - source.reserved() + source.expected();
             let count = match self.prefetch.room(taken, source.slots + source.expected()) {
                 // No prefetch limit applies.

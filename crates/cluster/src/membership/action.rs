@@ -33,7 +33,6 @@ pub enum Input<'a> {
     Tick,
     /// This worker becomes a candidate in an election.
     Election {
-        /// Identifies the election.
         id: String,
         /// The kind of action: `task`.
         topic: String,
@@ -76,9 +75,7 @@ pub enum Action {
     Listen(Subscriptions),
     /// Publish a message. When it is mandatory, answer with [`Input::Returned`] or [`Input::Accepted`].
     Send {
-        /// The routing key.
         key: Key,
-        /// The message.
         message: Arc<Message>,
         /// Whether the broker has to return it when nobody receives it.
         mandatory: bool,
@@ -93,14 +90,12 @@ pub enum Action {
         clock: Option<u64>,
         /// The event's type.
         kind: &'static str,
-        /// Its fields.
         fields: Map,
     },
     /// Publish our `worker-online` again, because the others believe that we are gone.
     Announce,
     /// An election in which we were a candidate is decided, or was before we heard of it.
     Elected {
-        /// The election.
         id: String,
         /// The winner, as `HOSTNAME.PID`.
         leader: String,

@@ -4,7 +4,7 @@
 //! in step, and reports each joining and each end to callbacks and logs once. A new leader may not have heard everybody
 //! yet, so reports of members that its roster lacks are *held* for a while. A *beat* is the leader's periodic
 //! broadcast, with the version, size and hash (`digest`) of its roster. A *snapshot* is a whole roster, and a *term*
-//! the numbered time in which one worker leads.
+//! the numbered time in which one worker leads. An *incarnation* tells apart the processes that have had one hostname.
 
 use std::sync::Arc;
 
@@ -31,7 +31,6 @@ pub(super) struct Members {
     synced: Option<(u64, NodeId)>,
     /// This worker has announced that it stops: it neither watches nor objects to its own departure.
     pub(super) is_leaving: bool,
-    /// Whether the warning about a full roster was given.
     has_reported_full: bool,
 }
 
@@ -83,8 +82,7 @@ impl Members {
         Some(change)
     }
 
-    /// This worker begins to lead by the roster that it has. Members that are missing there get time to be
-    /// heard.
+    /// This worker begins to lead by the roster that it has. Members that are missing there get time to be heard.
     pub(super) fn on_claim(&mut self, term: u64, cx: &Context<'_>) {
         // Versions count from 0 in each term, which also discards a forged one.
         self.roster.set_version(0);
@@ -94,7 +92,7 @@ impl Members {
         self.hold_reports(cx);
     }
 
-    /// A leader must be a member of its own roster.
+    /// A leader must be a member of its own roster, unless it sends no heartbeats.
     fn add_local(&mut self, cx: &Context<'_>) {
         let known = self.roster.member(&cx.local.hostname);
         let is_listed = known.is_some_and(|member| member.incarnation == cx.local.config.incarnation);
@@ -134,13 +132,13 @@ impl Members {
         self.synced == Some((term, leader))
     }
 
-    /// Whether this worker has ever had a leader's roster.
+    /// Whether our roster stems from a leader's, in any term.
     pub(super) fn has_roster(&self) -> bool {
         self.synced.is_some()
     }
 
-    /// Replaces the roster by the leader's, and reports the differences. With `hold`, the leader may not know
-    /// yet who is alive: then absences are reported after that time.
+    /// Replaces the roster by the leader's, and reports the differences. `hold` is given if the leader may not know
+    /// yet who is alive. It is the time on the steady clock before which no absence is reported.
     pub(super) fn replace(&mut self, snapshot: &Snapshot, hold: Option<f64>, cx: &mut Context<'_>) {
         let version = self.roster.version();
         self.roster.replace(snapshot);
@@ -162,7 +160,7 @@ impl Members {
         hold: Option<f64>,
         cx: &mut Context<'_>,
     ) {
-        // A member that was lost may have come back since.
+        // A snapshot lists departures, each with the roster's version at that time. Some members have come back since.
         let departures: Vec<_> =
             snapshot.departures.iter().filter(|(_, gone)| !self.roster.lists(gone)).collect();
         for (version, gone) in &departures {
@@ -196,6 +194,7 @@ impl Members {
         if !is_certain {
             return self.notifications.hold(now + RECHECK);
         }
+        // These members were reported as gone, but the roster still has them.
         for member in self.notifications.take_returned(&self.roster, now) {
             cx.act(Action::Joined(member));
         }

@@ -2,7 +2,8 @@
 //! SQL.
 //!
 //! The table `task` has only numbers, among them *labels*: ids of the texts in the table `label`. The table `detail`
-//! has a task's id, arguments and result. `seq` joins the two, and `schema.rs` has all tables.
+//! has a task's id, arguments and result. `seq` joins the two, and `schema.rs` has all tables. `run` has a
+//! task's runs, with a bit in `marks` for each [`Trouble`]. `warned` has the `seq` of each task that has warnings.
 
 use rusqlite::types::Value as Sql;
 
@@ -36,8 +37,7 @@ pub(crate) enum Term {
     Retried(bool),
     Dismissed(bool),
     Warned(bool),
-    /// One of its runs has failed, retried or was repeated, on a worker whose name or software matches a `GLOB`
-    /// pattern.
+    /// One of its runs has failed, retried or was repeated, on a worker whose name or software matches a pattern.
     Ran(Trouble, Vec<String>),
     /// It waits for an ETA after this time.
     Scheduled(f64),

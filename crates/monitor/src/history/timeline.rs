@@ -1,5 +1,5 @@
 //! What the history has besides tasks: totals per minute, *gaps* in which the monitor may have missed events, *changes*
-//! (a worker has joined, left or was lost), and paused queues.
+//! (a worker has joined, left or was lost), and paused queues. `schema.rs` has the tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,7 @@ impl Totals {
     pub(super) fn add(&mut self, step: Step) {
         match step {
             Step::Started { waited, .. } => self.wait.add(waited),
-            Step::Waited(waited) => self.wait.add(Some(waited)),
+            Step::Waited(waited) => self.wait.add(Some(waited)), // its `task-sent` has come late
             Step::Ended { state, ran, .. } => {
                 self.succeeded += i64::from(state == State::Succeeded);
                 self.failed += i64::from(state == State::Failed);
@@ -108,7 +108,7 @@ pub(crate) fn complete_until(db: &Connection) -> Result<Option<f64>> {
     db.prepare_cached("SELECT max(complete_until) FROM monitor")?.query_row([], |row| row.get(0))
 }
 
-/// Start and end of the times since then in which events may have been missed, the oldest first.
+/// Start and end of the last 200 gaps since then, the oldest first.
 pub(crate) fn gaps(db: &Connection, since: f64) -> Result<Vec<(f64, f64)>> {
     let sql =
         "SELECT * FROM (SELECT start, end FROM gap WHERE end >= ?1 ORDER BY end DESC LIMIT 200) ORDER BY end";
@@ -121,7 +121,6 @@ pub(super) fn complete_since(db: &Connection, now: f64) -> Result<f64> {
     db.prepare_cached(sql)?.query_row([now], |row| row.get(0))
 }
 
-/// A worker has joined or is gone.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Change {
     pub at: f64,
@@ -154,7 +153,7 @@ pub(crate) fn changes(db: &Connection, since: f64) -> Result<Vec<Change>> {
         .collect()
 }
 
-/// The last change of each worker.
+/// The last change of each worker. Beside `max`, SQLite takes the other columns from the row that has the maximum.
 pub(crate) fn last_changes(db: &Connection) -> Result<Vec<Change>> {
     db.prepare("SELECT *, max(rowid) FROM change GROUP BY worker")?.query_map([], Change::read)?.collect()
 }
@@ -183,6 +182,7 @@ pub(crate) fn resume(db: &Connection, queue: &str) -> Result<()> {
     db.execute("DELETE FROM paused WHERE queue = ?1", [queue]).map(drop)
 }
 
+/// Deletes old rows, also from `backlog`, which has the depths of the queues.
 pub(super) fn prune(db: &Connection, now: f64) -> Result<()> {
     for table in ["minute", "backlog"] {
         db.execute(&format!("DELETE FROM {table} WHERE minute * 60 < ?1"), [now - RETENTION])?;

@@ -114,7 +114,7 @@ impl Compression {
             Compression::Bzip2 => read(bzip2::bufread::MultiBzDecoder::new(data), limit),
             #[cfg(feature = "compression")]
             Compression::Lzma if data.starts_with(XZ_MAGIC) => {
-                read(lzma_rust2::XzReader::new_mem_limit(data, true, LZMA_MEMORY), limit)
+                read(lzma_rust2::XzReader::new_mem_limit(data, /* many streams */ true, LZMA_MEMORY), limit)
             }
             #[cfg(feature = "compression")]
             Compression::Lzma => read(lzma_rust2::LzmaReader::new_mem_limit(data, LZMA_MEMORY, None)?, limit),

@@ -23,7 +23,6 @@ pub struct Command {
     pub name: &'static str,
     /// An older name.
     pub alias: Option<&'static str>,
-    /// Whether it reads or changes state.
     pub kind: Kind,
     /// The positional arguments on the command line, with the keywords under which they are sent.
     pub args: &'static [(&'static str, Type)],
@@ -42,20 +41,15 @@ pub struct Command {
 /// Whether a command reads state (`celery inspect`) or changes it (`celery control`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It reads state.
     Inspect,
-    /// It changes state.
     Control,
 }
 
 /// The type of a positional argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Type {
-    /// Text.
     Str,
-    /// An integer.
     Int,
-    /// A float.
     Float,
     /// A boolean: `true`, `yes`, `on`, `1`, or their opposites.
     Bool,

@@ -98,7 +98,7 @@ impl Publisher {
         });
         let mut keys = known.clone();
         let own_socket = match payload.len() > LARGE {
-            true => Some(Box::pin(large::open_socket(client, payload.len() as i64, 0)).await?),
+            true => Some(Box::pin(large::open_socket(client, payload.len() as i64, /* failures */ 0)).await?),
             false => None,
         };
         let client = own_socket.as_ref().unwrap_or(client);
@@ -121,7 +121,7 @@ impl Publisher {
             self.remember(route, keys);
         }
         if answer > 0 && kind != Some(ExchangeKind::Fanout) {
-            // Redis does not notify a connection of its own changes.
+            // Redis does not notify a connection of its own changes, so wake its sessions. `None` means all lists.
             self.state.sessions.lists_changed(None);
         }
         if answer == NO_EXCHANGE { Err(Error::NotFound(format!("exchange {exchange}"))) } else { Ok(answer) }

@@ -6,6 +6,7 @@
 //! | late owner | one whose last heartbeat is so old that it may be dead at the next one; `verdict.rs` decides |
 //! | look | a search for late owners, which a heartbeat does on the side |
 //! | claim | the time until which nobody takes this owner for dead, so that its worker may start tasks |
+//! | place | the machine or pod of a process; an owner that is known to have ended there is dead at once |
 //! | doze | a long pause of an idle worker, whose heartbeat is dated ahead (`pulse.rs`) |
 //!
 //! A Redis that answers nothing gets no further heartbeat, and one that answers slowly is not asked for late owners.
@@ -69,8 +70,6 @@ pub(super) struct Report {
     pub dozes: bool,
 }
 
-/// Sends a heartbeat.
-///
 /// # Errors
 /// [`Error::Lost`] also when others have reaped this owner; only the first heartbeat registers one.
 pub(super) async fn send(connection: &ConnectionState, request: Request) -> Result<Answer, Error> {
@@ -182,6 +181,7 @@ impl Heart {
                 .await;
         let was_slow = std::mem::replace(&mut self.is_slow, self.asked.elapsed() >= INTERVAL);
         let Answer { is_on_time, dozes, offset, has_more, late } = answer?;
+        // After a slow answer, the claim also grows by the latency. Else a slow Redis confirms only expired claims.
         if was_slow {
             connection.confirm_claim_again(self.asked);
         }

@@ -34,12 +34,10 @@ impl ConsumedQueues {
         ConsumedQueues { connection, fanout, signals, session, queues: Vec::new(), has_lists: false }
     }
 
-    /// `None` when the session does not consume this queue.
     pub(super) fn get(&self, name: &str) -> Option<&ConsumedQueue> {
         self.queues.iter().find(|queue| *queue.name == *name)
     }
 
-    /// The queues that have lists.
     pub(super) fn with_lists(&self) -> impl Iterator<Item = &ConsumedQueue> {
         self.queues.iter().filter(|queue| !self.fanout.has_queue(&queue.name))
     }
@@ -65,7 +63,7 @@ impl ConsumedQueues {
             name: name.into(),
             no_ack: subscription.no_ack,
             lists: client.keys.lists(name).collect(),
-            suffix: suffix(name).into(),
+            suffix: suffix(name).into(), // the bytes that follow the message in a lease
         };
         // A session may block on a queue's lists over extra sockets, which `line` manages. A queue without
         // acknowledgements only has replies for one client, and is not worth these sockets.
@@ -115,7 +113,6 @@ impl ConsumedQueues {
         self.fanout.remove_consumer(name, self.session).await
     }
 
-    /// Stops consuming all queues.
     pub(super) async fn leave_all(&mut self) -> Result<(), Error> {
         for queue in std::mem::take(&mut self.queues) {
             self.leave(&queue.name).await?;
@@ -138,7 +135,7 @@ impl ConsumedQueues {
 
     async fn leave(&self, name: &str) -> Result<(), Error> {
         self.fanout.remove_consumer(name, self.session).await?;
-        self.call("unsubscribe", name, false).await.map(drop)
+        self.call("unsubscribe", name, /* exclusive */ false).await.map(drop)
     }
 
     /// Runs an action of `queue.lua` as this consumer.

@@ -1,5 +1,7 @@
 //! Keeps the effects of remote control commands in order, although later commands may *overtake* a slow one: they start
-//! before it has ended. Commands that change the worker queue up at the lock `Commands::turn`.
+//! before it has ended. Commands that change the worker queue up at the lock `Commands::turn`. `is_own` is true for a
+//! command that the program defines. A revoke is stored twice: `keeper` and `revokes` write it to the broker, and
+//! `revoked_results` writes the state `REVOKED` to the result store.
 //!
 //! | command | waits for |
 //! |---|---|

@@ -22,7 +22,7 @@ impl FailedStore {
     /// The store on the broker of the tasks, or else on that of remote control.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] if neither has ledgers.
+    /// [`Error::Unsupported`] if neither has ledgers, which serve to admit one reader at a time (`turn.rs`).
     pub(crate) fn on(brokers: [&Arc<PublisherConnection>; 2]) -> Result<Self, Error> {
         let what = "keep failed tasks; set celeriac_control_url to a broker that can";
         let broker = brokers.into_iter().find(|broker| broker.transport().capabilities().ledgers);
@@ -61,7 +61,8 @@ impl FailedStore {
     pub(super) async fn add(&self, task: FailedTask) -> Result<(), Error> {
         let (expires, address) = (task.expires - now(), Address::queue(QUEUE).mandatory());
         let mut message = task.into_message();
-        // Under a policy, RabbitMQ would put an expired task among the app's dead letters. Readers delete it instead.
+        // Only RabbitMQ `has_policies`, an operator's rules for queues. Such a rule may put an expired task among the
+        // app's dead letters, so there readers delete it instead.
         if self.0.transport().capabilities().expiry && !self.quirks().has_policies {
             message.properties.expiration =
                 u32::try_from((expires * 1e3) as i64).ok().map(|ms| ms.to_string());
@@ -84,6 +85,7 @@ impl FailedStore {
                 )),
                 Err(error) => Err(error),
             };
+            // This forgets a lost connection, or else the declarations, so that the next attempt renews them.
             self.0.note_outcome(&self.0.connection().await?, &outcome);
         }
         outcome

@@ -15,8 +15,7 @@ pub struct CallPolicy {
     pub acks_late: bool,
     /// With `acks_late`, acknowledge also when it failed or timed out.
     pub acks_on_failure_or_timeout: bool,
-    /// `acks_late` is set only by `postpone_ack`, not by the app. Every outcome is acknowledged
-    /// then.
+    /// `acks_late` is set only by `postpone_ack`, not by the app. Every outcome is acknowledged then.
     pub is_ack_postponed: bool,
     pub(crate) ignore_result: bool,
     pub(crate) store_errors: bool,

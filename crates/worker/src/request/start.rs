@@ -11,7 +11,6 @@ use crate::metrics::counters::{Counters, TaskState};
 /// Whether a request that has got a slot may start.
 #[derive(Debug)]
 pub enum Start {
-    /// It runs.
     Allowed,
     /// Another worker may have its message by now. The executor drops it, and the broker delivers it again.
     Unclaimed,
@@ -46,6 +45,7 @@ impl Request {
         if self.info.policy.acks_late || self.info.is_settled() {
             return;
         }
+        // `starts` lists the starts that await their records. It keeps the guard that delays the acknowledgement.
         let withheld = self.listing.requests.starts.withhold(&mut self.ack);
         self.ack_now();
         if let Some(withheld) = withheld {
@@ -58,7 +58,7 @@ impl Request {
         self.info.is_settled() && self.ack.probe().is_none_or(|ack| ack.transit() >= Transit::Sent)
     }
 
-    /// Waits until its acknowledgement has been sent, but for at most a second after its record was.
+    /// Waits until its acknowledgement has been sent, but for at most a second after the record of its start was.
     pub fn until_ack_is_sent(&self) -> impl Future<Output = ()> + use<> {
         self.ack.until_sent()
     }

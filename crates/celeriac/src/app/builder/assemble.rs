@@ -49,8 +49,7 @@ impl AppBuilder {
         Ok(self)
     }
 
-    /// Creates the app on this transport instead of `broker_url`. By `fit`, a `TestApp` records what the producer
-    /// sends.
+    /// Creates the app on this transport instead of `broker_url`. By `fit`, a `TestApp` records the producer's calls.
     pub(crate) fn build_on(
         self,
         transport: Arc<dyn Transport>,
@@ -64,6 +63,7 @@ impl AppBuilder {
         if let Some(exported) = &exported {
             with_twins.inherit(&exported.twins, &config.task_default_queue);
         }
+        // Without a URL of its own, the limit store is the broker's server.
         let broker_as_store = with_twins.has_limits().then_some(&*config.broker_url);
         let limits = match config.celeriac_limits_url.as_deref() {
             // The URL is passed as that of a broker, for which `memory://` gives a new store in memory.
@@ -76,7 +76,7 @@ impl AppBuilder {
         let periodic = resolve(&schedule, &registry, &router, default_queue, separate)?;
         let (mut settings, mut sending) = (config.worker_settings()?, config.producer_settings()?);
         // Chooses the queues of workers: by the Python app's routes, or else all that the program's tasks go to.
-        let mut missed_tasks = Vec::new();
+        let mut missed_tasks = Vec::new(); // warnings of tasks whose queues the workers do not consume
         if let Some(exported) = &exported {
             exported.add_queues(&mut settings.queues);
             exported.add_queues(&mut sending.queues);
@@ -106,6 +106,7 @@ impl AppBuilder {
         {
             return Err(ConfigError::Broker { url: transport.display_url(), reason: error.to_string() });
         }
+        // The type of the events' exchange depends on the broker of remote control.
         settings.events = settings.events.suited(producer.control_publisher().transport().capabilities());
         let producer =
             Arc::new(producer.delayed_queue_kind(config.broker_native_delayed_delivery_queue_type));
@@ -121,10 +122,10 @@ impl AppBuilder {
             transport,
             store,
             limits,
-            fitting,
+            fitting, // adds the program's own steps and commands to a worker
             counts_chords: OnceCell::new(),
         };
-        Ok(App(Arc::new(inner), None))
+        Ok(App(Arc::new(inner), /* running task */ None))
     }
 }
 

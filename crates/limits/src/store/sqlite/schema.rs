@@ -11,6 +11,7 @@ use crate::exchange::CONSTANTS;
 ///
 /// | table | rows |
 /// |---|---|
+/// | `clock`, `client`, `permit` | one row with the data's version and the [`Clock`]; the workers; their permits |
 /// | `entry`, `stored` | the tasks in the store, and the ids of recent messages, by which repeats are recognized |
 /// | `source` | the limits and counts for each pair of a queue and a task's name |
 /// | `lane`, `ready` | each lane's turn among those that wait only for a rate limit, and when that limit is next due |
@@ -45,7 +46,9 @@ const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS celeriac_limit_adopted (own TEXT PRIMARY KEY, name, kept) WITHOUT ROWID;
 ";
 
-/// What was added after 0.3; `redis/keys.lua` and `redis/passing.lua` explain the columns. `passing` lets a task
+/// What was added after 0.3; `redis/keys.lua` and `redis/passing.lua` explain the columns. `state` has the time of the
+/// last loss of data, `broker` the brokers' names, `start` the last start for each rate key and interval, `memo` each
+/// unique key's last success, and `held` the worker that has a unique task's retry. `passing` lets a task
 /// overtake blocked ones in its lane, and existing lanes get a row there so that they are checked for that at once.
 const ADDITIONS: &str = "
     CREATE TABLE celeriac_limit_state (own, older, lost);
@@ -133,7 +136,6 @@ fn wait_for_lock(tries: i32) -> bool {
     tries < 3_000
 }
 
-/// The seconds on the system's clock.
 pub(super) fn wall() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }

@@ -1,7 +1,6 @@
 //! The thread that accesses the file. It handles the requests of the store in batches.
 //!
-//! While somebody waits for results, it also polls the table for new rows, whichever process has written
-//! them.
+//! While somebody waits for results, it also polls the table for new rows, whichever process has written them.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -15,14 +14,12 @@ use super::chords::{self, Answer, Operation, Times};
 use crate::chord::{CHORD_CLAIM, Claim};
 use crate::waiters::{Notice, Waiters};
 
-/// The maximum number of requests in one batch.
 const BATCH_SIZE: usize = 2048;
 /// The maximum number of expired results that one transaction deletes.
 const SWEEP_SIZE: usize = 1_000;
 /// The interval between two deletions of expired results. They only happen when results are written.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
-/// The limits of the interval between two polls. It is short after new results, and doubles after each poll
-/// without.
+/// The limits of the interval between two polls. It is short after new results, and doubles after each poll without.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -50,7 +50,7 @@ pub(crate) struct Ended<'a> {
     pub(crate) headers: &'a TaskHeaders,
     /// The queue of its caller, for `rpc://`.
     pub(crate) reply_to: Option<&'a str>,
-    /// Whether it may have ended before.
+    /// Whether it may have ended before, so that the store may have counted it already.
     pub(crate) again: bool,
     /// Whether its message is settled: then it does not run again.
     pub(crate) settled: bool,
@@ -86,7 +86,7 @@ enum Next {
 }
 
 impl Chords {
-    /// Counts the task in its chord, if it has one.
+    /// Counts the task in its chord, if it has one. The id of the header's `group` identifies a chord.
     pub(crate) async fn end_task(&self, ended: Ended<'_>, body: &Signature, outcome: &TaskMeta) -> bool {
         let Some(group) = ended.headers.group.as_deref() else { return true };
         let chord = Chord { ended, group, body };
@@ -101,7 +101,7 @@ impl Chords {
         let claimant = &new_id();
         match self.insist(ended, || self.store.renew_chord_claim(group, claimant)).await {
             Ok(true) => {}
-            Ok(false) => return true,
+            Ok(false) => return true, // another worker has the claim
             Err(_) => return false,
         }
         let next = self.call_with_claim(chord, header, claimant).await;
@@ -320,7 +320,7 @@ fn own_errbacks(body: &Signature) -> Vec<Signature> {
     own
 }
 
-/// Whether the task should run again because of this error.
+/// Whether the task should run again: the store's error is temporary, and the broker can still redeliver the message.
 fn runs_again(ended: Ended<'_>, error: &Error) -> bool {
     error.is_recoverable() && !ended.settled
 }

@@ -50,12 +50,13 @@ impl NativeTask for Unlock {
         let (chords, task) = (Arc::clone(&self.0), task.clone());
         Ok(Run::Async(Box::pin(async move {
             let headers = &*task.request().headers;
+            // This task may run twice (`again`), and it can still retry if the store fails (not `settled`).
             let ended = Ended { headers, reply_to: None, again: true, settled: false, stores_errors: true };
             let is_done = match header(&chords, &group, members).await {
                 Ok(Some(header)) => {
                     let unlocked = chords.unlock(Chord { ended, group: &group, body: &body }, &header);
-                    // `None` means that a shutdown has cancelled writes that were stuck. The message then returns to
-                    // its queue.
+                    // `in_slot` runs the writes while the task keeps its slot. `None` means that a shutdown has
+                    // cancelled writes that were stuck. The message then returns to its queue.
                     let Some(is_done) = chords.outbox.in_slot(unlocked).await else {
                         return Err(TaskError::Reject { requeue: true, reason: "the worker ends".into() });
                     };

@@ -65,6 +65,7 @@ impl RunMessage {
     }
 
     /// An empty record. Its idempotency keys follow from the message where they can, so that they outlast the checkpoints.
+    /// `call_of` hashes an id with the task's name and arguments. `key` is the base of the idempotency keys.
     pub(super) fn new_record(&self) -> Record {
         let first_id = self.past.failed.as_deref().unwrap_or(&self.headers.id);
         let unique = if is_random(first_id) { Some(first_id) } else { self.token() };
@@ -72,7 +73,8 @@ impl RunMessage {
         Record::new(&call_of(&self.headers.id, &self.headers), key, Some(self.sender().to_owned()))
     }
 
-    /// Whether a record with the same id and arguments is from an earlier run of this call.
+    /// Whether a record with the same id and arguments is from an earlier run of this call. `has_ended` says that the
+    /// record's own call has ended.
     pub(super) fn continues(&self, record: &Record, has_ended: bool) -> bool {
         match (self.token(), &record.sender) {
             // The run that handed the task over has replaced any older record.

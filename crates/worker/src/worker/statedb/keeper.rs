@@ -1,4 +1,5 @@
-//! Loads the state file, and saves changes on its own thread.
+//! Loads the state file (`--statedb`), and saves changes on its own thread. The file has the logical clock, the revoked
+//! ids, the revoked *stamps* (Celery's stamped headers), and the number of runs of each task.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -63,7 +64,6 @@ pub(crate) async fn open(path: Option<&Path>) -> Result<Option<(File, AckHistory
     blocking(path, opening).await.map(Some)
 }
 
-/// Runs blocking work on its own thread.
 async fn blocking<T: Send + 'static>(
     path: Option<&Path>,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
@@ -73,7 +73,6 @@ async fn blocking<T: Send + 'static>(
     done.unwrap_or_else(|panic| Err(panic.to_string())).map_err(wrong)
 }
 
-/// Applies the content of the file.
 fn load(consumer: &Consumer, file: &File) -> Result<(), String> {
     let loaded = file.load().map_err(|error| error.to_string())?;
     // As in Celery, the logical clock continues one tick after its saved value.
@@ -81,11 +80,11 @@ fn load(consumer: &Consumer, file: &File) -> Result<(), String> {
     let now = now();
     if !loaded.ids.is_empty() {
         consumer.revokes.change_ids(|revoked| {
-            for (id, stamp) in &loaded.ids {
+            for (id, revoked_at) in &loaded.ids {
                 // If the clock was set back, a task must not stay revoked forever.
-                let stamp = stamp.min(now);
-                if revoked.lasts(id, now - stamp) {
-                    revoked.add(id, stamp);
+                let revoked_at = revoked_at.min(now);
+                if revoked.lasts(id, now - revoked_at) {
+                    revoked.add(id, revoked_at);
                 }
             }
         });
